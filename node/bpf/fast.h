@@ -27,7 +27,7 @@ struct way {
 	__u8 traits;
 	__u8 shift;		/* see `price` */
 	__u16 spare;
-	__u64 packets, octets;	/* written here alone */
+	__u64 packets, octets;	/* written here alone; later releases read them at this place */
 	__u64 until;		/* until when what has passed is paid for, in steps since boot; the slow path has it pay too */
 	__u32 price;		/* of 1 << shift octets, in steps; 0: no rate */
 	__u32 burst;		/* how far `until` may be ahead, in 1 << BURST_SHIFT steps */

@@ -112,14 +112,23 @@ struct {
 	__type(value, __u64);
 } regions SEC(".maps");
 
-/* Until when packets may be forwarded here, in nanoseconds since boot. The daemon renews it: when it hangs or is gone, all go up, and so
- * nowhere. */
+/* Until when packets may be forwarded here, in nanoseconds since boot. The daemon renews it; the keeper reads it, and the next
+ * daemon ends it. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, __u64);
+} lease SEC(".maps");
+
+/* Whether routes depend on the interface by which a packet came, so that no card can stand in for the TUN. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
 	__type(key, __u32);
-	__type(value, __u64);
-} lease SEC(".maps");
+	__type(value, __u32);
+} needs_tun SEC(".maps");
 
 /* The cards by which frames may leave, by index. */
 struct {
@@ -180,6 +189,12 @@ static __always_inline __u64 now_if_leased(void)
 	__u32 zero = 0;
 	__u64 now = bpf_ktime_get_boot_ns(), *until = bpf_map_lookup_elem(&lease, &zero);
 	return until && now < *until ? now : 0;
+}
+
+static __always_inline int can_do_without_tun(void)
+{
+	__u32 zero = 0, *needs = bpf_map_lookup_elem(&needs_tun, &zero);
+	return needs && !*needs;
 }
 
 static __always_inline int may_be_protected(__u32 region)

@@ -2,6 +2,7 @@
  *
  * What stands in front of a subscriber's packet: Ethernet, IP, UDP and L2TP, read and written. */
 #pragma once
+#include <linux/errno.h>
 #include <linux/if_ether.h>
 #include <linux/udp.h>
 #include "packet.h"
@@ -61,9 +62,16 @@ struct hop {
 static __always_inline enum outcome ask_route(struct xdp_md *ctx, struct hop *hop, __u32 from)
 {
 	struct exit *exit;
+	int found;
 
 	hop->fib.ifindex = from;
-	if (bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0) != BPF_FIB_LKUP_RET_SUCCESS)
+	found = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
+	/* The TUN of a cluster's member goes with its process, and the routers take a moment to notice. */
+	if (found == -ENODEV && can_do_without_tun()) {
+		hop->fib.ifindex = ctx->ingress_ifindex;
+		found = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
+	}
+	if (found != BPF_FIB_LKUP_RET_SUCCESS)
 		return ROUTE;
 	exit = bpf_map_lookup_elem(&exits, &hop->fib.ifindex);
 	if (!exit)

@@ -12,6 +12,7 @@ pub mod history;
 pub mod http;
 pub mod import;
 pub mod io;
+pub mod keeper;
 pub mod logging;
 pub mod members;
 pub mod messages;

@@ -143,6 +143,7 @@ counters! {
     OrdersLate => "orders_late_total", "Orders of other nodes' operators dropped: whoever gave them waited no longer when their turn came.";
     ReportsRefused => "reports_refused_total", "Sessions in other nodes' traffic reports that were passed over: an accounting id that can be none, or more sessions than a table has.";
     ReportsUnknown => "reports_unknown_total", "Sessions in other nodes' traffic reports that are forgotten because this node's table never had them.";
+    LedgerFull => "ledger_full_total", "Sessions whose counters had no room in the memory that the keeper has: a kill costs them what was counted since the last checkpoint.";
     GroupsTaken => "groups_taken_total", "Groups of tunnels that this node became the owner of while it ran.";
     Snapshots => "table_snapshots_total", "Snapshots of the session table written.";
     DiskFull => "disk_full_total", "Times that the disk became full and the reserve had to be used.";

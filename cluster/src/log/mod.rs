@@ -32,6 +32,7 @@ pub use disk::{Disk, DiskFile, SystemDisk};
 pub use disk_log::{DiskLog, DiskLogOptions};
 pub use error::LogError;
 pub use memory::MemoryLog;
+pub use recovery::LOCK_FILE;
 pub use simulated::{SimulatedDisk, SimulatedLog};
 
 use crate::table::TableImage;

@@ -40,6 +40,9 @@ pub(super) fn segment_path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("segment-{number:020}"))
 }
 
+/// Whoever takes a data folder locks this file of it, and writes his process id there.
+pub const LOCK_FILE: &str = "lock";
+
 /// Makes the folder if need be and takes it for this process alone.
 pub(super) fn lock(folder: &Path) -> Result<File, LogError> {
     let not_writable = |source| LogError::NotWritable {
@@ -47,7 +50,7 @@ pub(super) fn lock(folder: &Path) -> Result<File, LogError> {
         source,
     };
     std::fs::create_dir_all(folder).map_err(not_writable)?;
-    let path = folder.join("lock");
+    let path = folder.join(LOCK_FILE);
     let mut options = OpenOptions::new();
     let opened = options
         .read(true)

@@ -11,6 +11,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
+use super::ledger::{self, Account, Counts, Line};
 use super::path::UNLIMITED;
 use super::rate::Buckets;
 use super::sequence::SendSequence;
@@ -334,40 +335,53 @@ pub type FastSlots = [&'static FastSlot; 2];
 /// What it has counted so far. A session that changes gets other counters.
 #[derive(Debug, Default)]
 struct Fast {
-    before: [[u64; 2]; 2],
+    before: Counts,
     now: Vec<FastSlots>,
     /// Packets from the subscriber at the last look.
     seen: u64,
 }
 
 impl Fast {
-    fn totals(&self) -> [[u64; 2]; 2] {
-        let mut totals = self.before;
-        for slots in &self.now {
-            add_counted(&mut totals, slots);
-        }
-        totals
+    fn totals(&self) -> Counts {
+        self.now.iter().map(counted).fold(self.before, ledger::sum)
     }
 }
 
-fn add_counted(totals: &mut [[u64; 2]; 2], slots: &FastSlots) {
-    for (total, slot) in totals.iter_mut().zip(slots) {
-        for (total, counter) in total.iter_mut().zip(&slot.counted) {
-            *total += counter.load(Relaxed);
+fn counted(slots: &FastSlots) -> Counts {
+    std::array::from_fn(|at| slots[at / 2].counted[at % 2].load(Relaxed))
+}
+
+/// Where shards count for one session. Each has a cache line of its own, so that they do not fight over it: its [`Counts`], then drops, two
+/// reasons a word, which stop at 2^32 - 1.
+#[derive(Debug)]
+enum Lines {
+    Own(Box<[Line]>),
+    InLedger(Account),
+}
+
+/// Words of such a line.
+const RECEIVED: usize = 0;
+const SENT: usize = 2;
+const DROPS: usize = 4;
+
+impl Lines {
+    fn all(&self) -> &[Line] {
+        match self {
+            Self::Own(lines) => lines,
+            Self::InLedger(account) => account.shards(),
         }
+    }
+
+    fn count(&self, shard: usize, direction: usize, octets: usize) {
+        let Line(words) = &self.all()[shard];
+        add(&words[direction], 1);
+        add(&words[direction + 1], octets as u64);
     }
 }
 
-/// What one shard counts for one session: a cache line of its own, so that shards do not fight over it. Drops stop at
-/// 2^32 - 1.
-#[derive(Debug, Default)]
-#[repr(align(64))]
-struct SessionCounters {
-    received_packets: AtomicU64,
-    received_octets: AtomicU64,
-    sent_packets: AtomicU64,
-    sent_octets: AtomicU64,
-    drops: [AtomicU32; DropReason::OF_SESSIONS],
+/// The word that counts drops of a reason, and the bit at which they begin.
+fn drops_in(line: &Line, reason: usize) -> (&AtomicU64, usize) {
+    (&line.0[DROPS + reason / 2], reason % 2 * 32)
 }
 
 /// Totals of one session since its forwarding entry was made. Octets are those of the IP packets, so that they do not
@@ -400,7 +414,7 @@ impl SessionTotals {
 #[derive(Debug)]
 #[repr(C)]
 pub struct SessionShared {
-    shards: Box<[SessionCounters]>,
+    shards: Lines,
     /// Written by the shard of the session's tunnel alone.
     last_received_ms: AtomicU64,
     /// See [`crate::TableUpdate::Onward`]: tunnel and session id in one, 0 for `None`.
@@ -427,7 +441,16 @@ impl SessionShared {
     /// For a session forwarded by `shards` shards, all of the node's. `sequence` holds the Ns that are committed for this node's use; see
     /// [`SendSequence::new`].
     pub fn new(shards: usize, sequence: SendSequence) -> Self {
-        let shards = (0..shards).map(|_| SessionCounters::default()).collect();
+        let lines = (0..shards).map(|_| Line::default()).collect();
+        Self::with(Lines::Own(lines), sequence)
+    }
+
+    /// The same with counters that outlive the process.
+    pub fn in_ledger(account: Account, sequence: SendSequence) -> Self {
+        Self::with(Lines::InLedger(account), sequence)
+    }
+
+    fn with(shards: Lines, sequence: SendSequence) -> Self {
         Self {
             shards,
             last_received_ms: AtomicU64::new(NEVER),
@@ -448,14 +471,17 @@ impl SessionShared {
     }
 
     /// The fast path counts here from now on, from zero, and the session's rates go by the clocks there.
-    pub fn begin_fast(&self, slots: FastSlots) {
+    pub fn begin_fast(&self, pair: u32, slots: FastSlots) {
+        if let Lines::InLedger(account) = &self.shards {
+            account.begin_pair(pair);
+        }
         self.buckets.up.share(&slots[0].until);
         self.buckets.down.share(&slots[1].until);
         self.fast().get_or_insert_default().now.push(slots);
     }
 
     /// Nothing moves there any more, and the slots are another session's soon.
-    pub fn end_fast(&self, slots: FastSlots) {
+    pub fn end_fast(&self, pair: u32, slots: FastSlots) {
         self.buckets.up.keep(&slots[0].until);
         self.buckets.down.keep(&slots[1].until);
         let mut fast = self.fast();
@@ -463,7 +489,10 @@ impl SessionShared {
         let is_it = |known: &FastSlots| std::ptr::eq(known[0], slots[0]);
         if let Some(at) = fast.now.iter().position(is_it) {
             fast.now.swap_remove(at);
-            add_counted(&mut fast.before, &slots);
+            fast.before = ledger::sum(fast.before, counted(&slots));
+            if let Lines::InLedger(account) = &self.shards {
+                account.end_pair(pair, fast.before);
+            }
         }
     }
 
@@ -471,7 +500,7 @@ impl SessionShared {
     pub fn has_sent_fast(&self) -> bool {
         let mut fast = self.fast();
         let Some(fast) = fast.as_mut() else { return false };
-        let [[packets, _], _] = fast.totals();
+        let [packets, ..] = fast.totals();
         std::mem::replace(&mut fast.seen, packets) != packets
     }
 
@@ -536,24 +565,22 @@ impl SessionShared {
 
     /// For how many shards it was made.
     pub fn shards(&self) -> usize {
-        self.shards.len()
+        self.shards.all().len()
     }
 
     pub fn count_received(&self, shard: usize, octets: usize) {
-        let counters = &self.shards[shard];
-        add(&counters.received_packets, 1);
-        add(&counters.received_octets, octets as u64);
+        self.shards.count(shard, RECEIVED, octets);
     }
 
     pub fn count_sent(&self, shard: usize, octets: usize) {
-        let counters = &self.shards[shard];
-        add(&counters.sent_packets, 1);
-        add(&counters.sent_octets, octets as u64);
+        self.shards.count(shard, SENT, octets);
     }
 
     pub fn count_drop(&self, shard: usize, reason: DropReason) {
-        if let Some(counter) = self.shards[shard].drops.get(reason as usize) {
-            counter.store(counter.load(Relaxed).saturating_add(1), Relaxed);
+        if (reason as usize) < DropReason::OF_SESSIONS {
+            let (word, bit) = drops_in(&self.shards.all()[shard], reason as usize);
+            let has_room = (word.load(Relaxed) >> bit) as u32 != u32::MAX;
+            add(word, u64::from(has_room) << bit);
         }
     }
 
@@ -571,24 +598,18 @@ impl SessionShared {
 
     /// The totals over all shards now.
     pub fn totals(&self) -> SessionTotals {
-        let mut totals = SessionTotals::default();
-        for shard in &self.shards {
-            totals.received_packets += shard.received_packets.load(Relaxed);
-            totals.received_octets += shard.received_octets.load(Relaxed);
-            totals.sent_packets += shard.sent_packets.load(Relaxed);
-            totals.sent_octets += shard.sent_octets.load(Relaxed);
-            for (total, counter) in totals.drops.iter_mut().zip(&shard.drops) {
-                *total += u64::from(counter.load(Relaxed));
-            }
+        let fast = self.fast().as_ref().map(|fast| fast.totals()).unwrap_or_default();
+        let lines = || self.shards.all().iter();
+        let [received_packets, received_octets, sent_packets, sent_octets] =
+            lines().map(|line| line.read(0)).fold(fast, ledger::sum);
+        let dropped = |(word, bit): (&AtomicU64, usize)| u64::from((word.load(Relaxed) >> bit) as u32);
+        SessionTotals {
+            received_packets,
+            received_octets,
+            sent_packets,
+            sent_octets,
+            drops: std::array::from_fn(|reason| lines().map(|line| dropped(drops_in(line, reason))).sum()),
         }
-        if let Some(fast) = self.fast().as_ref() {
-            let [received, sent] = fast.totals();
-            totals.received_packets += received[0];
-            totals.received_octets += received[1];
-            totals.sent_packets += sent[0];
-            totals.sent_octets += sent[1];
-        }
-        totals
     }
 }
 
@@ -664,7 +685,14 @@ mod tests {
     }
 
     #[test]
-    fn a_session_costs_one_cache_line_a_shard() {
-        assert_eq!(std::mem::size_of::<SessionCounters>(), 64);
+    fn each_reason_has_its_own_count_which_stops_at_its_end() {
+        let shared = SessionShared::new(1, SendSequence::default());
+        shared.shards.all()[0].0[DROPS].store(u32::MAX.into(), Relaxed);
+        DropReason::ALL
+            .iter()
+            .for_each(|reason| shared.count_drop(0, *reason));
+        let mut expected = [1; DropReason::OF_SESSIONS];
+        expected[0] = u32::MAX.into();
+        assert_eq!(shared.totals().drops, expected);
     }
 }

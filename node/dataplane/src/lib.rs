@@ -26,6 +26,7 @@ pub mod header;
 pub mod icmp;
 pub mod ip;
 pub mod lcp_echo;
+pub mod ledger;
 mod link_scope;
 pub mod mss;
 pub mod offload;

@@ -1,7 +1,8 @@
 //! Traffic counters that outlive the process.
 //!
 //! Packet threads count in memory. Every ten seconds, and whenever somebody asks, the totals are written to a file. Only what has been written
-//! is shown, so a figure that somebody has seen never goes back after a kill. A kill costs the packets that were counted since the last writing.
+//! is shown, so a figure that somebody has seen never goes back after a kill. A kill costs the packets that were counted since the last writing,
+//! unless a keeper has the counters.
 //!
 //! What other members have reported is written as well, and shown once it is. They repeat their reports only when they hear of this node again,
 //! and until then the sum would be lower than before. [`crate::traffic::figures`] has the format of the files.
@@ -22,7 +23,7 @@ use crate::io::clock;
 use crate::metrics::Counter;
 use crate::peers::Frame;
 use crate::table::Common;
-use crate::traffic::figures::{self, Figures};
+use crate::traffic::figures::{self, FILE, Figures, KEPT_FILE};
 use crate::traffic::{Reports, Totals, reports};
 
 /// How often the totals are written.
@@ -34,9 +35,6 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Writings after which a process that has just begun knows what the other members say: they tell one that they hear of again at their own
 /// next writing.
 const OTHERS_HEARD: u32 = 3;
-
-/// Name of the file in the data folder.
-const FILE: &str = "counters";
 
 /// Name of the file with what other members have reported.
 const OTHERS_FILE: &str = "counters-of-others";
@@ -73,7 +71,17 @@ impl Checkpoint {
     /// Begins with what the process before left. A file that cannot be read costs the history of the counters, no session.
     pub fn load(common: Common) -> Self {
         let folder = common.config.load().node.data_dir.clone();
-        let inherited = read(&folder.join(FILE), figures::parse).unwrap_or_default();
+        // It is empty until a keeper has had something to say.
+        let kept = |text: &str| {
+            text.is_empty()
+                .then(HashMap::new)
+                .or_else(|| figures::parse(text))
+        };
+        let files = [
+            read(&folder.join(FILE), figures::parse),
+            read(&folder.join(KEPT_FILE), kept),
+        ];
+        let inherited = figures::highest(files.into_iter().flatten());
         if let Some(members) = &common.members {
             read(&folder.join(OTHERS_FILE), |text| {
                 members.reports().restore(text).then_some(())

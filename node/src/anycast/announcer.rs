@@ -106,6 +106,8 @@ pub struct BirdTable {
     always: Vec<IpNet>,
     /// What the kernel has, with its metric.
     present: BTreeSet<(IpNet, u32)>,
+    /// `present` is what the process before has left, whose fast path serves until this one is ready.
+    is_left: bool,
     /// How often the link was restored, and at which count all of `present` was made: the kernel drops the routes of a
     /// link that is set down.
     restored: Arc<AtomicU64>,
@@ -119,12 +121,15 @@ impl BirdTable {
     /// # Errors
     /// No netlink socket.
     pub fn open(link: TunLink, table: u32, always: Vec<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
+        let mut netlink = Netlink::open()?;
+        let present = BTreeSet::from_iter(netlink.our_routes(link.index(), table)?);
         Ok(Self {
-            netlink: Netlink::open()?,
+            netlink,
             link,
             table,
             always,
-            present: BTreeSet::new(),
+            is_left: !present.is_empty(),
+            present,
             seen: restored.load(Ordering::Acquire),
             restored,
         })
@@ -157,6 +162,10 @@ impl BirdTable {
 
 impl Announcer for BirdTable {
     fn announce(&mut self, wanted: &Announcement) -> Result<Changed, AnnounceError> {
+        self.is_left &= wanted.standing == Standing::Withdrawn;
+        if self.is_left {
+            return Ok(Changed::default());
+        }
         let restored = self.restored.load(Ordering::Acquire);
         let wanted = routes(&self.always, wanted);
         let (mut added, removed) = difference(&self.present, &wanted);

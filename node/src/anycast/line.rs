@@ -1,21 +1,17 @@
 //! The line between the server and the watch beside BIRD: the beats one way, "your link is down" the other, as to the parent.
 //!
-//! It is a Unix socket with an abstract name. Such names belong to the network namespace, as the TUN device does after which it is
-//! called: so two containers of a pod share it without a folder in common. The watch listens and the server connects, so
-//! either may be started first, and again. Messages keep their bounds (`SOCK_SEQPACKET`).
-//!
-//! An abstract name has no owner and no mode, so each end asks the kernel who the other is: a stranger at the server's
-//! place could beat for a dead one, and one at the watch's could have the link restored again and again.
+//! It is a [local socket](crate::io::local) that is called after the TUN device. The watch listens and the server connects, so either may be
+//! started first, and again. A stranger at the server's place could beat for a dead one, and one at the watch's could have the link restored
+//! again and again.
 
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::path::PathBuf;
 
-use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::geteuid;
-use socket2::{Domain, SockAddr, Socket, Type};
+use socket2::{SockAddr, Socket};
 
 use super::parent::{FAREWELL, LINK_IS_DOWN};
+use crate::io::local::{self, is_trusted, peer};
 
 /// Servers that wait to be heard; there is one at a time.
 const BACKLOG: i32 = 4;
@@ -191,24 +187,13 @@ impl AsFd for FromServer {
 }
 
 fn open() -> io::Result<Socket> {
-    let socket = Socket::new(Domain::UNIX, Type::SEQPACKET, None)?;
+    let socket = local::open()?;
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
 fn address(device: &str) -> io::Result<SockAddr> {
-    SockAddr::unix(PathBuf::from(format!("\0{}", name(device))))
-}
-
-/// User and process at the other end, as they were when it connected or began to listen.
-fn peer(socket: &Socket) -> io::Result<(u32, i32)> {
-    let peer = getsockopt(socket, PeerCredentials)?;
-    Ok((peer.uid(), peer.pid()))
-}
-
-/// Whether a user may be at the other end.
-fn is_trusted(uid: u32, own: u32) -> bool {
-    uid == 0 || uid == own
+    local::address(&name(device))
 }
 
 #[cfg(test)]

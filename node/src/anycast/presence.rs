@@ -134,6 +134,12 @@ impl Presence {
             .map_or_else(Default::default, Heartbeat::restored)
     }
 
+    /// What is announced now stays so for as long as the device is there, also when this is dropped.
+    pub fn leave_standing(&self) {
+        self.wishes.wish().over = true;
+        self.wishes.changed.notify_all();
+    }
+
     /// Withdraws everything and waits until the kernel has it so; the node serves on. Blocks.
     pub fn withdraw(&self) {
         self.set_standing(Standing::Withdrawn);
@@ -152,9 +158,10 @@ impl Presence {
 
 impl Drop for Presence {
     fn drop(&mut self) {
-        self.withdraw();
-        self.wishes.wish().over = true;
-        self.wishes.changed.notify_all();
+        if !self.wishes.wish().over {
+            self.withdraw();
+            self.leave_standing();
+        }
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }

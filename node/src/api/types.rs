@@ -334,6 +334,10 @@ pub struct FastPathStatus {
     pub packets: u64,
     /// How many in a hundred of all subscribers' packets these are.
     pub percent: u64,
+    /// For how long it would go on if the process ended now.
+    pub linger_s: u64,
+    /// The same for people, or why it would not; empty where it is not meant to.
+    pub keeper: String,
 }
 
 /// How many there are in a state.

@@ -14,6 +14,7 @@ mod human;
 mod import;
 mod in_turn;
 mod init;
+mod keeper;
 mod kubernetes;
 mod output;
 mod owner;
@@ -87,6 +88,11 @@ enum Command {
     /// Serve behind an address that several nodes share
     #[command(subcommand)]
     Anycast(AnycastCommand),
+    /// Keep the fast path at work while the node's process is gone
+    ///
+    /// The package has a service for it, and a node that runs by hand starts its own. Beside a container run it in another one, with the same
+    /// network and user.
+    Keeper(keeper::KeeperArgs),
     /// Show how the node is
     Status {
         /// Show every counter and limit too
@@ -335,6 +341,7 @@ pub fn main() -> ExitCode {
         Some(Command::Anycast(AnycastCommand::BirdConfig { config, log, output })) => {
             anycast::bird_config(&config, log, output.as_deref())
         }
+        Some(Command::Keeper(args)) => keeper::run(&args),
         Some(Command::Call(args)) => call::run(args),
         Some(Command::Anycast(AnycastCommand::Watch { config })) => anycast::watch(&config),
         Some(Command::Status { counters, node, json }) => status::status(&node, counters, json),

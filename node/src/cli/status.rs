@@ -58,6 +58,9 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
             false => format!("{}: ", fast.interfaces.join(", ")),
         };
         output.line(format_args!("fast path  {interfaces}{}", fast.text))?;
+        if !fast.keeper.is_empty() {
+            output.line(format_args!("keeper     {}", fast.keeper))?;
+        }
     }
     output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
     output.line(format_args!("sessions   {}", states(&report.sessions)))?;

@@ -101,6 +101,7 @@ fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     d.debug("tun.enabled", &old.tun.enabled, &new.tun.enabled);
     d.plain("tun.offload", &old.tun.offload, &new.tun.offload);
     d.plain("tun.conntrack", &old.tun.conntrack, &new.tun.conntrack);
+    d.plain("tun.linger", &old.tun.linger.as_secs(), &new.tun.linger.as_secs());
     d.shown(
         "tun.fast_path",
         &old.tun.fast_path,

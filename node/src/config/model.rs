@@ -154,6 +154,8 @@ pub struct TunConfig {
     pub conntrack: bool,
     /// Interfaces between which the kernel forwards what it can by itself. `None`: those that it finds; empty: it forwards nothing.
     pub fast_path: Option<Vec<String>>,
+    /// For how long it goes on without the process.
+    pub linger: Duration,
 }
 
 /// Whether the TUN interface is opened.

@@ -164,6 +164,9 @@ fn tun(mut s: Section<'_>) -> TunConfig {
         offload: s.value("offload", defaults.offload),
         conntrack: s.value("conntrack", defaults.conntrack),
         fast_path: fast_path(&mut s),
+        linger: s
+            .number("linger", 0..=600)
+            .map_or(defaults.linger, Duration::from_secs),
     };
     s.finish();
     config
@@ -408,6 +411,7 @@ impl Default for TunConfig {
             offload: true,
             conntrack: true,
             fast_path: None,
+            linger: Duration::from_secs(60),
         }
     }
 }

@@ -12,7 +12,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
-use super::fast::{FastError, FastPath, Place};
+use super::fast::{FastError, FastPath, Place, Succession};
 use super::inbound::Inbound;
 use super::mailbox::{self, Mailbox, Outgoing, Remote};
 use super::passage::{Entrance, Passage};
@@ -203,7 +203,7 @@ impl Dataplane {
 
     /// Has the kernel forward what it can, between these interfaces, or those that it finds if none is named; where it cannot, everything goes
     /// by the packet threads. To be asked for before the first [`Self::update`].
-    pub fn start_fast_path(&self, interfaces: &[String], tun: &str) {
+    pub fn start_fast_path(&self, interfaces: &[String], tun: &str, succession: Succession) {
         let inner = &self.inner;
         let (until, tap) = (inner.forward_until_ms.clone(), inner.tap.clone());
         let place = Place {
@@ -211,7 +211,7 @@ impl Dataplane {
             tun,
             listen: self.addresses(),
         };
-        let started = FastPath::start(place, until, tap);
+        let started = FastPath::start(place, until, tap, succession);
         match &started {
             Err(why) if interfaces.is_empty() => tracing::info!("fast path: off: {why}"),
             Err(why) => tracing::warn!("fast path: off: {why}"),
@@ -223,6 +223,11 @@ impl Dataplane {
     /// The kernel's share of the work, or why it has none; `None` if none was asked for.
     pub fn fast_path(&self) -> Option<&Result<FastPath, FastError>> {
         self.inner.fast.get()
+    }
+
+    /// The same for whoever does not care why there is none.
+    pub fn fast(&self) -> Option<&FastPath> {
+        self.fast_path()?.as_ref().ok()
     }
 
     /// Where an operator's trace gets subscribers' packets.
@@ -262,7 +267,7 @@ impl Dataplane {
                 "counters are made for all shards"
             );
         }
-        if let Some(Ok(fast)) = self.inner.fast.get() {
+        if let Some(fast) = self.fast() {
             fast.update(update.clone());
         }
         let (last, others) = self.inner.links.split_last().ok_or(SendError::Ended)?;
@@ -350,7 +355,15 @@ impl Dataplane {
     /// may be moved at any time; before it is first set there is no end.
     pub fn set_forward_until(&self, until: Duration) {
         let until = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
-        self.inner.forward_until_ms.store(until, Ordering::Relaxed);
+        let before = self.inner.forward_until_ms.swap(until, Ordering::Relaxed);
+        if let Some(fast) = self.fast().filter(|_| until < before) {
+            fast.renew();
+        }
+    }
+
+    /// Whether there is no such end, as for a node that is alone.
+    pub fn forwards_for_ever(&self) -> bool {
+        self.inner.forward_until_ms.load(Ordering::Relaxed) == u64::MAX
     }
 
     /// Until `until` (time since boot) the forwarding table has all that the cluster's has: who calls an address that no session has is told

@@ -50,17 +50,24 @@ impl WishBox {
 }
 
 impl KernelRoutes {
-    /// Of the device, which has the routes `present` already. `restored` counts up whenever its link was set up again.
+    /// Of the device, which has the routes `device` already, and maybe those of the process before.
+    /// `restored` counts up whenever its link was set up again.
     ///
     /// # Errors
     /// No netlink socket, or no thread.
-    pub fn start(link: &TunLink, present: BTreeSet<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
+    pub fn start(link: &TunLink, device: BTreeSet<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
+        let mut netlink = Netlink::open()?;
+        let left = netlink
+            .our_routes(link.index(), MAIN)?
+            .into_iter()
+            .map(|(to, _)| to);
+        let present: BTreeSet<IpNet> = device.iter().copied().chain(left).collect();
         let wishes = Arc::new(WishBox::default());
         wishes.wish().networks.clone_from(&present);
         let mut keeper = Keeper {
-            netlink: Netlink::open()?,
+            netlink,
             interface: link.index(),
-            device: present.clone(),
+            device,
             present,
             failed: BTreeSet::new(),
         };

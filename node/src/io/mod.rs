@@ -22,7 +22,9 @@ pub mod handle;
 pub mod host;
 pub mod inbound;
 pub mod kernel_routes;
+pub mod local;
 pub mod mailbox;
+pub mod memory;
 pub mod netlink;
 mod own_address;
 pub mod passage;
@@ -46,7 +48,7 @@ pub use kernel_routes::KernelRoutes;
 pub use passage::{Entrance, NotPassed, Passage};
 pub use pulse::{Pulse, Pulses};
 pub use socket::{SocketError, SocketGroup};
-pub use tun::{Tun, TunConfig, TunError, TunLink};
+pub use tun::{LeftTun, Tun, TunConfig, TunError, TunLink};
 
 /// The largest datagram, octets of UDP payload, that is received or sent. Jumbo frames fit.
 pub const MAX_DATAGRAM: usize = 9216;

@@ -11,6 +11,7 @@ mod ipsec;
 mod links;
 mod lookup;
 mod neighbours;
+mod rules;
 mod untracked;
 
 use std::io::{self, Read, Write};

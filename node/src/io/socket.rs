@@ -1,12 +1,13 @@
 //! The UDP sockets (RFC 2661 §8.1): one SO_REUSEPORT group a listening address, one socket a shard.
 //!
 //! Whoever sets SO_REUSEPORT joins a group in silence, a second daemon too. So a plain bind without it comes first: it
-//! fails if anybody has the port.
+//! fails if anybody has the port. Sockets that the process before has left are taken as they are, so the port is never closed.
 
 use std::cell::Cell;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use libc::c_int;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -15,6 +16,11 @@ use super::steering;
 
 /// What a socket's queues are asked to hold, octets: some ten milliseconds at 4 Gb/s.
 const BUFFER: usize = 4 << 20;
+
+/// Messages that are thrown away from one socket, or packets from one TUN queue, after a stall or a restart. More than a socket's queue holds: the
+/// kernel counts an empty datagram as more than 600 octets, and doubles [`BUFFER`]. A TUN queue has 500 packets. So only what comes in during the
+/// clearing gets beyond it, and a flood holds the thread for some ten milliseconds.
+pub(super) const BACKLOG_LIMIT: u64 = 16_384;
 
 /// Why the sockets could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -94,19 +100,29 @@ impl SocketGroup {
     /// # Errors
     /// The first that went wrong; nothing stays open.
     pub fn open(listen: &[SocketAddr], shards: usize) -> Result<Self, SocketError> {
+        Self::adopt(listen, shards, Vec::new())
+    }
+
+    /// The same with the [`Self::descriptors`] that the process before has left, as far as they reach. What waits in them is thrown away.
+    ///
+    /// # Errors
+    /// The first that went wrong.
+    pub fn adopt(listen: &[SocketAddr], shards: usize, left: Vec<File>) -> Result<Self, SocketError> {
+        left.iter().for_each(throw_away_backlog);
+        let mut left: Vec<Socket> = left.into_iter().map(|file| OwnedFd::from(file).into()).collect();
         let mut addresses = Vec::with_capacity(listen.len());
         for address in listen {
             if addresses.contains(address) {
                 return Err(SocketError::Twice { address: *address });
             }
-            addresses.push(probe(*address)?);
+            let is_ours = first_at(&left, *address).is_some();
+            addresses.push(if is_ours { *address } else { probe(*address)? });
         }
         let mut by_shard: Vec<Vec<ShardSocket>> = (0..shards).map(|_| Vec::new()).collect();
         let mut refused = None;
         for address in &addresses {
             for (shard, sockets) in by_shard.iter_mut().enumerate() {
-                let socket = open(*address, true)?;
-                bind(&socket, *address)?;
+                let socket = next_of_group(&mut left, *address)?;
                 if shard == 0 {
                     steer(&socket, *address, shards)?;
                 }
@@ -114,8 +130,8 @@ impl SocketGroup {
                 refused = refused.or(set_option(&socket, libc::SOL_UDP, libc::UDP_GRO, 1).err());
                 sockets.push(ShardSocket {
                     address: *address,
+                    dropped: Cell::new(dropped_so_far(&socket)),
                     socket,
-                    dropped: Cell::new(0),
                 });
             }
         }
@@ -138,10 +154,65 @@ impl SocketGroup {
         self.by_shard.len()
     }
 
+    /// All sockets, in the order in which they have joined their groups: the kernel steers by it.
+    pub fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.by_shard.iter().flatten().map(AsFd::as_fd)
+    }
+
     /// The sockets of each shard, one a listening address.
     pub(crate) fn into_shards(self) -> Vec<Vec<ShardSocket>> {
         self.by_shard
     }
+}
+
+/// Of a socket or a TUN queue that nobody has read for a while. LACs repeat what matters to them, and user data is better lost than that late.
+pub(super) fn throw_away_backlog(mut queue: &File) {
+    // What has no room here is gone too.
+    let mut beginning = [0; 64];
+    for _ in 0..BACKLOG_LIMIT {
+        if queue.read(&mut beginning).is_err() {
+            return;
+        }
+    }
+}
+
+fn first_at(sockets: &[Socket], address: SocketAddr) -> Option<usize> {
+    let bound = |socket: &Socket| socket.local_addr().ok()?.as_socket();
+    sockets.iter().position(|socket| bound(socket) == Some(address))
+}
+
+fn next_of_group(left: &mut Vec<Socket>, address: SocketAddr) -> Result<Socket, SocketError> {
+    let Some(at) = first_at(left, address) else {
+        let socket = open(address, true)?;
+        return bind(&socket, address).map(|()| socket);
+    };
+    // Another release may have made it.
+    set_options(&left[at], address.is_ipv6()).map_err(|source| SocketError::Io {
+        address,
+        step: "socket options",
+        source,
+    })?;
+    Ok(left.remove(at))
+}
+
+/// Messages for which a socket had no room before it was ours.
+fn dropped_so_far(socket: &Socket) -> u32 {
+    let mut figures = [0u32; libc::SK_MEMINFO_DROPS as usize + 1];
+    let (at, mut length) = (
+        figures.as_mut_ptr().cast(),
+        size_of_val(&figures) as libc::socklen_t,
+    );
+    // SAFETY: the kernel writes no more than `length` octets, and none if it refuses.
+    unsafe {
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_SOCKET,
+            libc::SO_MEMINFO,
+            at,
+            &raw mut length,
+        )
+    };
+    figures[libc::SK_MEMINFO_DROPS as usize]
 }
 
 /// Binds for a moment without SO_REUSEPORT; returns the address with its port.

@@ -1,7 +1,7 @@
 //! The TUN device: one queue a shard, an address of our own, the routes of the subscribers' pool.
 //!
-//! The device is not persistent: when the process dies the kernel removes it, its address and its routes with it. It is
-//! configured by ioctl(2), which answers at once, but for further addresses, which take netlink.
+//! The device is not persistent: when the process dies the kernel removes it, its address and its routes with it, unless a
+//! [keeper](crate::keeper) has one of its queues. It is configured by ioctl(2), which answers at once, but for further addresses, which take netlink.
 //!
 //! It also carries the anycast addresses that LACs dial, so the kernel takes these away with a dead process as well.
 
@@ -13,7 +13,7 @@ use std::ffi::c_char;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
@@ -22,6 +22,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::netlink::{Netlink, Route};
 use super::own_address::Accepted;
+use super::socket::throw_away_backlog;
 
 pub use offload::Offload;
 pub(crate) use queue::TunQueue;
@@ -117,6 +118,15 @@ pub struct Tun {
     accepted: Accepted,
 }
 
+/// A device that the process before has left, with the same name, addresses and offload.
+#[derive(Debug)]
+pub struct LeftTun {
+    /// Its [`Tun::descriptor`].
+    pub queue: File,
+    /// The routes that it was given.
+    pub routes: Vec<IpNet>,
+}
+
 /// The device as an interface of the host. It does not keep the device alive.
 #[derive(Clone, Debug)]
 pub struct TunLink {
@@ -130,6 +140,28 @@ impl Tun {
     /// # Errors
     /// The first that went wrong; the device is gone again then.
     pub fn open(config: &TunConfig, queues: usize) -> Result<Self, TunError> {
+        Self::make(config, queues, None)
+    }
+
+    /// The same of a device that is there. Routes that stay are never missing; what waits in it is thrown away.
+    ///
+    /// # Errors
+    /// The first that went wrong.
+    pub fn adopt(config: &TunConfig, queues: usize, left: LeftTun) -> Result<Self, TunError> {
+        throw_away_backlog(&left.queue);
+        let tun = Self::make(config, queues, Some(left.queue.into()))?;
+        let stays = |to: &IpNet| match to {
+            IpNet::V4(to) => config.routes.contains(to),
+            IpNet::V6(to) => config.routes6.contains(to),
+        };
+        for to in left.routes.into_iter().filter(|to| !stays(to)) {
+            tun.link.change_route(to, Netlink::remove_route)?;
+        }
+        Ok(tun)
+    }
+
+    fn make(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Result<Self, TunError> {
+        let is_there = first.is_some();
         let name = || config.name.clone();
         if config.name.is_empty()
             || config.name.len() >= libc::IFNAMSIZ
@@ -146,7 +178,7 @@ impl Tun {
                 what: "the MTU is between 68 and 9000",
             });
         }
-        let queues = open_queues(config, queues)?;
+        let queues = open_queues(config, queues, first)?;
         let index = nix::net::if_::if_nametoindex(config.name.as_str()).map_err(|error| TunError::Io {
             name: name(),
             step: "its index",
@@ -156,7 +188,7 @@ impl Tun {
             config: config.clone(),
             index,
         };
-        link.configure(false)?;
+        link.configure(is_there)?;
         Ok(Self {
             queues,
             link,
@@ -172,6 +204,11 @@ impl Tun {
     /// The device as an interface.
     pub fn link(&self) -> &TunLink {
         &self.link
+    }
+
+    /// Its first queue: whoever has it keeps the device there.
+    pub fn descriptor(&self) -> BorrowedFd<'_> {
+        self.queues[0].as_fd()
     }
 
     /// The descriptors of a device without offload: a packet a read, a packet a write.
@@ -235,22 +272,28 @@ impl TunLink {
 
     /// One that is there is left as it is.
     fn add_routes6(&self) -> Result<(), TunError> {
-        for to in self.config.routes6.iter().copied().map(IpNet::V6) {
-            let route = Route {
-                to,
-                interface: self.index,
-                table: u32::from(libc::RT_TABLE_MAIN),
-                protocol: libc::RTPROT_BOOT,
-                metric: IPV6_METRIC,
-            };
-            let added = Netlink::open().and_then(|mut netlink| netlink.add_route(&route));
-            added.map_err(|source| TunError::Route {
-                name: self.config.name.clone(),
-                route: to,
-                source,
-            })?;
-        }
-        Ok(())
+        let mut routes = self.config.routes6.iter();
+        routes.try_for_each(|to| self.change_route((*to).into(), Netlink::add_route))
+    }
+
+    fn change_route(
+        &self,
+        to: IpNet,
+        change: fn(&mut Netlink, &Route) -> io::Result<()>,
+    ) -> Result<(), TunError> {
+        let route = Route {
+            to,
+            interface: self.index,
+            table: u32::from(libc::RT_TABLE_MAIN),
+            protocol: libc::RTPROT_BOOT,
+            metric: if to.addr().is_ipv6() { IPV6_METRIC } else { 0 },
+        };
+        let changed = Netlink::open().and_then(|mut netlink| change(&mut netlink, &route));
+        changed.map_err(|source| TunError::Route {
+            name: self.config.name.clone(),
+            route: to,
+            source,
+        })
     }
 
     fn add_anycast(&self) -> io::Result<()> {
@@ -265,11 +308,11 @@ impl TunLink {
     }
 }
 
-/// The first queue makes the device. It must not exist yet: a second daemon would else get queues of the first one's
+/// The first queue, unless it is given, makes the device. It must not exist yet: a second daemon would else get queues of the first one's
 /// device, in silence.
-fn open_queues(config: &TunConfig, queues: usize) -> Result<Vec<TunQueue>, TunError> {
+fn open_queues(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Result<Vec<TunQueue>, TunError> {
     let mut header = config.offload;
-    let mut first = attach(config, header, true);
+    let mut first = first.map_or_else(|| attach(config, header, true), Ok);
     if header
         && matches!(&first, Err(TunError::Io { source, .. }) if source.raw_os_error() == Some(libc::EINVAL))
     {

@@ -26,6 +26,7 @@ use crate::api::{
 };
 use crate::history::History;
 use crate::io::{Pulses, clock};
+use crate::keeper::Deposit;
 use crate::logging::{Escaped, LogControl};
 use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::{Counter, Limit};
@@ -51,6 +52,8 @@ pub struct Process {
     pub filters: ArcSwap<Filters>,
     /// Traffic counters as last written.
     pub checkpoint: Arc<Checkpoint>,
+    /// What the keeper has of this process; `None`: nothing is to outlive it.
+    pub deposit: Option<Arc<Deposit>>,
     /// What became of calls.
     pub history: History,
     /// Whether the threads that matter get on.
@@ -224,7 +227,7 @@ impl Backend for NodeBackend {
                 .collect(),
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
-            fast_path: fast_path::tell(&shared.dataplane),
+            fast_path: fast_path::tell(&shared.dataplane, self.process.deposit.as_deref()),
             tun: TunStatus {
                 name: config.tun.name.clone(),
                 up: self.process.has_tun,

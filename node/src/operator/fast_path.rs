@@ -2,9 +2,10 @@
 
 use crate::api::FastPathStatus;
 use crate::io::Dataplane;
+use crate::keeper::{Deposit, Prospect};
 
 /// Nothing where nobody wants one.
-pub fn tell(dataplane: &Dataplane) -> Option<FastPathStatus> {
+pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPathStatus> {
     let off = |why: String| FastPathStatus {
         text: format!("off: {why}"),
         ..FastPathStatus::default()
@@ -27,7 +28,13 @@ pub fn tell(dataplane: &Dataplane) -> Option<FastPathStatus> {
         (true, None) => format!("{percent}% of packets, {sessions} sessions"),
         (true, Some(why)) => format!("{percent}% of packets, {sessions} sessions; more were possible: {why}"),
     };
+    let prospect = deposit.map(Deposit::prospect).unwrap_or_default();
     Some(FastPathStatus {
+        keeper: prospect.to_string(),
+        linger_s: match prospect {
+            Prospect::GoesOn(time) => time.as_secs(),
+            Prospect::Idle | Prospect::Ends(_) => 0,
+        },
         interfaces: standing.cards,
         on,
         text,

@@ -1,7 +1,7 @@
 //! Puts a node together, runs it and stops it.
 //!
 //! ```text
-//!   open log and table -> TUN, sockets -> packet threads -> table's thread -> Take -> Arbiters -> operator's socket
+//!   open log and table -> TUN, sockets -> packet threads -> table's thread -> Take -> fast path taken over -> Arbiters -> operator's socket
 //! ```
 //!
 //! The forwarding tables are filled from the session table before anything else runs. So after a restart data flows again before the first
@@ -9,6 +9,7 @@
 
 mod beginning;
 mod data_folder;
+mod device;
 mod front;
 mod join;
 mod ownership;
@@ -43,9 +44,7 @@ use crate::operator::{
 };
 use crate::watchers::own_files::Seen;
 use crate::watchers::ways::Device;
-use crate::watchers::{
-    announce, certificate, disk_space, path_mtu, protect, removed, serving, too_early, ways,
-};
+use crate::watchers::{announce, certificate, disk_space, path_mtu, removed, serving, too_early, ways};
 
 /// Runs a node until it is told to stop. `leash` leads to the parent process, if there is one.
 ///
@@ -99,6 +98,7 @@ pub fn run(
             Arc::new(courier),
         ));
         let mut watchers = watch(&node);
+        watchers.extend(node.protecting.take());
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
         let watched = Arc::new(Watched::new(shared.clone(), process.clone()));
         front.hand_over(watched.clone());
@@ -146,7 +146,6 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
             process.outlook.clone(),
         )),
         tokio::spawn(path_mtu::keep(common())),
-        tokio::spawn(protect::keep(common(), process.outlook.clone())),
         tokio::spawn(disk_space::keep(
             process.space.clone(),
             folder,

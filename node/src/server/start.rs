@@ -1,6 +1,5 @@
 //! Starts a node from its configuration.
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -14,6 +13,7 @@ use holdfast_cluster::replica::{Lineage, Replica, ReplicaConfig, ReplicaError, i
 use tokio::sync::mpsc;
 
 use super::data_folder::Memory;
+use super::device::{self, is_tried_out, open_tun, pass_over, start_presence, start_routes, tun_text};
 use super::front::Front;
 use super::ownership::{self, TakeError};
 use super::{beginning, data_folder, join, shards};
@@ -31,9 +31,9 @@ use crate::io::netlink::Untracked;
 use crate::io::radius::Radius;
 use crate::io::supervisor::is_supervised;
 use crate::io::{
-    Dataplane, Inbound, KernelRoutes, Passage, Pulses, SocketError, SocketGroup, Tun, TunConfig, TunError,
-    clock, host, inbound,
+    Dataplane, Inbound, Passage, Pulses, SocketError, SocketGroup, Tun, TunError, clock, inbound,
 };
+use crate::keeper::{Call, Claim, Deposit, Own};
 use crate::lns::admission::Admission;
 use crate::lns::ipv6::dhcp6::Duid;
 use crate::members::{Members, PeersTransport};
@@ -50,12 +50,7 @@ use crate::table::handle::{self, TableHandle};
 use crate::table::passage::ToOwner;
 use crate::table::reach::{PoolNetworks, Reach};
 use crate::table::thread::TableThread;
-
-/// How long a TUN device that is busy is waited for.
-const TUN_PATIENCE: Duration = Duration::from_secs(5);
-
-/// How often it is looked at meanwhile.
-const TUN_RETRY: Duration = Duration::from_millis(20);
+use crate::watchers::protect;
 
 /// Why the node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -84,6 +79,9 @@ pub enum StartError {
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
+    /// No descriptors or no memory for what is to outlive the process.
+    #[error("cannot prepare for the keeper: {0} (with [tun] linger = 0 the node does without)")]
+    Keeper(std::io::Error),
     /// What this node has otherwise than the cluster.
     #[error("this node must not join the others: {0}")]
     Disagrees(String),
@@ -106,6 +104,8 @@ pub struct Node {
     pub(super) coa: Vec<CoaSocket>,
     /// Where it is asked how it is.
     pub(super) front: Arc<Front>,
+    /// The one watcher that runs before the node is ready, until it joins the others.
+    pub(super) protecting: Option<tokio::task::JoinHandle<()>>,
     _untracked: Option<Untracked>,
 }
 
@@ -124,16 +124,20 @@ impl Node {
         let boot = rand::random();
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
         let (senders, receivers) = inbound::channels(count);
+        let call = (!is_tried_out(&config)).then(Call::place).unwrap_or_default();
         let log = DiskLog::open(&config.node.data_dir)?;
         let front = Arc::new(Front::open(&config, &metrics).await?);
         let entering = enter_cluster(&config, boot, log, &table, &senders, &metrics, &front);
         let (replica, members) = front.during(entering).await?;
+        let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
+        let mut claim = call.claim(&config, device::lingers(&config), is_alone);
         // The device first: it carries the anycast address that a socket may be bound to. So whoever hears an address
         // also has it, which an IP_FREEBIND socket would not show.
-        let tun = open_tun(&config, count)?;
+        let tun = open_tun(&config, count, claim.tun.take())?;
         front.open_on_tun(&config).await?;
         let untracked = pass_over(&config, tun.is_ok());
-        let sockets = SocketGroup::open(&config.node.listen, count)?;
+        let sockets = SocketGroup::adopt(&config.node.listen, count, std::mem::take(&mut claim.sockets))?;
+        let own = what_to_leave(&config, &sockets, tun.as_ref().ok(), &mut claim);
         let coa = CoaSocket::open(&config.coa.listen)?;
         let pulses = Arc::new(Pulses::default());
         let presence = start_presence(&config, tun.as_ref().ok(), leash, &pulses)?;
@@ -145,12 +149,14 @@ impl Node {
             .map(|members| Arc::new(ToOwner::new(table.clone(), members)) as Arc<dyn Passage>);
         let dataplane = Dataplane::start(gateway, sockets, tun.ok(), senders, passage, &pulses)?;
         let dataplane = Arc::new(dataplane);
-        start_fast_path(&config, has_tun, &dataplane);
         watch_packet_threads(&dataplane, stop.clone());
         if let Some(members) = &members {
             // Not before this process has followed the group.
             dataplane.set_forward_until(Duration::ZERO);
             members.open(dataplane.entrance());
+        }
+        if let Some(named) = device::fast_interfaces(&config).filter(|_| has_tun) {
+            dataplane.start_fast_path(named, &config.tun.name, std::mem::take(&mut claim.succession));
         }
         let directory = Arc::new(Directory::new(count));
         let admission = Arc::new(Mutex::new(Admission::new(
@@ -173,7 +179,12 @@ impl Node {
             Reach::new(PoolNetworks::of(&config), routes, presence.is_some()),
             Combinations::new(filters.clone(), metrics.clone()),
         );
+        if let Some(own) = &own {
+            forwarding.count_in(own.ledger.clone(), metrics.clone());
+        }
         forwarding.rebuild(replica.table());
+        let deposit = own.map(|own| Deposit::start(own, claim, dataplane.clone()));
+        let deposit = deposit.transpose().map_err(StartError::Keeper)?;
         if members.is_none() {
             dataplane.set_knows_until(Duration::MAX);
         }
@@ -202,6 +213,10 @@ impl Node {
             members,
             metrics: metrics.clone(),
         };
+        let outlook = Arc::default();
+        let protecting = protect::start(common.clone(), Arc::clone(&outlook)).await;
+        // Before any actor can change the table, and before the counters are read.
+        front.during(take_over(deposit.clone())).await?;
         let checkpoint = Arc::new(Checkpoint::load(common.clone()));
         let process = Arc::new(Process {
             started: clock::since_boot(),
@@ -212,7 +227,8 @@ impl Node {
             checkpoint,
             pulses: pulses.clone(),
             space: Arc::default(),
-            outlook: Arc::default(),
+            outlook,
+            deposit,
             is_supervised: is_tried_out(&config) || is_supervised(),
             fault_injection: std::env::var_os("HOLDFAST_FAULT_INJECTION").is_some(),
         });
@@ -248,47 +264,36 @@ impl Node {
             presence,
             coa,
             front,
+            protecting: Some(protecting),
             _untracked: untracked,
         })
     }
 }
 
-/// Unless nobody can dial in from elsewhere, or it is not wanted.
-fn start_fast_path(config: &Config, has_tun: bool, dataplane: &Dataplane) {
-    let named = match &config.tun.fast_path {
-        None if is_tried_out(config) => return,
-        Some(named) if named.is_empty() => return,
-        named => named.as_deref().unwrap_or_default(),
-    };
-    if has_tun {
-        dataplane.start_fast_path(named, &config.tun.name);
+/// `None`: nothing outlives this process, and so nothing of the one before goes on.
+fn what_to_leave(
+    config: &Config,
+    sockets: &SocketGroup,
+    tun: Option<&Tun>,
+    claim: &mut Claim,
+) -> Option<Own> {
+    let own = tun.filter(|_| device::lingers(config)).and_then(|tun| {
+        let own = Own::new(config, sockets, tun);
+        own.inspect_err(|error| tracing::warn!("keeper: the fast path ends with this process: {error}"))
+            .ok()
+    });
+    if own.is_none() {
+        std::mem::take(claim).give_up();
     }
+    own
 }
 
-/// Has connection tracking pass over subscribers and LACs, where it is to.
-fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
-    if config.tun.conntrack || !has_tun {
-        return None;
-    }
-    let mut ports: Vec<u16> = config.node.listen.iter().map(SocketAddr::port).collect();
-    ports.sort_unstable();
-    ports.dedup();
-    let made = Untracked::make(&config.tun.name, &ports);
-    made.inspect_err(|error| {
-        tracing::error!(
-            "the kernel's connection tracking sees subscribers' packets ([tun] conntrack), and a firewall may drop them: nf_tables: {error}"
-        );
-    })
-    .ok()
-}
-
-/// Nobody dials in from elsewhere.
-fn is_tried_out(config: &Config) -> bool {
-    config
-        .node
-        .listen
-        .iter()
-        .all(|address| address.ip().is_loopback())
+async fn take_over(deposit: Option<Arc<Deposit>>) -> Result<(), StartError> {
+    let Some(deposit) = deposit else { return Ok(()) };
+    let taken = tokio::task::spawn_blocking(move || deposit.take_over()).await;
+    taken
+        .unwrap_or_else(|panic| Err(panic.into()))
+        .map_err(StartError::Keeper)
 }
 
 /// Has this process own what its node owned. Gives its incarnation.
@@ -428,103 +433,6 @@ fn open_table(
         "session table recovered"
     );
     Ok(replica)
-}
-
-/// The TUN device, or why there is none: a node without one takes no calls, unless it is told to.
-fn open_tun(config: &Config, queues: usize) -> Result<Result<Tun, String>, StartError> {
-    if config.tun.enabled == TunMode::Never {
-        return Ok(Err("switched off in the configuration".into()));
-    }
-    let wanted = TunConfig {
-        name: config.tun.name.clone(),
-        address: config.gateway(),
-        mtu: config.tun.mtu,
-        routes: config
-            .pools
-            .iter()
-            .flat_map(|pool| pool.prefixes.clone())
-            .collect(),
-        routes6: config.prefix_units().map(|(prefix, _)| prefix).collect(),
-        anycast: config
-            .anycast
-            .as_ref()
-            .map_or_else(Vec::new, |anycast| anycast.addresses.clone()),
-        offload: config.tun.offload,
-    };
-    match open_when_free(&wanted, queues) {
-        Ok(tun) => {
-            if !host::forwards_ipv4() {
-                tracing::warn!(
-                    "the kernel does not forward IPv4, so subscribers reach this host alone: sysctl net.ipv4.ip_forward=1"
-                );
-            }
-            if config.prefix_units().next().is_some() && !host::forwards_ipv6() {
-                tracing::warn!(
-                    "the kernel does not forward IPv6, so subscribers reach this host alone: \
-                     sysctl net.ipv6.conf.all.forwarding=1"
-                );
-            }
-            Ok(Ok(tun))
-        }
-        Err(error) if config.tun.enabled == TunMode::Always => Err(StartError::Tun(error)),
-        Err(error) if config.tun.enabled == TunMode::Optional => {
-            tracing::warn!(
-                "no user data is forwarded: {error}; control runs, and pings to the node's own address are answered"
-            );
-            Ok(Err(error.to_string()))
-        }
-        Err(error) => {
-            tracing::error!("this node takes no calls, for subscribers would get nowhere: {error}");
-            Ok(Err(error.to_string()))
-        }
-    }
-}
-
-/// A predecessor that was just killed has its device until the kernel has taken that down, which can take two seconds.
-fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
-    let deadline = clock::since_boot() + TUN_PATIENCE;
-    loop {
-        match Tun::open(wanted, queues) {
-            Err(TunError::Busy { .. }) if clock::since_boot() < deadline => std::thread::sleep(TUN_RETRY),
-            outcome => return outcome,
-        }
-    }
-}
-
-/// Beats and announcements, of a node behind an anycast address that has a device to carry it.
-fn start_presence(
-    config: &Config,
-    tun: Option<&Tun>,
-    leash: Option<Leash>,
-    pulses: &Arc<Pulses>,
-) -> Result<Option<Arc<Presence>>, StartError> {
-    let Some(tun) = tun else {
-        if config.anycast.is_some() {
-            tracing::warn!("without the TUN interface the anycast address is not announced");
-        }
-        return Ok(None);
-    };
-    Ok(Presence::start(config, tun.link(), leash, pulses)?.map(Arc::new))
-}
-
-/// Whoever routes to the device what comes and goes with sessions and reloads.
-fn start_routes(
-    config: &Config,
-    tun: Option<&Tun>,
-    presence: Option<&Presence>,
-) -> Result<Option<KernelRoutes>, StartError> {
-    let Some(tun) = tun else { return Ok(None) };
-    let present = config.networks().into_iter().collect();
-    let restored = presence.map_or_else(Default::default, Presence::restored);
-    Ok(Some(KernelRoutes::start(tun.link(), present, restored)?))
-}
-
-fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
-    match tun {
-        Ok(_) => format!("{} is up, MTU {}", config.tun.name, config.tun.mtu),
-        Err(why) if config.tun.enabled == TunMode::Auto => format!("no calls are taken: {why}"),
-        Err(why) => format!("no user data is forwarded: {why}"),
-    }
 }
 
 /// Has the node stopped when a packet thread panics. Its tunnels would stay mute; the next start, or another node, has them all.

@@ -32,9 +32,13 @@ impl Node {
         if let Some(members) = &self.shared.members {
             members.announce_stop();
         }
+        let deposit = self.process.deposit.clone();
+        let lingers = !matches!(why, Stop::Disconnect) && deposit.as_ref().is_some_and(|one| one.stands_in());
         // The routers first: what they still send meanwhile is served.
-        if let Some(presence) = self.presence.clone() {
-            let _ = tokio::task::spawn_blocking(move || presence.withdraw()).await;
+        match self.presence.clone() {
+            Some(presence) if lingers => presence.leave_standing(),
+            Some(presence) => drop(tokio::task::spawn_blocking(move || presence.withdraw()).await),
+            None => {}
         }
         if let Some(members) = self.shared.members.as_ref().filter(|_| keeps) {
             handover::leave(&self.shared, members).await;
@@ -78,6 +82,9 @@ impl Node {
         let _ = tokio::task::spawn_blocking(move || process.history.stop()).await;
         let dataplane = self.shared.dataplane.clone();
         let _ = tokio::task::spawn_blocking(move || dataplane.shutdown()).await;
+        if let Some(deposit) = deposit.filter(|_| !lingers) {
+            let _ = tokio::task::spawn_blocking(move || deposit.end()).await;
+        }
         code
     }
 

@@ -21,6 +21,7 @@ use crate::aaa::prefixes::{Pair, of_row};
 use crate::aaa::{Filters, Pools, Prefixes};
 use crate::anycast::Networks;
 use crate::config::Config;
+use crate::dataplane::ledger::Ledger;
 use crate::dataplane::rate::Limits;
 use crate::dataplane::sequence::SendSequence;
 use crate::dataplane::table::NO_FILTERS;
@@ -29,6 +30,7 @@ use crate::io::{Dataplane, clock};
 use crate::lns::admission::Admission;
 use crate::lns::repeats::PeerKey;
 use crate::lns::{ipv6, reason, rows};
+use crate::metrics::{Counter, Metrics};
 
 /// The rates of a session; most have none.
 fn limits(ppp: &PppRow) -> Limits {
@@ -57,6 +59,7 @@ pub struct Forwarding {
     config: Arc<ArcSwap<Config>>,
     paths: Paths,
     shards: usize,
+    ledger: Option<(Arc<Ledger>, Arc<Metrics>)>,
     /// What the routers and the kernel are told of.
     reach: Reach,
     combinations: Combinations,
@@ -91,6 +94,7 @@ impl Forwarding {
             paths: Paths::new(config.clone()),
             config,
             shards,
+            ledger: None,
             reach,
             combinations,
             name_servers: NameServers::default(),
@@ -99,6 +103,11 @@ impl Forwarding {
             numbered: [false; 256],
             sequenced: BTreeMap::new(),
         }
+    }
+
+    /// The counters of sessions that come from now on outlive this process.
+    pub fn count_in(&mut self, ledger: Arc<Ledger>, metrics: Arc<Metrics>) {
+        self.ledger = Some((ledger, metrics));
     }
 
     /// The tunnels that were established since this was last asked.
@@ -452,8 +461,14 @@ impl Forwarding {
     /// A session that this process sees for the first time. What is reserved may be used up, by another process or node, so ours
     /// would start behind it, in a block that is reserved by the row's next change.
     fn new_shared(&self, row: &SessionRow) -> Arc<SessionShared> {
-        let reserved = row.sequence_reserved;
-        Arc::new(SessionShared::new(self.shards, SendSequence::elsewhere(reserved)))
+        let sequence = SendSequence::elsewhere(row.sequence_reserved);
+        if let Some((ledger, metrics)) = &self.ledger {
+            match ledger.open(&row.acct_session_id) {
+                Some(account) => return Arc::new(SessionShared::in_ledger(account, sequence)),
+                None => metrics.count(Counter::LedgerFull),
+            }
+        }
+        Arc::new(SessionShared::new(self.shards, sequence))
     }
 
     /// The number of what the session is held to now; the packet threads are told what it means.

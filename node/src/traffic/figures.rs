@@ -7,6 +7,11 @@ use std::fmt::Write as _;
 
 use super::{Reports, Totals};
 
+/// Its name in the data folder.
+pub const FILE: &str = "counters";
+/// Another of the kind, with the totals as they were when forwarding ended after its process.
+pub const KEPT_FILE: &str = "counters-kept";
+
 /// First line of the file.
 const HEADER: &str = "holdfast counters 1";
 
@@ -45,6 +50,24 @@ impl Figures {
         }
         figures
     }
+}
+
+/// A file with these totals.
+pub fn to_text(all: &HashMap<String, Totals>) -> String {
+    let mut text = format!("{HEADER}\n");
+    all.iter()
+        .for_each(|(id, totals)| write_line(&mut text, &[id], *totals));
+    text
+}
+
+/// What several files say together. Totals only grow, so the higher one is the later one.
+pub fn highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -> HashMap<String, Totals> {
+    let mut all = files.next().unwrap_or_default();
+    for (id, totals) in files.flatten() {
+        let known = all.entry(id).or_default();
+        *known = known.highest(totals);
+    }
+    all
 }
 
 /// A line of a file: words, then the four totals.

@@ -16,6 +16,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ipnet::IpNet;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
 use super::ways::{Outlook, SpeakerSays};
@@ -53,8 +55,16 @@ struct Host {
     routers: BTreeSet<IpAddr>,
 }
 
-/// To be spawned; ends with its task.
-pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>) {
+/// Returns when the packet threads have been told for the first time; goes on in a task.
+pub async fn start(common: Common, outlook: Arc<ArcSwap<Outlook>>) -> JoinHandle<()> {
+    let (first, is_over) = oneshot::channel();
+    let task = tokio::spawn(keep(common, outlook, Some(first)));
+    // The sender is dropped.
+    let _ = is_over.await;
+    task
+}
+
+async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, mut first: Option<oneshot::Sender<()>>) {
     let (mut host, mut told, mut said) = (Host::default(), Wanted::default(), Vec::new());
     let mut is_failing = false;
     let mut ticks = tokio::time::interval(LOOK_INTERVAL);
@@ -96,6 +106,7 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>) {
                 return;
             }
         }
+        first.take();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Members tell a removed node once a second that it is no member any more, and it tells its operator.
+//! Members tell a removed node once a second that it is no member any more, and it tells its operator and ends the lease of its fast path.
 //!
 //! They have to, since the leader stops sending to a node that it removed, often before that node has heard of its removal.
 
@@ -27,6 +27,9 @@ pub async fn keep(common: Common) {
         let removed = members.is_removed(node);
         if removed && !was_removed {
             tracing::error!("{}", removed_text(node));
+        }
+        if let Some(fast) = common.dataplane.fast().filter(|_| removed != was_removed) {
+            fast.suspend(removed);
         }
         was_removed = removed;
         // Who hears no leader may know of old members only.

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use super::callers::Callers;
 use super::cards::{self, Exit};
+use super::hook::Hook;
 use super::kernel::{FastError, in_words};
 use super::ports::{Ports, index_of};
 use super::surroundings::Surroundings;
 use super::trial::{Asked, Trial};
 use super::{features, obstacles, probe};
 use crate::io::clock;
-use crate::io::netlink::{Link, Neighbour, Netlink};
+use crate::io::netlink::{Link, Netlink};
 
 /// How often is looked.
 const LOOK: Duration = Duration::from_secs(5);
@@ -29,7 +30,7 @@ const KEEP: Duration = Duration::from_secs(600);
 /// Looks in a row that find nothing out, after which all is closed.
 const BLIND_LOOKS: u32 = 3;
 /// Neighbours whom the kernel is told to ask at each look.
-const CONFIRMED_MAX: usize = 256;
+const CONFIRMED_MAX: usize = 4096;
 
 /// What the fast path does, in words.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -102,6 +103,26 @@ impl Follower {
 
     /// Looks once, and does what there is to do. `None`: the kernel was too busy to answer, so all stays as it is.
     pub fn look(&mut self, callers: &Callers) -> Option<Standing> {
+        let standing = self.settle(callers)?;
+        // Last, so that the first packet to meet our program finds its exit.
+        let refusing = self.ports.relieve();
+        self.detach(refusing);
+        Some(standing)
+    }
+
+    /// What holds the program to cards.
+    pub fn hooks(&self) -> Vec<Hook> {
+        let with_state = |hook: &Hook| Hook {
+            is_open: self
+                .cards
+                .get(&hook.card)
+                .is_some_and(|card| !card.exits.is_empty()),
+            ..hook.clone()
+        };
+        self.ports.hooks().map(with_state).collect()
+    }
+
+    fn settle(&mut self, callers: &Callers) -> Option<Standing> {
         if self.named.is_empty() && callers.subscribers.is_empty() {
             return Some(self.close_all("nobody has dialled in yet".to_owned()));
         }
@@ -125,7 +146,8 @@ impl Follower {
         }
         self.close(|card| !wanted.contains(&card));
         self.let_go(&around.links);
-        self.confirm(&around.neighbours);
+        self.confirm(&around);
+        self.ports.set_needs_tun(around.routes_by_interface);
         let open = self.cards.values().filter(|card| !card.exits.is_empty());
         let cards = open.map(|card| card.name.clone()).collect();
         Some(Standing { cards, why })
@@ -181,7 +203,7 @@ impl Follower {
 
     /// Why a card cannot be used, as far as is known without trying.
     fn unfit(&self, card: &Link) -> Option<String> {
-        let has_ours = self.ports.has(card.index);
+        let has_ours = self.ports.has(card.index) || self.ports.left_at(card.index).is_some();
         if card.program != 0 && !has_ours {
             return Some("another program sees its packets".to_owned());
         }
@@ -234,6 +256,9 @@ impl Follower {
             self.ports.hear(link.index, ears, address)?;
         }
         let card = self.cards.entry(link.index).or_default();
+        if self.ports.left_at(link.index).is_some_and(|hook| hook.is_open) {
+            card.trial = Trial::stood();
+        }
         card.name.clone_from(&link.name);
         card.wanted = clock::since_boot();
         card.looks = card.looks.saturating_add(1);
@@ -316,24 +341,28 @@ impl Follower {
             .filter(is_over)
             .map(|(index, _)| *index)
             .collect();
-        for index in over {
+        self.detach(over);
+    }
+
+    fn detach(&mut self, cards: Vec<u32>) {
+        for index in cards {
             let card = self.cards.remove(&index).unwrap_or_default();
             self.ports.close(card.exits);
             self.ports.detach(index);
         }
     }
 
-    /// The kernel sees no packet for neighbours to whom the fast path alone sends, so it would never ask whether they still have their address.
-    fn confirm(&self, neighbours: &[Neighbour]) {
+    /// The kernel sees no packet for neighbours to whom the fast path alone sends, so it would never ask whether they still have their address,
+    /// and would forget them a minute after it last had one.
+    fn confirm(&self, around: &Surroundings) {
         let exits = self.cards.values().flat_map(|card| &card.exits);
         let exits: BTreeSet<u32> = exits.map(|exit| exit.interface).collect();
-        let stale = neighbours
-            .iter()
-            .filter(|neighbour| neighbour.is_stale && exits.contains(&neighbour.interface));
+        let learnt = around.learnt().into_iter();
+        let used = learnt.filter(|neighbour| exits.contains(&neighbour.interface));
         let Ok(mut netlink) = Netlink::open() else {
             return;
         };
-        for neighbour in stale.take(CONFIRMED_MAX) {
+        for neighbour in used.take(CONFIRMED_MAX) {
             // Forgotten meanwhile: then it is looked for anew.
             let _ = netlink.confirm(neighbour);
         }

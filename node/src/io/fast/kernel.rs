@@ -1,7 +1,9 @@
 //! The program and the maps of the fast path (`node/bpf`), as the kernel has them.
 
+use std::fs::File;
 use std::net::SocketAddr;
-use std::ptr;
+use std::os::fd::AsFd;
+use std::sync::Arc;
 
 use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray};
@@ -13,6 +15,7 @@ use super::Place;
 use super::ports::index_of;
 use crate::dataplane::counters::{FastSlot, FastSlots};
 use crate::dataplane::fast::{Change, Ends6, List, OUTER6, PAIRS_MAX, Way, Ways};
+use crate::io::memory::Mapping;
 
 /// Compiled by `node/bpf/build.sh`.
 pub(super) static OBJECT: &[u8] = include_bytes_aligned!("../../../bpf/fast.bpf.o");
@@ -122,8 +125,18 @@ pub(super) fn in_words(error: impl std::error::Error) -> String {
     text
 }
 
-/// See the module. Packets go the slow way again when it is dropped.
+/// The maps that other processes look into, also those of other releases.
+#[derive(Clone, Debug)]
+pub struct Maps {
+    /// Its first word: until when packets are forwarded, in nanoseconds since boot.
+    pub lease: Arc<File>,
+    /// As [`crate::dataplane::ledger::read`] takes them.
+    pub slots: Arc<File>,
+}
+
+/// See the module.
 pub struct Kernel {
+    pub(super) maps: Maps,
     /// `None`: [`super::ports::Ports`] has it.
     pub(super) program: Option<Ebpf>,
     slots: &'static [Slot],
@@ -156,13 +169,18 @@ impl Kernel {
         let (by_id, by_address) = (take("by_id"), take("by_address"));
         let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
         let (lease, outcomes) = (take("lease"), take("outcomes"));
-        let slots = map_slots(&ways)?;
+        let maps = Maps {
+            lease: descriptor(&lease)?,
+            slots: descriptor(&ways)?,
+        };
+        let slots = map_slots(&maps.slots)?;
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("the object has it");
             let loaded: &mut Xdp = loaded.try_into().map_err(refused)?;
             loaded.load().map_err(refused)?;
         }
         Ok(Self {
+            maps,
             slots,
             ways: ways.try_into().map_err(refused)?,
             ends6: ends6.try_into().map_err(refused)?,
@@ -292,31 +310,21 @@ fn name_prefix<K: Pod>(
     }
 }
 
-/// The ways, in place for as long as this process lives.
-fn map_slots(ways: &Map) -> Result<&'static [Slot], FastError> {
-    use std::os::fd::{AsFd, AsRawFd};
-    let Map::Array(data) = ways else {
-        return Err(FastError::Load("the ways are no array".to_owned()));
+fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
+    let Map::Array(data) = array else {
+        unreachable!("the object has it as an array");
     };
-    let count = 2 * PAIRS_MAX as usize;
-    // SAFETY: a new mapping, which is never undone, of a map with as many elements of this size. What moves there is read and written by atomic
-    // operations alone.
-    unsafe {
-        let descriptor = data.fd().as_fd().as_raw_fd();
-        let length = count * size_of::<Slot>();
-        let at = libc::mmap(
-            ptr::null_mut(),
-            length,
-            libc::PROT_READ | libc::PROT_WRITE,
-            libc::MAP_SHARED,
-            descriptor,
-            0,
-        );
-        if at == libc::MAP_FAILED {
-            return Err(refused(std::io::Error::last_os_error()));
-        }
-        Ok(std::slice::from_raw_parts(at.cast::<Slot>(), count))
-    }
+    let descriptor = data.fd().as_fd().try_clone_to_owned().map_err(refused)?;
+    Ok(Arc::new(descriptor.into()))
+}
+
+/// The ways, in place for as long as this process lives.
+fn map_slots(ways: &File) -> Result<&'static [Slot], FastError> {
+    let lines = Mapping::of(ways, 2 * PAIRS_MAX as usize)
+        .map_err(refused)?
+        .for_good();
+    // SAFETY: a slot has the size of a line. What moves there is read and written by atomic operations alone.
+    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<Slot>(), lines.len()) })
 }
 
 /// Returns when no packet is on its way by what was named before: the kernel's RCU grace period.

@@ -1,16 +1,16 @@
 //! The fast path: packets of plain sessions go from interface to interface in the kernel, and this process sees them no more.
 //!
 //! Whoever tells the packet threads of a change of the table tells the kernel's maps first, in the same call ([`crate::dataplane::fast`]). So a
-//! packet that arrives later finds the change made, whichever way it goes. A thread holds the lease under which the kernel forwards: when this
-//! process hangs or is gone, everything comes up again.
+//! packet that arrives later finds the change made, whichever way it goes. A thread holds the lease under which the kernel forwards: it runs out
+//! some time after this process hangs or is gone. Who has the [`Hook`]s then keeps the program at work ([`crate::keeper`]).
 //!
 //! ```text
-//!   table updates --> dataplane::fast::Plan --> kernel: maps of sessions <-- Keeper: lease, counters
+//!   table updates --> dataplane::fast::Plan --> kernel: maps of sessions <-- upkeep: lease, counters
 //!   links, routes, neighbours, filters --> follow --> cards (which) --> ports: maps of cards
 //! ```
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -19,20 +19,22 @@ use backlog::Backlog;
 use callers::Callers;
 use follow::Follower;
 pub use follow::Standing;
+pub use hook::Hook;
 use ports::Ports;
 
 use super::tap::Tap;
 use super::{clock, host};
 use crate::dataplane::fast::{Change, Plan};
 use crate::dataplane::{SessionShared, TableUpdate};
-pub use kernel::{Counted, FastError, OUTCOMES};
-use kernel::{Kernel, wait_for_packets};
+use kernel::Kernel;
+pub use kernel::{Counted, FastError, Maps, OUTCOMES, wait_for_packets};
 
 mod backlog;
 mod callers;
 mod cards;
 mod features;
 mod follow;
+mod hook;
 mod kernel;
 mod obstacles;
 mod ports;
@@ -41,13 +43,10 @@ mod surroundings;
 #[cfg(test)]
 mod tests;
 mod trial;
+mod upkeep;
 
-/// For how long the kernel goes on after this process was last seen to run.
+/// For how long the kernel goes on after this process was last seen to run, beyond [`Succession::linger`]: some renewals may come late.
 const LEASE: Duration = Duration::from_secs(1);
-/// How often the lease is renewed, and slots that are over are given back.
-const RENEWAL: Duration = Duration::from_millis(200);
-/// How often is looked who has sent.
-const LOOK: Duration = Duration::from_secs(1);
 
 /// Where packets come from and go to.
 #[derive(Clone, Copy, Debug)]
@@ -60,21 +59,40 @@ pub struct Place<'a> {
     pub listen: &'a [SocketAddr],
 }
 
-/// A handle; the kernel forwards nothing any more when it is dropped.
-#[derive(Debug)]
+/// How the fast path of one process follows that of another.
+#[derive(Debug, Default)]
+pub struct Succession {
+    /// For how long the kernel may go on without this process.
+    pub linger: Duration,
+    /// Cards that have the program of the process before.
+    pub hooks: Vec<Hook>,
+    /// That program still forwards, and is left to it until [`FastPath::take_over`].
+    pub is_at_work: bool,
+}
+
+/// A handle; cards lose the program when it is dropped, unless somebody else has their hooks.
 pub struct FastPath {
     shared: Arc<Shared>,
-    /// The cards are let go when it is dropped.
+    /// Nobody looks after the cards any more when it is dropped.
     _holds_cards: mpsc::Sender<()>,
 }
 
-#[derive(Debug)]
 struct Shared {
     /// Changes of the table, while the kernel takes the program.
     backlog: Backlog<TableUpdate>,
-    /// `None` until then.
+    /// Unset until then.
     state: OnceLock<Mutex<State>>,
+    /// Unset until the maps have them all; `None`: they never will.
+    follower: OnceLock<Option<Mutex<Follower>>>,
     standing: Mutex<Standing>,
+    hooks: Mutex<Vec<Hook>>,
+    /// See [`Succession::is_at_work`].
+    holds_back: AtomicBool,
+    /// See [`FastPath::suspend`].
+    is_suspended: AtomicBool,
+    forward_until_ms: Arc<AtomicU64>,
+    linger: Duration,
+    tap: Arc<Tap>,
 }
 
 struct State {
@@ -88,10 +106,10 @@ struct State {
     is_broken: bool,
 }
 
-impl std::fmt::Debug for State {
+impl std::fmt::Debug for FastPath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("State")
-            .field("sessions", &self.plan.taken())
+        f.debug_struct("FastPath")
+            .field("sessions", &self.sessions())
             .finish_non_exhaustive()
     }
 }
@@ -108,19 +126,22 @@ impl FastPath {
         place: Place<'_>,
         forward_until_ms: Arc<AtomicU64>,
         tap: Arc<Tap>,
+        succession: Succession,
     ) -> Result<Self, FastError> {
         check_privileges()?;
         let shared = Arc::new(Shared {
             backlog: Backlog::new(),
             state: OnceLock::new(),
+            follower: OnceLock::new(),
             standing: Mutex::default(),
-        });
-        let keeper = Keeper {
-            shared: Arc::downgrade(&shared),
+            hooks: Mutex::new(succession.hooks),
+            holds_back: succession.is_at_work.into(),
+            is_suspended: false.into(),
             forward_until_ms,
+            linger: succession.linger,
             tap,
-            looked: Duration::ZERO,
-        };
+        });
+        let seen = Arc::downgrade(&shared);
         let (holds_cards, dropped) = mpsc::channel();
         if place.interfaces.is_empty() {
             let (tun, listen) = (place.tun.to_owned(), place.listen.to_vec());
@@ -130,13 +151,12 @@ impl FastPath {
                     tun: &tun,
                     listen: &listen,
                 };
-                find_cards(place, keeper, &dropped);
+                find_cards(place, &seen, &dropped);
             })?;
         } else {
-            let mut follower = shared.begin(place, keeper)?;
-            shared.publish(follower.look(&Callers::default()));
-            let seen = Arc::downgrade(&shared);
-            spawn("fast-path-cards", move || follow(follower, &seen, &dropped))?;
+            shared.begin(place)?;
+            shared.look();
+            spawn("fast-path-cards", move || follow(&seen, &dropped))?;
         }
         Ok(Self {
             shared,
@@ -149,6 +169,40 @@ impl FastPath {
         if let Some(update) = self.shared.backlog.keep(update) {
             self.shared.update(update);
         }
+    }
+
+    /// Returns when the maps have all that was told so far, or never will.
+    pub fn wait_until_loaded(&self) {
+        self.shared.follower.wait();
+    }
+
+    /// Once it is loaded: puts our program in the place of that of the process before. No packet is on its way by that one when this returns.
+    pub fn take_over(&self) {
+        self.shared.holds_back.store(false, Ordering::Relaxed);
+        self.shared.renew();
+        self.shared.look();
+        wait_for_packets();
+    }
+
+    /// While it is so the kernel has no lease, and so none when this process ends.
+    pub fn suspend(&self, is_so: bool) {
+        self.shared.is_suspended.store(is_so, Ordering::Relaxed);
+        self.renew();
+    }
+
+    /// For whoever has shortened the time until which packets may be forwarded.
+    pub(super) fn renew(&self) {
+        self.shared.renew();
+    }
+
+    /// What holds a program to cards: ours, or still that of the process before.
+    pub fn hooks(&self) -> Vec<Hook> {
+        lock(&self.shared.hooks).clone()
+    }
+
+    /// `None` until the kernel has taken the program.
+    pub fn maps(&self) -> Option<Maps> {
+        self.shared.state().map(|state| state.kernel.maps.clone())
     }
 
     /// By which cards packets leave, and why not by others.
@@ -179,17 +233,25 @@ impl Shared {
     }
 
     /// Has the kernel take the program, and tells it of the table. Nothing leaves by any card yet.
-    fn begin(&self, place: Place<'_>, keeper: Keeper) -> Result<Follower, FastError> {
+    fn begin(self: &Arc<Self>, place: Place<'_>) -> Result<(), FastError> {
         let loaded = self.load(place);
         self.backlog.release(|update| self.update(update));
-        let follower = loaded?;
-        spawn("fast-path", move || keeper.run())?;
-        Ok(follower)
+        let seen = Arc::downgrade(self);
+        let begun = loaded.and_then(|follower| {
+            spawn("fast-path", move || upkeep::run(&seen))?;
+            self.follower.get_or_init(|| Some(Mutex::new(follower)));
+            Ok(())
+        });
+        begun.inspect_err(|_| {
+            lock(&self.hooks).clear();
+            self.follower.get_or_init(|| None);
+        })
     }
 
     fn load(&self, place: Place<'_>) -> Result<Follower, FastError> {
         let mut kernel = Kernel::load(place)?;
-        let follower = Follower::new(place.interfaces, place.tun, Ports::take(&mut kernel)?)?;
+        let ports = Ports::take(&mut kernel, lock(&self.hooks).clone())?;
+        let follower = Follower::new(place.interfaces, place.tun, ports)?;
         let state = State {
             kernel,
             plan: Plan::new(place.listen),
@@ -209,11 +271,34 @@ impl Shared {
         }
     }
 
-    /// The log says it once.
-    fn publish(&self, now: Option<Standing>) {
-        let Some(now) = now else {
-            return;
+    /// The kernel never forwards for longer than this node may.
+    fn renew(&self) {
+        // Read with the lock held, so that an older time never replaces a newer one.
+        let Some(mut state) = self.state() else { return };
+        let own = Duration::from_millis(self.forward_until_ms.load(Ordering::Relaxed));
+        let until = match state.is_broken || self.is_suspended.load(Ordering::Relaxed) {
+            true => Duration::ZERO,
+            false => own.min(clock::since_boot() + self.linger + LEASE),
         };
+        // An array takes whatever is within its bounds.
+        let _ = state.kernel.set_lease(until.as_nanos() as u64);
+    }
+
+    /// Looks at the cards; how long the next look can wait. `None`: there is no program for them.
+    fn look(&self) -> Option<Duration> {
+        let mut follower = lock(self.follower.get()?.as_ref()?);
+        if !self.holds_back.load(Ordering::Relaxed) {
+            let callers = Callers::of(self.state()?.plan.table());
+            if let Some(standing) = follower.look(&callers) {
+                *lock(&self.hooks) = follower.hooks();
+                self.publish(standing);
+            }
+        }
+        Some(follower.pause())
+    }
+
+    /// The log says it once.
+    fn publish(&self, now: Standing) {
         let before = std::mem::replace(&mut *lock(&self.standing), now.clone());
         if before != now {
             tracing::info!("fast path: {now}");
@@ -243,30 +328,22 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastErr
 }
 
 /// The work of a fast path that has to find its cards.
-fn find_cards(place: Place<'_>, keeper: Keeper, dropped: &mpsc::Receiver<()>) {
-    let seen = keeper.shared.clone();
-    let Some(shared) = seen.upgrade() else {
-        return;
-    };
-    match shared.begin(place, keeper) {
-        Ok(follower) => {
-            drop(shared);
-            follow(follower, &seen, dropped);
-        }
-        Err(why) => shared.publish(Some(Standing {
+fn find_cards(place: Place<'_>, seen: &Weak<Shared>, dropped: &mpsc::Receiver<()>) {
+    if let Some(shared) = seen.upgrade()
+        && let Err(why) = shared.begin(place)
+    {
+        shared.publish(Standing {
             cards: Vec::new(),
             why: Some(why.to_string()),
-        })),
+        });
     }
+    follow(seen, dropped);
 }
 
 /// Looks again and again, until the sender of `dropped` is.
-fn follow(mut follower: Follower, seen: &Weak<Shared>, dropped: &mpsc::Receiver<()>) {
-    while let Some(shared) = seen.upgrade() {
-        let callers = shared.state().map(|state| Callers::of(state.plan.table()));
-        shared.publish(follower.look(&callers.unwrap_or_default()));
-        drop(shared);
-        if dropped.recv_timeout(follower.pause()) != Err(RecvTimeoutError::Timeout) {
+fn follow(seen: &Weak<Shared>, dropped: &mpsc::Receiver<()>) {
+    while let Some(pause) = seen.upgrade().and_then(|shared| shared.look()) {
+        if dropped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             return;
         }
     }
@@ -281,86 +358,16 @@ impl State {
             if let Err(error) = self.kernel.carry_out(&change) {
                 tracing::error!(%error, "the fast path is off: the kernel refused a change of its maps");
                 self.is_broken = true;
-                // Refused, too: it runs out.
                 let _ = self.kernel.set_lease(0);
+                return;
             }
             match change {
                 // Its slots begin at zero now, and nothing names them yet.
-                Change::Write(ways, shared) => shared.begin_fast(self.kernel.slots(ways.pair())),
+                Change::Write(ways, shared) => shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair())),
                 Change::Retire(pair, shared) => self.retired.push((pair, shared)),
                 Change::RetireList(list) => self.retired_lists.push(list),
                 _ => {}
             }
-        }
-    }
-
-    /// Whoever has sent is alive: the packet threads, which know that of all others, do not see him.
-    fn note_senders(&self, now_ms: u64) {
-        for (shared, tunnel) in self.plan.sessions() {
-            if shared.has_sent_fast() {
-                shared.note_received(now_ms);
-                if let Some(tunnel) = self.plan.table().tunnel(tunnel.get()) {
-                    tunnel.shared.note_received(now_ms);
-                }
-            }
-        }
-    }
-}
-
-/// What is to be done from time to time.
-struct Keeper {
-    shared: Weak<Shared>,
-    forward_until_ms: Arc<AtomicU64>,
-    tap: Arc<Tap>,
-    looked: Duration,
-}
-
-impl Keeper {
-    fn run(mut self) {
-        while let Some(shared) = self.shared.upgrade() {
-            if let Some(state) = shared.state.get() {
-                self.look(state);
-            }
-            drop(shared);
-            std::thread::sleep(RENEWAL);
-        }
-    }
-
-    fn look(&mut self, state: &Mutex<State>) {
-        let (retired, lists) = {
-            let mut state = lock(state);
-            let changes = state.plan.leave_out(&self.tap.chosen());
-            state.carry_out(changes);
-            self.renew(&mut state);
-            (
-                std::mem::take(&mut state.retired),
-                std::mem::take(&mut state.retired_lists),
-            )
-        };
-        if !(retired.is_empty() && lists.is_empty()) {
-            wait_for_packets();
-            let mut state = lock(state);
-            for (pair, shared) in retired {
-                shared.end_fast(state.kernel.slots(pair));
-                state.kernel.clear(pair);
-                state.plan.free(pair);
-            }
-            lists.into_iter().for_each(|list| state.plan.free_list(list));
-        }
-        let now = clock::since_boot();
-        if now >= self.looked + LOOK {
-            self.looked = now;
-            lock(state).note_senders(now.as_millis() as u64);
-        }
-    }
-
-    fn renew(&self, state: &mut State) {
-        let own = Duration::from_millis(self.forward_until_ms.load(Ordering::Relaxed));
-        let until = own.min(clock::since_boot() + LEASE);
-        if !state.is_broken {
-            // Refused: it runs out.
-            let until = u64::try_from(until.as_nanos()).unwrap_or(u64::MAX);
-            let _ = state.kernel.set_lease(until);
         }
     }
 }

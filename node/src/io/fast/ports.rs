@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 
 use aya::maps::xdp::DevMapHash;
-use aya::maps::{HashMap, Map, MapData, MapError};
-use aya::programs::xdp::XdpLinkId;
-use aya::programs::{ProgramError, TestRun, TestRunAttrs, TestRunOptions, Xdp, XdpMode};
+use aya::maps::{Array, HashMap, Map, MapData, MapError};
+use aya::programs::{ProgramError, ProgramFd, TestRun, TestRunAttrs, TestRunOptions, Xdp};
 use aya::{Ebpf, Pod};
 use nix::net::if_::if_nametoindex;
 
 use super::cards::Exit;
+use super::hook::Hook;
 use super::kernel::{FastError, Kernel, PROBE, PROGRAM, in_words, refused, wait_for_packets};
 
 /// `struct exit` of `node/bpf/fast.h`.
@@ -25,27 +25,30 @@ struct Way {
 // SAFETY: integers without padding, valid for any octets.
 unsafe impl Pod for Way {}
 
-/// See the module. Everything is detached when it is dropped.
+/// See the module. When it is dropped cards lose the program, unless somebody else has their hooks.
 pub struct Ports {
     program: Ebpf,
     own: HashMap<MapData, u32, u64>,
     ports: DevMapHash<MapData>,
     exits: HashMap<MapData, u32, Way>,
     answers: HashMap<MapData, u32, u64>,
+    needs_tun: Array<MapData, u32>,
     attached: BTreeMap<u32, Attached>,
+    /// Cards that still have the program of the process before.
+    left: Vec<Hook>,
 }
 
 /// A card that has the program.
 struct Attached {
-    link: XdpLinkId,
+    hook: Hook,
     /// The interfaces at which the program sees its frames, with its address.
     ears: Vec<u32>,
     address: [u8; 6],
 }
 
 impl Ports {
-    /// Takes them over.
-    pub fn take(kernel: &mut Kernel) -> Result<Self, FastError> {
+    /// Takes them over, with what the process before has `left`.
+    pub fn take(kernel: &mut Kernel, left: Vec<Hook>) -> Result<Self, FastError> {
         let mut program = kernel.program.take().expect("nobody has taken it yet");
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
         let [own, ports, exits, answers]: [Map; 4] = ["own", "ports", "exits", "answers"].map(&mut take);
@@ -54,7 +57,9 @@ impl Ports {
             ports: ports.try_into().map_err(refused)?,
             exits: exits.try_into().map_err(refused)?,
             answers: answers.try_into().map_err(refused)?,
+            needs_tun: take("needs_tun").try_into().map_err(refused)?,
             program,
+            left,
             attached: BTreeMap::new(),
         })
     }
@@ -64,15 +69,48 @@ impl Ports {
         self.attached.contains_key(&card)
     }
 
-    /// Has the program see what comes by a card, which may pause for it. Nothing leaves there yet but probes.
+    /// What holds the program of the process before to a card.
+    pub fn left_at(&self, card: u32) -> Option<&Hook> {
+        self.left.iter().find(|hook| hook.card == card)
+    }
+
+    /// What holds ours.
+    pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
+        self.attached.values().map(|attached| &attached.hook)
+    }
+
+    /// The program of the process before gives way to ours where that was attached, and to none elsewhere. Gives the cards that refuse.
+    pub fn relieve(&mut self) -> Vec<u32> {
+        let mut refusing = Vec::new();
+        for hook in std::mem::take(&mut self.left) {
+            if !self.has(hook.card) {
+                hook.release();
+            } else if let Err(error) = hook.switch_to(self.descriptor()) {
+                tracing::warn!(card = hook.card, %error, "fast path: a card does not change programs; it is tried anew");
+                refusing.push(hook.card);
+            }
+        }
+        refusing
+    }
+
+    /// Whether subscribers' packets can be routed only while the TUN is there.
+    pub fn set_needs_tun(&mut self, is_so: bool) {
+        // An array takes whatever is within its bounds.
+        let _ = self.needs_tun.set(0, u32::from(is_so), 0);
+    }
+
+    /// Has the program see what comes by a card, which may pause for it; where the process before has left its own, from [`Self::relieve`] on.
+    /// Nothing leaves there yet but probes.
     ///
     /// # Errors
     /// Why it does not.
     pub fn attach(&mut self, card: u32, ears: Vec<u32>, address: [u8; 6]) -> Result<(), String> {
-        let attached = self.xdp(PROGRAM).attach_to_if_index(card, XdpMode::Driver);
-        let link = attached.map_err(why_not)?;
+        let hook = match self.left_at(card) {
+            Some(hook) => hook.clone(),
+            None => Hook::new(card, self.descriptor()).map_err(why_not)?,
+        };
         let nothing = Attached {
-            link,
+            hook,
             ears: Vec::new(),
             address,
         };
@@ -116,8 +154,7 @@ impl Ports {
         let Some(attached) = self.attached.remove(&card) else {
             return;
         };
-        // It may have gone with the card.
-        let _ = self.xdp(PROGRAM).detach(attached.link);
+        attached.hook.release();
         for ear in attached.ears.into_iter().chain([card]) {
             forget(&mut self.own, &mut self.answers, &mut self.ports, ear);
         }
@@ -181,6 +218,10 @@ impl Ports {
         }
     }
 
+    fn descriptor(&mut self) -> &ProgramFd {
+        self.xdp(PROGRAM).fd().expect("it is loaded")
+    }
+
     fn xdp(&mut self, name: &str) -> &mut Xdp {
         xdp(&mut self.program, name)
     }
@@ -202,12 +243,8 @@ fn forget(
 }
 
 /// Why a card does not take the program.
-fn why_not(error: ProgramError) -> String {
-    let code = match &error {
-        ProgramError::SyscallError(error) => error.io_error.raw_os_error(),
-        _ => None,
-    };
-    match code {
+fn why_not(error: io::Error) -> String {
+    match error.raw_os_error() {
         Some(libc::EBUSY | libc::EEXIST) => "another program sees its packets".to_owned(),
         Some(libc::EOPNOTSUPP) => "its driver takes no program".to_owned(),
         _ => format!("its driver takes no program: {}", in_words(error)),
@@ -222,18 +259,19 @@ pub(super) fn index_of(name: &str) -> Result<u32, FastError> {
 #[cfg(test)]
 impl Kernel {
     /// Has the program see what arrives at these interfaces, and send by them.
-    pub fn attach(&mut self, interfaces: &[String]) -> Result<(), String> {
+    pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<Hook>, String> {
         let links = crate::io::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
         let links = links.map_err(|error| error.to_string())?;
-        let mut ports = Ports::take(self).map_err(|error| error.to_string())?;
+        let mut ports = Ports::take(self, Vec::new()).map_err(|error| error.to_string())?;
         for link in links.iter().filter(|link| interfaces.contains(&link.name)) {
             ports.attach(link.index, vec![link.index], link.address.expect("Ethernet"))?;
             for exit in super::cards::exits(link.index, &links) {
                 ports.open(exit).map_err(|error| error.to_string())?;
             }
         }
+        let hooks = ports.hooks().cloned().collect();
         self.program = Some(ports.program);
-        Ok(())
+        Ok(hooks)
     }
 
     pub(super) fn xdp(&mut self) -> Result<&mut Xdp, FastError> {

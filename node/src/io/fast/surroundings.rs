@@ -1,5 +1,6 @@
 //! What the kernel says of the network around: its links, its neighbours, and the ways to those with whom subscribers' packets are exchanged.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -19,6 +20,8 @@ pub struct Surroundings {
     pub neighbours: Vec<Neighbour>,
     /// The LACs, and the internet.
     pub sides: [Side; 2],
+    /// Whether a route may depend on the interface by which a packet came.
+    pub routes_by_interface: bool,
     /// Next hops, who are worth asking first.
     hops: Vec<Neighbour>,
 }
@@ -54,8 +57,17 @@ impl Surroundings {
             links: netlink.links()?,
             neighbours: netlink.neighbours()?,
             sides: [lacs, core],
+            routes_by_interface: netlink.routes_by_interface()?,
             hops,
         })
+    }
+
+    /// Those whom the kernel may forget: next hops first.
+    pub fn learnt(&self) -> Vec<&Neighbour> {
+        let hops: BTreeSet<IpAddr> = self.hops.iter().map(|hop| hop.address).collect();
+        let mut learnt: Vec<_> = self.neighbours.iter().filter(|one| one.is_learnt).collect();
+        learnt.sort_by_key(|one| !hops.contains(&one.address));
+        learnt
     }
 
     /// Neighbours by these exits: next hops first.
@@ -80,6 +92,6 @@ fn neighbour(hop: &Hop, address: IpAddr) -> Neighbour {
     Neighbour {
         interface: hop.interface,
         address,
-        is_stale: false,
+        is_learnt: false,
     }
 }

@@ -26,6 +26,14 @@ pub struct Trial {
 }
 
 impl Trial {
+    /// Of a card that has stood it with the process before.
+    pub fn stood() -> Self {
+        Self {
+            answers: 0,
+            silent: Some(0),
+        }
+    }
+
     /// At a look: `answers` since the card has the program. Who cannot be tried goes by what the kernel says: whether the card sends what a
     /// program redirects.
     ///

@@ -1,13 +1,13 @@
 //! What this host takes itself: the kernel's local table, with its addresses, its networks' broadcasts, groups, and whole networks that
-//! somebody made its own.
+//! somebody made its own. And the routes that a process of ours has made.
 
 use std::io;
 use std::os::fd::AsRawFd;
 
 use ipnet::IpNet;
 
-use super::lookup::{ROUTE_HEADER, address, attribute};
-use super::{Netlink, Request};
+use super::lookup::{ROUTE_HEADER, address, attribute, word};
+use super::{Netlink, ROUTE_PROTOCOL, Request};
 
 /// `NETLINK_GET_STRICT_CHK`: the kernel looks at what a dump is asked for. One before 4.20 does not know it and sends all tables.
 const STRICT: libc::c_int = 12;
@@ -18,28 +18,46 @@ impl Netlink {
     /// # Errors
     /// The question could not be asked, or was not answered.
     pub fn own_networks(&mut self) -> io::Result<Vec<IpNet>> {
+        let mut networks = Vec::new();
+        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |route| networks.extend(own(route)))?;
+        Ok(networks)
+    }
+
+    /// The destinations of our routes through an interface in a table, each with its metric.
+    ///
+    /// # Errors
+    /// The question could not be asked, or was not answered.
+    pub fn our_routes(&mut self, interface: u32, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
+        let mut routes = Vec::new();
+        self.dump_routes(0, ROUTE_PROTOCOL, |route| {
+            routes.extend(ours(route, interface, table))
+        })?;
+        Ok(routes)
+    }
+
+    /// Those of a table and a protocol; 0 is any.
+    fn dump_routes(&mut self, table: u8, protocol: u8, mut take: impl FnMut(&[u8])) -> io::Result<()> {
         let on: libc::c_int = 1;
         let length = size_of_val(&on) as libc::socklen_t;
-        // SAFETY: the descriptor is open, and the value an int of the length that is told. Without it more is sent, which `own` sorts out.
+        // SAFETY: the descriptor is open, and the value an int of the length that is told. Without it more is sent, which callers sort out.
         let _ = unsafe {
             let value = std::ptr::from_ref(&on).cast();
             libc::setsockopt(self.socket.as_raw_fd(), libc::SOL_NETLINK, STRICT, value, length)
         };
-        let mut networks = Vec::new();
         for family in [libc::AF_INET, libc::AF_INET6] {
-            self.dump_local(family as u8, &mut networks)?;
+            // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type; its flags follow.
+            self.dump_family([family as u8, 0, 0, 0, table, protocol, 0, 0], &mut take)?;
         }
-        Ok(networks)
+        Ok(())
     }
 
-    fn dump_local(&mut self, family: u8, networks: &mut Vec<IpNet>) -> io::Result<()> {
+    fn dump_family(&mut self, which: [u8; 8], mut take: impl FnMut(&[u8])) -> io::Result<()> {
         let mut question = Request::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP);
-        // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type, flags.
-        question.octets(&[family, 0, 0, 0, libc::RT_TABLE_LOCAL, 0, 0, 0]);
+        question.octets(&which);
         question.octets(&0u32.to_ne_bytes());
         let asked = self.ask_for(question, |kind, route| {
             if kind == libc::RTM_NEWROUTE {
-                networks.extend(own(route));
+                take(route);
             }
         });
         match asked {
@@ -65,6 +83,16 @@ fn own(route: &[u8]) -> Option<IpNet> {
     (table == libc::RT_TABLE_LOCAL)
         .then(|| IpNet::new(to, length).ok())
         .flatten()
+}
+
+fn ours(route: &[u8], interface: u32, table: u32) -> Option<(IpNet, u32)> {
+    let (head, attributes) = route.split_at_checked(ROUTE_HEADER)?;
+    let (length, protocol) = (head[1], head[5]);
+    let number = |kind| attribute(attributes, kind).and_then(word);
+    let to = IpNet::new(address(attribute(attributes, libc::RTA_DST)?)?, length).ok()?;
+    let is_meant =
+        (protocol, number(libc::RTA_OIF)?, number(libc::RTA_TABLE)?) == (ROUTE_PROTOCOL, interface, table);
+    is_meant.then(|| (to, number(libc::RTA_PRIORITY).unwrap_or(0)))
 }
 
 #[cfg(test)]

@@ -10,7 +10,9 @@ use super::{Netlink, Request, family};
 const NEIGHBOUR_HEADER: usize = 12;
 /// neighbour.h, where libc has none of them.
 const DESTINATION: u16 = 1;
+const MORE_FLAGS: u16 = 15;
 const USE: u8 = 1;
+const LEARNT_ELSEWHERE: u8 = 16;
 const REACHABLE: u16 = 2;
 const STALE: u16 = 4;
 const DELAY: u16 = 8;
@@ -24,8 +26,8 @@ pub struct Neighbour {
     pub interface: u32,
     /// Its IP address.
     pub address: IpAddr,
-    /// Whether its Ethernet address was not confirmed for a while, and will not be before the kernel itself has a packet for it.
-    pub is_stale: bool,
+    /// Whether the kernel has learnt its Ethernet address, and so doubts and forgets it unless it has packets for it itself.
+    pub is_learnt: bool,
 }
 
 impl Netlink {
@@ -64,10 +66,11 @@ fn neighbour(message: &[u8]) -> Option<Neighbour> {
     let state = u16::from_ne_bytes([head[8], head[9]]);
     let is_known = state & (REACHABLE | STALE | DELAY | PROBE | PERMANENT) != 0;
     let address = address(attribute(&message[NEIGHBOUR_HEADER..], DESTINATION)?)?;
+    let is_managed = attribute(&message[NEIGHBOUR_HEADER..], MORE_FLAGS).is_some();
     is_known.then_some(Neighbour {
         interface: word(&head[4..8])?,
         address,
-        is_stale: state & STALE != 0,
+        is_learnt: state & PERMANENT == 0 && head[10] & LEARNT_ELSEWHERE == 0 && !is_managed,
     })
 }
 
@@ -84,13 +87,13 @@ mod tests {
             message.extend([0, 1, 8, 0, 1, 0, 10, 0, 0, 1]);
             message
         };
-        let found = |is_stale| Neighbour {
+        let found = |is_learnt| Neighbour {
             interface: 7,
             address: [10, 0, 0, 1].into(),
-            is_stale,
+            is_learnt,
         };
         let cases = [
-            (REACHABLE, Some(found(false))),
+            (REACHABLE, Some(found(true))),
             (STALE, Some(found(true))),
             (PERMANENT, Some(found(false))),
             (FAILED, None),

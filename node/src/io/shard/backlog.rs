@@ -18,16 +18,10 @@ use crate::dataplane::offload::vnet::VNET_HEADER;
 use crate::io::batch::ReceiveBatch;
 use crate::io::clock;
 use crate::io::mailbox::{HAND_OVER_CAPACITY, PASSED_CAPACITY};
-use crate::io::socket::ShardSocket;
+use crate::io::socket::{BACKLOG_LIMIT, ShardSocket};
 use crate::io::stall::StallDetector;
 use crate::io::tun::TunQueue;
 use crate::throttled;
-
-/// Messages that are thrown away from one socket, or packets from one TUN queue, after a stall. More than a socket's queue holds: the
-/// kernel counts an empty datagram as more than 600 octets, and the queue has 8 MiB ([`crate::io::socket`], doubled by
-/// the kernel). A TUN queue has 500 packets. So only what comes in during the clearing gets beyond it, and a flood
-/// holds the thread for some ten milliseconds.
-const BACKLOG_LIMIT: u64 = 16_384;
 
 impl Worker {
     /// The thread runs; if it did not for too long, its backlog goes. Says whether what comes next may be forwarded. Returns the

@@ -103,7 +103,12 @@ fn begin(taking: &'static [&'static str]) -> (Far, FastPath) {
     let far = build(taking);
     let listen = [tunnel(4).local.expect("an address")];
     let forward_until = Arc::new(AtomicU64::new(u64::MAX));
-    let fast = FastPath::start(place(&[], &listen), forward_until, Arc::default());
+    let fast = FastPath::start(
+        place(&[], &listen),
+        forward_until,
+        Arc::default(),
+        Succession::default(),
+    );
     (far, fast.expect("the kernel takes it"))
 }
 
@@ -186,7 +191,7 @@ fn attach_core() -> (u32, Ports) {
     let listen = [tunnel(4).local.expect("an address")];
     let interfaces = ["core".to_owned()];
     let mut kernel = Kernel::load(place(&interfaces, &listen)).expect("the kernel takes it");
-    let mut ports = Ports::take(&mut kernel).expect("they are there");
+    let mut ports = Ports::take(&mut kernel, Vec::new()).expect("they are there");
     let core = if_nametoindex("core").expect("it is there");
     ports
         .attach(core, vec![core], OWN)

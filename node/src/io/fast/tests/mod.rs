@@ -11,8 +11,8 @@ use etherparse::PacketBuilder;
 use md5::{Digest, Md5};
 use nix::sched::{CloneFlags, unshare};
 
-use super::Place;
 use super::kernel::{Kernel, OBJECT};
+use super::{Hook, Place, Succession};
 use crate::dataplane::fast::{Change, Plan};
 use crate::dataplane::uplink::Policy;
 use crate::dataplane::{SessionEntry, Table, TableUpdate, TunnelEntry};
@@ -111,6 +111,7 @@ struct Bed {
     kernel: Kernel,
     plan: Plan,
     table: Table,
+    _hooks: Vec<Hook>,
 }
 
 impl Bed {
@@ -119,12 +120,13 @@ impl Bed {
         let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
         let place = place(&interfaces, &listen);
         let mut kernel = Kernel::load(place).expect("the kernel takes it");
-        kernel
+        let _hooks = kernel
             .attach(&interfaces)
             .expect("a pair of interfaces takes programs");
         kernel.set_lease(u64::MAX).expect("a map");
         let mut bed = Self {
             kernel,
+            _hooks,
             plan: Plan::new(&listen),
             table: Table::new(&listen),
         };
@@ -140,7 +142,7 @@ impl Bed {
             self.kernel.carry_out(&change).expect("a map");
             // No packet is on its way.
             match change {
-                Change::Write(ways, shared) => shared.begin_fast(self.kernel.slots(ways.pair())),
+                Change::Write(ways, shared) => shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair())),
                 Change::RetireList(list) => self.plan.free_list(list),
                 _ => {}
             }

@@ -1,0 +1,295 @@
+//! Sessions' counters in memory that another process can read when this one is gone, at whichever instruction it was killed.
+//!
+//! ```text
+//!   head      version, shards, pairs of slots, accounts that were ever open
+//!   journal   a pair of slots whose counts are being moved to its account
+//!   owners    a word for each pair of slots of the fast path: whose account it counts for
+//!   accounts  a line with the accounting id and what earlier slots have counted, then a line for each shard
+//! ```
+//!
+//! The reader may be another release, so this is a stored format: who changes it raises [`VERSION`] and goes on reading the old one.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+
+const VERSION: u64 = 1;
+const WORDS: usize = 8;
+
+/// Lines.
+const HEAD: usize = 0;
+const JOURNAL: usize = 1;
+const OWNERS: usize = 2;
+/// Of the head, the word that counts accounts.
+const OPENED: usize = 3;
+/// Where counts begin: in the first line of an account, in the journal, and in a slot of the fast path (`struct way`).
+const COUNTED: usize = 4;
+/// Octets of an accounting id; ours have 24.
+const NAME_OCTETS_MAX: usize = COUNTED * 8;
+/// Accounts and pairs are written one higher than they are, so that fresh memory names none.
+const NONE: u64 = 0;
+
+/// A cache line. That of a shard begins with its [`Counts`].
+#[derive(Debug, Default)]
+#[repr(C, align(64))]
+pub struct Line(pub [AtomicU64; WORDS]);
+
+/// Packets and octets from the subscriber, then the same to him.
+pub type Counts = [u64; 4];
+
+/// How a ledger is laid out.
+#[derive(Clone, Copy, Debug)]
+pub struct Shape {
+    /// Packet threads.
+    pub shards: usize,
+    /// Pairs of slots of the fast path.
+    pub pairs: usize,
+}
+
+/// The writer's side.
+#[derive(Debug)]
+pub struct Ledger {
+    lines: &'static [Line],
+    shape: Shape,
+    /// A channel, since the last to let go of a session may be a packet thread, which takes no lock.
+    close: Sender<usize>,
+    closed: Mutex<Receiver<usize>>,
+}
+
+/// The counters of one session. They stay readable when it is dropped, until another session needs the room.
+#[derive(Debug)]
+pub struct Account {
+    shards: &'static [Line],
+    ledger: Arc<Ledger>,
+    number: usize,
+}
+
+impl Shape {
+    /// Of what a ledger has written; `None`: it is none, or of a later release.
+    pub fn of(lines: &[Line]) -> Option<Self> {
+        let [version, shards, pairs, _] = lines.get(HEAD)?.read(0);
+        let shape = Self {
+            shards: u16::try_from(shards).ok()?.into(),
+            pairs: u32::try_from(pairs).ok()? as usize,
+        };
+        (version == VERSION && shape.lines(0) <= lines.len()).then_some(shape)
+    }
+
+    /// How many lines it takes with so many accounts; so also where the next one begins.
+    pub fn lines(self, accounts: usize) -> usize {
+        OWNERS + self.pairs.div_ceil(WORDS) + accounts * (1 + self.shards)
+    }
+
+    fn account(self, lines: &[Line], number: usize) -> Option<&[Line]> {
+        lines.get(self.lines(number)..self.lines(number + 1))
+    }
+}
+
+impl Ledger {
+    /// In memory that is all zeros, of [`Shape::lines`].
+    pub fn new(lines: &'static [Line], shape: Shape) -> Arc<Self> {
+        lines[HEAD].write(0, [VERSION, shape.shards as u64, shape.pairs as u64, 0]);
+        let (close, closed) = channel();
+        Arc::new(Self {
+            lines,
+            shape,
+            close,
+            closed: Mutex::new(closed),
+        })
+    }
+
+    /// For the session with this accounting id. `None`: there is no room for it, or for its id.
+    pub fn open(self: &Arc<Self>, name: &str) -> Option<Account> {
+        let name = name_in_words(name)?;
+        let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let opened = &self.lines[HEAD].0[OPENED];
+        let number = closed.try_recv().unwrap_or(opened.load(Relaxed) as usize);
+        let lines = self.shape.account(self.lines, number)?;
+        // The counts go before the name comes, so nobody is ever charged with another's.
+        for word in lines.iter().flat_map(|line| &line.0) {
+            word.store(0, Release);
+        }
+        lines[0].write(0, name);
+        opened.fetch_max(number as u64 + 1, Release);
+        Some(Account {
+            shards: &lines[1..],
+            ledger: self.clone(),
+            number,
+        })
+    }
+}
+
+impl Account {
+    /// A line for each shard.
+    pub fn shards(&self) -> &[Line] {
+        self.shards
+    }
+
+    /// A pair of slots, which has counted nothing yet, counts for this session from now on.
+    pub fn begin_pair(&self, pair: u32) {
+        owner(self.ledger.lines, pair as usize).store(self.number as u64 + 1, Release);
+    }
+
+    /// It does no more; `earlier` is what it and all pairs before it have counted. For one thread at a time, of all accounts.
+    pub fn end_pair(&self, pair: u32, earlier: Counts) {
+        for (word, value) in self.steps_to_end(pair, earlier) {
+            word.store(value, Release);
+        }
+    }
+
+    /// Five words have to change as one. So the journal has them first, and counts instead of them for as long as it names the pair.
+    fn steps_to_end(&self, pair: u32, earlier: Counts) -> impl Iterator<Item = (&AtomicU64, u64)> {
+        let Ledger { lines, shape, .. } = *self.ledger;
+        let (journal, account) = (&lines[JOURNAL].0, &lines[shape.lines(self.number)].0);
+        let noted = journal[COUNTED..].iter().zip(earlier);
+        noted
+            .chain([
+                (&journal[1], self.number as u64 + 1),
+                (&journal[0], u64::from(pair) + 1),
+            ])
+            .chain(account[COUNTED..].iter().zip(earlier))
+            .chain([(owner(lines, pair as usize), NONE), (&journal[0], NONE)])
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        // The other end is the ledger's, which lives as long as this.
+        let _ = self.ledger.close.send(self.number);
+    }
+}
+
+/// By accounting id, all that was counted in a ledger and in the `slots` of its fast path, once nothing moves there any more.
+pub fn read(shape: Shape, lines: &[Line], slots: &[Line]) -> Vec<(String, Counts)> {
+    let [moved_pair, moved_to, ..] = lines[JOURNAL].read(0);
+    let opened = lines[HEAD].0[OPENED].load(Acquire) as usize;
+    let of_account = |number: usize| {
+        let (first, shards) = shape.account(lines, number)?.split_first()?;
+        let is_moved_to = moved_pair != NONE && moved_to == number as u64 + 1;
+        let earlier = if is_moved_to { &lines[JOURNAL] } else { first }.read(COUNTED);
+        let counts = shards.iter().map(|shard| shard.read(0)).fold(earlier, sum);
+        Some((name_of(first), counts))
+    };
+    let mut accounts: Vec<_> = (0..opened).map_while(of_account).collect();
+    for (pair, both) in slots.chunks_exact(2).take(shape.pairs).enumerate() {
+        let number = (owner(lines, pair).load(Acquire) as usize).checked_sub(1);
+        let account = number.and_then(|number| accounts.get_mut(number));
+        if let Some((_, counts)) = account.filter(|_| moved_pair != pair as u64 + 1) {
+            let (up, down) = (both[0].read(COUNTED), both[1].read(COUNTED));
+            *counts = sum(*counts, [up[0], up[1], down[0], down[1]]);
+        }
+    }
+    accounts.retain(|(name, _)| !name.is_empty());
+    accounts
+}
+
+/// Of each of the four.
+pub fn sum(one: Counts, other: Counts) -> Counts {
+    std::array::from_fn(|at| one[at].saturating_add(other[at]))
+}
+
+impl Line {
+    /// Four words.
+    pub(crate) fn read(&self, from: usize) -> [u64; 4] {
+        std::array::from_fn(|at| self.0[from + at].load(Acquire))
+    }
+
+    fn write(&self, from: usize, values: [u64; 4]) {
+        for (word, value) in self.0[from..].iter().zip(values) {
+            word.store(value, Release);
+        }
+    }
+}
+
+fn owner(lines: &[Line], pair: usize) -> &AtomicU64 {
+    &lines[OWNERS + pair / WORDS].0[pair % WORDS]
+}
+
+fn name_in_words(name: &str) -> Option<[u64; 4]> {
+    let mut octets = [0; NAME_OCTETS_MAX];
+    octets.get_mut(..name.len())?.copy_from_slice(name.as_bytes());
+    let (words, _) = octets.as_chunks();
+    Some(std::array::from_fn(|at| u64::from_le_bytes(words[at])))
+}
+
+fn name_of(line: &Line) -> String {
+    let octets = line.read(0).into_iter().flat_map(u64::to_le_bytes);
+    octets.take_while(|octet| *octet != 0).map(char::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SessionShared;
+    use crate::sequence::SendSequence;
+
+    const SHAPE: Shape = Shape { shards: 2, pairs: 2 };
+
+    fn lines<const N: usize>(words: [[u64; WORDS]; N]) -> [Line; N] {
+        words.map(|line| Line(line.map(AtomicU64::new)))
+    }
+
+    fn ledger(accounts: usize) -> Arc<Ledger> {
+        let lines: Vec<_> = (0..SHAPE.lines(accounts)).map(|_| Line::default()).collect();
+        Ledger::new(lines.leak(), SHAPE)
+    }
+
+    /// The second pair has counted 1, 10, 2 and 20.
+    fn slots() -> [Line; 4] {
+        lines([
+            [9; 8],
+            [9; 8],
+            [9, 9, 9, 9, 1, 10, 9, 9],
+            [9, 9, 9, 9, 2, 20, 9, 9],
+        ])
+    }
+
+    fn found(lines: &[Line]) -> Vec<(String, Counts)> {
+        read(Shape::of(lines).expect("a ledger"), lines, &slots())
+    }
+
+    #[test]
+    fn version_1_is_read() {
+        let stored = lines([
+            [1, 1, 2, 1, 0, 0, 0, 0],
+            [0; 8],
+            [0, 1, 0, 0, 0, 0, 0, 0],
+            [0x6261, 0, 0, 0, 100, 200, 300, 400],
+            [1000, 2000, 3000, 4000, 7, 7, 7, 7],
+        ]);
+        assert_eq!(found(&stored), [("ab".to_owned(), [1101, 2210, 3302, 4420])]);
+        assert_eq!(found(&stored[..4]), []);
+        assert!(Shape::of(&stored[..2]).is_none());
+        stored[HEAD].0[0].store(VERSION + 1, Relaxed);
+        assert!(Shape::of(&stored).is_none());
+    }
+
+    #[test]
+    fn a_kill_at_any_step_of_a_change_neither_loses_nor_doubles() {
+        let ledger = ledger(1);
+        let account = ledger.open("a").expect("room");
+        account.end_pair(0, [5; 4]);
+        account.begin_pair(1);
+        let all = [6, 15, 7, 25];
+        for (word, value) in account.steps_to_end(1, all) {
+            word.store(value, Relaxed);
+            assert_eq!(found(ledger.lines), [("a".to_owned(), all)]);
+        }
+    }
+
+    #[test]
+    fn what_a_session_counted_stays_until_another_begins_there_at_zero() {
+        let ledger = ledger(1);
+        assert!(ledger.open(&"x".repeat(NAME_OCTETS_MAX + 1)).is_none());
+        let name = "x".repeat(NAME_OCTETS_MAX);
+        let session = SessionShared::in_ledger(ledger.open(&name).expect("room"), SendSequence::default());
+        session.count_received(0, 100);
+        session.count_sent(1, 40);
+        assert!(ledger.open("b").is_none(), "it is full");
+        drop(session);
+        assert_eq!(found(ledger.lines), [(name, [1, 100, 1, 40])]);
+        let _next = ledger.open("b").expect("room");
+        assert_eq!(found(ledger.lines), [("b".to_owned(), [0; 4])]);
+    }
+}

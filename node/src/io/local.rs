@@ -1,0 +1,86 @@
+//! Unix sockets between our own processes. Their names are abstract, so they belong to the network namespace, as interfaces do: two containers of
+//! a pod share them without a folder in common. Messages keep their bounds (`SOCK_SEQPACKET`).
+//!
+//! An abstract name has no owner and no mode, so each end asks the kernel who the other is.
+
+use std::fs::File;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::os::fd::{AsRawFd, FromRawFd, RawFd};
+
+use nix::sys::socket::sockopt::PeerCredentials;
+use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, getsockopt, recvmsg, sendmsg};
+use socket2::{Domain, SockAddr, Socket, Type};
+
+/// Octets of the words that go with a descriptor.
+const WORDS_MAX: usize = 256;
+
+/// Neither bound nor connected.
+pub fn open() -> io::Result<Socket> {
+    Socket::new(Domain::UNIX, Type::SEQPACKET, None)
+}
+
+/// What `ss -x` shows as `@name`.
+pub fn address(name: &str) -> io::Result<SockAddr> {
+    SockAddr::unix(format!("\0{name}"))
+}
+
+/// User and process at the other end, as they were when it connected or began to listen.
+pub fn peer(socket: &Socket) -> io::Result<(u32, i32)> {
+    let peer = getsockopt(socket, PeerCredentials)?;
+    Ok((peer.uid(), peer.pid()))
+}
+
+/// Whether a user may be at the other end.
+pub fn is_trusted(uid: u32, own: u32) -> bool {
+    uid == 0 || uid == own
+}
+
+/// Some words, and a descriptor of any kind with them.
+pub fn send(socket: &Socket, words: &str, descriptor: Option<&File>) -> io::Result<()> {
+    let descriptor = descriptor.map(|file| [file.as_raw_fd()]);
+    let rights = descriptor.as_ref().map(|one| ControlMessage::ScmRights(one));
+    let (words, flags) = ([IoSlice::new(words.as_bytes())], MsgFlags::MSG_NOSIGNAL);
+    again_after_signals(|| sendmsg::<()>(socket.as_raw_fd(), &words, rights.as_slice(), flags, None))
+        .map(drop)
+}
+
+/// What [`send`] has sent.
+///
+/// # Errors
+/// `UnexpectedEof` when the other end is gone; ENOBUFS when this process may have no more descriptors.
+pub fn receive(socket: &Socket) -> io::Result<(String, Option<File>)> {
+    let (mut words, mut control) = ([0; WORDS_MAX], nix::cmsg_space!(RawFd));
+    let mut descriptors = Vec::new();
+    let length = again_after_signals(|| {
+        let (mut into, flags) = ([IoSliceMut::new(&mut words)], MsgFlags::MSG_CMSG_CLOEXEC);
+        let message = recvmsg::<()>(socket.as_raw_fd(), &mut into, Some(&mut control), flags)?;
+        for control in message.cmsgs()? {
+            if let ControlMessageOwned::ScmRights(numbers) = control {
+                // SAFETY: the kernel has just made them for us.
+                descriptors.extend(
+                    numbers
+                        .into_iter()
+                        .map(|number| unsafe { File::from_raw_fd(number) }),
+                );
+            }
+        }
+        Ok(message.bytes)
+    })?;
+    if length == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok((
+        String::from_utf8_lossy(&words[..length]).into_owned(),
+        descriptors.pop(),
+    ))
+}
+
+/// The kernel does not do so for a socket with a timeout: signal(7).
+fn again_after_signals(mut call: impl FnMut() -> nix::Result<usize>) -> io::Result<usize> {
+    loop {
+        match call() {
+            Err(nix::errno::Errno::EINTR) => {}
+            outcome => return Ok(outcome?),
+        }
+    }
+}

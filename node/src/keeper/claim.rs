@@ -1,0 +1,125 @@
+//! A process that starts asks the keeper what the one before has left, and goes on with it or ends it.
+
+use std::fs::File;
+use std::io;
+
+use holdfast_cluster::log::LOCK_FILE;
+
+use super::kept::{self, BEFORE, Kept, LEASE, LEDGER, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::line::{ATTENDED, END, Line, NAME, SHOW};
+use super::place::Place;
+use crate::config::Config;
+use crate::io::LeftTun;
+use crate::io::fast::Succession;
+
+/// Processes in a row that may die before they have taken over; the next one begins afresh.
+const PROCESSES_MAX: usize = 16;
+
+/// To be placed before the data folder is locked: a keeper lets go when somebody takes that without a word.
+#[derive(Debug, Default)]
+pub struct Call(Option<Line>);
+
+/// What there is to go on with.
+#[derive(Debug, Default)]
+pub struct Claim {
+    /// Of a node that is alone.
+    pub tun: Option<LeftTun>,
+    /// Those at which LACs reach us.
+    pub sockets: Vec<File>,
+    /// For the fast path.
+    pub succession: Succession,
+    pub(super) line: Option<Line>,
+    /// Leases and counters of earlier processes whose program still forwards.
+    pub(super) earlier: Kept,
+}
+
+impl Call {
+    /// To the keeper, if there is one.
+    pub fn place() -> Self {
+        Self(Line::connect(NAME).ok())
+    }
+
+    /// For whoever has the data folder now, before other members hear how far his table is. `lingers`: he has a use for a keeper.
+    pub fn claim(self, config: &Config, lingers: bool, is_alone: bool) -> Claim {
+        let claimed = self
+            .0
+            .map(|line| claim(line, config, lingers, is_alone))
+            .transpose();
+        let claimed = claimed.inspect_err(|error| {
+            tracing::warn!(%error, "the keeper does not hand over; if this node finds its port in use, end that process");
+        });
+        let mut claim = claimed.ok().flatten().unwrap_or_default();
+        claim.succession.linger = config.tun.linger;
+        claim
+    }
+}
+
+impl Claim {
+    /// For a process that cannot go on with it after all.
+    pub fn give_up(self) {
+        if let Some(mut line) = self.line {
+            close(&self.earlier);
+            // One that does not hear it finds the lease ended.
+            let _ = line.ask(END, &Kept::default());
+        }
+    }
+}
+
+fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::Result<Claim> {
+    let (word, kept) = line.ask(SHOW, &Kept::default())?;
+    let Some(before) = kept.one(PLACE) else {
+        return Ok(Claim::default());
+    };
+    let before: Option<Place> = serde_json::from_str(&kept::text_of(before)?).ok();
+    let now = Place::of(config);
+    let is_ours = kept.is_of(&File::open(config.node.data_dir.join(LOCK_FILE))?);
+    let is_in_way = before.as_ref().is_none_or(|before| before.is_in_way_of(&now));
+    let why = match before {
+        _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(Claim::default()),
+        _ if !is_ours => "it had another data folder",
+        _ if !lingers => "this one has no fast path that could outlive it",
+        _ if !is_alone && kept.one(TUN).is_some() => "the node is no longer alone",
+        _ if kept.all(LEDGER).count() >= PROCESSES_MAX => {
+            "too many processes in a row died while they started"
+        }
+        None => "it was of a later release",
+        Some(before) => match before.change_to(&now) {
+            Some(change) => change,
+            None => return go_on(line, kept, before),
+        },
+    };
+    tracing::info!("the kernel stops forwarding for the process before: {why}");
+    drop(kept);
+    line.ask(END, &Kept::default()).map(|_| Claim::default())
+}
+
+fn go_on(line: Line, mut kept: Kept, before: Place) -> io::Result<Claim> {
+    let queue = kept.one(TUN).map(File::try_clone).transpose()?;
+    let sockets = kept.all(SOCKET).map(|(_, socket)| socket.try_clone());
+    let sockets = sockets.collect::<io::Result<_>>()?;
+    let succession = Succession {
+        hooks: kept.hooks(),
+        is_at_work: queue.is_some(),
+        ..Succession::default()
+    };
+    kept.retain(&[LEASE, LEDGER, SLOTS, BEFORE, SUMS]);
+    if !succession.is_at_work {
+        // Other members give away what this one says it has seen released, and those maps see nothing any more.
+        close(&std::mem::take(&mut kept));
+    }
+    let routes = before.routes;
+    Ok(Claim {
+        tun: queue.map(|queue| LeftTun { queue, routes }),
+        sockets,
+        succession,
+        line: Some(line),
+        earlier: kept,
+    })
+}
+
+/// [`Kept::close`], for the daemon.
+pub(super) fn close(earlier: &Kept) {
+    if let Err(error) = earlier.close() {
+        tracing::warn!(%error, "what the process before counted since its last checkpoint is missing from the sessions' counters");
+    }
+}

@@ -1,0 +1,295 @@
+//! The daemon's side: sees to it that the keeper has all that forwarding needs, for as long as packets leave by some card.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::limits::SESSIONS_MAX;
+use holdfast_cluster::log::LOCK_FILE;
+
+use super::claim::{self, Claim};
+use super::kept::{BEFORE, Kept, LEASE, LEDGER, LOCK, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::line::{DONE, END, KEEP, Line, NAME};
+use super::place::Place;
+use super::process;
+use crate::config::Config;
+use crate::dataplane::fast::PAIRS_MAX;
+use crate::dataplane::ledger::{self, Ledger, Shape};
+use crate::io::memory::{self, Mapping};
+use crate::io::{Dataplane, SocketGroup, Tun, clock};
+use crate::traffic::figures::{FILE, KEPT_FILE};
+
+/// How often is looked whether the keeper lives and has all.
+const LOOK: Duration = Duration::from_millis(100);
+/// How long after a failure it is tried again.
+const RETRY: Duration = Duration::from_secs(2);
+/// Sessions that have ended keep their accounts until their Stops have their traffic.
+const ACCOUNTS_MAX: usize = 2 * SESSIONS_MAX;
+
+/// What becomes of packets when this process ends now.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Prospect {
+    /// The kernel forwards none by itself.
+    #[default]
+    Idle,
+    /// It goes on for so long.
+    GoesOn(Duration),
+    /// Why it does not.
+    Ends(String),
+}
+
+/// What this process has to leave, besides its fast path.
+#[derive(Debug)]
+pub struct Own {
+    /// Where sessions are to count.
+    pub ledger: Arc<Ledger>,
+    /// Tells this process from others.
+    number: u64,
+    always: Kept,
+    tun: Arc<File>,
+    folder: PathBuf,
+    linger: Duration,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Deposit {
+    dataplane: Arc<Dataplane>,
+    /// `None` once the process ends.
+    state: Mutex<Option<State>>,
+    prospect: ArcSwap<Prospect>,
+}
+
+#[derive(Debug)]
+struct State {
+    own: Own,
+    /// What was counted before this process, and by whom while that goes on.
+    earlier: Kept,
+    line: Option<Line>,
+    /// What the keeper at its other end has of us.
+    given: Kept,
+    retry_at: Duration,
+}
+
+impl Own {
+    /// To be made before the packet threads get sockets and TUN.
+    ///
+    /// # Errors
+    /// No descriptors or no memory.
+    pub fn new(config: &Config, sockets: &SocketGroup, tun: &Tun) -> io::Result<Self> {
+        let (number, folder) = (rand::random(), config.node.data_dir.clone());
+        let shape = Shape {
+            shards: sockets.shards(),
+            pairs: PAIRS_MAX as usize,
+        };
+        let (file, lines) = (memory::file(LEDGER)?, shape.lines(ACCOUNTS_MAX));
+        file.set_len((lines * size_of::<ledger::Line>()) as u64)?;
+        let ledger = Ledger::new(Mapping::of(&file, lines)?.for_good(), shape);
+        let mut always = Kept::default();
+        always.add(format!("{LEDGER} {number}"), file);
+        always.add(LOCK, File::open(folder.join(LOCK_FILE))?);
+        always.add_text(PLACE, &serde_json::to_vec(&Place::of(config))?)?;
+        for socket in sockets.descriptors() {
+            always.add(SOCKET, File::from(socket.try_clone_to_owned()?));
+        }
+        Ok(Self {
+            ledger,
+            number,
+            always,
+            tun: Arc::new(tun.descriptor().try_clone_to_owned()?.into()),
+            folder,
+            linger: config.tun.linger,
+        })
+    }
+
+    /// The files of counters, while they have nothing of this process yet. One that cannot be read counts as empty, as for the checkpoint.
+    fn counted_before(&self) -> io::Result<Kept> {
+        let mut kept = Kept::default();
+        for name in [FILE, KEPT_FILE] {
+            kept.add_text(BEFORE, &fs::read(self.folder.join(name)).unwrap_or_default())?;
+        }
+        let path = self.folder.join(KEPT_FILE);
+        match OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&path)
+        {
+            Ok(file) => kept.add(SUMS, file),
+            Err(error) => tracing::warn!(
+                path = %path.display(), %error,
+                "cannot write it: what the kernel forwards without this process will not be accounted for"
+            ),
+        }
+        Ok(kept)
+    }
+}
+
+impl Deposit {
+    /// Once the sessions of the table have their accounts, and before their counters are first written.
+    ///
+    /// # Errors
+    /// No thread, no descriptors or no memory.
+    pub fn start(own: Own, claim: Claim, dataplane: Arc<Dataplane>) -> io::Result<Arc<Self>> {
+        let state = State {
+            earlier: match claim.earlier.is_empty() {
+                true => own.counted_before()?,
+                false => claim.earlier,
+            },
+            own,
+            line: claim.line,
+            given: Kept::default(),
+            retry_at: Duration::ZERO,
+        };
+        let deposit = Arc::new(Self {
+            dataplane,
+            state: Mutex::new(Some(state)),
+            prospect: ArcSwap::default(),
+        });
+        let seen = Arc::downgrade(&deposit);
+        std::thread::Builder::new()
+            .name("deposit".into())
+            .spawn(move || {
+                while seen.upgrade().map(|deposit| deposit.look()).is_some() {
+                    std::thread::sleep(LOOK);
+                }
+            })?;
+        Ok(deposit)
+    }
+
+    /// Where the program of the process before still forwards: puts ours in its place, and what it has counted into the data folder. For when the
+    /// table is whole and nothing has changed it yet, so that both programs know the same sessions. Blocks.
+    ///
+    /// # Errors
+    /// No descriptors or no memory.
+    pub fn take_over(&self) -> io::Result<()> {
+        if !self.state().as_ref().is_some_and(State::is_taking_over) {
+            return Ok(());
+        }
+        if let Some(fast) = self.dataplane.fast() {
+            fast.wait_until_loaded();
+            // The keeper has our counters before they count.
+            self.look();
+            fast.take_over();
+        }
+        if let Some(state) = &mut *self.state() {
+            claim::close(&state.earlier);
+            state.earlier = state.own.counted_before()?;
+        }
+        self.look();
+        tracing::info!("fast path: taken over from the process before, with its counters");
+        Ok(())
+    }
+
+    /// As it was at the last look.
+    pub fn prospect(&self) -> Prospect {
+        Prospect::clone(&self.prospect.load())
+    }
+
+    /// Whether the node could go on serving without this process: it is alone, and the keeper has all.
+    pub fn stands_in(&self) -> bool {
+        matches!(self.prospect(), Prospect::GoesOn(_)) && self.dataplane.forwards_for_ever()
+    }
+
+    /// Nothing is to outlive this process but its counters. Blocks.
+    pub fn end(&self) {
+        if let Some(fast) = self.dataplane.fast() {
+            fast.suspend(true);
+        }
+        if let Some(mut line) = self.state().take().and_then(|state| state.line) {
+            // One that does not hear it finds the lease ended.
+            let _ = line.ask(END, &Kept::default());
+        }
+    }
+
+    fn look(&self) {
+        let mut state = self.state();
+        let Some(state) = state
+            .as_mut()
+            .filter(|state| clock::since_boot() >= state.retry_at)
+        else {
+            return;
+        };
+        let wanted = state.wanted(&self.dataplane).unwrap_or_default();
+        let now = state.give(wanted).unwrap_or_else(|error| {
+            state.retry_at = clock::since_boot() + RETRY;
+            Prospect::Ends(error.to_string())
+        });
+        if *self.prospect.swap(Arc::new(now.clone())) != now && now != Prospect::Idle {
+            tracing::info!("keeper: {now}");
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, Option<State>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn is_taking_over(&self) -> bool {
+        self.earlier.one(LEDGER).is_some()
+    }
+
+    /// `None`: the kernel forwards nothing, so the node goes with its process.
+    fn wanted(&self, dataplane: &Dataplane) -> Option<Kept> {
+        let fast = dataplane.fast().filter(|fast| !fast.is_broken())?;
+        let hooks = Some(fast.hooks()).filter(|hooks| hooks.iter().any(|hook| hook.is_open))?;
+        let mut kept = Kept([&self.own.always.0[..], &self.earlier.0].concat());
+        hooks.into_iter().for_each(|hook| kept.add_hook(hook));
+        if let Some(maps) = fast.maps() {
+            kept.add(LEASE, maps.lease);
+            kept.add(format!("{SLOTS} {}", self.own.number), maps.slots);
+        }
+        // That of a member has to go with it: that withdraws it from the routers.
+        if self.is_taking_over() || dataplane.forwards_for_ever() {
+            kept.add(TUN, self.own.tun.clone());
+        }
+        Some(kept)
+    }
+
+    fn give(&mut self, wanted: Kept) -> io::Result<Prospect> {
+        let given = std::mem::take(&mut self.given);
+        // A keeper says nothing unasked, so news is its end.
+        let line = self.line.take().filter(|line| !line.has_news());
+        if wanted.is_empty() {
+            line.map(|mut line| line.ask(KEEP, &wanted)).transpose()?;
+            return Ok(Prospect::Idle);
+        }
+        let has_all = line.is_some() && given.is(&wanted);
+        let mut line = line.map_or_else(find_keeper, Ok)?;
+        if !has_all && line.ask(KEEP, &wanted)?.0 != DONE {
+            return Err(io::Error::other(
+                "the keeper of this network namespace serves another node",
+            ));
+        }
+        (self.line, self.given) = (Some(line), wanted);
+        Ok(Prospect::GoesOn(self.own.linger))
+    }
+}
+
+fn find_keeper() -> io::Result<Line> {
+    match Line::connect(NAME) {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            process::spawn()?;
+            Line::connect(NAME)
+        }
+        connected => connected,
+    }
+}
+
+impl std::fmt::Display for Prospect {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Idle => Ok(()),
+            Self::GoesOn(time) => write!(
+                f,
+                "the fast path goes on for {} s without this process",
+                time.as_secs()
+            ),
+            Self::Ends(why) => write!(f, "the fast path ends with this process: {why}"),
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! What a keeper has: descriptors, each with a label whose first word is its kind. Keeper and daemon may be of different releases, so kinds never
+//! change their meaning, and what is not understood is kept all the same.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, SystemTime};
+
+use crate::dataplane::ledger::{self, Counts, Line, Shape};
+use crate::io::fast::{Hook, wait_for_packets};
+use crate::io::memory::{self, Mapping};
+use crate::traffic::{Totals, figures};
+
+/// The lock of the data folder, not locked: it tells whose all this is.
+pub const LOCK: &str = "lock";
+/// A [`super::place::Place`].
+pub const PLACE: &str = "place";
+/// In the order of their groups.
+pub const SOCKET: &str = "socket";
+/// Of a node that is alone.
+pub const TUN: &str = "tun";
+/// With the index of the card, and whether it is open.
+pub const HOOK: &str = "hook";
+/// One of each process whose program may still forward.
+pub const LEASE: &str = "lease";
+/// Both with the number of their process.
+pub const LEDGER: &str = "ledger";
+pub const SLOTS: &str = "slots";
+/// The files of counters as they were before the first of those processes counted.
+pub const BEFORE: &str = "before";
+/// The file that gets the sums in the end.
+pub const SUMS: &str = "sums";
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub struct Kept(pub Vec<(String, Arc<File>)>);
+
+impl Kept {
+    pub fn add(&mut self, label: impl Into<String>, descriptor: impl Into<Arc<File>>) {
+        self.0.push((label.into(), descriptor.into()));
+    }
+
+    /// As a file in memory.
+    pub fn add_text(&mut self, kind: &str, text: &[u8]) -> io::Result<()> {
+        let mut file = memory::file(kind)?;
+        file.write_all(text)?;
+        self.add(kind, file);
+        Ok(())
+    }
+
+    pub fn add_hook(&mut self, hook: Hook) {
+        self.add(format!("{HOOK} {} {}", hook.card, hook.is_open), hook.link);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether these are the very same descriptors.
+    pub fn is(&self, other: &Self) -> bool {
+        let mut pairs = self.0.iter().zip(&other.0);
+        self.0.len() == other.0.len() && pairs.all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
+    }
+
+    /// Those of a kind, each with the rest of its label.
+    pub fn all(&self, kind: &'static str) -> impl Iterator<Item = (&str, &Arc<File>)> {
+        let all = self.0.iter().map(|(label, file)| (split(label), file));
+        all.filter_map(move |((first, rest), file)| (first == kind).then_some((rest, file)))
+    }
+
+    pub fn one(&self, kind: &'static str) -> Option<&File> {
+        self.all(kind).next().map(|(_, file)| &**file)
+    }
+
+    /// Closes all but those of these kinds.
+    pub fn retain(&mut self, kinds: &[&str]) {
+        self.0.retain(|(label, _)| kinds.contains(&split(label).0));
+    }
+
+    pub fn hooks(&self) -> Vec<Hook> {
+        let hook = |(rest, link): (&str, &Arc<File>)| {
+            let (card, is_open) = split(rest);
+            Some(Hook {
+                card: card.parse().ok()?,
+                link: link.clone(),
+                is_open: is_open.parse().ok()?,
+            })
+        };
+        self.all(HOOK).filter_map(hook).collect()
+    }
+
+    /// Whether it belongs to the data folder with this lock.
+    pub fn is_of(&self, lock: &File) -> bool {
+        let identity = |file: &File| file.metadata().ok().map(|file| (file.dev(), file.ino()));
+        self.one(LOCK).and_then(identity) == identity(lock)
+    }
+
+    /// When the data folder was last taken: whoever does writes to its lock. `None`: it was removed.
+    pub fn taken_at(&self) -> Option<SystemTime> {
+        let lock = self.one(LOCK)?.metadata().ok()?;
+        lock.modified().ok().filter(|_| lock.nlink() > 0)
+    }
+
+    /// Until when the kernel forwards, since boot.
+    pub fn lease(&self) -> Duration {
+        let ends = self.leases().map(|lease| lease[0].0[0].load(Relaxed));
+        Duration::from_nanos(ends.max().unwrap_or(0))
+    }
+
+    /// Nothing is forwarded by these programs any more, and all that was counted is on disk. Doing it twice does no harm: the file has totals.
+    ///
+    /// # Errors
+    /// Of the counters; forwarding has ended all the same.
+    pub fn close(&self) -> io::Result<()> {
+        self.leases().for_each(|lease| lease[0].0[0].store(0, Relaxed));
+        wait_for_packets();
+        let Some(file) = self.one(SUMS) else { return Ok(()) };
+        let text = figures::to_text(&self.sums()?);
+        file.set_len(0)?;
+        file.write_all_at(text.as_bytes(), 0)?;
+        file.sync_data()
+    }
+
+    fn leases(&self) -> impl Iterator<Item = Mapping> {
+        self.all(LEASE).filter_map(|(_, map)| Mapping::of(map, 1).ok())
+    }
+
+    /// By accounting id, of the sessions that the ledgers know.
+    fn sums(&self) -> io::Result<HashMap<String, Totals>> {
+        let files = self
+            .all(BEFORE)
+            .filter_map(|(_, file)| figures::parse(&text_of(file).ok()?));
+        let before = figures::highest(files);
+        let mut sums = HashMap::new();
+        for (process, ledger) in self.all(LEDGER) {
+            for (id, [rx_packets, rx_octets, tx_packets, tx_octets]) in self.counted(process, ledger)? {
+                let earlier = before.get(&id).copied().unwrap_or_default();
+                let sum = sums.entry(id).or_insert(earlier);
+                *sum = sum.plus(Totals {
+                    rx_packets,
+                    rx_octets,
+                    tx_packets,
+                    tx_octets,
+                    drops: 0,
+                });
+            }
+        }
+        sums.retain(|_, sum| *sum != Totals::default());
+        Ok(sums)
+    }
+
+    fn counted(&self, process: &str, ledger: &File) -> io::Result<Vec<(String, Counts)>> {
+        let lines = Mapping::of(ledger, ledger.metadata()?.len() as usize / size_of::<Line>())?;
+        let shape = Shape::of(&lines).ok_or_else(|| io::Error::other("a later release has written them"))?;
+        let slots = self.all(SLOTS).find(|(of, _)| *of == process);
+        let slots = slots
+            .map(|(_, map)| Mapping::of(map, 2 * shape.pairs))
+            .transpose()?;
+        Ok(ledger::read(shape, &lines, slots.as_deref().unwrap_or_default()))
+    }
+}
+
+/// From its beginning, wherever other processes have left its offset.
+pub fn text_of(file: &File) -> io::Result<String> {
+    let mut octets = vec![0; file.metadata()?.len() as usize];
+    file.read_exact_at(&mut octets, 0)?;
+    String::from_utf8(octets).map_err(io::Error::other)
+}
+
+fn split(label: &str) -> (&str, &str) {
+    label.split_once(' ').unwrap_or((label, ""))
+}

@@ -1,0 +1,221 @@
+//! The keeper itself: one thread, no configuration, no privileges.
+
+use std::io::{self, Write};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::process::{CommandExt, parent_id};
+use std::process::{Command, Stdio};
+use std::time::{Duration, SystemTime};
+
+use caps::CapSet;
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::prctl;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use socket2::Socket;
+
+use super::kept::{Kept, LOCK};
+use super::line::{ATTENDED, DONE, END, KEEP, Line, NAME, SHOW, TAKEN};
+use crate::anycast::parent::CHILD_OPTION;
+use crate::io::{clock, local, service_manager};
+
+/// What `ps` shows. `pkill holdfast` is meant for the node.
+const TITLE: &std::ffi::CStr = c"lns-keeper";
+/// Processes that may be connected: the node, and some that ask.
+const LINES_MAX: usize = 16;
+/// How often lease and data folder are looked at while no node is there.
+const LOOK_MS: u8 = 20;
+/// How long a keeper that a node has started waits to hear of it.
+const FIRST_WORD: Duration = Duration::from_secs(10);
+
+/// Until SIGTERM or SIGINT. `is_spawned`: in the background, and only for as long as there is something to keep. To be called before any thread
+/// is started.
+///
+/// # Errors
+/// `AddrInUse` when there is one already.
+pub fn run(is_spawned: bool) -> io::Result<()> {
+    let mut keeper = Keeper::listen(NAME)?;
+    prctl::set_name(TITLE)?;
+    for set in [CapSet::Effective, CapSet::Permitted] {
+        caps::clear(None, set).map_err(io::Error::other)?;
+    }
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
+    if is_spawned {
+        // Out of the node's process group, and no child of it.
+        nix::unistd::daemon(false, false)?;
+        keeper.idle_until = Some(clock::since_boot() + FIRST_WORD);
+    }
+    let ends: SigSet = [Signal::SIGTERM, Signal::SIGINT].into_iter().collect();
+    ends.thread_block()?;
+    let signals = SignalFd::with_flags(&ends, SfdFlags::SFD_CLOEXEC)?;
+    service_manager::started();
+    keeper.serve(signals.as_fd())
+}
+
+/// Ends forwarding for a node that is gone; whether there was any.
+///
+/// # Errors
+/// The node runs, or the keeper does not answer.
+pub fn end() -> io::Result<bool> {
+    let mut line = match Line::connect_to_any(NAME) {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(false),
+        line => line?,
+    };
+    let (word, kept) = line.ask(SHOW, &Kept::default())?;
+    if word == ATTENDED {
+        return Err(io::Error::other("the node runs; stop it first"));
+    }
+    line.ask(END, &Kept::default()).map(|_| !kept.is_empty())
+}
+
+/// Starts a keeper, which listens when this returns. Not where it would be killed together with the node.
+pub(super) fn spawn() -> io::Result<()> {
+    let is_child = std::env::args_os().any(|argument| argument == CHILD_OPTION);
+    let first = if is_child { parent_id() } else { std::process::id() };
+    if first == 1 {
+        return Err(io::Error::other(
+            "no other container of its network runs \"holdfast keeper\"",
+        ));
+    }
+    if std::env::var("SYSTEMD_EXEC_PID") == Ok(first.to_string()) {
+        return Err(io::Error::other("holdfast-keeper.service does not run"));
+    }
+    let mut command = Command::new("/proc/self/exe");
+    command
+        .arg0(&*TITLE.to_string_lossy())
+        .args(["keeper", "--spawned"]);
+    // Secrets may stand in the environment.
+    let ended = command.env_clear().stdin(Stdio::null()).output()?;
+    match ended.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(String::from_utf8_lossy(&ended.stderr).trim())),
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Keeper {
+    listener: Socket,
+    lines: Vec<Line>,
+    kept: Kept,
+    /// [`Kept::taken_at`] when the last line was closed.
+    taken_at: Option<SystemTime>,
+    /// From then on it ends when it has nothing to do; `None`: never.
+    idle_until: Option<Duration>,
+}
+
+impl Keeper {
+    pub(super) fn listen(name: &str) -> io::Result<Self> {
+        let listener = local::open()?;
+        listener.bind(&local::address(name)?)?;
+        listener.listen(LINES_MAX as i32)?;
+        listener.set_nonblocking(true)?;
+        Ok(Self {
+            listener,
+            lines: Vec::new(),
+            kept: Kept::default(),
+            taken_at: None,
+            idle_until: None,
+        })
+    }
+
+    /// Until there is something to read of `stop`.
+    pub(super) fn serve(mut self, stop: BorrowedFd<'_>) -> io::Result<()> {
+        loop {
+            let is_stopped = self.sleep(stop)?;
+            self.hear();
+            // In this order: a node connects before it takes the data folder.
+            let taken_at = self.kept.taken_at();
+            self.accept();
+            if self.lines.is_empty() {
+                match () {
+                    () if is_stopped => self.let_go("the keeper is stopped"),
+                    () if taken_at.is_none() => self.let_go("the data folder was removed"),
+                    () if taken_at != self.taken_at => {
+                        self.let_go("another program has taken the data folder")
+                    }
+                    () if clock::since_boot() >= self.kept.lease() => {
+                        self.let_go("the node has not come back")
+                    }
+                    () => {}
+                }
+            }
+            let is_idle = self.lines.is_empty() && self.kept.is_empty();
+            if is_stopped || is_idle && self.idle_until.is_some_and(|until| clock::since_boot() >= until) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Whether it is to stop.
+    fn sleep(&self, stop: BorrowedFd<'_>) -> io::Result<bool> {
+        let all = [stop, self.listener.as_fd()]
+            .into_iter()
+            .chain(self.lines.iter().map(AsFd::as_fd));
+        let mut all: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
+        let looks = self.lines.is_empty() && (!self.kept.is_empty() || self.idle_until.is_some());
+        match poll(&mut all, PollTimeout::from(looks.then_some(LOOK_MS))) {
+            Ok(_) | Err(Errno::EINTR) => Ok(all[0].any() == Some(true)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn accept(&mut self) {
+        let arrived = std::iter::from_fn(|| self.listener.accept().ok()).take(LINES_MAX);
+        for line in arrived.filter_map(|(socket, _)| Line::over(socket).ok()) {
+            self.lines.push(line);
+            self.idle_until = self.idle_until.and(Some(Duration::ZERO));
+        }
+        self.lines.truncate(LINES_MAX);
+    }
+
+    /// Oldest first, so that who has died is not taken for alive by who comes after him.
+    fn hear(&mut self) {
+        for _ in 0..self.lines.len() {
+            let mut line = self.lines.remove(0);
+            if !line.has_news() || self.answer(&mut line).is_ok() {
+                self.lines.push(line);
+            } else if self.lines.is_empty() && !self.kept.is_empty() {
+                self.taken_at = self.kept.taken_at();
+                let seconds = self.kept.lease().saturating_sub(clock::since_boot()).as_secs();
+                say(format_args!(
+                    "the node is gone; the kernel goes on forwarding for {seconds} s"
+                ));
+            }
+        }
+    }
+
+    fn answer(&mut self, line: &mut Line) -> io::Result<()> {
+        let Some((word, given)) = line.hear()? else {
+            return Ok(());
+        };
+        let is_anothers = !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.is_of(lock));
+        match word.as_str() {
+            SHOW if self.lines.is_empty() => return line.say(DONE, &self.kept),
+            SHOW => return line.say(ATTENDED, &self.kept),
+            KEEP if is_anothers => return line.say(TAKEN, &Kept::default()),
+            KEEP => self.kept = given,
+            END => self.let_go("it was told to"),
+            _ => return Err(io::ErrorKind::InvalidData.into()),
+        }
+        line.say(DONE, &Kept::default())
+    }
+
+    fn let_go(&mut self, why: &str) {
+        if self.kept.is_empty() {
+            return;
+        }
+        say(format_args!("the kernel stops forwarding: {why}"));
+        if let Err(error) = std::mem::take(&mut self.kept).close() {
+            say(format_args!(
+                "what was counted since the node's last checkpoint is lost: {error}"
+            ));
+        }
+    }
+}
+
+fn say(text: std::fmt::Arguments<'_>) {
+    // That nobody reads the log is no reason to let go.
+    let _ = writeln!(io::stderr(), "holdfast: {text}");
+}

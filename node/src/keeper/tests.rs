@@ -1,0 +1,157 @@
+//! A keeper in a thread. Files in memory stand for the kernel's maps, and the end of a pipe shows whether it still has what it was given.
+
+use std::fs::{self, File};
+use std::io::{PipeReader, PipeWriter, pipe};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::FileExt;
+use std::time::{Duration, SystemTime};
+
+use nix::poll::{PollFd, PollFlags, poll};
+use tempfile::TempDir;
+
+use super::kept::{BEFORE, Kept, LEASE, LEDGER, LOCK, SUMS};
+use super::line::{ATTENDED, DONE, END, KEEP, Line, SHOW, TAKEN};
+use super::process::Keeper;
+use crate::dataplane::SessionShared;
+use crate::dataplane::ledger::{Ledger, Shape};
+use crate::io::local;
+use crate::io::memory::{self, Mapping};
+
+/// For what is to happen, and for what is not.
+const PATIENCE_MS: u16 = 30_000;
+const A_WHILE_MS: u16 = 200;
+
+struct Bed {
+    name: String,
+    folder: TempDir,
+    /// What the keeper was given, but for the pipe.
+    kept: Kept,
+    witness: PipeReader,
+    stop: Option<PipeWriter>,
+}
+
+impl Bed {
+    /// With the line of its node, of which two processes have counted a packet of 100 octets each.
+    fn new() -> (Self, Line) {
+        let name = format!("holdfast-test-{}", rand::random::<u64>());
+        let (keeper, (stopped, stop)) = (Keeper::listen(&name).unwrap(), pipe().unwrap());
+        std::thread::spawn(move || keeper.serve(stopped.as_fd()));
+        let (folder, mut kept) = (tempfile::tempdir().unwrap(), Kept::default());
+        for kind in [LOCK, SUMS] {
+            kept.add(kind, File::create(folder.path().join(kind)).unwrap());
+        }
+        kept.add_text(LEASE, &u64::MAX.to_ne_bytes()).unwrap();
+        kept.add_text(BEFORE, b"holdfast counters 1\na 5 500 1 10\ngone 1 1 1 1\n")
+            .unwrap();
+        kept.add_text(BEFORE, b"holdfast counters 1\na 3 300 1 10\n")
+            .unwrap();
+        (1..=2).for_each(|process| kept.add(format!("{LEDGER} {process}"), ledger()));
+        let ((witness, held), mut given) = (pipe().unwrap(), kept.clone());
+        given.add("of a later release", File::from(OwnedFd::from(held)));
+        let mut line = Line::connect(&name).unwrap();
+        assert_eq!(line.ask(KEEP, &given).unwrap().0, DONE);
+        let stop = Some(stop);
+        (
+            Self {
+                name,
+                folder,
+                kept,
+                witness,
+                stop,
+            },
+            line,
+        )
+    }
+
+    fn ask(&self, word: &str, kept: &Kept) -> (String, Kept) {
+        Line::connect(&self.name).unwrap().ask(word, kept).unwrap()
+    }
+
+    fn lets_go_within(&self, milliseconds: u16) -> bool {
+        poll(
+            &mut [PollFd::new(self.witness.as_fd(), PollFlags::POLLIN)],
+            milliseconds,
+        ) == Ok(1)
+    }
+
+    fn take_folder(&self) {
+        self.kept
+            .one(LOCK)
+            .unwrap()
+            .set_modified(SystemTime::now())
+            .unwrap();
+    }
+
+    fn run_out(&self) {
+        self.kept
+            .one(LEASE)
+            .unwrap()
+            .write_all_at(&1u64.to_ne_bytes(), 0)
+            .unwrap();
+    }
+}
+
+fn ledger() -> File {
+    let (shape, file) = (Shape { shards: 1, pairs: 0 }, memory::file(LEDGER).unwrap());
+    file.set_len(4096).unwrap();
+    let ledger = Ledger::new(Mapping::of(&file, shape.lines(1)).unwrap().for_good(), shape);
+    SessionShared::in_ledger(ledger.open("a").unwrap(), Default::default()).count_received(0, 100);
+    file
+}
+
+#[test]
+fn however_forwarding_ends_the_lease_is_over_and_the_sums_are_on_disk() {
+    let ends: [fn(&mut Bed); 5] = [
+        |bed| bed.run_out(),
+        |bed| bed.take_folder(),
+        |bed| drop(fs::remove_file(bed.folder.path().join(LOCK))),
+        |bed| drop(bed.ask(END, &Kept::default())),
+        |bed| bed.stop = None,
+    ];
+    for (number, end) in ends.into_iter().enumerate() {
+        let (mut bed, line) = Bed::new();
+        drop(line);
+        assert!(!bed.lets_go_within(A_WHILE_MS));
+        // On a busy machine it may not have seen its node go yet.
+        let has_ended = (0..PATIENCE_MS / A_WHILE_MS).any(|_| {
+            end(&mut bed);
+            bed.lets_go_within(A_WHILE_MS)
+        });
+        assert!(has_ended && bed.kept.lease() < Duration::from_secs(1), "{number}");
+        let sums = fs::read_to_string(bed.folder.path().join(SUMS)).unwrap();
+        assert_eq!(sums, "holdfast counters 1\na 7 700 1 10\n", "{number}");
+    }
+}
+
+#[test]
+fn nothing_ends_while_a_node_is_there() {
+    let (bed, _line) = Bed::new();
+    bed.run_out();
+    bed.take_folder();
+    assert_eq!(bed.ask(SHOW, &Kept::default()).0, ATTENDED);
+    assert!(!bed.lets_go_within(A_WHILE_MS));
+}
+
+#[test]
+fn a_keeper_that_is_stopped_leaves_a_running_node_its_lease() {
+    let (mut bed, _line) = Bed::new();
+    bed.stop = None;
+    assert!(bed.lets_go_within(PATIENCE_MS));
+    assert_eq!(bed.kept.lease(), Duration::from_nanos(u64::MAX));
+}
+
+#[test]
+fn another_node_half_a_deposit_and_nonsense_change_nothing() {
+    let (bed, _line) = Bed::new();
+    let mut others = Kept::default();
+    others.add(LOCK, tempfile::tempfile().unwrap());
+    assert_eq!(bed.ask(KEEP, &others).0, TAKEN);
+    assert!(Line::connect(&bed.name).unwrap().ask("what", &others).is_err());
+    let dying = local::open().unwrap();
+    dying.connect(&local::address(&bed.name).unwrap()).unwrap();
+    local::send(&dying, LOCK, bed.kept.one(LOCK)).unwrap();
+    drop(dying);
+    let (_, shown) = bed.ask(SHOW, &Kept::default());
+    assert_eq!(shown.0.len(), bed.kept.0.len() + 1);
+    assert!(shown.is_of(bed.kept.one(LOCK).unwrap()));
+}

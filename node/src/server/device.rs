@@ -1,0 +1,165 @@
+//! What a node that starts sets up in the kernel: its TUN device, the routes through it, and what goes with them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::StartError;
+use crate::anycast::{Leash, Presence};
+use crate::config::{Config, TunMode};
+use crate::io::netlink::Untracked;
+use crate::io::{KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunError, clock, host};
+
+/// How long a TUN device that is busy is waited for.
+const TUN_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How often it is looked at meanwhile.
+const TUN_RETRY: Duration = Duration::from_millis(20);
+
+/// The TUN device, or why there is none: a node without one takes no calls, unless it is told to.
+pub fn open_tun(
+    config: &Config,
+    queues: usize,
+    left: Option<LeftTun>,
+) -> Result<Result<Tun, String>, StartError> {
+    if config.tun.enabled == TunMode::Never {
+        return Ok(Err("switched off in the configuration".into()));
+    }
+    let wanted = TunConfig {
+        name: config.tun.name.clone(),
+        address: config.gateway(),
+        mtu: config.tun.mtu,
+        routes: config
+            .pools
+            .iter()
+            .flat_map(|pool| pool.prefixes.clone())
+            .collect(),
+        routes6: config.prefix_units().map(|(prefix, _)| prefix).collect(),
+        anycast: config
+            .anycast
+            .as_ref()
+            .map_or_else(Vec::new, |anycast| anycast.addresses.clone()),
+        offload: config.tun.offload,
+    };
+    let opened = match left {
+        Some(left) => Tun::adopt(&wanted, queues, left),
+        None => open_when_free(&wanted, queues),
+    };
+    match opened {
+        Ok(tun) => {
+            if !host::forwards_ipv4() {
+                tracing::warn!(
+                    "the kernel does not forward IPv4, so subscribers reach this host alone: sysctl net.ipv4.ip_forward=1"
+                );
+            }
+            if config.prefix_units().next().is_some() && !host::forwards_ipv6() {
+                tracing::warn!(
+                    "the kernel does not forward IPv6, so subscribers reach this host alone: \
+                     sysctl net.ipv6.conf.all.forwarding=1"
+                );
+            }
+            Ok(Ok(tun))
+        }
+        Err(error) if config.tun.enabled == TunMode::Always => Err(StartError::Tun(error)),
+        Err(error) if config.tun.enabled == TunMode::Optional => {
+            tracing::warn!(
+                "no user data is forwarded: {error}; control runs, and pings to the node's own address are answered"
+            );
+            Ok(Err(error.to_string()))
+        }
+        Err(error) => {
+            tracing::error!("this node takes no calls, for subscribers would get nowhere: {error}");
+            Ok(Err(error.to_string()))
+        }
+    }
+}
+
+/// A predecessor that was just killed has its device until the kernel has taken that down, which can take two seconds.
+fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
+    let deadline = clock::since_boot() + TUN_PATIENCE;
+    loop {
+        match Tun::open(wanted, queues) {
+            Err(TunError::Busy { .. }) if clock::since_boot() < deadline => std::thread::sleep(TUN_RETRY),
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Beats and announcements, of a node behind an anycast address that has a device to carry it.
+pub fn start_presence(
+    config: &Config,
+    tun: Option<&Tun>,
+    leash: Option<Leash>,
+    pulses: &Arc<Pulses>,
+) -> Result<Option<Arc<Presence>>, StartError> {
+    let Some(tun) = tun else {
+        if config.anycast.is_some() {
+            tracing::warn!("without the TUN interface the anycast address is not announced");
+        }
+        return Ok(None);
+    };
+    Ok(Presence::start(config, tun.link(), leash, pulses)?.map(Arc::new))
+}
+
+/// Whoever routes to the device what comes and goes with sessions and reloads.
+pub fn start_routes(
+    config: &Config,
+    tun: Option<&Tun>,
+    presence: Option<&Presence>,
+) -> Result<Option<KernelRoutes>, StartError> {
+    let Some(tun) = tun else { return Ok(None) };
+    let present = config.networks().into_iter().collect();
+    let restored = presence.map_or_else(Default::default, Presence::restored);
+    Ok(Some(KernelRoutes::start(tun.link(), present, restored)?))
+}
+
+pub fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
+    match tun {
+        Ok(_) => format!("{} is up, MTU {}", config.tun.name, config.tun.mtu),
+        Err(why) if config.tun.enabled == TunMode::Auto => format!("no calls are taken: {why}"),
+        Err(why) => format!("no user data is forwarded: {why}"),
+    }
+}
+
+/// Has connection tracking pass over subscribers and LACs, where it is to.
+pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
+    if config.tun.conntrack || !has_tun {
+        return None;
+    }
+    let mut ports: Vec<u16> = config.node.listen.iter().map(SocketAddr::port).collect();
+    ports.sort_unstable();
+    ports.dedup();
+    let made = Untracked::make(&config.tun.name, &ports);
+    made.inspect_err(|error| {
+        tracing::error!(
+            "the kernel's connection tracking sees subscribers' packets ([tun] conntrack), and a firewall may drop them: nf_tables: {error}"
+        );
+    })
+    .ok()
+}
+
+/// Nobody dials in from elsewhere.
+pub fn is_tried_out(config: &Config) -> bool {
+    config
+        .node
+        .listen
+        .iter()
+        .all(|address| address.ip().is_loopback())
+}
+
+/// The interfaces that are named for the fast path. `None`: it is not wanted, or nobody can dial in from elsewhere.
+pub fn fast_interfaces(config: &Config) -> Option<&[String]> {
+    match &config.tun.fast_path {
+        _ if config.tun.enabled == TunMode::Never => None,
+        None if is_tried_out(config) => None,
+        Some(named) if named.is_empty() => None,
+        named => Some(named.as_deref().unwrap_or_default()),
+    }
+}
+
+/// Whether the fast path is to outlive the process.
+pub fn lingers(config: &Config) -> bool {
+    fast_interfaces(config).is_some()
+        && !config.tun.linger.is_zero()
+        && host::lacks_for_fast_path().is_empty()
+}
