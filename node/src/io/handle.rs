@@ -356,7 +356,9 @@ impl Dataplane {
     pub fn set_forward_until(&self, until: Duration) {
         let until = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         let before = self.inner.forward_until_ms.swap(until, Ordering::Relaxed);
-        if let Some(fast) = self.fast().filter(|_| until < before) {
+        // What merely goes on for longer can wait for the next renewal.
+        let is_urgent = until < before || before == 0 && until > 0;
+        if let Some(fast) = self.fast().filter(|_| is_urgent) {
             fast.renew();
         }
     }

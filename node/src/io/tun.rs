@@ -308,6 +308,14 @@ impl TunLink {
     }
 }
 
+/// Whether a queue still belongs to a device of this name.
+pub fn is_queue_of(queue: &File, name: &str) -> bool {
+    let mut found = request("");
+    // SAFETY: TUNGETIFF writes one ifreq, which `found` is.
+    let asked = unsafe { ioctl(queue.as_raw_fd(), libc::TUNGETIFF, &mut found) };
+    asked.is_ok() && found.ifr_name == request(name).ifr_name
+}
+
 /// The first queue, unless it is given, makes the device. It must not exist yet: a second daemon would else get queues of the first one's
 /// device, in silence.
 fn open_queues(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Result<Vec<TunQueue>, TunError> {

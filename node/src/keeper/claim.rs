@@ -9,8 +9,8 @@ use super::kept::{self, BEFORE, Kept, LEASE, LEDGER, PLACE, SLOTS, SOCKET, SUMS,
 use super::line::{ATTENDED, END, Line, NAME, SHOW};
 use super::place::Place;
 use crate::config::Config;
-use crate::io::LeftTun;
 use crate::io::fast::Succession;
+use crate::io::tun::{self, LeftTun};
 
 /// Processes in a row that may die before they have taken over; the next one begins afresh.
 const PROCESSES_MAX: usize = 16;
@@ -67,13 +67,16 @@ impl Claim {
 
 fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::Result<Claim> {
     let (word, kept) = line.ask(SHOW, &Kept::default())?;
-    let Some(before) = kept.one(PLACE) else {
-        return Ok(Claim::default());
+    let before = match (kept.one(PLACE), line.check_user()) {
+        (Some(before), Ok(())) => before,
+        (Some(_), Err(why)) if word != ATTENDED => return end(line, &why.to_string()),
+        _ => return Ok(Claim::default()),
     };
     let before: Option<Place> = serde_json::from_str(&kept::text_of(before)?).ok();
     let now = Place::of(config);
     let is_ours = kept.is_of(&File::open(config.node.data_dir.join(LOCK_FILE))?);
     let is_in_way = before.as_ref().is_none_or(|before| before.is_in_way_of(&now));
+    let is_gone = |queue| !tun::is_queue_of(queue, &config.tun.name);
     let why = match before {
         _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(Claim::default()),
         _ if !is_ours => "it had another data folder",
@@ -85,11 +88,15 @@ fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::
         None => "it was of a later release",
         Some(before) => match before.change_to(&now) {
             Some(change) => change,
+            None if kept.one(TUN).is_some_and(is_gone) => "its TUN device was removed",
             None => return go_on(line, kept, before),
         },
     };
+    end(line, why)
+}
+
+fn end(mut line: Line, why: &str) -> io::Result<Claim> {
     tracing::info!("the kernel stops forwarding for the process before: {why}");
-    drop(kept);
     line.ask(END, &Kept::default()).map(|_| Claim::default())
 }
 

@@ -271,13 +271,14 @@ impl State {
 }
 
 fn find_keeper() -> io::Result<Line> {
-    match Line::connect(NAME) {
+    let line = match Line::connect(NAME) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             process::spawn()?;
             Line::connect(NAME)
         }
         connected => connected,
-    }
+    }?;
+    line.check_user().map(|()| line)
 }
 
 impl std::fmt::Display for Prospect {

@@ -29,7 +29,7 @@ pub const LEASE: &str = "lease";
 /// Both with the number of their process.
 pub const LEDGER: &str = "ledger";
 pub const SLOTS: &str = "slots";
-/// The files of counters as they were before the first of those processes counted.
+/// The files of counters as they were before the first of those processes counted, the checkpoint first.
 pub const BEFORE: &str = "before";
 /// The file that gets the sums in the end.
 pub const SUMS: &str = "sums";
@@ -128,13 +128,13 @@ impl Kept {
         self.all(LEASE).filter_map(|(_, map)| Mapping::of(map, 1).ok())
     }
 
-    /// By accounting id, of the sessions that the ledgers know.
+    /// By accounting id, of the sessions that the checkpoint or a ledger knows: so those that are accounted for drop out.
     fn sums(&self) -> io::Result<HashMap<String, Totals>> {
-        let files = self
-            .all(BEFORE)
-            .filter_map(|(_, file)| figures::parse(&text_of(file).ok()?));
-        let before = figures::highest(files);
-        let mut sums = HashMap::new();
+        let parse = |file: &File| figures::parse(&text_of(file).ok()?);
+        let before = figures::highest(self.all(BEFORE).filter_map(|(_, file)| parse(file)));
+        let mut sums = self.one(BEFORE).and_then(parse).unwrap_or_default();
+        sums.iter_mut()
+            .for_each(|(id, sum)| *sum = before.get(id).copied().unwrap_or(*sum));
         for (process, ledger) in self.all(LEDGER) {
             for (id, [rx_packets, rx_octets, tx_packets, tx_octets]) in self.counted(process, ledger)? {
                 let earlier = before.get(&id).copied().unwrap_or_default();

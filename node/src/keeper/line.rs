@@ -37,6 +37,8 @@ pub struct Line {
     socket: Socket,
     /// Descriptors that have come, while their word has not.
     arrived: Kept,
+    /// Whether the other end has said a word.
+    pub has_spoken: bool,
 }
 
 impl Line {
@@ -45,36 +47,28 @@ impl Line {
     /// # Errors
     /// `ConnectionRefused` when there is none.
     pub fn connect(name: &str) -> io::Result<Self> {
-        Self::over(Self::reach(name)?)
+        let line = Self::over(local::open()?)?;
+        line.socket.connect(&local::address(name)?).map(|()| line)
     }
 
-    /// The same whoever's it is, for who gives it nothing.
-    pub fn connect_to_any(name: &str) -> io::Result<Self> {
-        Self::with(Self::reach(name)?)
-    }
-
-    fn reach(name: &str) -> io::Result<Socket> {
-        let socket = local::open()?;
-        socket.set_write_timeout(Some(PATIENCE))?;
-        socket.connect(&local::address(name)?)?;
-        Ok(socket)
-    }
-
-    /// Unless a stranger is at the other end: whoever has these descriptors can read subscribers' packets.
     pub fn over(socket: Socket) -> io::Result<Self> {
-        let (uid, _) = local::peer(&socket)?;
-        if !local::is_trusted(uid, geteuid().as_raw()) {
-            let why = format!("it is a process of user {uid}; node and keeper have to run as the same user");
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
-        }
-        Self::with(socket)
-    }
-
-    fn with(socket: Socket) -> io::Result<Self> {
         socket.set_read_timeout(Some(PATIENCE))?;
         socket.set_write_timeout(Some(PATIENCE))?;
-        let arrived = Kept::default();
-        Ok(Self { socket, arrived })
+        Ok(Self {
+            socket,
+            arrived: Kept::default(),
+            has_spoken: false,
+        })
+    }
+
+    /// A stranger gets no descriptors, since he could read subscribers' packets by them, and his are not used.
+    pub fn check_user(&self) -> io::Result<()> {
+        match local::peer(&self.socket)? {
+            (uid, _) if local::is_trusted(uid, geteuid().as_raw()) => Ok(()),
+            (uid, _) => Err(io::Error::other(format!(
+                "the keeper runs as user {uid}, and the node has to as well"
+            ))),
+        }
     }
 
     pub fn say(&self, word: &str, kept: &Kept) -> io::Result<()> {
@@ -88,6 +82,7 @@ impl Line {
     pub fn hear(&mut self) -> io::Result<Option<(String, Kept)>> {
         let (words, descriptor) = local::receive(&self.socket)?;
         let Some(descriptor) = descriptor else {
+            self.has_spoken = true;
             return Ok(Some((words, std::mem::take(&mut self.arrived))));
         };
         self.arrived.add(words, descriptor);

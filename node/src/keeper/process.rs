@@ -15,7 +15,7 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use socket2::Socket;
 
-use super::kept::{Kept, LOCK};
+use super::kept::{Kept, LOCK, SOCKET};
 use super::line::{ATTENDED, DONE, END, KEEP, Line, NAME, SHOW, TAKEN};
 use crate::anycast::parent::CHILD_OPTION;
 use crate::io::{clock, local, service_manager};
@@ -59,7 +59,7 @@ pub fn run(is_spawned: bool) -> io::Result<()> {
 /// # Errors
 /// The node runs, or the keeper does not answer.
 pub fn end() -> io::Result<bool> {
-    let mut line = match Line::connect_to_any(NAME) {
+    let mut line = match Line::connect(NAME) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(false),
         line => line?,
     };
@@ -99,7 +99,7 @@ pub(super) struct Keeper {
     listener: Socket,
     lines: Vec<Line>,
     kept: Kept,
-    /// [`Kept::taken_at`] when the last line was closed.
+    /// [`Kept::taken_at`] by the last node that has told us.
     taken_at: Option<SystemTime>,
     /// From then on it ends when it has nothing to do; `None`: never.
     idle_until: Option<Duration>,
@@ -163,7 +163,8 @@ impl Keeper {
 
     fn accept(&mut self) {
         let arrived = std::iter::from_fn(|| self.listener.accept().ok()).take(LINES_MAX);
-        for line in arrived.filter_map(|(socket, _)| Line::over(socket).ok()) {
+        let lines = arrived.filter_map(|(socket, _)| Line::over(socket).ok());
+        for line in lines.filter(|line| line.check_user().is_ok()) {
             self.lines.push(line);
             self.idle_until = self.idle_until.and(Some(Duration::ZERO));
         }
@@ -177,7 +178,10 @@ impl Keeper {
             if !line.has_news() || self.answer(&mut line).is_ok() {
                 self.lines.push(line);
             } else if self.lines.is_empty() && !self.kept.is_empty() {
-                self.taken_at = self.kept.taken_at();
+                // It has died between taking the data folder and asking.
+                if !line.has_spoken {
+                    self.taken_at = self.kept.taken_at();
+                }
                 let seconds = self.kept.lease().saturating_sub(clock::since_boot()).as_secs();
                 say(format_args!(
                     "the node is gone; the kernel goes on forwarding for {seconds} s"
@@ -192,14 +196,18 @@ impl Keeper {
         };
         let is_anothers = !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.is_of(lock));
         match word.as_str() {
-            SHOW if self.lines.is_empty() => return line.say(DONE, &self.kept),
-            SHOW => return line.say(ATTENDED, &self.kept),
+            SHOW => {}
             KEEP if is_anothers => return line.say(TAKEN, &Kept::default()),
             KEEP => self.kept = given,
             END => self.let_go("it was told to"),
             _ => return Err(io::ErrorKind::InvalidData.into()),
         }
-        line.say(DONE, &Kept::default())
+        self.taken_at = self.kept.taken_at();
+        match word.as_str() {
+            SHOW if self.lines.is_empty() => line.say(DONE, &self.kept),
+            SHOW => line.say(ATTENDED, &self.kept),
+            _ => line.say(DONE, &Kept::default()),
+        }
     }
 
     fn let_go(&mut self, why: &str) {
@@ -207,6 +215,8 @@ impl Keeper {
             return;
         }
         say(format_args!("the kernel stops forwarding: {why}"));
+        // Another program may be about to ask for the port, and the disk takes its time.
+        self.kept.0.retain(|(label, _)| label != SOCKET);
         if let Err(error) = std::mem::take(&mut self.kept).close() {
             say(format_args!(
                 "what was counted since the node's last checkpoint is lost: {error}"

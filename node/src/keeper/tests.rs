@@ -41,9 +41,9 @@ impl Bed {
             kept.add(kind, File::create(folder.path().join(kind)).unwrap());
         }
         kept.add_text(LEASE, &u64::MAX.to_ne_bytes()).unwrap();
-        kept.add_text(BEFORE, b"holdfast counters 1\na 5 500 1 10\ngone 1 1 1 1\n")
-            .unwrap();
         kept.add_text(BEFORE, b"holdfast counters 1\na 3 300 1 10\n")
+            .unwrap();
+        kept.add_text(BEFORE, b"holdfast counters 1\na 5 500 1 10\ngone 1 1 1 1\n")
             .unwrap();
         (1..=2).for_each(|process| kept.add(format!("{LEDGER} {process}"), ledger()));
         let ((witness, held), mut given) = (pipe().unwrap(), kept.clone());
@@ -112,12 +112,9 @@ fn however_forwarding_ends_the_lease_is_over_and_the_sums_are_on_disk() {
         let (mut bed, line) = Bed::new();
         drop(line);
         assert!(!bed.lets_go_within(A_WHILE_MS));
-        // On a busy machine it may not have seen its node go yet.
-        let has_ended = (0..PATIENCE_MS / A_WHILE_MS).any(|_| {
-            end(&mut bed);
-            bed.lets_go_within(A_WHILE_MS)
-        });
-        assert!(has_ended && bed.kept.lease() < Duration::from_secs(1), "{number}");
+        end(&mut bed);
+        assert!(bed.lets_go_within(PATIENCE_MS), "{number}");
+        assert_eq!(bed.kept.lease(), Duration::ZERO, "{number}");
         let sums = fs::read_to_string(bed.folder.path().join(SUMS)).unwrap();
         assert_eq!(sums, "holdfast counters 1\na 7 700 1 10\n", "{number}");
     }

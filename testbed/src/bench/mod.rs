@@ -4,7 +4,7 @@
 mod cluster;
 mod hold;
 mod outage;
-mod path;
+pub(crate) mod path;
 pub(crate) mod radius;
 mod setup;
 

@@ -8,6 +8,7 @@ mod dependencies;
 pub mod fuzz;
 mod image;
 mod install;
+mod keeper;
 mod kernel;
 mod kubernetes;
 pub mod lab;
@@ -143,6 +144,11 @@ pub const ALL: &[Suite] = &[
         name: "restart",
         about: "killed again and again under 1,000 simulated sessions",
         run: commands::restart,
+    },
+    Suite {
+        name: "keeper",
+        about: "killed and upgraded while the kernel forwards: every packet numbered, every octet counted",
+        run: keeper::run,
     },
     Suite {
         name: "faults",

@@ -103,7 +103,9 @@ impl Follower {
 
     /// Looks once, and does what there is to do. `None`: the kernel was too busy to answer, so all stays as it is.
     pub fn look(&mut self, callers: &Callers) -> Option<Standing> {
-        let standing = self.settle(callers)?;
+        // Who takes over cannot wait for the next look.
+        let attempts = if self.ports.has_left() { BLIND_LOOKS } else { 1 };
+        let standing = (0..attempts).find_map(|_| self.settle(callers))?;
         // Last, so that the first packet to meet our program finds its exit.
         let refusing = self.ports.relieve();
         self.detach(refusing);

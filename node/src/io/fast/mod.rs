@@ -179,7 +179,6 @@ impl FastPath {
     /// Once it is loaded: puts our program in the place of that of the process before. No packet is on its way by that one when this returns.
     pub fn take_over(&self) {
         self.shared.holds_back.store(false, Ordering::Relaxed);
-        self.shared.renew();
         self.shared.look();
         wait_for_packets();
     }
@@ -190,7 +189,7 @@ impl FastPath {
         self.renew();
     }
 
-    /// For whoever has shortened the time until which packets may be forwarded.
+    /// For whoever has changed the time until which packets may be forwarded.
     pub(super) fn renew(&self) {
         self.shared.renew();
     }
@@ -276,7 +275,8 @@ impl Shared {
         // Read with the lock held, so that an older time never replaces a newer one.
         let Some(mut state) = self.state() else { return };
         let own = Duration::from_millis(self.forward_until_ms.load(Ordering::Relaxed));
-        let until = match state.is_broken || self.is_suspended.load(Ordering::Relaxed) {
+        let rests = self.is_suspended.load(Ordering::Relaxed) || self.holds_back.load(Ordering::Relaxed);
+        let until = match state.is_broken || rests {
             true => Duration::ZERO,
             false => own.min(clock::since_boot() + self.linger + LEASE),
         };
@@ -288,6 +288,8 @@ impl Shared {
     fn look(&self) -> Option<Duration> {
         let mut follower = lock(self.follower.get()?.as_ref()?);
         if !self.holds_back.load(Ordering::Relaxed) {
+            // No card gets a program without its lease.
+            self.renew();
             let callers = Callers::of(self.state()?.plan.table());
             if let Some(standing) = follower.look(&callers) {
                 *lock(&self.hooks) = follower.hooks();

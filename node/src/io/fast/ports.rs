@@ -74,6 +74,11 @@ impl Ports {
         self.left.iter().find(|hook| hook.card == card)
     }
 
+    /// Whether any card has that one.
+    pub fn has_left(&self) -> bool {
+        !self.left.is_empty()
+    }
+
     /// What holds ours.
     pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
         self.attached.values().map(|attached| &attached.hook)

@@ -1,6 +1,6 @@
 //! The data path beside l2tpns's: both servers in turn on the same cores, in namespaces of one machine.
 
-mod bed;
+pub(crate) mod bed;
 mod calls;
 mod cell;
 mod coalesce;
@@ -15,16 +15,16 @@ mod latency;
 mod load;
 mod next_lns;
 mod options;
-mod packet;
+pub(crate) mod packet;
 mod pump;
 mod rate;
 pub mod results;
 mod run;
 mod search;
 mod server;
-mod sessions;
+pub(crate) mod sessions;
 mod stand;
-mod steering;
+pub(crate) mod steering;
 mod table;
 mod tcp;
 mod udp;

@@ -1,0 +1,201 @@
+//! A node that has nobody to take over.
+
+use std::fs;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+
+use super::FEW;
+use super::stage::{Node, SLOW, Stage, bed, settings, wait_for};
+use crate::bench::path::bed::{POOL, SERVER};
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::process::ProcessGroup;
+use crate::node_config::Settings;
+
+/// Longer than the lease of a fast path that is not to linger.
+const ABSENCE: Duration = Duration::from_secs(2);
+/// At so many moments of its start a process is killed.
+const MOMENTS: u32 = 6;
+const OTHER_POOL: &str = "172.20.0.0/24";
+
+/// `next` is the program to which it is upgraded.
+pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
+    let bed = bed()?;
+    Stage::play(Node::new(&bed, program, settings())?, sessions, |stage| {
+        let refusals = stage.node.refusals()?;
+        // Counted by the packet threads, and in no checkpoint yet.
+        wait_for("packets to go the slow way", || Ok(stage.stream.round_to(SLOW)))?;
+        stage.without_loss("kill -9", |node| node.kill().map(|()| sleep(ABSENCE)))?;
+        expect_that(!stage.stream.round_to(SLOW), || {
+            "the slow way needs no daemon".to_owned()
+        })?;
+        let begun = Instant::now();
+        stage.without_loss("the next start", |node| node.start())?;
+        let start = begun.elapsed();
+        stage.expect_exact_accounts()?;
+        stage.without_loss("kills while it starts", |node| kill_while_starting(node, start))?;
+        stage.without_loss("kill -9 of the keeper", kill_keeper)?;
+        stage.without_loss("an upgrade, with more shards and pools", |node| {
+            upgrade(node, next)
+        })?;
+        stage.without_loss("fewer shards and pools", shrink)?;
+        wait_for("packets to go the slow way again", || {
+            Ok(stage.stream.round_to(SLOW))
+        })?;
+        expect_that(stage.node.refusals()? == refusals, || {
+            "somebody was told \"unreachable\"".to_owned()
+        })?;
+        stage.expect_exact_accounts()
+    })
+}
+
+fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
+    for moment in 0..MOMENTS {
+        node.kill()?;
+        node.spawn()?;
+        sleep((start / MOMENTS).mul_f32(moment as f32 + rand::random::<f32>()));
+    }
+    node.kill()?;
+    node.start()
+}
+
+fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
+    let first = node
+        .keeper()?
+        .ok_or_else(|| LabError::unmet("there is no keeper"))?;
+    kill(first, Signal::SIGKILL).map_err(LabError::unmet)?;
+    wait_for("another keeper", || {
+        Ok(node.keeper()?.is_some_and(|next| next != first))
+    })?;
+    node.wait_until_kept()
+}
+
+fn upgrade(node: &mut Node<'_>, next: &Path) -> Result<()> {
+    node.terminate()?;
+    node.set_program(next);
+    node.configure("shards = 2", "shards = 3")?;
+    node.configure(POOL, &format!("{POOL}\", \"{OTHER_POOL}"))?;
+    node.start()?;
+    expect_route(node, OTHER_POOL, true)
+}
+
+fn shrink(node: &mut Node<'_>) -> Result<()> {
+    node.kill()?;
+    node.configure("shards = 3", "shards = 1")?;
+    node.configure(&format!(", \"{OTHER_POOL}\""), "")?;
+    // As of a subscriber who has gone, and one of the operator's.
+    node.bed
+        .server
+        .ip("route add 172.21.0.0/24 dev holdfast0 proto 171")?;
+    node.bed.server.ip("route add 172.22.0.0/24 dev holdfast0")?;
+    node.start()?;
+    expect_route(node, OTHER_POOL, false)?;
+    expect_route(node, "172.21.0.0/24", false)?;
+    expect_route(node, "172.22.0.0/24", true)
+}
+
+fn expect_route(node: &Node<'_>, which: &str, is_there: bool) -> Result<()> {
+    let what = format!("the route {which} to {}", if is_there { "come" } else { "go" });
+    wait_for(&what, || {
+        Ok(node.bed.server.ip("route show table all")?.contains(which) == is_there)
+    })
+}
+
+/// Nothing leaves the table by which BIRD is told what to announce.
+pub fn announced(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    let sections = format!("[anycast]\naddresses = [\"{}\"]\n", SERVER.ip());
+    Stage::play(
+        Node::new(
+            &bed,
+            program,
+            Settings {
+                sections,
+                ..settings()
+            },
+        )?,
+        FEW,
+        |stage| {
+            expect_route(&stage.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
+            let path = stage.node.own.folder().join("routes");
+            let failed = |source| LabError::io(&path, source);
+            let file = fs::File::create(&path).map_err(failed)?;
+            let _monitor =
+                ProcessGroup::spawn(bed.server.command("ip").args(["monitor", "route"]).stdout(file))?;
+            stage.without_loss("kill -9 behind an anycast address", |node| {
+                node.kill().and_then(|()| node.start())
+            })?;
+            stage.without_loss("a restart there", |node| {
+                node.terminate()?;
+                bed.server.ip(&format!(
+                    "route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"
+                ))?;
+                node.start()
+            })?;
+            let withdrawn = || -> Result<Vec<String>> {
+                let changes = fs::read_to_string(&path).map_err(failed)?;
+                let gone = changes
+                    .lines()
+                    .filter(|line| line.starts_with("Deleted") && line.contains("table 1701"));
+                Ok(gone.map(str::to_owned).collect())
+            };
+            wait_for("what nobody has to be withdrawn", || {
+                Ok(withdrawn()?.concat().contains(OTHER_POOL))
+            })?;
+            let withdrawn = withdrawn()?;
+            expect_that(withdrawn.len() == 1, || withdrawn.join("\n"))
+        },
+    )
+}
+
+/// Nothing is left of it, and what was forwarded without it is accounted for all the same.
+pub fn runs_out(program: &Path) -> Result<()> {
+    let (bed, tun_lines) = (bed()?, "linger = 2\n".to_owned());
+    Stage::play(
+        Node::new(
+            &bed,
+            program,
+            Settings {
+                tun_lines,
+                ..settings()
+            },
+        )?,
+        FEW,
+        |stage| {
+            stage.node.kill()?;
+            stage.wait_for_silence("the lease")?;
+            stage.node.wait_until_gone()?;
+            stage.node.start()?;
+            stage.expect_exact_accounts()
+        },
+    )
+}
+
+/// By the operator, and by a configuration that does not fit what is kept.
+pub fn ended(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    Stage::play(Node::new(&bed, program, settings())?, FEW, |stage| {
+        let refused = stage.node.command("keeper --end");
+        expect_that(refused.is_err(), || {
+            "the keeper has let go of a node that runs".to_owned()
+        })?;
+        stage.without_loss("SIGTERM", |node| node.terminate())?;
+        stage.node.command("keeper --end")?;
+        stage.node.wait_until_gone()?;
+        stage.node.start()?;
+        stage.wait_for_packets()?;
+        stage.node.kill()?;
+        stage.node.configure("[tun]", "[tun]\noffload = false")?;
+        stage.node.start()?;
+        stage.wait_for_packets()?;
+        stage.node.kill()?;
+        bed.server.ip("link del holdfast0")?;
+        stage.node.start()?;
+        wait_for("packets to go by a new TUN", || Ok(stage.stream.round_to(SLOW)))?;
+        stage.expect_exact_accounts()?;
+        stage.node.order("shutdown --disconnect")?;
+        stage.node.wait_until_gone()
+    })
+}

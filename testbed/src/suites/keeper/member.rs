@@ -1,0 +1,78 @@
+//! A member of a cluster of two. LACs know the first alone, so all their packets are stragglers when it is dead.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::FEW;
+use super::stage::{Node, Stage, bed, settings};
+use crate::cleanup;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::process::run;
+use crate::node_config::Settings;
+
+pub fn stragglers(program: &Path) -> Result<()> {
+    let folder =
+        cleanup::temporary_folder("holdfast-keys-").map_err(|source| LabError::io("keys", source))?;
+    let keys = folder.path().join("keys");
+    let members = ["--member", "1=127.0.0.1:1710", "--member", "2=127.0.0.2:1710"];
+    run(Command::new(program)
+        .args(["cluster", "init", "--id", "pair"])
+        .arg(&keys)
+        .args(members))?;
+    let bed = bed()?;
+    let mut other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;
+    Stage::play(
+        Node::new(&bed, program, member(1, &keys, settings()))?,
+        FEW,
+        |stage| {
+            stage.without_loss("kill -9 of a member", |node| node.kill())?;
+            let links = bed.server.ip("link")?;
+            expect_that(!links.contains("holdfast0"), || {
+                "a dead member is not withdrawn".to_owned()
+            })?;
+            other.kill()?;
+            stage.node.spawn()?;
+            stage.wait_for_silence("the start of a process that has not followed the cluster")?;
+            other.spawn()?;
+            stage.wait_for_packets()?;
+            stage.expect_exact_accounts()?;
+            other.kill()?;
+            stage.without_loss("kill -9 of both", |node| node.kill())?;
+            stage.node.order("cluster recover --force")?;
+            stage.node.wait_until_gone()?;
+            stage.node.spawn()?;
+            stage.wait_for_packets()?;
+            stage.without_loss("kill -9 of a cluster of one", |node| {
+                node.kill().and_then(|()| node.start())
+            })?;
+            stage.expect_exact_accounts()
+        },
+    )
+}
+
+fn member(id: u64, keys: &Path, settings: Settings) -> Settings {
+    let keys = keys.display();
+    let sections = format!(
+        r#"[cluster]
+id = "pair"
+listen = "127.0.0.{id}:1710"
+ca = "{keys}/ca.pem"
+certificate = "{keys}/node-{id}.pem"
+key = "{keys}/node-{id}.key"
+
+[[member]]
+id = 1
+address = "127.0.0.1:1710"
+
+[[member]]
+id = 2
+address = "127.0.0.2:1710"
+witness = true
+"#
+    );
+    Settings {
+        id,
+        sections,
+        ..settings
+    }
+}

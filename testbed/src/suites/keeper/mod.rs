@@ -1,0 +1,40 @@
+//! Forwarding without a daemon, judged by numbered packets and by each session's counters.
+
+mod alone;
+mod member;
+mod stage;
+mod stream;
+
+use super::{Context, Outcome};
+use crate::lab::error::{LabError, Result};
+use crate::node_program;
+
+/// Sessions where their number does not matter.
+const FEW: u32 = 100;
+
+pub fn run(context: &Context) -> Outcome {
+    context.with_node(|node| {
+        let restarts = || match context.long {
+            true => alone::restarts(
+                node,
+                &node_program::build_next().map_err(LabError::unmet)?,
+                100_000,
+            ),
+            false => alone::restarts(node, node, 1000),
+        };
+        let all: [(&str, &dyn Fn() -> Result<()>); 5] = [
+            ("killed and upgraded under load", &restarts),
+            ("the routers hear nothing of a restart", &|| {
+                alone::announced(node)
+            }),
+            ("a node that does not come back", &|| alone::runs_out(node)),
+            ("orders to end", &|| alone::ended(node)),
+            ("a member of a cluster", &|| member::stragglers(node)),
+        ];
+        let mut outcome = Outcome::default();
+        for (name, test) in all.into_iter().filter(|(name, _)| name.contains(&context.filter)) {
+            outcome.add(name, test().map_err(|error| error.to_string()));
+        }
+        outcome
+    })
+}

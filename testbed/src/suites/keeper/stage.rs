@@ -1,0 +1,285 @@
+//! A node between LACs and a core, whose fast path has found its cards and its keeper.
+
+use std::collections::HashMap;
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::{Path, PathBuf};
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use nix::unistd::Pid;
+
+use super::stream::{PORT, Stream};
+use crate::bench::path::bed::{Bed, CORE, LACS, SERVER};
+use crate::bench::path::sessions::{Layout, Sessions};
+use crate::faults::node_api;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::process::run;
+use crate::node_config::{NodeUnderTest, Settings};
+
+/// Near a router's address, so that the fast path leaves packets for it to the daemon.
+pub const SLOW: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
+/// Less than a lease, so that what is to end one is not mistaken for its running out.
+const PATIENCE: Duration = Duration::from_secs(45);
+
+/// A process in the server's namespace, and what can be seen of it.
+#[derive(Debug)]
+pub struct Node<'a> {
+    pub own: NodeUnderTest,
+    pub bed: &'a Bed,
+    program: PathBuf,
+}
+
+#[derive(Debug)]
+pub struct Stage<'a> {
+    pub node: Node<'a>,
+    pub stream: Stream,
+    sessions: Sessions,
+}
+
+/// Its far ends poll and sum up, as network cards do.
+pub fn bed() -> Result<Bed> {
+    let bed = Bed::build()?;
+    for far in [&bed.lac, &bed.core] {
+        run(far
+            .command("ethtool")
+            .args(["-K", "eth0", "gro", "on", "tx", "off"]))?;
+    }
+    bed.core.ip(&format!("addr add {}/32 dev lo", SLOW.ip()))?;
+    bed.server.ip(&format!("route add default via {CORE}"))?;
+    Ok(bed)
+}
+
+/// Of the node that LACs dial.
+pub fn settings() -> Settings {
+    Settings {
+        shards: 2,
+        tun: "always",
+        listen: Some(SERVER.into()),
+        ..Settings::default()
+    }
+}
+
+pub fn wait_for(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
+    let until = Instant::now() + PATIENCE;
+    while !is_so()? {
+        expect_that(Instant::now() < until, || format!("waited in vain for {what}"))?;
+        sleep(Duration::from_millis(20));
+    }
+    Ok(())
+}
+
+impl<'a> Node<'a> {
+    pub fn new(bed: &'a Bed, program: &Path, settings: Settings) -> Result<Self> {
+        let launcher = ["ip", "netns", "exec", bed.server.name()]
+            .map(String::from)
+            .to_vec();
+        let own = NodeUnderTest::with(program, &Settings { launcher, ..settings });
+        let mut node = Self {
+            own: own.map_err(|source| LabError::io("configuration", source))?,
+            bed,
+            program: program.to_owned(),
+        };
+        node.spawn().map(|()| node)
+    }
+
+    pub fn spawn(&mut self) -> Result<()> {
+        self.own.daemon.spawn().map_err(LabError::unmet)
+    }
+
+    /// Returns when its data folder is free: behind an anycast address the server dies a moment after its parent.
+    pub fn kill(&mut self) -> Result<()> {
+        self.own.daemon.kill().map_err(LabError::unmet)?;
+        let lock = self.own.data_folder().join("lock");
+        let free = fs::File::open(&lock).and_then(|lock| lock.lock());
+        free.map_err(|source| LabError::io(&lock, source))
+    }
+
+    pub fn terminate(&mut self) -> Result<()> {
+        let status = self.own.daemon.terminate().map_err(LabError::unmet)?;
+        expect_that(status.success(), || format!("the node ended with {status}"))
+    }
+
+    /// Starts it, and waits until it could be killed again.
+    pub fn start(&mut self) -> Result<()> {
+        self.spawn()?;
+        self.wait_until_kept()
+    }
+
+    pub fn wait_until_kept(&self) -> Result<()> {
+        wait_for("two cards and a keeper", || {
+            let fast = node_api::status(&self.own.socket())
+                .ok()
+                .and_then(|status| status.fast_path);
+            Ok(fast.is_some_and(|fast| fast.interfaces.len() == 2 && fast.linger_s > 0))
+        })
+    }
+
+    /// From the next start on.
+    pub fn set_program(&mut self, program: &Path) {
+        let (program, file) = (program.display().to_string(), self.file().display().to_string());
+        let arguments = [
+            "netns",
+            "exec",
+            self.bed.server.name(),
+            &program,
+            "run",
+            "--config",
+            &file,
+        ];
+        self.own
+            .daemon
+            .set_arguments(arguments.map(String::from).to_vec());
+    }
+
+    pub fn configure(&self, before: &str, after: &str) -> Result<()> {
+        let failed = |source| LabError::io(self.file(), source);
+        let text = fs::read_to_string(self.file()).map_err(failed)?;
+        expect_that(text.contains(before), || {
+            format!("the configuration has no {before}")
+        })?;
+        fs::write(self.file(), text.replace(before, after)).map_err(failed)
+    }
+
+    /// A command that is about this node.
+    pub fn order(&self, words: &str) -> Result<String> {
+        self.command(&format!("{words} --config {}", self.file().display()))
+    }
+
+    pub fn command(&self, words: &str) -> Result<String> {
+        run(self.bed.server.command(&self.program).args(words.split(' ')))
+    }
+
+    pub fn keeper(&self) -> Result<Option<Pid>> {
+        let pids = self
+            .bed
+            .server
+            .ip(&format!("netns pids {}", self.bed.server.name()))?;
+        let is_it =
+            |pid: &&str| fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"lns-keeper\n");
+        Ok(pids
+            .lines()
+            .find(is_it)
+            .and_then(|pid| pid.parse().ok())
+            .map(Pid::from_raw))
+    }
+
+    /// Until the host is as if the node had never been there.
+    pub fn wait_until_gone(&self) -> Result<()> {
+        wait_for("the end of keeper, programs, TUN and sockets", || {
+            let links = self.bed.server.ip("link")?;
+            let is_free = self
+                .bed
+                .server
+                .enter(|| std::net::UdpSocket::bind(SERVER).is_ok())?;
+            Ok(self.keeper()?.is_none() && is_free && !links.contains("xdp") && !links.contains("holdfast0"))
+        })
+    }
+
+    /// How many "unreachable" its host has sent.
+    pub fn refusals(&self) -> Result<String> {
+        let counted = run(self
+            .bed
+            .server
+            .command("nstat")
+            .args(["-asz", "IcmpOutDestUnreachs"]))?;
+        let number = counted.split_whitespace().nth(2).map(str::to_owned);
+        number.ok_or_else(|| LabError::unmet(format!("nstat says {counted}")))
+    }
+
+    fn file(&self) -> PathBuf {
+        self.own.folder().join("holdfast.toml")
+    }
+}
+
+impl<'a> Stage<'a> {
+    /// Has so many subscribers dial in, and plays a scenario. An error has the node's last words.
+    pub fn play(node: Node<'a>, count: u32, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let with_log =
+            |node: &Node<'_>, error| LabError::unmet(format!("{error}\n{}", node.own.daemon.tail()));
+        let sessions = dial(&node, count).map_err(|error| with_log(&node, error))?;
+        let stream = Stream::open(node.bed, &sessions)?;
+        let mut stage = Self {
+            node,
+            stream,
+            sessions,
+        };
+        let played = stage.wait_for_packets().and_then(|()| scenario(&mut stage));
+        played.map_err(|error| with_log(&stage.node, error))
+    }
+
+    /// By which the node's kernel gets to know its neighbours, too.
+    pub fn wait_for_packets(&mut self) -> Result<()> {
+        self.node.wait_until_kept()?;
+        wait_for("packets to pass", || Ok(self.stream.round()))?;
+        self.stream.tally();
+        Ok(())
+    }
+
+    /// Does something to the node while packets flow, of which each has to arrive once.
+    pub fn without_loss(
+        &mut self,
+        what: &str,
+        deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
+    ) -> Result<()> {
+        let Self { node, stream, .. } = self;
+        stream.tally();
+        let begun = Instant::now();
+        let done = scope(|scope| {
+            let doer = scope.spawn(|| deed(node));
+            while !doer.is_finished() {
+                stream.round();
+            }
+            doer.join().expect("what fails says so instead of panicking")
+        });
+        done.map_err(|error| LabError::unmet(format!("{what}: {error}")))?;
+        stream.round();
+        let tally = stream.tally();
+        println!("    {what}: {tally}, in {:.1} s", begun.elapsed().as_secs_f32());
+        expect_that(tally.is_faultless(), || format!("{what}: {tally}"))
+    }
+
+    /// Until no packet arrives any more.
+    pub fn wait_for_silence(&mut self, after: &str) -> Result<()> {
+        wait_for(&format!("the end of forwarding after {after}"), || {
+            self.stream.round();
+            Ok(self.stream.tally().arrived == 0)
+        })
+    }
+
+    /// All sessions are there, and each has counted just what has arrived.
+    pub fn expect_exact_accounts(&mut self) -> Result<()> {
+        let lost = self.sessions.lost()?;
+        expect_that(lost == 0, || format!("{lost} sessions were lost"))?;
+        let listed = node_api::sessions(&self.node.own.socket()).map_err(LabError::unmet)?;
+        let counted = listed.iter().map(|one| {
+            let counts = [one.rx_packets, one.rx_octets, one.tx_packets, one.tx_octets];
+            ((one.tunnel_id, one.session_id), counts)
+        });
+        let counted: HashMap<_, _> = counted.collect();
+        let mut all = self.stream.subscribers.iter().zip(&self.stream.moved);
+        all.try_for_each(|(subscriber, moved)| {
+            let counted = counted.get(&(subscriber.ids.peer_tunnel, subscriber.ids.peer_session));
+            expect_that(counted == Some(moved), || {
+                format!(
+                    "{} has moved {moved:?}, and the node has counted {counted:?}",
+                    subscriber.address
+                )
+            })
+        })
+    }
+}
+
+fn dial(node: &Node<'_>, count: u32) -> Result<Sessions> {
+    wait_for("the node to start", || {
+        Ok(node_api::sessions(&node.own.socket()).is_ok())
+    })?;
+    let layout = Layout {
+        lacs: LACS,
+        tunnels: 100,
+        sessions: count,
+        ipv6: false,
+    };
+    let mut sessions = Sessions::prepare(node.bed, layout)?;
+    sessions.dial(count).map(|()| sessions)
+}
