@@ -46,7 +46,7 @@ static __always_inline enum outcome judge_inner(__u8 protocol, const void *packe
 		owner = bpf_map_lookup_elem(&by_prefix6, &source);
 		if (!owner || *owner / 2 != found->way->session)
 			return SOURCE;
-		if (all_of_ipv6_may_be() || may_be_protected((bpf_ntohl(ip->daddr.s6_addr32[0]) * 0x9e3779b9U) >> 16))
+		if (all_of_ipv6_may_be() || may_be_protected((bpf_ntohl(ip->daddr.s6_addr32[0]) * SPREAD) >> 16))
 			return PROTECTED;
 		return FAST;
 	}
@@ -101,7 +101,7 @@ static __always_inline void count(struct way *way, __u32 octets)
 }
 
 /* A frame of a session that another LNS serves goes by another tunnel, as it is. */
-static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct frame *frame, const struct datagram *datagram, struct hop *hop, __u64 now)
+static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct frame *frame, const struct datagram *datagram, struct hop *hop, struct recent *recent)
 {
 	__u32 octets = datagram->octets - datagram->lead, front = sizeof(struct iphdr) + sizeof(struct udphdr) + L2TP_HEADER;
 	__u32 *slot = bpf_map_lookup_elem(&by_id, &datagram->way->inner), other = slot ? *slot + 1 : ~0U;
@@ -113,20 +113,20 @@ static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct fra
 		return NO_SESSION;
 	if (octets > way->mtu)
 		return SIZE;
-	why = find_peer(ctx, hop, way, front + octets, datagram->tos);
+	why = find_peer(ctx, hop, way, front + octets, datagram->tos, recent);
 	if (why != FAST)
 		return why;
 	ip = begin(ctx, frame->ethernet + datagram->lead, hop->ethernet + front, hop, 0);
 	if (!ip || ip + front > (void *)(long)ctx->data_end)
 		return ROOM;
-	write_udp(write_ipv4(ip, way, front + octets, datagram->tos, now), way, front + octets - sizeof(struct iphdr));
+	write_udp(write_ipv4(ip, way, front + octets, datagram->tos, recent), way, front + octets - sizeof(struct iphdr));
 	count(datagram->way, octets);
 	count(way, octets);
 	return FAST;
 }
 
 /* From a LAC, or from another LNS. `ip` stands behind Ethernet, `udp` behind it, and has all its octets. */
-static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, const void *ip, const struct udphdr *udp, __u64 now)
+static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, const void *ip, const struct udphdr *udp, struct recent *recent)
 {
 	struct datagram datagram = { .v6 = frame->kind == bpf_htons(ETH_P_IPV6) };
 	struct found found = {};
@@ -139,7 +139,7 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 	if (why != FAST)
 		goto slow;
 	if (datagram.way->traits & ONWARD) {
-		why = pass_on(ctx, frame, &datagram, &hop, now);
+		why = pass_on(ctx, frame, &datagram, &hop, recent);
 		if (why != FAST)
 			goto slow;
 		return send(&hop, ONWARD_TO);
@@ -176,7 +176,7 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 		why = find_core(ctx, &hop, packet, frame->end, &found);
 	if (why != FAST)
 		goto slow;
-	if (!may_send(found.way, now, found.octets)) {
+	if (!may_send(found.way, found.octets)) {
 		note(RATE_UP);
 		return XDP_DROP;
 	}
@@ -225,7 +225,7 @@ static __always_inline enum outcome judge_down(const struct frame *frame, const 
 }
 
 /* Writes all that stands between Ethernet and a packet for a subscriber. */
-static __always_inline void *write_lead(void *ip, const void *end, const struct found *found, __u64 now)
+static __always_inline void *write_lead(void *ip, const void *end, const struct found *found, struct recent *recent)
 {
 	const struct way *way = found->way;
 	__u32 l2tp = sizeof(struct udphdr) + L2TP_HEADER + PPP_HEADER + found->octets;
@@ -240,7 +240,7 @@ static __always_inline void *write_lead(void *ip, const void *end, const struct 
 	} else {
 		if (ip + sizeof(struct iphdr) + sizeof(*udp) + L2TP_HEADER + PPP_HEADER + sizeof(struct iphdr) > end)
 			return 0;
-		udp = write_ipv4(ip, way, l2tp + sizeof(struct iphdr), found->tos & DSCP, now);
+		udp = write_ipv4(ip, way, l2tp + sizeof(struct iphdr), found->tos & DSCP, recent);
 	}
 	ppp = write_udp(udp, way, l2tp);
 	ppp->all_stations = 0xff;
@@ -253,7 +253,7 @@ static __always_inline void *write_lead(void *ip, const void *end, const struct 
 }
 
 /* From the core. */
-static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, const void *packet, __u64 now)
+static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, const void *packet, struct recent *recent)
 {
 	struct found found = {};
 	struct hop hop = {};
@@ -279,11 +279,11 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	}
 	why = filter(packet, frame->end, &found, 0);
 	if (why == FAST)
-		why = find_peer(ctx, &hop, found.way, front + found.octets, found.tos & DSCP);
+		why = find_peer(ctx, &hop, found.way, front + found.octets, found.tos & DSCP, recent);
 	if (why != FAST)
 		goto slow;
 	why = RATE;
-	if (!may_receive(found.way, now, found.octets))
+	if (!may_receive(found.way, found.octets))
 		goto slow;
 	why = ROOM;
 	ip = begin(ctx, frame->ethernet, hop.ethernet + front, &hop, found.way->traits & OUTER6);
@@ -295,7 +295,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 			return XDP_ABORTED;
 		ip = (void *)(long)ctx->data + hop.ethernet;
 	}
-	if (!write_lead(ip, (void *)(long)ctx->data_end, &found, now))
+	if (!write_lead(ip, (void *)(long)ctx->data_end, &found, recent))
 		return XDP_ABORTED;
 	count(found.way, found.octets);
 	return send(&hop, DOWN);
@@ -328,7 +328,8 @@ SEC("xdp")
 int fast(struct xdp_md *ctx)
 {
 	__u32 card = ctx->ingress_ifindex, length = sizeof(struct iphdr);
-	__u64 now = now_if_leased(), *address;
+	struct recent *recent;
+	__u64 *address;
 	struct frame frame;
 	const void *ip;
 	int is_udp;
@@ -355,16 +356,17 @@ int fast(struct xdp_md *ctx)
 		hear(ctx, &frame);
 		goto other;
 	}
-	if (!now) {
+	recent = recent_if_leased();
+	if (!recent) {
 		note(LEASE);
 		return XDP_PASS;
 	}
 	if (is_udp) {
 		const struct udphdr *udp = ip + length;
 		if ((void *)(udp + 1) <= frame.end && udp->dest == listen_port)
-			return up(ctx, &frame, ip, udp, now);
+			return up(ctx, &frame, ip, udp, recent);
 	}
-	return down(ctx, &frame, ip, now);
+	return down(ctx, &frame, ip, recent);
 other:
 	note(NOT_OURS);
 	return XDP_PASS;

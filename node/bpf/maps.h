@@ -7,6 +7,11 @@
 #include <bpf/bpf_helpers.h>
 #include "fast.h"
 
+/* 2^32 divided by the golden ratio: its multiples lie evenly apart. */
+#define SPREAD 0x9e3779b9U
+/* The longest time between two ticks. */
+#define TICK_NS 10000000
+
 #define REGIONS 65536
 /* Prefixes of all sessions, the slow ones too. */
 #define PREFIXES_MAX 4194304
@@ -169,6 +174,31 @@ struct {
 	__type(value, __u64);
 } outcomes SEC(".maps");
 
+/* How a datagram has just left for a peer over IPv4. */
+struct recent_hop {
+	__u64 tick;
+	__u64 ends, rest;	/* all else that the kernel was asked */
+	__u32 octets;		/* so many fit */
+	struct exit exit;
+	__u8 smac[6], dmac[6];
+};
+
+#define RECENT_BITS 8
+
+/* What a processor need not ask again before the next tick of the kernel's timer, which is 1 to 10 ms away. */
+struct recent {
+	__u64 tick, now;
+	__u32 id;		/* of the last datagram, in its upper half */
+	struct recent_hop hops[1 << RECENT_BITS];
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct recent);
+} recents SEC(".maps");
+
 static __always_inline void note(__u32 outcome)
 {
 	__u64 *count = bpf_map_lookup_elem(&outcomes, &outcome);
@@ -183,12 +213,21 @@ static __always_inline struct way *find(void *map, const void *key)
 	return slot ? bpf_map_lookup_elem(&ways, slot) : 0;
 }
 
-/* The time since boot, or 0 if nothing may be forwarded. */
-static __always_inline __u64 now_if_leased(void)
+/* Nothing if nothing may be forwarded. The clock costs a tenth of a packet's time, so it is read once a tick, and the lease ends a tick early. */
+static __always_inline struct recent *recent_if_leased(void)
 {
 	__u32 zero = 0;
-	__u64 now = bpf_ktime_get_boot_ns(), *until = bpf_map_lookup_elem(&lease, &zero);
-	return until && now < *until ? now : 0;
+	__u64 tick = bpf_jiffies64(), *until = bpf_map_lookup_elem(&lease, &zero);
+	struct recent *recent = bpf_map_lookup_elem(&recents, &zero);
+
+	if (!until || !recent)
+		return 0;
+	if (recent->tick != tick) {
+		recent->tick = tick;
+		recent->now = bpf_ktime_get_boot_ns();
+		recent->id = bpf_get_prandom_u32();
+	}
+	return recent->now + TICK_NS < *until ? recent : 0;
 }
 
 static __always_inline int can_do_without_tun(void)

@@ -57,6 +57,13 @@ struct hop {
 	__u32 ethernet;
 };
 
+static __always_inline enum outcome leave_by(struct hop *hop, const struct exit *exit)
+{
+	hop->exit = *exit;
+	hop->ethernet = sizeof(struct ethhdr) + (hop->exit.is_tagged ? VLAN_HEADER : 0);
+	return FAST;
+}
+
 /* The next hop. Where there is none that can be used (local, unreachable, too big, a neighbour who is not known yet), the kernel has the
  * answer, so the packet goes up. */
 static __always_inline enum outcome ask_route(struct xdp_md *ctx, struct hop *hop, __u32 from)
@@ -74,11 +81,7 @@ static __always_inline enum outcome ask_route(struct xdp_md *ctx, struct hop *ho
 	if (found != BPF_FIB_LKUP_RET_SUCCESS)
 		return ROUTE;
 	exit = bpf_map_lookup_elem(&exits, &hop->fib.ifindex);
-	if (!exit)
-		return PORT;
-	hop->exit = *exit;
-	hop->ethernet = sizeof(struct ethhdr) + (exit->is_tagged ? VLAN_HEADER : 0);
-	return FAST;
+	return exit ? leave_by(hop, exit) : PORT;
 }
 
 /* Changes what stands before a packet from `before` octets to `after`, which are few, and writes the Ethernet header. What is behind it then,
@@ -166,8 +169,31 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 	return datagram->octets < datagram->lead + PPP_HEADER ? FORM : FAST;
 }
 
+/* As `ask_route`, of a peer over IPv4. All packets of thousands of sessions go to a few peers, so an answer serves for a tick. */
+static __always_inline enum outcome recall_route(struct xdp_md *ctx, struct hop *hop, struct recent *recent)
+{
+	__u32 card = ctx->ingress_ifindex, octets = hop->fib.tot_len, marks = hop->fib.dport << 8 | hop->fib.tos;
+	__u64 ends = (__u64)hop->fib.ipv4_src << 32 | hop->fib.ipv4_dst, rest = (__u64)card << 32 | marks;
+	struct recent_hop *known = &recent->hops[(hop->fib.ipv4_dst ^ marks) * SPREAD >> (32 - RECENT_BITS)];
+	enum outcome why;
+
+	if (!((known->tick ^ recent->tick) | (known->ends ^ ends) | (known->rest ^ rest) | (known->octets - octets) >> 31)) {
+		__builtin_memcpy(hop->fib.smac, known->smac, ETH_ALEN);
+		__builtin_memcpy(hop->fib.dmac, known->dmac, ETH_ALEN);
+		return leave_by(hop, &known->exit);
+	}
+	why = ask_route(ctx, hop, card);
+	if (why == FAST) {
+		*known = (struct recent_hop){ .tick = recent->tick, .ends = ends, .rest = rest, .octets = octets, .exit = hop->exit };
+		__builtin_memcpy(known->smac, hop->fib.smac, ETH_ALEN);
+		__builtin_memcpy(known->dmac, hop->fib.dmac, ETH_ALEN);
+	}
+	return why;
+}
+
 /* The route to a peer. */
-static __always_inline enum outcome find_peer(struct xdp_md *ctx, struct hop *hop, const struct way *way, __u32 octets, __u8 tos)
+static __always_inline enum outcome find_peer(struct xdp_md *ctx, struct hop *hop, const struct way *way, __u32 octets, __u8 tos,
+					      struct recent *recent)
 {
 	struct ends6 *ends;
 
@@ -180,7 +206,7 @@ static __always_inline enum outcome find_peer(struct xdp_md *ctx, struct hop *ho
 		hop->fib.tos = tos & 0x1c;
 		hop->fib.ipv4_src = way->lns;
 		hop->fib.ipv4_dst = way->lac;
-		return ask_route(ctx, hop, ctx->ingress_ifindex);
+		return recall_route(ctx, hop, recent);
 	}
 	ends = bpf_map_lookup_elem(&ends6, &way->session);
 	if (!ends)
@@ -192,11 +218,11 @@ static __always_inline enum outcome find_peer(struct xdp_md *ctx, struct hop *ho
 	return ask_route(ctx, hop, ctx->ingress_ifindex);
 }
 
-/* As the socket of the slow path writes it: may be cut on its way, without a checksum of UDP. `octets`: of the whole datagram. No two that are
- * on their way together have one id, as far as `now` tells them apart. */
-static __always_inline struct udphdr *write_ipv4(struct iphdr *ip, const struct way *way, __u32 octets, __u8 tos, __u64 now)
+/* As the socket of the slow path writes it: may be cut on its way, without a checksum of UDP. `octets`: of the whole datagram. Ids are random,
+ * since other processors and nodes send from the same address. */
+static __always_inline struct udphdr *write_ipv4(struct iphdr *ip, const struct way *way, __u32 octets, __u8 tos, struct recent *recent)
 {
-	__u16 id = (__u32)now * 0x9e3779b9U >> 16;
+	__u16 id = (recent->id = recent->id * SPREAD + 1) >> 16;
 
 	*(__u8 *)ip = 0x45;
 	ip->tos = tos;

@@ -1,13 +1,24 @@
 //! The fast path on the oldest kernel that it is for. The verifiers of kernels differ, and so do their helpers; so the tests that have the machine's
 //! own kernel run the program run here once more, as they are, with Debian 12's.
 
+use std::error::Error;
+use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use super::cargo::transcribe;
 use super::unit::{self, TestRun};
 use super::{Context, Outcome};
 use crate::lab::emulated::Machine;
+use crate::lab::{apt, process};
+
+const OBJECT: &str = "fast.bpf.o";
+const COMPILER: &[(&str, &str)] = &[
+    ("clang", "clang"),
+    ("llvm-strip", "llvm"),
+    ("/usr/include/bpf/bpf_helpers.h", "libbpf-dev"),
+];
 
 /// Of the crate `holdfast`.
 const TESTS: &str = "io::fast";
@@ -16,10 +27,28 @@ const LIMIT: Duration = Duration::from_secs(300);
 
 pub fn run(context: &Context) -> Outcome {
     let run = run_tests(&context.workspace);
-    run.map_or_else(
+    let mut outcome = run.map_or_else(
         |error| Outcome::single("an emulated machine", Err(error)),
         |run| run.outcome(),
-    )
+    );
+    let compared = compile_anew(&context.workspace.join("node/bpf"));
+    outcome.add(
+        "the committed object",
+        compared.map_err(|error| error.to_string()),
+    );
+    outcome
+}
+
+/// The object is what Debian 12's compiler makes of its source, octet for octet.
+fn compile_anew(folder: &Path) -> Result<(), Box<dyn Error>> {
+    apt::install_missing(COMPILER)?;
+    let scratch = tempfile::tempdir()?;
+    let object = scratch.path().join(OBJECT);
+    process::run(Command::new(folder.join("build.sh")).arg(&object))?;
+    match fs::read(object)? == fs::read(folder.join(OBJECT))? {
+        true => Ok(()),
+        false => Err("its source compiles to another one: run node/bpf/build.sh on Debian 12".into()),
+    }
 }
 
 fn run_tests(workspace: &Path) -> Result<TestRun, String> {

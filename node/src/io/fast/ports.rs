@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use aya::maps::xdp::DevMapHash;
 use aya::maps::{Array, HashMap, Map, MapData, MapError};
@@ -12,6 +13,9 @@ use nix::net::if_::if_nametoindex;
 use super::cards::Exit;
 use super::hook::Hook;
 use super::kernel::{FastError, Kernel, PROBE, PROGRAM, in_words, refused, wait_for_packets};
+
+/// `TICK_NS` of `node/bpf/maps.h`.
+const TICK: Duration = Duration::from_millis(10);
 
 /// `struct exit` of `node/bpf/fast.h`.
 #[derive(Clone, Copy)]
@@ -175,13 +179,14 @@ impl Ports {
         self.exits.insert(exit.interface, way, 0)
     }
 
-    /// No packet leaves there any more when it returns.
+    /// No packet leaves there any more when it returns, not even by a route that the program recalls.
     pub fn close(&mut self, exits: impl IntoIterator<Item = Exit>) {
         let mut has_closed = false;
         for exit in exits {
             has_closed |= self.exits.remove(&exit.interface).is_ok();
         }
         if has_closed {
+            std::thread::sleep(TICK);
             wait_for_packets();
         }
     }

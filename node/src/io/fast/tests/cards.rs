@@ -69,7 +69,7 @@ impl Far {
 }
 
 /// In the network namespace of this thread.
-fn shell(script: &str) {
+pub(super) fn shell(script: &str) {
     let done = Command::new("sh").args(["-ec", script]).output().expect("sh");
     let said = String::from_utf8_lossy(&done.stderr).into_owned();
     assert!(done.status.success(), "{script}: {said}");
@@ -112,7 +112,7 @@ fn begin(taking: &'static [&'static str]) -> (Far, FastPath) {
     (far, fast.expect("the kernel takes it"))
 }
 
-fn dial_in(fast: &FastPath) {
+pub(super) fn dial_in(fast: &FastPath) {
     fast.update(TableUpdate::Tunnel(tunnel(4)));
     fast.update(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
 }
@@ -139,7 +139,7 @@ fn is_off(standing: &Standing) -> bool {
 }
 
 /// Has the LAC send a subscriber's packet to an Ethernet address of ours; the frame that comes to the router, if one does.
-fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<u8>> {
+pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<u8>> {
     let packet = udp(false, 4000, 7, 50);
     let message = [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x21][..], &packet].concat();
     let mut frame = from_lac(&tunnel(4), 0, &message);

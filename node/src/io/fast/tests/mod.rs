@@ -22,6 +22,7 @@ mod arrivals;
 mod cards;
 mod limits;
 mod onward;
+mod routes;
 mod same;
 
 const DROP: u32 = 1;

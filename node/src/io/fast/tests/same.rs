@@ -109,7 +109,7 @@ fn opening() -> impl Strategy<Value = Vec<u8>> {
 }
 
 /// From A to B becomes from B to A.
-fn turned(packet: &[u8]) -> Vec<u8> {
+pub(super) fn turned(packet: &[u8]) -> Vec<u8> {
     let mut packet = packet.to_vec();
     let (at, length) = if packet[0] >> 4 == 4 { (12, 4) } else { (8, 16) };
     let (from, to) = packet[at..at + 2 * length].split_at_mut(length);

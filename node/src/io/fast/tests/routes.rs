@@ -1,0 +1,115 @@
+//! When packets may leave, and where to: the lease, routes that the program recalls, and a TUN that is gone.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use super::cards::shell;
+use super::same::turned;
+use super::*;
+use crate::io::clock;
+use crate::io::fast::FastPath;
+use crate::io::memory::Mapping;
+use crate::samples::entries::session;
+use crate::samples::packets::udp;
+
+#[test]
+fn a_recalled_route_serves_no_larger_packet_and_not_for_long() {
+    let mut bed = Bed::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+    shell("ip route replace 192.0.2.1/32 dev access mtu lock 600");
+    let mut verdict = |octets| {
+        let frame = ethernet(&turned(&udp(false, 4000, 7, octets)));
+        bed.kernel.try_out("core", &frame).0
+    };
+    for _ in 0..20 {
+        assert_eq!(
+            [100, 500, 700, 100].map(&mut verdict),
+            [REDIRECT, REDIRECT, PASS, REDIRECT]
+        );
+    }
+    shell("ip route replace blackhole 192.0.2.1/32");
+    let is_forgotten = (0..1000).any(|_| {
+        std::thread::sleep(Duration::from_millis(1));
+        verdict(100) == PASS
+    });
+    assert!(is_forgotten);
+}
+
+#[test]
+fn the_lease_is_never_longer_than_the_node_may_forward() {
+    build_network();
+    let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+    let (until_ms, linger) = (Arc::new(AtomicU64::new(u64::MAX)), Duration::from_secs(60));
+    let succession = Succession {
+        linger,
+        ..Succession::default()
+    };
+    let before = clock::since_boot();
+    let fast = FastPath::start(
+        place(&interfaces, &listen),
+        until_ms.clone(),
+        Arc::default(),
+        succession,
+    );
+    let fast = fast.expect("it works");
+    let word = Mapping::of(fast.maps().expect("it is loaded").lease, 1).expect("a map");
+    let lease = || Duration::from_nanos(word[0].0[0].load(Relaxed));
+    assert!(lease() >= before + linger && lease() < clock::since_boot() + 2 * linger);
+    until_ms.store(1234, Relaxed);
+    fast.renew();
+    assert_eq!(lease(), Duration::from_millis(1234));
+    fast.suspend(true);
+    assert_eq!(lease(), Duration::ZERO);
+}
+
+#[test]
+fn a_card_stands_in_for_the_tun_unless_routes_may_tell_them_apart() {
+    for (rule, arrivals) in [("from 10.9.0.0/16", 1), ("iif gone", 0)] {
+        build_network();
+        shell(&format!("ip link add gone type veth; ip rule add {rule} table 7"));
+        let (lac, isp) = (arrivals::raw_socket("lac"), arrivals::raw_socket("isp"));
+        let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+        let place = Place {
+            tun: "gone",
+            ..place(&interfaces, &listen)
+        };
+        let fast = FastPath::start(
+            place,
+            Arc::new(u64::MAX.into()),
+            Arc::default(),
+            Succession::default(),
+        );
+        let fast = fast.expect("it works");
+        cards::dial_in(&fast);
+        assert!(cards::send_up(&lac, &isp, OWN).is_some());
+        shell("ip link del gone");
+        assert_eq!(cards::send_up(&lac, &isp, OWN).iter().count(), arrivals, "{rule}");
+    }
+}
+
+#[test]
+fn a_program_outlives_its_fast_path_and_gives_way_to_the_next() {
+    build_network();
+    let (lac, isp) = (arrivals::raw_socket("lac"), arrivals::raw_socket("isp"));
+    let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+    let start = |hooks: Vec<Hook>| {
+        let succession = Succession {
+            linger: Duration::from_secs(600),
+            is_at_work: !hooks.is_empty(),
+            hooks,
+        };
+        let fast = FastPath::start(
+            place(&interfaces, &listen),
+            Arc::new(u64::MAX.into()),
+            Arc::default(),
+            succession,
+        );
+        fast.inspect(cards::dial_in).expect("it works")
+    };
+    let hooks = start(Vec::new()).hooks();
+    let next = start(hooks);
+    let forwarded = || cards::send_up(&lac, &isp, OWN).map(|_| next.counted().up);
+    assert_eq!(forwarded(), Some(0));
+    next.take_over();
+    assert_eq!(forwarded(), Some(1));
+}
