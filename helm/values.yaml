@@ -71,6 +71,7 @@ resources:
   requests:
     cpu: "1"
     memory: 1Gi
+# Of each small container beside a member: BIRD, its watch, the keeper.
 birdResources:
   requests:
     cpu: 50m

@@ -144,6 +144,12 @@ spec:
             - name: bird
               mountPath: /run/bird
             {{- end }}
+        # Has the fast path and its counters outlive a member's process.
+        - name: keeper
+          {{- include "holdfast.image" . | nindent 10 }}
+          args: [keeper]
+          securityContext: {{- include "holdfast.noPrivileges" . | nindent 12 }}
+          resources: {{- toYaml .Values.birdResources | nindent 12 }}
         {{- if $isAnycast }}
         - name: bird
           {{- include "holdfast.image" . | nindent 10 }}

@@ -94,6 +94,7 @@ static __always_inline int send(const struct hop *hop, enum outcome outcome)
 	return bpf_redirect_map(&ports, hop->exit.port, 0);
 }
 
+/* Before the frame is written: an atomic addition waits for all writes before it, and those to a frame take long. */
 static __always_inline void count(struct way *way, __u32 octets)
 {
 	__sync_fetch_and_add(&way->packets, 1);
@@ -116,12 +117,14 @@ static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct fra
 	why = find_peer(ctx, hop, way, front + octets, datagram->tos, recent);
 	if (why != FAST)
 		return why;
-	ip = begin(ctx, frame->ethernet + datagram->lead, hop->ethernet + front, hop, 0);
+	if (!make_room(ctx, frame->ethernet + datagram->lead, hop->ethernet + front))
+		return ROOM;
+	count(datagram->way, octets);
+	count(way, octets);
+	ip = begin(ctx, hop, 0);
 	if (!ip || ip + front > (void *)(long)ctx->data_end)
 		return ROOM;
 	write_udp(write_ipv4(ip, way, front + octets, datagram->tos, recent), way, front + octets - sizeof(struct iphdr));
-	count(datagram->way, octets);
-	count(way, octets);
 	return FAST;
 }
 
@@ -181,10 +184,10 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 		return XDP_DROP;
 	}
 	/* From here on the packet is ours. */
-	pass(packet, frame->end, &found);
-	if (!begin(ctx, frame->ethernet + lead, hop.ethernet, &hop, found.v6))
-		return XDP_ABORTED;
 	count(found.way, found.octets);
+	pass(packet, frame->end, &found);
+	if (!make_room(ctx, frame->ethernet + lead, hop.ethernet) || !begin(ctx, &hop, found.v6))
+		return XDP_ABORTED;
 	return send(&hop, FAST);
 slow:
 	note(why);
@@ -286,18 +289,15 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	if (!may_receive(found.way, found.octets))
 		goto slow;
 	why = ROOM;
-	ip = begin(ctx, frame->ethernet, hop.ethernet + front, &hop, found.way->traits & OUTER6);
-	if (!ip)
+	if (!make_room(ctx, frame->ethernet, hop.ethernet + front))
 		goto slow;
 	/* What filled a short frame up is no part of the datagram. */
-	if (padding > 0) {
-		if (bpf_xdp_adjust_tail(ctx, -padding))
-			return XDP_ABORTED;
-		ip = (void *)(long)ctx->data + hop.ethernet;
-	}
-	if (!write_lead(ip, (void *)(long)ctx->data_end, &found, recent))
+	if (padding > 0 && bpf_xdp_adjust_tail(ctx, -padding))
 		return XDP_ABORTED;
 	count(found.way, found.octets);
+	ip = begin(ctx, &hop, found.way->traits & OUTER6);
+	if (!ip || !write_lead(ip, (void *)(long)ctx->data_end, &found, recent))
+		return XDP_ABORTED;
 	return send(&hop, DOWN);
 slow:
 	note(why);

@@ -84,15 +84,18 @@ static __always_inline enum outcome ask_route(struct xdp_md *ctx, struct hop *ho
 	return exit ? leave_by(hop, exit) : PORT;
 }
 
-/* Changes what stands before a packet from `before` octets to `after`, which are few, and writes the Ethernet header. What is behind it then,
- * or nothing. */
-static __always_inline void *begin(struct xdp_md *ctx, __u32 before, __u32 after, const struct hop *hop, int v6)
+/* Changes what stands before a packet from `before` octets to `after`, which are few. Whether there is room for it. */
+static __always_inline int make_room(struct xdp_md *ctx, __u32 before, __u32 after)
+{
+	return before == after || !bpf_xdp_adjust_head(ctx, (int)before - (int)after);
+}
+
+/* Writes the Ethernet header. What is behind it then, or nothing. */
+static __always_inline void *begin(struct xdp_md *ctx, const struct hop *hop, int v6)
 {
 	struct ethhdr *eth;
 	__be16 *tag, kind = v6 ? bpf_htons(ETH_P_IPV6) : bpf_htons(ETH_P_IP);
 
-	if (before != after && bpf_xdp_adjust_head(ctx, (int)before - (int)after))
-		return 0;
 	eth = (void *)(long)ctx->data;
 	tag = (void *)(eth + 1);
 	if ((void *)tag + VLAN_HEADER > (void *)(long)ctx->data_end)

@@ -1,24 +1,20 @@
 //! A member of a cluster of two. LACs know the first alone, so all their packets are stragglers when it is dead.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use tempfile::TempDir;
+
 use super::FEW;
-use super::stage::{Node, Stage, bed, settings};
+use super::stage::{Node, Stage, bed, settings, wait_for};
 use crate::cleanup;
+use crate::faults::node_api;
 use crate::lab::error::{LabError, Result, expect_that};
 use crate::lab::process::run;
 use crate::node_config::Settings;
 
 pub fn stragglers(program: &Path) -> Result<()> {
-    let folder =
-        cleanup::temporary_folder("holdfast-keys-").map_err(|source| LabError::io("keys", source))?;
-    let keys = folder.path().join("keys");
-    let members = ["--member", "1=127.0.0.1:1710", "--member", "2=127.0.0.2:1710"];
-    run(Command::new(program)
-        .args(["cluster", "init", "--id", "pair"])
-        .arg(&keys)
-        .args(members))?;
+    let (_folder, keys) = keys(program)?;
     let bed = bed()?;
     let mut other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;
     Stage::play(
@@ -48,6 +44,45 @@ pub fn stragglers(program: &Path) -> Result<()> {
             stage.expect_exact_accounts()
         },
     )
+}
+
+/// It has no lease any more, so nothing outlives it.
+pub fn removed(program: &Path) -> Result<()> {
+    let (_folder, keys) = keys(program)?;
+    let bed = bed()?;
+    let other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;
+    Stage::play(
+        Node::new(&bed, program, member(1, &keys, settings()))?,
+        FEW,
+        |stage| {
+            for node in [&stage.node, &other] {
+                node.configure("witness = true", "")?;
+                node.order("reload")?;
+            }
+            other.order("cluster remove 1")?;
+            let mut before = None;
+            wait_for("packets to go the slow way", || {
+                stage.stream.round();
+                let status = node_api::status(&stage.node.own.socket()).map_err(LabError::unmet)?;
+                let now = status.fast_path.map(|fast| fast.packets);
+                Ok(std::mem::replace(&mut before, now) == now)
+            })?;
+            stage.node.kill()?;
+            stage.node.wait_until_gone()
+        },
+    )
+}
+
+fn keys(program: &Path) -> Result<(TempDir, PathBuf)> {
+    let folder =
+        cleanup::temporary_folder("holdfast-keys-").map_err(|source| LabError::io("keys", source))?;
+    let keys = folder.path().join("keys");
+    let members = ["--member", "1=127.0.0.1:1710", "--member", "2=127.0.0.2:1710"];
+    run(Command::new(program)
+        .args(["cluster", "init", "--id", "pair"])
+        .arg(&keys)
+        .args(members))?;
+    Ok((folder, keys))
 }
 
 fn member(id: u64, keys: &Path, settings: Settings) -> Settings {

@@ -22,7 +22,7 @@ pub fn run(context: &Context) -> Outcome {
             ),
             false => alone::restarts(node, node, 1000),
         };
-        let all: [(&str, &dyn Fn() -> Result<()>); 5] = [
+        let all: [(&str, &dyn Fn() -> Result<()>); 6] = [
             ("killed and upgraded under load", &restarts),
             ("the routers hear nothing of a restart", &|| {
                 alone::announced(node)
@@ -30,6 +30,7 @@ pub fn run(context: &Context) -> Outcome {
             ("a node that does not come back", &|| alone::runs_out(node)),
             ("orders to end", &|| alone::ended(node)),
             ("a member of a cluster", &|| member::stragglers(node)),
+            ("a member that is removed", &|| member::removed(node)),
         ];
         let mut outcome = Outcome::default();
         for (name, test) in all.into_iter().filter(|(name, _)| name.contains(&context.filter)) {

@@ -54,6 +54,7 @@ fn not_yet_configured(host: &Guest) -> Result<()> {
 fn set_up(host: &Guest) -> Result<String> {
     let script = "holdfast init /etc/holdfast/holdfast.toml && holdfast check && systemctl enable --now holdfast && systemctl reload holdfast && holdfast status";
     host.check(script).map_err(|error| with_log(host, &error))?;
+    host.check("systemctl is-active holdfast-keeper && holdfast keeper --end")?;
     let warnings = host.check("holdfast status --json")?;
     expect_that(
         warnings.contains("\"warnings\":[]") || !warnings.contains("TUN"),
@@ -95,7 +96,7 @@ fn stays_online(host: &Guest, client: &Client<'_>, what: &str) -> Result<()> {
 }
 
 fn remove(host: &Guest) -> Result<()> {
-    host.check("apt-get remove -y holdfast; ! pidof holdfast && [ -s /etc/holdfast/holdfast.toml ] && ls /var/lib/holdfast/segment*")?;
+    host.check("apt-get remove -y holdfast; ! pidof holdfast lns-keeper && [ -s /etc/holdfast/holdfast.toml ] && ls /var/lib/holdfast/segment*")?;
     host.check("apt-get purge -y holdfast; ! ls -d /etc/holdfast /var/lib/holdfast /run/holdfast")
         .map(drop)
 }
