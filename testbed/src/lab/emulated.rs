@@ -45,6 +45,9 @@ const MODULES: &[&str] = &[
     "net/ipv4/netfilter/nft_fib_ipv4",
     "net/ipv6/netfilter/nft_fib_ipv6",
     "net/netfilter/nft_fib_inet",
+    // As systemd loads them.
+    "net/netfilter/x_tables",
+    "net/ipv4/netfilter/ip_tables",
 ];
 /// Closing a serial line waits until all is sent, which going off does not. So the program has one of its own.
 const INIT: &str = r#"#!/bin/sh

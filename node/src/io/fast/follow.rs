@@ -132,7 +132,9 @@ impl Follower {
             Surroundings::look(callers, self.tun_index).and_then(|around| Ok((around, self.obstacle()?)));
         self.blind = if around.is_err() { self.blind + 1 } else { 0 };
         let judged = match around {
-            Ok((_, Some(obstacle))) => Err(format!("{obstacle}; the fast path would pass it by")),
+            Ok((_, Some(obstacle))) => Err(format!(
+                "{obstacle}; the fast path would pass it by, as it does between interfaces that [tun] fast_path names"
+            )),
             Ok((around, None)) => self.choose(&around).map(|chosen| (around, chosen)),
             Err(_) if self.blind < BLIND_LOOKS => return None,
             Err(error) => Err(format!("the kernel does not tell its routes: {error}")),

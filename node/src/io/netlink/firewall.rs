@@ -1,6 +1,7 @@
 //! Who filters or translates the packets that this host forwards: rules of nf_tables, and the older iptables.
 
 use std::fmt;
+use std::fs;
 use std::io;
 
 use super::lookup::attribute;
@@ -28,11 +29,8 @@ const DEVICE_HOOKS: u32 = 2;
 const DROP: u32 = 0;
 /// The functions of iptables and ip6tables.
 const OLD_FUNCTIONS: [&[u8]; 2] = [b"ipt_do_table", b"ip6t_do_table"];
-/// Of this thread's network namespace.
-const OLD_TABLES: [&str; 2] = [
-    "/proc/thread-self/net/ip_tables_names",
-    "/proc/thread-self/net/ip6_tables_names",
-];
+/// Their modules.
+const OLD_MODULES: [&str; 2] = ["ip_tables", "ip6_tables"];
 
 /// Whose rules see packets that are forwarded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +48,7 @@ impl fmt::Display for Filtering {
         match self {
             Self::Chain(table, chain) => write!(f, "by nftables: chain {chain} of table {table}"),
             Self::Legacy => f.write_str("by iptables-legacy"),
-            Self::Unknown => f.write_str("perhaps by iptables-legacy, of which this kernel does not tell"),
+            Self::Unknown => f.write_str("perhaps by iptables-legacy, of which this kernel tells root alone"),
         }
     }
 }
@@ -105,13 +103,26 @@ impl Netlink {
     }
 }
 
-/// For kernels that do not tell who has hooked in. Root alone may read it.
+/// For kernels that do not tell who has hooked in, such as Debian's.
 fn old_tables() -> Option<Filtering> {
-    OLD_TABLES.iter().find_map(|names| match std::fs::read(names) {
-        Ok(names) => (!names.is_empty()).then_some(Filtering::Legacy),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(_) => Some(Filtering::Unknown),
-    })
+    OLD_MODULES.iter().find_map(
+        |module| match fs::read(format!("/proc/thread-self/net/{module}_names")) {
+            Ok(names) => (!names.is_empty()).then_some(Filtering::Legacy),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            // Root alone may read it.
+            Err(_) => {
+                let modules = fs::read_to_string("/proc/modules").unwrap_or_default();
+                (!is_unused(module, &modules)).then_some(Filtering::Unknown)
+            }
+        },
+    )
+}
+
+/// systemd loads `ip_tables` on every host. Each table is another module, which uses it.
+fn is_unused(module: &str, modules: &str) -> bool {
+    // Name, size, how many use it.
+    let mut lines = modules.lines().map(|line| line.split(' '));
+    lines.any(|mut words| words.next() == Some(module) && words.nth(1) == Some("0"))
 }
 
 /// Whether a kernel has no such part.
@@ -170,6 +181,16 @@ mod tests {
         message.attribute(CHAIN_POLICY, &policy.to_be_bytes());
         message.attribute(CHAIN_USES, &uses.to_be_bytes());
         message.0
+    }
+
+    #[test]
+    fn a_module_that_nobody_uses_has_no_tables() {
+        let modules = "ip6_tables 36864 1 ip6table_nat, Live 0x0\nip_tables 36864 0 - Live 0x0\n";
+        assert_eq!(
+            OLD_MODULES.map(|module| is_unused(module, modules)),
+            [true, false]
+        );
+        assert!(!is_unused("ip_tables", ""), "it is built in");
     }
 
     #[test]

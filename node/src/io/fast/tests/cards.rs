@@ -265,6 +265,25 @@ fn a_card_whose_other_end_swallows_frames_stays_closed() {
 }
 
 #[test]
+fn who_is_not_root_takes_iptables_for_an_obstacle_only_where_it_may_have_tables() {
+    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    // Of this thread alone, which keeps CAP_NET_ADMIN.
+    nix::unistd::setfsgid(1701.into());
+    nix::unistd::setfsuid(1701.into());
+    assert!(std::fs::read("/proc/thread-self/net/ip_tables_names").is_err());
+    let modules = std::fs::read_to_string("/proc/modules").unwrap_or_default();
+    let may_have =
+        !modules.contains("ip_tables ") || modules.contains("iptable_") || modules.contains("ip6table_");
+    let found = crate::io::fast::obstacles::find("access").expect("the kernel answers");
+    assert!(
+        found
+            .as_ref()
+            .is_none_or(|why| may_have && why.contains("perhaps")),
+        "{found:?}"
+    );
+}
+
+#[test]
 fn rules_of_a_firewall_keep_it_off() {
     let (_far, fast) = begin(&["lac", "isp"]);
     let rules = Untracked::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
