@@ -7,7 +7,6 @@ mod uplink;
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd;
-use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -147,26 +146,14 @@ fn a_route_that_exists_names_itself() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn without_cap_net_admin_the_error_says_so() {
-    if !nix::unistd::geteuid().is_root() {
-        let error = Tun::open(&config(), 1).expect_err("not permitted");
-        assert!(matches!(error, TunError::NotPermitted { .. }), "{error}");
-        return;
-    }
     let _alone = own_namespace();
-    let program = std::env::current_exe().expect("this program has a path");
-    let copy = tempfile::tempdir().expect("a directory");
-    let copied = copy.path().join("test");
-    std::fs::copy(program, &copied).expect("a copy that nobody may run");
-    let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(copy.path(), open).expect("it is ours");
-    let status = Command::new(&copied)
-        .args(["--exact", "without_cap_net_admin_the_error_says_so", "--ignored"])
-        .current_dir("/")
-        .uid(65_534)
-        .gid(65_534)
-        .status()
-        .expect("it starts");
-    assert!(status.success());
+    // Capabilities are a thread's. It stays root, since without udev nobody else may open the device.
+    let opened = std::thread::spawn(|| {
+        caps::clear(None, caps::CapSet::Effective).expect("anybody may have fewer");
+        Tun::open(&config(), 1)
+    });
+    let error = opened.join().expect("no panic").expect_err("not permitted");
+    assert!(matches!(error, TunError::NotPermitted { .. }), "{error}");
 }
 
 #[test]
