@@ -66,8 +66,16 @@ fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
         .keeper()?
         .ok_or_else(|| LabError::unmet("there is no keeper"))?;
     kill(first, Signal::SIGKILL).map_err(LabError::unmet)?;
+    // The TUN is the last thing that it is given.
+    let has_tun = |pid| {
+        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        descriptors.any(|one| fs::read_link(one.path()).is_ok_and(|to| to.ends_with("net/tun")))
+    };
     wait_for("another keeper", || {
-        Ok(node.keeper()?.is_some_and(|next| next != first))
+        Ok(node.keeper()?.is_some_and(|next| next != first && has_tun(next)))
     })?;
     node.wait_until_kept()
 }
