@@ -57,7 +57,9 @@ fn send(
         .stderr(Stdio::piped());
     let mut radclient = command.spawn().map_err(failed)?;
     let mut input = radclient.stdin.take().expect("it was asked for");
-    writeln!(input, "{}", dated(attributes)?).map_err(failed)?;
+    // Its Ids are random, so one in 256 of equal orders within a second would be the very same packet, and get the first one's answer.
+    let mark: u64 = rand::random();
+    writeln!(input, "{},Proxy-State={mark:#018x}", dated(attributes)?).map_err(failed)?;
     drop(input);
     let output = radclient.wait_with_output().map_err(failed)?;
     let said = [output.stdout, output.stderr].concat();
