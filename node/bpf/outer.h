@@ -147,6 +147,8 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 		datagram->octets = host16(((const struct ipv6hdr *)ip)->payload_len) + sizeof(struct ipv6hdr);
 		datagram->tos = bpf_ntohs(*(const __be16 *)ip) >> 4;
 	} else {
+		if (!is_whole(ip))
+			return FORM;
 		datagram->octets = host16(((const struct iphdr *)ip)->tot_len);
 		datagram->tos = ((const struct iphdr *)ip)->tos;
 	}

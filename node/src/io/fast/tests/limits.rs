@@ -17,7 +17,7 @@ use crate::samples::packets::udp;
 use crate::samples::random::{packets, step};
 
 /// A PPP frame of session 11 in tunnel 4.
-fn message(packet: &[u8]) -> Vec<u8> {
+pub(super) fn message(packet: &[u8]) -> Vec<u8> {
     let protocol = if packet[0] >> 4 == 4 { 0x21 } else { 0x57 };
     [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, protocol][..], packet].concat()
 }

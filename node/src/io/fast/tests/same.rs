@@ -6,6 +6,7 @@ use etherparse::{SlicedPacket, TransportSlice};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestError, TestRunner};
 
+use super::limits::message;
 use super::*;
 use crate::dataplane::checksum;
 use crate::dataplane::downlink::{self, Downlink, HEADROOM};
@@ -13,7 +14,7 @@ use crate::dataplane::ecn;
 use crate::dataplane::ip::{self, View};
 use crate::dataplane::uplink::{self, Uplink};
 use crate::samples::entries::session;
-use crate::samples::packets::{ACK, Tcp};
+use crate::samples::packets::{ACK, Tcp, udp};
 use crate::samples::random::{self, step};
 
 const SYN: u8 = 2;
@@ -291,4 +292,16 @@ fn so_they_do_for_a_lac_with_ipv6() {
     entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
     entry.local = Some("[2001:db8:1::9]:1701".parse().expect("an address"));
     compare(&entry, session(4, 11, [10, 0, 0, 1]));
+}
+
+#[test]
+fn an_outer_header_with_any_bit_broken_goes_up() {
+    let mut bed = Bed::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+    let whole = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
+    assert_eq!(bed.kernel.try_out("access", &whole).0, REDIRECT);
+    for bit in 0..20 * 8 {
+        let mut frame = whole.clone();
+        frame[14 + bit / 8] ^= 1 << (bit % 8);
+        assert_eq!(bed.kernel.try_out("access", &frame).0, PASS, "bit {bit}");
+    }
 }
