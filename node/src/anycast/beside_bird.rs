@@ -7,20 +7,20 @@
 //!
 //! One that begins while the server is frozen already has never heard it, and does nothing.
 
-use std::fmt::Display;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
-use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signal::Signal;
+use nix::sys::signalfd::SignalFd;
 
 use super::line::{self, FromServer, Listener, Word};
 use super::parent::until;
 use super::watch::{Action, Patience, Watch};
 use crate::io::clock;
+use crate::io::helper::{self, say};
 use crate::io::netlink::Netlink;
 
 /// No interface has this index.
@@ -78,10 +78,7 @@ struct Beside {
 /// # Errors
 /// What keeps it from watching.
 pub fn run(device: &str) -> Result<(), WatchError> {
-    let wanted: SigSet = [Signal::SIGTERM, Signal::SIGINT].into_iter().collect();
-    wanted.thread_block().map_err(failed("blocking signals"))?;
-    let signals = SignalFd::with_flags(&wanted, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
-        .map_err(failed("signalfd"))?;
+    let signals = helper::signals([Signal::SIGTERM, Signal::SIGINT]).map_err(failed("signalfd"))?;
     let netlink = permitted_netlink()?;
     let listener = Listener::open(device).map_err(|source| match source.kind() {
         io::ErrorKind::AddrInUse => WatchError::Taken {
@@ -242,11 +239,6 @@ impl Beside {
             )),
         }
     }
-}
-
-/// On standard error, if anybody still reads that.
-fn say(text: impl Display) {
-    let _ = writeln!(io::stderr(), "holdfast: {text}");
 }
 
 fn failed(step: &'static str) -> impl Fn(Errno) -> WatchError {

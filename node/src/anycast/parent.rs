@@ -26,12 +26,12 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signalfd::SignalFd;
 use nix::unistd::{Pid, getppid};
 
 use super::watch::{Action, Patience, Watch};
-use crate::io::clock;
 use crate::io::netlink::Netlink;
+use crate::io::{clock, helper};
 
 /// The option by which the child knows that it is one; its value is the parent's process id.
 pub const CHILD_OPTION: &str = "--child-of";
@@ -140,10 +140,7 @@ struct Parent {
 /// # Errors
 /// What kept the child from being started or watched; it does not run then.
 pub fn run() -> Result<ExitCode, ParentError> {
-    let wanted = of_interest();
-    wanted.thread_block().map_err(failed("blocking signals"))?;
-    let signals = SignalFd::with_flags(&wanted, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
-        .map_err(failed("signalfd"))?;
+    let signals = helper::signals(&of_interest()).map_err(failed("signalfd"))?;
     let io = |step| move |source| ParentError::Io { step, source };
     let netlink = Netlink::open().map_err(io("netlink"))?;
     let (line, childs) = UnixDatagram::pair().map_err(io("the line between the processes"))?;

@@ -19,6 +19,7 @@ pub mod clock;
 pub mod coa;
 pub mod fast;
 pub mod handle;
+pub mod helper;
 pub mod host;
 pub mod inbound;
 pub mod kernel_routes;

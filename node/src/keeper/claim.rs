@@ -6,7 +6,7 @@ use std::io;
 use holdfast_cluster::log::LOCK_FILE;
 
 use super::kept::{self, BEFORE, Kept, LEASE, LEDGER, PLACE, SLOTS, SOCKET, SUMS, TUN};
-use super::line::{ATTENDED, END, Line, NAME, SHOW};
+use super::line::{ATTENDED, Line, NAME, SHOW};
 use super::place::Place;
 use crate::config::Config;
 use crate::io::fast::Succession;
@@ -57,10 +57,10 @@ impl Call {
 impl Claim {
     /// For a process that cannot go on with it after all.
     pub fn give_up(self) {
-        if let Some(mut line) = self.line {
+        if let Some(line) = self.line {
             close(&self.earlier);
             // One that does not hear it finds the lease ended.
-            let _ = line.ask(END, &Kept::default());
+            let _ = line.end();
         }
     }
 }
@@ -95,9 +95,9 @@ fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::
     end(line, why)
 }
 
-fn end(mut line: Line, why: &str) -> io::Result<Claim> {
+fn end(line: Line, why: &str) -> io::Result<Claim> {
     tracing::info!("the kernel stops forwarding for the process before: {why}");
-    line.ask(END, &Kept::default()).map(|_| Claim::default())
+    line.end().map(|()| Claim::default())
 }
 
 fn go_on(line: Line, mut kept: Kept, before: Place) -> io::Result<Claim> {

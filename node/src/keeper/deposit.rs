@@ -12,7 +12,7 @@ use holdfast_cluster::log::LOCK_FILE;
 
 use super::claim::{self, Claim};
 use super::kept::{BEFORE, Kept, LEASE, LEDGER, LOCK, PLACE, SLOTS, SOCKET, SUMS, TUN};
-use super::line::{DONE, END, KEEP, Line, NAME};
+use super::line::{DONE, KEEP, Line, NAME};
 use super::place::Place;
 use super::process;
 use crate::config::Config;
@@ -199,9 +199,9 @@ impl Deposit {
         if let Some(fast) = self.dataplane.fast() {
             fast.suspend(true);
         }
-        if let Some(mut line) = self.state().take().and_then(|state| state.line) {
+        if let Some(line) = self.state().take().and_then(|state| state.line) {
             // One that does not hear it finds the lease ended.
-            let _ = line.ask(END, &Kept::default());
+            let _ = line.end();
         }
     }
 

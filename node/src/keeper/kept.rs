@@ -131,8 +131,9 @@ impl Kept {
     /// By accounting id, of the sessions that the checkpoint or a ledger knows: so those that are accounted for drop out.
     fn sums(&self) -> io::Result<HashMap<String, Totals>> {
         let parse = |file: &File| figures::parse(&text_of(file).ok()?);
-        let before = figures::highest(self.all(BEFORE).filter_map(|(_, file)| parse(file)));
-        let mut sums = self.one(BEFORE).and_then(parse).unwrap_or_default();
+        let mut files = self.all(BEFORE).map(|(_, file)| parse(file).unwrap_or_default());
+        let mut sums = files.next().unwrap_or_default();
+        let before = figures::highest(std::iter::once(sums.clone()).chain(files));
         sums.iter_mut()
             .for_each(|(id, sum)| *sum = before.get(id).copied().unwrap_or(*sum));
         for (process, ledger) in self.all(LEDGER) {

@@ -99,6 +99,11 @@ impl Line {
         }
     }
 
+    /// Has the keeper end forwarding.
+    pub fn end(mut self) -> io::Result<()> {
+        self.ask(END, &Kept::default()).map(drop)
+    }
+
     /// Whether [`Self::hear`] would not wait: a message has come, or the other end is gone.
     pub fn has_news(&self) -> bool {
         poll(

@@ -1,6 +1,6 @@
 //! The keeper itself: one thread, no configuration, no privileges.
 
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::{CommandExt, parent_id};
 use std::process::{Command, Stdio};
@@ -11,13 +11,13 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signal::Signal;
 use socket2::Socket;
 
 use super::kept::{Kept, LOCK, SOCKET};
 use super::line::{ATTENDED, DONE, END, KEEP, Line, NAME, SHOW, TAKEN};
 use crate::anycast::parent::CHILD_OPTION;
+use crate::io::helper::{self, say};
 use crate::io::{clock, local, service_manager};
 
 /// What `ps` shows. `pkill holdfast` is meant for the node.
@@ -47,9 +47,7 @@ pub fn run(is_spawned: bool) -> io::Result<()> {
         nix::unistd::daemon(false, false)?;
         keeper.idle_until = Some(clock::since_boot() + FIRST_WORD);
     }
-    let ends: SigSet = [Signal::SIGTERM, Signal::SIGINT].into_iter().collect();
-    ends.thread_block()?;
-    let signals = SignalFd::with_flags(&ends, SfdFlags::SFD_CLOEXEC)?;
+    let signals = helper::signals([Signal::SIGTERM, Signal::SIGINT])?;
     service_manager::started();
     keeper.serve(signals.as_fd())
 }
@@ -67,7 +65,7 @@ pub fn end() -> io::Result<bool> {
     if word == ATTENDED {
         return Err(io::Error::other("the node runs; stop it first"));
     }
-    line.ask(END, &Kept::default()).map(|_| !kept.is_empty())
+    line.end().map(|()| !kept.is_empty())
 }
 
 /// Starts a keeper, which listens when this returns. Not where it would be killed together with the node.
@@ -98,6 +96,8 @@ pub(super) fn spawn() -> io::Result<()> {
 pub(super) struct Keeper {
     listener: Socket,
     lines: Vec<Line>,
+    /// By [`LINES_MAX`], since it began.
+    turned_away: usize,
     kept: Kept,
     /// [`Kept::taken_at`] by the last node that has told us.
     taken_at: Option<SystemTime>,
@@ -114,6 +114,7 @@ impl Keeper {
         Ok(Self {
             listener,
             lines: Vec::new(),
+            turned_away: 0,
             kept: Kept::default(),
             taken_at: None,
             idle_until: None,
@@ -128,11 +129,11 @@ impl Keeper {
             // In this order: a node connects before it takes the data folder.
             let taken_at = self.kept.taken_at();
             self.accept();
-            if self.lines.is_empty() {
+            if !self.is_attended() {
                 match () {
                     () if is_stopped => self.let_go("the keeper is stopped"),
                     () if taken_at.is_none() => self.let_go("the data folder was removed"),
-                    () if taken_at != self.taken_at => {
+                    () if taken_at != self.taken_at && self.lines.is_empty() => {
                         self.let_go("another program has taken the data folder")
                     }
                     () if clock::since_boot() >= self.kept.lease() => {
@@ -148,13 +149,18 @@ impl Keeper {
         }
     }
 
+    /// A process that has only connected is still starting, and may hang there.
+    fn is_attended(&self) -> bool {
+        self.lines.iter().any(|line| line.has_spoken)
+    }
+
     /// Whether it is to stop.
     fn sleep(&self, stop: BorrowedFd<'_>) -> io::Result<bool> {
         let all = [stop, self.listener.as_fd()]
             .into_iter()
             .chain(self.lines.iter().map(AsFd::as_fd));
         let mut all: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
-        let looks = self.lines.is_empty() && (!self.kept.is_empty() || self.idle_until.is_some());
+        let looks = !self.is_attended() && (!self.kept.is_empty() || self.idle_until.is_some());
         match poll(&mut all, PollTimeout::from(looks.then_some(LOOK_MS))) {
             Ok(_) | Err(Errno::EINTR) => Ok(all[0].any() == Some(true)),
             Err(error) => Err(error.into()),
@@ -168,7 +174,13 @@ impl Keeper {
             self.lines.push(line);
             self.idle_until = self.idle_until.and(Some(Duration::ZERO));
         }
-        self.lines.truncate(LINES_MAX);
+        if self.lines.len() > LINES_MAX {
+            self.turned_away += self.lines.drain(LINES_MAX..).count();
+            say(format_args!(
+                "{LINES_MAX} processes are connected to the keeper, and {} more were turned away; end those that hang",
+                self.turned_away
+            ));
+        }
     }
 
     /// Oldest first, so that who has died is not taken for alive by who comes after him.
@@ -223,9 +235,4 @@ impl Keeper {
             ));
         }
     }
-}
-
-fn say(text: std::fmt::Arguments<'_>) {
-    // That nobody reads the log is no reason to let go.
-    let _ = writeln!(io::stderr(), "holdfast: {text}");
 }

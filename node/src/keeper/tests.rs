@@ -130,6 +130,21 @@ fn nothing_ends_while_a_node_is_there() {
 }
 
 #[test]
+fn a_node_that_hangs_while_it_starts_gets_no_more_than_the_lease() {
+    let ends: [fn(&mut Bed); 2] = [|bed| bed.run_out(), |bed| bed.stop = None];
+    for end in ends {
+        let (mut bed, line) = Bed::new();
+        drop(line);
+        let _starting = Line::connect(&bed.name).unwrap();
+        bed.take_folder();
+        assert!(!bed.lets_go_within(A_WHILE_MS));
+        end(&mut bed);
+        assert!(bed.lets_go_within(PATIENCE_MS));
+        assert_eq!(bed.kept.lease(), Duration::ZERO);
+    }
+}
+
+#[test]
 fn a_keeper_that_is_stopped_leaves_a_running_node_its_lease() {
     let (mut bed, _line) = Bed::new();
     bed.stop = None;
