@@ -121,8 +121,8 @@ impl BirdTable {
     /// # Errors
     /// No netlink socket.
     pub fn open(link: TunLink, table: u32, always: Vec<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
-        let mut netlink = Netlink::open()?;
-        let present = BTreeSet::from_iter(netlink.our_routes(link.index(), table)?);
+        let netlink = Netlink::open()?;
+        let present = BTreeSet::from_iter(link.left_routes(table)?);
         Ok(Self {
             netlink,
             link,

@@ -135,7 +135,7 @@ impl Dataplane {
         let shards = sockets.shards();
         assert_eq!(inbound.len(), shards, "one inbound channel a shard");
         let addresses = sockets.addresses().to_vec();
-        let has_tun = tun.is_some();
+        let (has_tun, has_backlog) = (tun.is_some(), sockets.is_adopted);
         let accepted = tun.as_ref().map(Tun::accepted).unwrap_or_default();
         let mut queues: Vec<_> = tun
             .map(Tun::into_queues)
@@ -169,6 +169,7 @@ impl Dataplane {
                 },
                 sockets,
                 tun,
+                has_backlog,
                 mailbox,
                 shards: remotes.clone(),
                 inbound: inbound.clone(),

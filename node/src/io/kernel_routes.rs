@@ -56,11 +56,8 @@ impl KernelRoutes {
     /// # Errors
     /// No netlink socket, or no thread.
     pub fn start(link: &TunLink, device: BTreeSet<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
-        let mut netlink = Netlink::open()?;
-        let left = netlink
-            .our_routes(link.index(), MAIN)?
-            .into_iter()
-            .map(|(to, _)| to);
+        let netlink = Netlink::open()?;
+        let left = link.left_routes(MAIN)?.into_iter().map(|(to, _)| to);
         let present: BTreeSet<IpNet> = device.iter().copied().chain(left).collect();
         let wishes = Arc::new(WishBox::default());
         wishes.wish().networks.clone_from(&present);

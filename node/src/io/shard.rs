@@ -61,6 +61,8 @@ pub(crate) struct Shard {
     pub(crate) policy: Policy,
     pub(crate) sockets: Vec<ShardSocket>,
     pub(crate) tun: Option<TunQueue>,
+    /// Sockets and TUN may have filled while there was no process.
+    pub(crate) has_backlog: bool,
     pub(crate) mailbox: Mailbox,
     /// All shards, this one too.
     pub(crate) shards: Vec<Remote>,
@@ -97,6 +99,9 @@ impl Shard {
             sockets,
             tun,
         };
+        if worker.shard.has_backlog {
+            worker.throw_away_backlog(&mut receive);
+        }
         while !worker.shard.stop.load(Ordering::Acquire) {
             worker.round(&mut ready, &mut receive);
         }

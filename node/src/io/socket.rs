@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
@@ -16,11 +16,6 @@ use super::steering;
 
 /// What a socket's queues are asked to hold, octets: some ten milliseconds at 4 Gb/s.
 const BUFFER: usize = 4 << 20;
-
-/// Messages that are thrown away from one socket, or packets from one TUN queue, after a stall or a restart. More than a socket's queue holds: the
-/// kernel counts an empty datagram as more than 600 octets, and doubles [`BUFFER`]. A TUN queue has 500 packets. So only what comes in during the
-/// clearing gets beyond it, and a flood holds the thread for some ten milliseconds.
-pub(super) const BACKLOG_LIMIT: u64 = 16_384;
 
 /// Why the sockets could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -92,6 +87,8 @@ impl AsFd for ShardSocket {
 pub struct SocketGroup {
     addresses: Vec<SocketAddr>,
     by_shard: Vec<Vec<ShardSocket>>,
+    /// Whether some are of the process before.
+    pub(super) is_adopted: bool,
 }
 
 impl SocketGroup {
@@ -103,12 +100,12 @@ impl SocketGroup {
         Self::adopt(listen, shards, Vec::new())
     }
 
-    /// The same with the [`Self::descriptors`] that the process before has left, as far as they reach. What waits in them is thrown away.
+    /// The same with the [`Self::descriptors`] that the process before has left, as far as they reach.
     ///
     /// # Errors
     /// The first that went wrong.
     pub fn adopt(listen: &[SocketAddr], shards: usize, left: Vec<File>) -> Result<Self, SocketError> {
-        left.iter().for_each(throw_away_backlog);
+        let is_adopted = !left.is_empty();
         let mut left: Vec<Socket> = left.into_iter().map(|file| OwnedFd::from(file).into()).collect();
         let mut addresses = Vec::with_capacity(listen.len());
         for address in listen {
@@ -141,7 +138,11 @@ impl SocketGroup {
                 "the kernel has no UDP_GRO (Linux 5.0 has it): datagrams are received one by one, which costs more CPU"
             );
         }
-        Ok(Self { addresses, by_shard })
+        Ok(Self {
+            addresses,
+            by_shard,
+            is_adopted,
+        })
     }
 
     /// Where the sockets listen, in the order of the configuration.
@@ -162,17 +163,6 @@ impl SocketGroup {
     /// The sockets of each shard, one a listening address.
     pub(crate) fn into_shards(self) -> Vec<Vec<ShardSocket>> {
         self.by_shard
-    }
-}
-
-/// Of a socket or a TUN queue that nobody has read for a while. LACs repeat what matters to them, and user data is better lost than that late.
-pub(super) fn throw_away_backlog(mut queue: &File) {
-    // What has no room here is gone too.
-    let mut beginning = [0; 64];
-    for _ in 0..BACKLOG_LIMIT {
-        if queue.read(&mut beginning).is_err() {
-            return;
-        }
     }
 }
 

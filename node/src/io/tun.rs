@@ -22,7 +22,6 @@ use socket2::{Domain, Socket, Type};
 
 use super::netlink::{Netlink, Route};
 use super::own_address::Accepted;
-use super::socket::throw_away_backlog;
 
 pub use offload::Offload;
 pub(crate) use queue::TunQueue;
@@ -132,6 +131,7 @@ pub struct LeftTun {
 pub struct TunLink {
     config: TunConfig,
     index: u32,
+    is_adopted: bool,
 }
 
 impl Tun {
@@ -143,12 +143,11 @@ impl Tun {
         Self::make(config, queues, None)
     }
 
-    /// The same of a device that is there. Routes that stay are never missing; what waits in it is thrown away.
+    /// The same of a device that is there. Routes that stay are never missing.
     ///
     /// # Errors
     /// The first that went wrong.
     pub fn adopt(config: &TunConfig, queues: usize, left: LeftTun) -> Result<Self, TunError> {
-        throw_away_backlog(&left.queue);
         let tun = Self::make(config, queues, Some(left.queue.into()))?;
         let stays = |to: &IpNet| match to {
             IpNet::V4(to) => config.routes.contains(to),
@@ -187,6 +186,7 @@ impl Tun {
         let link = TunLink {
             config: config.clone(),
             index,
+            is_adopted: is_there,
         };
         link.configure(is_there)?;
         Ok(Self {
@@ -226,6 +226,18 @@ impl TunLink {
     /// The kernel's number of the interface, which it keeps as long as it lives.
     pub fn index(&self) -> u32 {
         self.index
+    }
+
+    /// The routes through it that the process before has left in a table, each with its metric. The kernel goes through all that it has for
+    /// that, a full BGP table too, so it is not asked about a new device.
+    ///
+    /// # Errors
+    /// The kernel did not answer.
+    pub fn left_routes(&self, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
+        match self.is_adopted {
+            true => Netlink::open()?.our_routes(self.index, table),
+            false => Ok(Vec::new()),
+        }
     }
 
     /// Sets the interface up again after someone has set it down, which takes away its routes and IPv6 addresses.

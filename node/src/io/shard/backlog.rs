@@ -1,4 +1,4 @@
-//! After a stall: what has waited to be received is thrown away before anything else is handled.
+//! After a stall or a restart: what has waited to be received is thrown away before anything else is handled.
 //!
 //! It was sent to a node that may have been replaced meanwhile. LACs repeat what matters to them, and user data that old
 //! is better lost than late. Table updates are never thrown away: they are what the node is to know. Nor are messages
@@ -18,10 +18,15 @@ use crate::dataplane::offload::vnet::VNET_HEADER;
 use crate::io::batch::ReceiveBatch;
 use crate::io::clock;
 use crate::io::mailbox::{HAND_OVER_CAPACITY, PASSED_CAPACITY};
-use crate::io::socket::{BACKLOG_LIMIT, ShardSocket};
+use crate::io::socket::ShardSocket;
 use crate::io::stall::StallDetector;
 use crate::io::tun::TunQueue;
 use crate::throttled;
+
+/// Messages that are thrown away from one socket, or packets from one TUN queue. More than a socket's queue holds: the
+/// kernel counts an empty datagram as more than 600 octets, and doubles the room that we ask for. A TUN queue has 500 packets. So only what comes in during the
+/// clearing gets beyond it, and a flood holds the thread for some ten milliseconds.
+const BACKLOG_LIMIT: u64 = 16_384;
 
 impl Worker {
     /// The thread runs; if it did not for too long, its backlog goes. Says whether what comes next may be forwarded. Returns the
@@ -32,14 +37,25 @@ impl Worker {
         let Some(stalled) = self.stall.runs(now) else {
             return now;
         };
-        self.throw_away_backlog(stalled, receive);
+        let (datagrams, tun_packets) = self.throw_away_backlog(receive);
+        self.shard.counters.count_stall();
+        throttled!(
+            warn,
+            shard = self.shard.policy.shard,
+            stalled_ms = stalled.as_millis() as u64,
+            datagrams,
+            tun_packets,
+            "the packet thread did not run for at least this long; what waited for it was thrown away (is the host short \
+             of CPU, or was it suspended?)"
+        );
         // The clearing is not itself a stall, or a flood could keep the thread at it.
         let now = clock::since_boot();
         self.stall = StallDetector::new(now);
         now
     }
 
-    fn throw_away_backlog(&mut self, stalled: Duration, receive: &mut ReceiveBatch) {
+    /// How many datagrams of LACs that were, and how many packets of the core.
+    pub(super) fn throw_away_backlog(&mut self, receive: &mut ReceiveBatch) -> (u64, u64) {
         self.flush();
         let counters = &self.shard.counters;
         let mut received = 0;
@@ -57,20 +73,11 @@ impl Worker {
         let passed = passed.take(PASSED_CAPACITY).count() as u64;
         let tun = self.shard.tun.as_ref();
         let from_tun = tun.map_or(0, |tun| empty_tun(tun, self.send.read_room()));
-        counters.count_stall();
         counters.count_received(received);
         counters.count_taken_over(handed_over);
         counters.count_passed_in(passed);
         counters.count_drops(DropReason::Backlog, received + handed_over + passed + from_tun);
-        throttled!(
-            warn,
-            shard = self.shard.policy.shard,
-            stalled_ms = stalled.as_millis() as u64,
-            datagrams = received + handed_over,
-            tun_packets = from_tun + passed,
-            "the packet thread did not run for at least this long; what waited for it was thrown away (is the host short \
-             of CPU, or was it suspended?)"
-        );
+        (received + handed_over, from_tun + passed)
     }
 }
 
@@ -150,6 +157,7 @@ pub(super) mod tests {
             },
             sockets,
             tun: Some(TunQueue::new(tun, Offload::default())),
+            has_backlog: false,
             mailbox,
             shards: vec![remote.clone()],
             inbound: inbound::channels(1).0,
