@@ -158,30 +158,34 @@ impl Node {
         if let Some(named) = device::fast_interfaces(&config).filter(|_| has_tun) {
             dataplane.start_fast_path(named, &config.tun.name, std::mem::take(&mut claim.succession));
         }
-        let directory = Arc::new(Directory::new(count));
-        let admission = Arc::new(Mutex::new(Admission::new(
-            clock::since_boot(),
-            admission_limits(&config),
-        )));
+        let common = Common {
+            config: Arc::new(ArcSwap::from_pointee(config.clone())),
+            table,
+            directory: Arc::new(Directory::new(count)),
+            dataplane: dataplane.clone(),
+            members: members.clone(),
+            metrics: metrics.clone(),
+        };
+        let gate = Arc::new(gate(&config, has_tun));
         let pools = pools_as_used(&config, &replica);
         let prefixes = prefixes_as_used(&config, &replica);
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
-        let in_force = Arc::new(ArcSwap::from_pointee(config.clone()));
         let mut forwarding = Forwarding::new(
             dataplane.clone(),
-            directory.clone(),
-            admission.clone(),
+            common.directory.clone(),
+            gate.admission.clone(),
             Stocks {
                 pools: pools.clone(),
                 prefixes: prefixes.clone(),
             },
-            in_force.clone(),
+            common.config.clone(),
             Reach::new(PoolNetworks::of(&config), routes, presence.is_some()),
             Combinations::new(filters.clone(), metrics.clone()),
         );
         if let Some(own) = &own {
             forwarding.count_in(own.ledger.clone(), metrics.clone());
         }
+        protect::before_sessions(&common, replica.table()).await;
         forwarding.rebuild(replica.table());
         let deposit = own.map(|own| Deposit::start(own, claim, dataplane.clone()));
         let deposit = deposit.transpose().map_err(StartError::Keeper)?;
@@ -203,16 +207,8 @@ impl Node {
         )?;
         let table_thread = watch_table(thread, stop)?;
         let incarnation = front
-            .during(take_groups(&config, &table, members.as_ref()))
+            .during(take_groups(&config, &common.table, members.as_ref()))
             .await?;
-        let common = Common {
-            config: in_force,
-            table,
-            directory,
-            dataplane,
-            members,
-            metrics: metrics.clone(),
-        };
         let outlook = Arc::default();
         let protecting = protect::start(common.clone(), Arc::clone(&outlook)).await;
         // Before any actor can change the table, and before the counters are read.
@@ -235,13 +231,7 @@ impl Node {
         let shared = Arc::new(Shared {
             common,
             subscribers: subscribers(&config, pools, prefixes, metrics)?,
-            gate: Arc::new(Gate {
-                admission,
-                redials: Mutex::default(),
-                closing: AtomicBool::new(false),
-                departures: Arc::default(),
-                carries: has_tun || matches!(config.tun.enabled, TunMode::Never | TunMode::Optional),
-            }),
+            gate,
             endpoints: Mutex::default(),
             shards: inputs,
             next_life: AtomicU32::new(1),
@@ -312,6 +302,17 @@ async fn take_groups(
     })?;
     table.published().set_incarnation(incarnation);
     Ok(incarnation)
+}
+
+fn gate(config: &Config, has_tun: bool) -> Gate {
+    let admission = Admission::new(clock::since_boot(), admission_limits(config));
+    Gate {
+        admission: Arc::new(Mutex::new(admission)),
+        redials: Mutex::default(),
+        closing: AtomicBool::new(false),
+        departures: Arc::default(),
+        carries: has_tun || matches!(config.tun.enabled, TunMode::Never | TunMode::Optional),
+    }
 }
 
 fn subscribers(

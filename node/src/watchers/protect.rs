@@ -15,6 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::table::Table;
 use ipnet::IpNet;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -55,7 +57,24 @@ struct Host {
     routers: BTreeSet<IpAddr>,
 }
 
-/// Returns when the packet threads have been told for the first time; goes on in a task.
+/// Tells the packet threads what is known at the start, before they hear of the sessions of this table.
+pub async fn before_sessions(common: &Common, table: &Table) {
+    let rows = table.tunnels().map(|(_, tunnel)| tunnel.row());
+    let lacs = rows
+        .filter(|row| row.state() == TunnelState::Established)
+        .filter_map(|row| Some(row.peer.as_ref()?.to_std()?.ip()))
+        .collect();
+    let looked = ask(&lacs).await;
+    note_failure(&looked, &mut false, &common.metrics);
+    let config = common.config.load();
+    let beside = beside(&config, &looked.unwrap_or_default(), &Outlook::default());
+    // A packet thread that has ended stops the node.
+    let _ = common
+        .dataplane
+        .update(Wanted::of(common, &config, beside, lacs).update());
+}
+
+/// Returns when the packet threads have been told of all tunnels; goes on in a task.
 pub async fn start(common: Common, outlook: Arc<ArcSwap<Outlook>>) -> JoinHandle<()> {
     let (first, is_over) = oneshot::channel();
     let task = tokio::spawn(keep(common, outlook, Some(first)));
@@ -72,8 +91,7 @@ async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, mut first: Option<
     for number in 0u32.. {
         ticks.tick().await;
         let lacs: BTreeSet<IpAddr> = common.directory.established_lacs().map(|(lac, _)| lac).collect();
-        let places = INTERNET.into_iter().chain(INTERNET6).chain(lacs.iter().copied());
-        let looked = ask(places.collect()).await;
+        let looked = ask(&lacs).await;
         note_failure(&looked, &mut is_failing, &common.metrics);
         host = looked.unwrap_or(host);
         let config = common.config.load_full();
@@ -85,24 +103,11 @@ async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, mut first: Option<
                 said = order;
             }
         }
-        let wanted = Wanted {
-            networks: all_networks(&config, common.members.as_deref(), beside),
-            lacs,
-            open: config.open_to_subscribers(),
-        };
+        let wanted = Wanted::of(&common, &config, beside, lacs);
         if wanted != told {
             log_change(&told.networks, &wanted.networks);
-            let protected = Protected::new(
-                wanted.networks.iter().copied(),
-                wanted.lacs.iter().copied(),
-                wanted.open.clone(),
-            );
             told = wanted;
-            if common
-                .dataplane
-                .update(TableUpdate::Protected(Arc::new(protected)))
-                .is_err()
-            {
+            if common.dataplane.update(told.update()).is_err() {
                 return;
             }
         }
@@ -110,8 +115,24 @@ async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, mut first: Option<
     }
 }
 
+impl Wanted {
+    fn of(common: &Common, config: &Config, beside: BTreeSet<IpNet>, lacs: BTreeSet<IpAddr>) -> Self {
+        Self {
+            networks: all_networks(config, common.members.as_deref(), beside),
+            lacs,
+            open: config.open_to_subscribers(),
+        }
+    }
+
+    fn update(&self) -> TableUpdate {
+        let (networks, lacs) = (self.networks.iter().copied(), self.lacs.iter().copied());
+        TableUpdate::Protected(Arc::new(Protected::new(networks, lacs, self.open.clone())))
+    }
+}
+
 /// In a thread that may wait for the kernel.
-async fn ask(places: Vec<IpAddr>) -> io::Result<Host> {
+async fn ask(lacs: &BTreeSet<IpAddr>) -> io::Result<Host> {
+    let places = INTERNET.into_iter().chain(INTERNET6).chain(lacs.clone());
     let looked = tokio::task::spawn_blocking(move || {
         let mut netlink = Netlink::open()?;
         let own = netlink.own_networks()?.into_iter().collect();

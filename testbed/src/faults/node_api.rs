@@ -98,3 +98,11 @@ pub fn counter(status: &StatusReport, name: &str) -> u64 {
     let rows = status.counters.iter().filter(|row| row.name == name);
     rows.map(|row| row.value).sum()
 }
+
+/// Packets dropped for this reason, by all shards.
+pub fn drops(status: &StatusReport, reason: &str) -> u64 {
+    let rows = status.counters.iter().filter(|row| {
+        row.name == "shard_drops_total" && row.labels.get("reason").is_some_and(|label| label == reason)
+    });
+    rows.map(|row| row.value).sum()
+}

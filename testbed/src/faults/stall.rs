@@ -3,11 +3,9 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use holdfast::api::StatusReport;
-
 use super::Setting;
 use super::error::{Error, Outcome, ensure};
-use super::node_api;
+use super::node_api::{self, drops};
 use super::site::{Site, ensure_undisturbed};
 use crate::load_generator::Command;
 use crate::node_config::Settings;
@@ -53,12 +51,4 @@ pub fn thrice(setting: &Setting) -> Result<Outcome, Error> {
         drops(&status, "backlog"),
         node_api::counter(&status, "shard_stalls_total")
     )))
-}
-
-/// Packets dropped for this reason, by all shards.
-fn drops(status: &StatusReport, reason: &str) -> u64 {
-    let rows = status.counters.iter().filter(|row| {
-        row.name == "shard_drops_total" && row.labels.get("reason").is_some_and(|label| label == reason)
-    });
-    rows.map(|row| row.value).sum()
 }

@@ -1,6 +1,7 @@
 //! A node that has nobody to take over.
 
 use std::fs;
+use std::net::{SocketAddrV4, UdpSocket};
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -9,7 +10,8 @@ use nix::sys::signal::{Signal, kill};
 
 use super::FEW;
 use super::stage::{Node, SLOW, Stage, bed, settings, wait_for};
-use crate::bench::path::bed::{POOL, SERVER};
+use super::stream::PORT;
+use crate::bench::path::bed::{CORE, POOL, SERVER};
 use crate::lab::error::{LabError, Result, expect_that};
 use crate::lab::process::ProcessGroup;
 use crate::node_config::Settings;
@@ -34,6 +36,9 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
         let begun = Instant::now();
         stage.without_loss("the next start", |node| node.start())?;
         let start = begun.elapsed();
+        expect_that(stage.node.drops("backlog")? > 0, || {
+            "what waited for the process is in no counter".to_owned()
+        })?;
         stage.expect_exact_accounts()?;
         stage.without_loss("kills while it starts", |node| kill_while_starting(node, start))?;
         stage.without_loss("kill -9 of the keeper", kill_keeper)?;
@@ -156,6 +161,27 @@ pub fn announced(program: &Path) -> Result<()> {
             expect_that(withdrawn.len() == 1, || withdrawn.join("\n"))
         },
     )
+}
+
+/// Subscribers who keep sending to a router do not reach it while the node starts, nor while there is no process.
+pub fn protected(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    Stage::play(Node::new(&bed, program, settings())?, 1000, |stage| {
+        stage.under_load(
+            |stream| stream.burst_to(SocketAddrV4::new(CORE, PORT + 1)),
+            |node| {
+                let router = node.bed.core.enter(|| UdpSocket::bind((CORE, PORT + 1)))?;
+                let router = router.and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
+                let router = router.map_err(|source| LabError::io("the router's socket", source))?;
+                node.kill()?;
+                node.start()?;
+                wait_for("packets to be refused", || Ok(node.drops("protected")? > 0))?;
+                expect_that(router.recv(&mut [0]).is_err(), || {
+                    "a subscriber has reached the router".to_owned()
+                })
+            },
+        )
+    })
 }
 
 /// Nothing is left of it, and what was forwarded without it is accounted for all the same.

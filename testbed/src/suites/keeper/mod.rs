@@ -1,6 +1,7 @@
 //! Forwarding without a daemon, judged by numbered packets and by each session's counters.
 
 mod alone;
+mod bills;
 mod member;
 mod stage;
 mod stream;
@@ -22,8 +23,10 @@ pub fn run(context: &Context) -> Outcome {
             ),
             false => alone::restarts(node, node, 1000),
         };
-        let all: [(&str, &dyn Fn() -> Result<()>); 6] = [
+        let all: [(&str, &dyn Fn() -> Result<()>); 8] = [
             ("killed and upgraded under load", &restarts),
+            ("the bills are right", &|| bills::exact(node)),
+            ("what is protected stays so", &|| alone::protected(node)),
             ("the routers hear nothing of a restart", &|| {
                 alone::announced(node)
             }),

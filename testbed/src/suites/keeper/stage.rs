@@ -187,6 +187,12 @@ impl<'a> Node<'a> {
         number.ok_or_else(|| LabError::unmet(format!("nstat says {counted}")))
     }
 
+    /// Packets that this process has dropped for a reason.
+    pub fn drops(&self, reason: &str) -> Result<u64> {
+        let status = node_api::status(&self.own.socket()).map_err(LabError::unmet)?;
+        Ok(node_api::drops(&status, reason))
+    }
+
     fn file(&self) -> PathBuf {
         self.own.folder().join("holdfast.toml")
     }
@@ -222,21 +228,30 @@ impl<'a> Stage<'a> {
         what: &str,
         deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
     ) -> Result<()> {
-        let Self { node, stream, .. } = self;
-        stream.tally();
+        self.stream.tally();
         let begun = Instant::now();
-        let done = scope(|scope| {
-            let doer = scope.spawn(|| deed(node));
-            while !doer.is_finished() {
-                stream.round();
-            }
-            doer.join().expect("what fails says so instead of panicking")
-        });
+        let done = self.under_load(|stream| _ = stream.round(), deed);
         done.map_err(|error| LabError::unmet(format!("{what}: {error}")))?;
-        stream.round();
-        let tally = stream.tally();
+        self.stream.round();
+        let tally = self.stream.tally();
         println!("    {what}: {tally}, in {:.1} s", begun.elapsed().as_secs_f32());
         expect_that(tally.is_faultless(), || format!("{what}: {tally}"))
+    }
+
+    /// Does something to the node, and sends again and again meanwhile.
+    pub fn under_load(
+        &mut self,
+        send: impl Fn(&mut Stream),
+        deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
+    ) -> Result<()> {
+        let Self { node, stream, .. } = self;
+        scope(|scope| {
+            let doer = scope.spawn(|| deed(node));
+            while !doer.is_finished() {
+                send(stream);
+            }
+            doer.join().expect("what fails says so instead of panicking")
+        })
     }
 
     /// Until no packet arrives any more.

@@ -103,6 +103,13 @@ impl Stream {
         }
     }
 
+    /// Sends as many and does not wait for them.
+    pub fn burst_to(&mut self, host: SocketAddrV4) {
+        (0..ROUND).for_each(|_| self.send(host));
+        sleep(PAUSE);
+        self.receive();
+    }
+
     /// Since this was last asked.
     pub fn tally(&mut self) -> Tally {
         self.receive();
