@@ -17,10 +17,12 @@ const CYCLE: Duration = Duration::from_secs(31);
 const CALM: Duration = Duration::from_secs(10);
 /// The same where some are lost.
 const CALM_LOSSY: Duration = Duration::from_secs(26);
+/// How long an echo and its answer may be under way.
+const ROUND_TRIP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Kept {
-    /// When a node last gave a tunnel of a LAC up while it might: the LAC finds out by itself.
+    /// When a node last gave a tunnel of a LAC up while it might, or a far end a link: the other side finds out later.
     given_up: BTreeMap<usize, Duration>,
 }
 
@@ -38,6 +40,10 @@ impl Invariant for Kept {
                 ..
             } if row.state() != TunnelState::Established && may_give_up(world) => {
                 self.given_up.extend(lac_of(row).map(|lac| (lac, world.now())));
+                Ok(())
+            }
+            Fact::EchoesLost { line } if each_echo_met_a_fault(world) => {
+                self.given_up.insert(far_end(*line), world.now());
                 Ok(())
             }
             Fact::ClientDown { lac, serial, loss } => match loss {
@@ -83,6 +89,12 @@ fn far_end(line: usize) -> usize {
         IpAddr::V4(address) => address.octets()[3].into(),
         IpAddr::V6(_) => line,
     }
+}
+
+/// Echoes are not sent again, so short faults suffice, however calm it was between them.
+fn each_echo_met_a_fault(world: &World) -> bool {
+    let mut sent = (1..=far::ECHO_FAILURES).map(|ago| world.now().saturating_sub(far::ECHO_INTERVAL * ago));
+    sent.all(|at| !world.was_calm(at, at + ROUND_TRIP))
 }
 
 fn may_give_up(world: &World) -> bool {

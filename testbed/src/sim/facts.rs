@@ -109,6 +109,8 @@ pub enum Fact {
     TunnelUp { lac: usize },
     /// A line that the cluster had dialled is no more, as its far end sees it.
     LineDown { line: usize, loss: Loss },
+    /// A far end, or the next LNS, gives a link up whose echoes got no answer.
+    EchoesLost { line: usize },
     /// A node's table changed.
     Effect { node: u64, effect: Effect },
     /// The Raft group has other members, as a node sees it that has `applied` so much.

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ppp::{AuthMethod, IpcpConfig, Link, LinkConfig, Output, Secret, Transition, Verdict};
+use holdfast_ppp::{AuthMethod, Cause, IpcpConfig, Link, LinkConfig, Output, Secret, Transition, Verdict};
 use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::iana::call_result;
@@ -19,6 +19,9 @@ use crate::caller;
 const FIRST: u8 = 200;
 /// How long a tunnel that is over goes on acknowledging (RFC 2661 §5.7).
 const MOURNING: Duration = Duration::from_secs(31);
+/// Between its echoes, and from the last of so many that got no answer to the end of the link.
+pub const ECHO_INTERVAL: Duration = Duration::from_secs(20);
+pub const ECHO_FAILURES: u32 = 3;
 
 /// Where the far end of a line is; the next LNS comes behind the last.
 pub fn address(line: usize) -> SocketAddr {
@@ -177,7 +180,12 @@ impl Far {
         };
         let link = Arc::new(LinkConfig {
             auth: vec![method],
-            echo_interval: Duration::from_secs(if self.echoes { 20 } else { 0 }),
+            echo_interval: if self.echoes {
+                ECHO_INTERVAL
+            } else {
+                Duration::ZERO
+            },
+            echo_failures: ECHO_FAILURES,
             ..LinkConfig::default()
         });
         for tunnel in &mut self.tunnels {
@@ -187,10 +195,12 @@ impl Far {
                 self.taken += u32::from(matches!(event, Event::CallRequested { .. }));
                 lost.extend(tunnel.on_event(now, event, &link, (seed, self.taken)));
             }
-            lost.extend(tunnel.settle_links(now, self.serves, &mut self.out));
+            let (links, line) = (tunnel.settle_links(now, self.serves, &mut self.out), self.line);
+            if links.contains(&Loss::GaveUp) {
+                self.facts.push(Fact::EchoesLost { line });
+            }
             // The subscribers of the next LNS tell of themselves.
-            let told = lost.into_iter().filter(|_| !self.serves);
-            let line = self.line;
+            let told = lost.into_iter().chain(links).filter(|_| !self.serves);
             self.facts.extend(told.map(|loss| Fact::LineDown { line, loss }));
             tunnel.connection.accept(now, tunnel.connection.progress());
             while let Some(datagram) = tunnel.connection.poll_transmit(now) {
@@ -271,6 +281,10 @@ impl Tunnel {
                             lost.push(ending.map_or(Loss::Renegotiated, |_| Loss::Terminated));
                         }
                         link.commit_accepted(now, serial);
+                    }
+                    Output::Finished(Cause::EchoTimeout) => {
+                        lost.push(Loss::GaveUp);
+                        over.push(call.local);
                     }
                     Output::Finished(_) if serves => over.push(call.local),
                     Output::Up(_)

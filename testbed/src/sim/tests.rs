@@ -64,6 +64,13 @@ fn who_has_never_known_a_core_does_not_miss_it() {
     assert!(run.failure.is_none(), "{:?}", run.failure);
 }
 
+/// Each of three echoes in a row met a fault of its own.
+#[test]
+fn a_line_that_its_far_end_gives_up_is_dialled_anew() {
+    let run = run_seed(420_038_323_557, None);
+    assert!(run.failure.is_none(), "{:?}", run.failure);
+}
+
 #[test]
 fn members_come_and_go() {
     let setup = |seed| Setup {

@@ -229,6 +229,13 @@ impl World {
         self.disturbances.last().is_none_or(|(_, end)| *end <= self.now)
     }
 
+    /// The same of all the time between two moments.
+    pub fn was_calm(&self, begin: Duration, end: Duration) -> bool {
+        self.disturbances
+            .iter()
+            .all(|(from, to)| *to <= begin || *from >= end)
+    }
+
     /// The longest time without a fault within a time that ends now.
     pub fn longest_calm(&self, during: Duration) -> Duration {
         let begin = self.now.saturating_sub(during);
