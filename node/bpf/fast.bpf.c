@@ -24,8 +24,7 @@ static __always_inline enum outcome judge_inner(__u8 protocol, const void *packe
 			return why;
 		if (!ip->saddr || ip->saddr != found->way->inner) {
 			struct prefix4 source = { .length = 32, .address = ip->saddr };
-			__u32 *owner = bpf_map_lookup_elem(&by_address, &source.address);
-			owner = owner ? 0 : bpf_map_lookup_elem(&by_prefix4, &source);
+			__u32 *owner = bpf_map_lookup_elem(&by_prefix4, &source);
 			if (!owner || *owner / 2 != found->way->session)
 				return SOURCE;
 		}
@@ -105,8 +104,9 @@ static __always_inline void count(struct way *way, __u32 octets)
 static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct frame *frame, const struct datagram *datagram, struct hop *hop, struct recent *recent)
 {
 	__u32 octets = datagram->octets - datagram->lead, front = sizeof(struct iphdr) + sizeof(struct udphdr) + L2TP_HEADER;
-	__u32 *slot = bpf_map_lookup_elem(&by_id, &datagram->way->inner), other = slot ? *slot + 1 : ~0U;
-	struct way *way = bpf_map_lookup_elem(&ways, &other);
+	const struct way *other = find_by_ids((const __be16 *)&datagram->way->inner);
+	__u32 slot = other ? other->session * 2 + 1 : ~0U;
+	struct way *way = bpf_map_lookup_elem(&ways, &slot);
 	enum outcome why;
 	void *ip;
 
@@ -203,7 +203,7 @@ static __always_inline enum outcome judge_down(const struct frame *frame, const 
 		if ((const void *)(ip + 1) > frame->end)
 			return FORM;
 		destination.address = ip->daddr;
-		found->way = find(&by_address, &destination.address);
+		found->way = find_by_address(destination.address);
 		if (!found->way)
 			found->way = find(&by_prefix4, &destination);
 		if (!found->way)

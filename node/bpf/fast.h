@@ -19,7 +19,8 @@ enum trait {
 struct way {
 	__be32 inner;		/* the subscriber's own address, 0: none; if ONWARD, our ids of the other session */
 	__be32 lac, lns;	/* outside */
-	__be16 lac_port, lac_tunnel, lac_session;
+	__be16 lac_port;
+	__be16 ids[2];		/* of tunnel and session, as they stand in datagrams that go this way: ours from him, the LAC's to him */
 	__u16 mtu;		/* the largest packet that gets to the subscriber whole; if ONWARD, the largest frame for the peer */
 	__u16 outer_sum;	/* of the constant part of the outer header */
 	__u16 filters;		/* the number of its filters; 0: none */

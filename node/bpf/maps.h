@@ -56,7 +56,8 @@ struct prefix4 {
 	__be32 address;
 };
 
-/* The same of the networks behind him. Addresses of those who go the slow way stand here too, or a shorter prefix would be found instead. */
+/* The same of the networks behind him. Every subscriber's own address stands here too, as one that goes the slow way: `by_address` may miss one
+ * that is being written, and another's shorter prefix would be found instead. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
 	__uint(max_entries, PREFIXES_MAX);
@@ -211,6 +212,20 @@ static __always_inline struct way *find(void *map, const void *key)
 {
 	__u32 *slot = bpf_map_lookup_elem(map, key);
 	return slot ? bpf_map_lookup_elem(&ways, slot) : 0;
+}
+
+/* The kernel uses the memory of an entry of a hash for another one at once, also while a program looks at it. So the slot, which does not change,
+ * has to bear the name by which it was found. */
+static __always_inline struct way *find_by_ids(const __be16 *ids)
+{
+	struct way *way = find(&by_id, ids);
+	return way && way->ids[0] == ids[0] && way->ids[1] == ids[1] ? way : 0;
+}
+
+static __always_inline struct way *find_by_address(__be32 address)
+{
+	struct way *way = find(&by_address, &address);
+	return way && way->inner == address ? way : 0;
 }
 
 /* Nothing if nothing may be forwarded. The clock costs a tenth of a packet's time, so it is read once a tick, and the lease ends a tick early. */

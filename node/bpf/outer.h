@@ -166,7 +166,7 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 		ids += 2;
 		datagram->lead += 2;
 	}
-	datagram->way = find(&by_id, ids);
+	datagram->way = find_by_ids((const __be16 *)ids);
 	if (!datagram->way)
 		return NO_SESSION;
 	if (!is_from_peer(ip, datagram->way, datagram->v6) || udp->source != datagram->way->lac_port)
@@ -251,8 +251,8 @@ static __always_inline void *write_udp(struct udphdr *udp, const struct way *way
 	udp->len = bpf_htons(octets);
 	udp->check = 0;
 	l2tp->flags = bpf_htons(2);
-	l2tp->tunnel = way->lac_tunnel;
-	l2tp->session = way->lac_session;
+	l2tp->tunnel = way->ids[0];
+	l2tp->session = way->ids[1];
 	return l2tp + 1;
 }
 

@@ -10,6 +10,7 @@
 //! A slot is written before anything names it and never changed while something does: who changes gets another one. So no packet sees half
 //! a session.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -176,11 +177,22 @@ impl Plan {
             .iter()
             .filter_map(|session| self.settle(*session))
             .collect();
+        let prefixes = names
+            .prefixes
+            .into_iter()
+            .map(|prefix| (prefix, self.slot_of_prefix(prefix)));
+        let (mut held, mut gone): (Vec<_>, Vec<_>) = prefixes.partition(|(_, slot)| slot.is_some());
+        // In this order a packet between two steps finds who had its address before or who has it afterwards, and nobody with a shorter prefix.
+        held.sort_by_key(|(prefix, _)| Reverse(prefix.prefix_len()));
+        gone.sort_by_key(|(prefix, _)| prefix.prefix_len());
+        for (prefix, slot) in held {
+            self.name_prefix(prefix, slot);
+        }
         for address in names.addresses {
             self.name_address(address);
         }
-        for prefix in names.prefixes {
-            self.name_prefix(prefix);
+        for (prefix, slot) in gone {
+            self.name_prefix(prefix, slot);
         }
         let retired = retired
             .into_iter()
@@ -287,19 +299,19 @@ impl Plan {
         }
     }
 
-    /// A subscriber's own address comes before all prefixes, and is found among them only if he goes the slow way.
-    fn name_prefix(&mut self, prefix: IpNet) {
-        let owner = match prefix {
-            IpNet::V4(net) if net.prefix_len() == 32 => self.table.routes().owner(net.network()),
-            _ => None,
-        };
-        let slot = match owner {
-            Some(owner) => self.slot_of(owner).is_none().then_some(SLOW),
-            None => {
-                let holder = self.table.routes().holder(prefix);
-                holder.map(|index| self.slot_of(index).unwrap_or(SLOW))
-            }
-        };
+    /// A subscriber's own address comes before all prefixes. It stands among them as [`SLOW`] whichever way he goes, since a look for it may miss
+    /// while he changes.
+    fn slot_of_prefix(&self, prefix: IpNet) -> Option<u32> {
+        let routes = self.table.routes();
+        match prefix {
+            IpNet::V4(net) if net.prefix_len() == 32 && routes.owner(net.network()).is_some() => Some(SLOW),
+            _ => routes
+                .holder(prefix)
+                .map(|index| self.slot_of(index).unwrap_or(SLOW)),
+        }
+    }
+
+    fn name_prefix(&mut self, prefix: IpNet, slot: Option<u32>) {
         let before = match slot {
             Some(slot) => self.prefixes.insert(prefix, slot),
             None => self.prefixes.remove(&prefix),

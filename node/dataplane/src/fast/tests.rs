@@ -57,11 +57,23 @@ impl Maps {
     /// As the program looks for him who has an address.
     fn find(&self, address: Ipv4Addr) -> Option<u32> {
         let own = self.addresses.get(&address).copied();
-        own.or_else(|| {
-            let lengths = (0..=32).rev();
-            let mut nets = lengths.map(|length| Ipv4Net::new(address, length).expect("a length").trunc());
-            nets.find_map(|net| self.prefixes.get(&net.into()).copied())
-        })
+        own.or_else(|| self.find_prefix(address))
+    }
+
+    fn find_prefix(&self, address: Ipv4Addr) -> Option<u32> {
+        let lengths = (0..=32).rev();
+        let mut nets = lengths.map(|length| Ipv4Net::new(address, length).expect("a length").trunc());
+        nets.find_map(|net| self.prefixes.get(&net.into()).copied())
+    }
+
+    /// The sessions into which a packet for it may be sent now, by our ids: the first look may miss.
+    fn receivers(&self, address: Ipv4Addr) -> impl Iterator<Item = [u8; 4]> {
+        let slots = [self.find(address), self.find_prefix(address)]
+            .into_iter()
+            .flatten();
+        slots
+            .filter(|slot| *slot != SLOW)
+            .map(|slot| self.ways[&(slot / 2)].both[0].ids)
     }
 }
 
@@ -100,10 +112,22 @@ fn plan() -> Plan {
     Plan::new(&["0.0.0.0:1701".parse().expect("an address")])
 }
 
+/// Those that sessions fight for.
+fn addresses() -> [Ipv4Addr; 4] {
+    [0, 1, 2, 3].map(|last| Ipv4Addr::new(10, 0, 0, last))
+}
+
+/// Who has each of them, by our ids.
+fn holders(plan: &Plan) -> [Option<[u8; 4]>; 4] {
+    addresses().map(|address| {
+        let session = plan.table.session(plan.table.route(address.into())?);
+        Some(key((plan.table.tunnel_of(session).id, session.id)).to_be_bytes())
+    })
+}
+
 /// All names lead to who has them, and to nobody else.
 fn check(plan: &Plan, maps: &Maps) -> Result<(), TestCaseError> {
-    for last in 0..4 {
-        let address = Ipv4Addr::new(10, 0, 0, last);
+    for address in addresses() {
         let holder = plan.table.route(address.into());
         let expected = holder.and_then(|index| plan.slot_of(index));
         prop_assert_eq!(maps.find(address).filter(|slot| *slot != SLOW), expected);
@@ -137,13 +161,19 @@ proptest! {
         let left_out: Vec<_> = left_out.into_iter().map(|(t, s)| (tunnel_id(t), session_id(s))).collect();
         let half = updates.len() / 2;
         for (at, update) in updates.into_iter().enumerate() {
+            let before = holders(&plan);
             let mut changes = plan.apply(update);
+            let after = holders(&plan);
             if at == half {
                 changes.extend(plan.leave_out(&left_out));
             }
             for change in changes {
                 if let Some(pair) = maps.carry_out(change) {
                     plan.free(pair);
+                }
+                for (number, address) in addresses().into_iter().enumerate() {
+                    let has_it = |ids| [before[number], after[number]].contains(&Some(ids));
+                    prop_assert!(maps.receivers(address).all(has_it), "{} goes astray", address);
                 }
             }
             check(&plan, &maps)?;
@@ -168,6 +198,7 @@ fn both_ways_of_a_session_with_a_rate_and_of_one_that_is_passed_on() {
     let to = (tunnel_id(5), session_id(11));
     let onward = TableUpdate::Onward((tunnel_id(4), session_id(10)), Some(to));
     let [up, down] = written(plan.apply(onward)).expect("it is taken");
-    assert_eq!(up, down);
+    assert_eq!((up.ids, down.ids[2..].to_vec()), ([0, 4, 0, 10], vec![0x70, 10]));
+    assert_eq!(Way { ids: down.ids, ..up }, down);
     assert_eq!((up.inner, up.price, up.mtu), ([0, 5, 0, 11], 0, u16::MAX));
 }

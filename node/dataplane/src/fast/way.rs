@@ -30,10 +30,8 @@ pub struct Way {
     pub lns: [u8; 4],
     /// The LAC's port.
     pub lac_port: [u8; 2],
-    /// The LAC's id of the tunnel.
-    pub lac_tunnel: [u8; 2],
-    /// The LAC's id of the session.
-    pub lac_session: [u8; 2],
+    /// Of tunnel and session, as they stand in datagrams that go this way: ours from the subscriber, the LAC's to him.
+    pub ids: [u8; 4],
     /// The largest packet that gets to the subscriber whole; or the largest frame for the peer.
     pub mtu: u16,
     /// Of what is the same in all outer headers.
@@ -95,9 +93,18 @@ impl Ways {
         let (outside, ends) = outside(tunnel.peer, local)?;
         let way = Way {
             lac_port: tunnel.peer.port().to_be_bytes(),
-            lac_tunnel: tunnel.peer_tunnel.get().to_be_bytes(),
-            lac_session: session.peer_session.get().to_be_bytes(),
             ..outside
+        };
+        let [ours, theirs] = [
+            (tunnel.id, session.id),
+            (tunnel.peer_tunnel, session.peer_session),
+        ];
+        let ways = |up, down| {
+            let both = [(up, ours), (down, theirs)].map(|(way, ids)| Way {
+                ids: key(ids).to_be_bytes(),
+                ..way
+            });
+            Some(Self { both, ends })
         };
         if let Some(to) = onward {
             let room = path::room(tunnel.shared.path_mtu(), path::overhead(&tunnel.peer, false));
@@ -107,10 +114,7 @@ impl Ways {
                 traits: way.traits | ONWARD,
                 ..way
             };
-            return Some(Self {
-                both: [onward; 2],
-                ends,
-            });
+            return ways(onward, onward);
         }
         let special = [(session.ipv6, IPV6), (session.mss_clamp, CLAMP)];
         let special = special.iter().filter(|(is_so, _)| *is_so);
@@ -121,14 +125,10 @@ impl Ways {
             traits: special.fold(way.traits, |all, (_, one)| all | one),
             ..way
         };
-        let limits = [session.up_limit(), session.down_limit()];
-        let [Some(up), Some(down)] = limits.map(|limit| held_to(way, limit)) else {
-            return None;
-        };
-        Some(Self {
-            both: [up, down],
-            ends,
-        })
+        ways(
+            held_to(way, session.up_limit())?,
+            held_to(way, session.down_limit())?,
+        )
     }
 
     /// The same in a pair of slots.

@@ -270,24 +270,30 @@ impl Kernel {
     /// Has the program judge a packet as if it had come by this interface: what it returns, and the packet then.
     #[cfg(test)]
     pub fn try_out(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
-        use aya::programs::{TestRun, TestRunOptions};
-        let index = index_of(interface).expect("it is there");
-        // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
-        let context = [0, packet.len() as u32, 0, index, 0, 0]
-            .map(u32::to_ne_bytes)
-            .concat();
-        let mut out = vec![0; packet.len() + 256];
-        let options = TestRunOptions {
-            data_in: Some(packet),
-            data_out: Some(&mut out),
-            ctx_in: Some(&context),
-            ..TestRunOptions::default()
-        };
-        let result = self.xdp().expect("it is one").test_run(options);
-        let result = result.expect("the kernel runs it");
-        out.truncate(result.data_size_out as usize);
-        (result.return_value, out)
+        let program = self.program.as_mut().expect("it has its program");
+        try_out(program, index_of(interface).expect("it is there"), packet)
     }
+}
+
+/// [`Kernel::try_out`], for another thread than the one that changes the maps.
+#[cfg(test)]
+pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32, Vec<u8>) {
+    use aya::programs::{TestRun, TestRunOptions};
+    // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
+    let context = [0, packet.len() as u32, 0, interface, 0, 0]
+        .map(u32::to_ne_bytes)
+        .concat();
+    let mut out = vec![0; packet.len() + 256];
+    let options = TestRunOptions {
+        data_in: Some(packet),
+        data_out: Some(&mut out),
+        ctx_in: Some(&context),
+        ..TestRunOptions::default()
+    };
+    let result = super::ports::xdp(program, PROGRAM).test_run(options);
+    let result = result.expect("the kernel runs it");
+    out.truncate(result.data_size_out as usize);
+    (result.return_value, out)
 }
 
 type Names = HashMap<MapData, [u8; 4], u32>;

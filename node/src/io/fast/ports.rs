@@ -237,7 +237,7 @@ impl Ports {
     }
 }
 
-fn xdp<'a>(program: &'a mut Ebpf, name: &str) -> &'a mut Xdp {
+pub(super) fn xdp<'a>(program: &'a mut Ebpf, name: &str) -> &'a mut Xdp {
     let program = program.program_mut(name).expect("the object has it");
     program.try_into().expect("it is one of XDP")
 }
@@ -282,9 +282,5 @@ impl Kernel {
         let hooks = ports.hooks().cloned().collect();
         self.program = Some(ports.program);
         Ok(hooks)
-    }
-
-    pub(super) fn xdp(&mut self) -> Result<&mut Xdp, FastError> {
-        Ok(xdp(self.program.as_mut().expect("it has its program"), PROGRAM))
     }
 }

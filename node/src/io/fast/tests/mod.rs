@@ -6,20 +6,22 @@
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::process::Command;
+use std::sync::Arc;
 
 use etherparse::PacketBuilder;
 use md5::{Digest, Md5};
 use nix::sched::{CloneFlags, unshare};
 
-use super::kernel::{Kernel, OBJECT};
+use super::kernel::{Kernel, OBJECT, wait_for_packets};
 use super::{Hook, Place, Succession};
 use crate::dataplane::fast::{Change, Plan};
 use crate::dataplane::uplink::Policy;
-use crate::dataplane::{SessionEntry, Table, TableUpdate, TunnelEntry};
+use crate::dataplane::{SessionEntry, SessionShared, Table, TableUpdate, TunnelEntry};
 use crate::samples::entries::tunnel;
 
 mod arrivals;
 mod cards;
+mod changes;
 mod limits;
 mod onward;
 mod routes;
@@ -112,6 +114,8 @@ struct Bed {
     kernel: Kernel,
     plan: Plan,
     table: Table,
+    /// Pairs of slots that nothing names any more.
+    retired: Vec<(u32, Arc<SessionShared>)>,
     _hooks: Vec<Hook>,
 }
 
@@ -130,6 +134,7 @@ impl Bed {
             _hooks,
             plan: Plan::new(&listen),
             table: Table::new(&listen),
+            retired: Vec::new(),
         };
         let tunnels = tunnels.iter().cloned().map(TableUpdate::Tunnel);
         let sessions = sessions.iter().cloned().map(TableUpdate::Session);
@@ -141,12 +146,22 @@ impl Bed {
         self.table.apply(update.clone());
         for change in self.plan.apply(update) {
             self.kernel.carry_out(&change).expect("a map");
-            // No packet is on its way.
             match change {
                 Change::Write(ways, shared) => shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair())),
+                Change::Retire(pair, shared) => self.retired.push((pair, shared)),
+                // No test changes filters while a packet is on its way.
                 Change::RetireList(list) => self.plan.free_list(list),
                 _ => {}
             }
+        }
+    }
+
+    /// Slots that are over may be used again.
+    fn take_back(&mut self) {
+        wait_for_packets();
+        for (pair, shared) in self.retired.drain(..) {
+            shared.end_fast(pair, self.kernel.slots(pair));
+            self.plan.free(pair);
         }
     }
 

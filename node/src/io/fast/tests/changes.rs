@@ -1,0 +1,84 @@
+//! Sessions that change while another processor has their packets in hand.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use aya::Ebpf;
+
+use super::same::turned;
+use super::*;
+use crate::io::fast::kernel::try_out;
+use crate::io::fast::ports::index_of;
+use crate::samples::entries::session;
+use crate::samples::packets::udp;
+
+/// A packet has to be held up between two instructions, which only some of millions are.
+const TIME: Duration = Duration::from_secs(3);
+/// Where a datagram for a LAC has the LAC's id of the session.
+const SESSION_AT: usize = ETHERNET + 20 + 8 + 4;
+
+/// The first, to whom packets go; his neighbour in the maps; and one who has a network with both their addresses.
+fn subscribers() -> [SessionEntry; 3] {
+    let mut all = [1, 2, 3].map(|number| session(4, 10 + u16::from(number), [10, 0, 0, number]));
+    all[2].routes = vec!["10.0.0.0/24".parse().expect("a network")];
+    all
+}
+
+/// Has packets for the first come from the core while `change` is done again and again: all that leave are his, and counted for him.
+fn under_load(mut change: impl FnMut(&mut Bed, &[SessionEntry])) {
+    let sessions = subscribers();
+    let mut bed = Bed::new(&[tunnel(4)], &sessions);
+    let mut program = bed.kernel.program.take().expect("it is loaded");
+    let (his, astray) = thread::scope(|scope| {
+        let load = scope.spawn(|| send(&mut program, &sessions[0]));
+        while !load.is_finished() {
+            change(&mut bed, &sessions);
+        }
+        load.join().expect("the kernel runs the program")
+    });
+    assert_eq!(astray, 0, "of {his} packets");
+    assert!(his > 0);
+    assert_eq!(sessions.map(|one| one.shared.totals().sent_packets), [his, 0, 0]);
+}
+
+/// How many packets have left in his session, and how many in another.
+fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
+    let core = index_of("core").expect("it is there");
+    let frame = ethernet(&turned(&udp(false, 4000, 7, 50)));
+    let (begun, mut his, mut astray) = (Instant::now(), 0, 0);
+    while begun.elapsed() < TIME {
+        match try_out(program, core, &frame) {
+            (REDIRECT, out) if out[SESSION_AT..][..2] == to.peer_session.get().to_be_bytes() => his += 1,
+            (REDIRECT, _) => astray += 1,
+            (verdict, out) => assert_eq!((verdict, &out), (PASS, &frame)),
+        }
+    }
+    (his, astray)
+}
+
+/// The kernel uses the memory of an entry of a hash for the next one at once, also while a program looks at it.
+#[test]
+fn names_that_are_written_anew_lead_to_nobody_else() {
+    under_load(|bed, sessions| {
+        for (pair, session) in (0..).zip(&sessions[..2]) {
+            let name = Change::Address(session.address.expect("he has one"), Some(pair * 2 + 1));
+            bed.kernel.carry_out(&name).expect("a map");
+        }
+    });
+}
+
+#[test]
+fn who_changes_his_slots_and_his_path_keeps_his_packets_and_his_count() {
+    under_load(|bed, sessions| {
+        for (mtu, sequencing) in [(1300, false), (1400, true), (1400, false)] {
+            for session in &sessions[..2] {
+                bed.apply(TableUpdate::Session(SessionEntry {
+                    mtu,
+                    sequencing,
+                    ..session.clone()
+                }));
+            }
+        }
+        bed.take_back();
+    });
+}
