@@ -29,6 +29,8 @@ pub struct Patience {
 pub fn wait(node: &NodeArgs, Patience { patience }: Patience) -> Result<(), CliError> {
     let begun = Instant::now();
     let mut said = String::new();
+    // The first answer may take seconds, where a leader is being elected or does not answer.
+    service_manager::stop_waits("asks for its turn to stop", SIGN);
     while let Some(reason) = must_wait(node)? {
         let text = format!(
             "runs on with its old program and waits for its turn to stop: {reason} (\"holdfast shutdown\" does not wait)"
