@@ -20,6 +20,9 @@ const NEEDED: &[(&str, &str)] = &[
     ("iperf3", "iperf3"),
 ];
 
+/// Of each end of a failure's output, in the summary.
+const EXCERPT_LINES: usize = 10;
+
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     /// Run this suite alone; may be given several times.
@@ -142,11 +145,12 @@ fn summarize(results: &[Finished]) -> ExitCode {
         .iter()
         .for_each(|finished| println!("{}", finished.line()));
     for finished in results {
-        finished
-            .outcome
-            .failures
-            .iter()
-            .for_each(|failure| println!("  failed: {} {}", finished.name, failure.name));
+        for failure in &finished.outcome.failures {
+            println!("  failed: {} {}", finished.name, failure.name);
+            for line in excerpt(&failure.output) {
+                println!("      {line}");
+            }
+        }
     }
     let passed: usize = results.iter().map(|finished| finished.outcome.passed).sum();
     let failed: usize = results
@@ -158,5 +162,31 @@ fn summarize(results: &[Finished]) -> ExitCode {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
+    }
+}
+
+/// Beginning and end of what a failure has said, for those who see the end of a long log alone.
+fn excerpt(output: &str) -> Vec<&str> {
+    let mut lines: Vec<&str> = output.trim().lines().collect();
+    if lines.len() > 2 * EXCERPT_LINES + 1 {
+        lines.splice(EXCERPT_LINES..lines.len() - EXCERPT_LINES, ["..."]);
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_has_both_ends_of_a_long_failure() {
+        assert_eq!(excerpt("cause\nlog\n"), ["cause", "log"]);
+        let long = format!("cause\n{}verdict\n", "log\n".repeat(500));
+        let short = excerpt(&long);
+        assert_eq!(short.len(), 2 * EXCERPT_LINES + 1);
+        assert_eq!(
+            (short[0], short[EXCERPT_LINES], short[2 * EXCERPT_LINES]),
+            ("cause", "...", "verdict")
+        );
     }
 }
