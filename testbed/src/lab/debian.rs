@@ -7,11 +7,15 @@ use std::io::Write;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use super::apt;
 use super::error::{LabError, Result};
 use super::image::{Image, SERVE, System, cache_folder, hash_of};
 use super::process::run;
+
+/// What apt or systemd may take: on a busy machine a guest is ten times as slow as on a quiet one.
+pub const PATIENCE: Duration = Duration::from_secs(300);
 
 /// Besides what every Debian has: what a server has as a rule, and the lab needs.
 const PACKAGES: &str = "systemd-sysv,adduser,bird2,iproute2,iputils-ping,kmod,procps,udev";
@@ -62,6 +66,7 @@ impl Debian {
     pub fn system(&self, changes: &Path) -> System {
         System {
             memory: "256M",
+            patience: PATIENCE,
             arguments: vec![
                 format!("ubd0={},{}", changes.display(), self.disk.display()),
                 "root=/dev/ubda".into(),

@@ -17,11 +17,6 @@ use super::image::{Image, System};
 use super::namespace::Namespace;
 use super::process::ProcessGroup;
 
-/// A guest takes two seconds; a loaded machine may take its time.
-const BOOT_LIMIT: Duration = Duration::from_secs(60);
-/// How long a command may take that is not expected to take any time.
-const COMMAND_LIMIT: Duration = Duration::from_secs(60);
-
 /// What a command in the guest left.
 #[derive(Debug, Clone)]
 pub struct Output {
@@ -45,6 +40,8 @@ pub struct Guest {
     serial: UnixStream,
     journal: Arc<Journal>,
     jobs: AtomicU32,
+    /// See [`System::patience`].
+    patience: Duration,
 }
 
 impl Guest {
@@ -102,9 +99,10 @@ impl Guest {
             serial,
             journal,
             jobs: AtomicU32::new(0),
+            patience: system.patience,
         };
         guest
-            .wait_for("a guest that takes commands", BOOT_LIMIT, 0, |line| {
+            .wait_for("a guest that takes commands", system.patience, 0, |line| {
                 (line == "ready").then_some(())
             })
             .map_err(|error| {
@@ -161,7 +159,7 @@ impl Guest {
 
     /// Runs a shell script to its end.
     pub fn run(&self, script: &str) -> Result<Output> {
-        self.finish(self.start(script)?, COMMAND_LIMIT)
+        self.finish(self.start(script)?, self.patience)
     }
 
     /// Runs a shell script that must succeed; returns its standard output.

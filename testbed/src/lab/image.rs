@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use md5::{Digest, Md5};
 
@@ -79,6 +80,8 @@ pub struct System {
     pub memory: &'static str,
     /// Of the kernel: where its root is, and what runs first.
     pub arguments: Vec<String>,
+    /// How long it may take to start, and for a command, on a busy machine.
+    pub patience: Duration,
 }
 
 /// A finished image.
@@ -129,6 +132,8 @@ impl Image {
     pub fn client(&self) -> System {
         System {
             memory: "96M",
+            // It starts in two seconds.
+            patience: Duration::from_secs(60),
             arguments: vec![
                 "rootfstype=hostfs".into(),
                 format!("rootflags={}", self.root().display()),

@@ -1,28 +1,22 @@
 //! Installed, set up as the manual says, upgraded and rebooted under a real client, removed, purged.
 
-use std::path::Path;
+use std::path::PathBuf;
 
-use super::{FIRST, NEXT, PATIENCE, install, is_new, wait_for, with_log};
+use super::{NEXT, PATIENCE, install, install_first, is_new, wait_for, with_log};
 use crate::lab::Lab;
 use crate::lab::debian::Debian;
 use crate::lab::dialup::{Client, Dialup};
 use crate::lab::error::{LabError, Result, expect_that};
 use crate::lab::guest::Guest;
 use crate::lab::image::Image;
-use crate::package;
 
-pub fn life(program: &Path, next: &Path) -> Result<()> {
+pub fn life(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let debian = Debian::prepare(&image)?;
     let lab = Lab::build(&image)?;
-    let packages = [(program, FIRST), (next, NEXT)];
-    let packages = packages.map(|(program, version)| package::build(program, version, lab.directory()));
     let disk = lab.directory().join("disk");
     let mut host = lab.boot_system(&debian.system(&disk))?;
-    for package in packages {
-        host.put(&package?)?;
-    }
-    install(&host, FIRST)?;
+    install_first(&host, packages)?;
     not_yet_configured(&host)?;
     let configuration = set_up(&host)?;
     let guest = lab.boot_guest()?;

@@ -4,19 +4,18 @@ mod life;
 mod turn;
 
 use std::fmt::Display;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use super::{Context, Outcome};
+use crate::lab::debian::PATIENCE;
 use crate::lab::error::{LabError, Result};
 use crate::lab::guest::Guest;
-use crate::node_program;
+use crate::{cleanup, node_program, package};
 
 const FIRST: &str = "1.0";
 const NEXT: &str = "1.1";
-/// What systemd may take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(500);
 
 pub fn run(context: &Context) -> Outcome {
@@ -26,25 +25,35 @@ pub fn run(context: &Context) -> Outcome {
             true => node_program::build_next(),
             false => Ok(node.to_path_buf()),
         };
-        match next {
-            Ok(next) => play(node, &next),
-            Err(error) => Outcome::single("build of the next release", Err(error.to_string())),
-        }
+        let played = next.map_err(LabError::unmet).and_then(|next| play(node, &next));
+        played.unwrap_or_else(|error| Outcome::single("build of the packages", Err(error.to_string())))
     })
 }
 
 /// Side by side, since guests mostly wait.
-fn play(node: &Path, next: &Path) -> Outcome {
+fn play(node: &Path, next: &Path) -> Result<Outcome> {
+    let folder = cleanup::temporary_folder("holdfast-packages-");
+    let folder = folder.map_err(|source| LabError::io("a folder for packages", source))?;
+    let packages = [
+        package::build(node, FIRST, folder.path())?,
+        package::build(next, NEXT, folder.path())?,
+    ];
     let text = |result: Result<()>| result.map_err(|error| error.to_string());
     scope(|scope| {
-        let turn = scope.spawn(|| text(turn::waits(node)));
-        let mut outcome = Outcome::single("from install to purge", text(life::life(node, next)));
+        let turn = scope.spawn(|| text(turn::waits(&packages)));
+        let mut outcome = Outcome::single("from install to purge", text(life::life(&packages)));
         let turn = turn
             .join()
             .expect("a test that fails says so instead of panicking");
         outcome.add("a member waits for its turn to restart", turn);
-        outcome
+        Ok(outcome)
     })
+}
+
+/// Puts the packages where [`install`] finds them, and installs the first.
+fn install_first(host: &Guest, packages: &[PathBuf]) -> Result<()> {
+    packages.iter().try_for_each(|package| host.put(package))?;
+    install(host, FIRST)
 }
 
 fn install(host: &Guest, version: &str) -> Result<()> {

@@ -1,18 +1,17 @@
 //! A member of a cluster that has to wait for its turn to restart.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{FIRST, NEXT, install, is_new, wait_for, with_log};
+use super::{NEXT, install, install_first, is_new, wait_for, with_log};
 use crate::lab::Lab;
 use crate::lab::debian::Debian;
 use crate::lab::error::{Result, expect_that};
 use crate::lab::guest::Guest;
 use crate::lab::image::Image;
-use crate::package;
 
-/// Three members on one host: the first as its service, the others beside it. systemd waits for 4 s where nobody asks for more.
+/// Three members on one host: the first as its service, the others beside it. systemd waits for 15 s where nobody asks for more.
 const CLUSTER: &str = r#"set -e
 cd /root
 holdfast cluster init c --member 1=127.0.0.1:1710 --member 2=127.0.0.2:1710 --member 3=127.0.0.3:1710 >/dev/null
@@ -29,42 +28,54 @@ done
 cp 1.toml /etc/holdfast/holdfast.toml
 chown -R holdfast: /etc/holdfast
 mkdir /etc/systemd/system/holdfast.service.d
-printf '[Service]\nTimeoutStopSec=4\n' >/etc/systemd/system/holdfast.service.d/test.conf
+printf '[Service]\nTimeoutStopSec=15\n' >/etc/systemd/system/holdfast.service.d/test.conf
 systemctl daemon-reload
 "#;
-const BEYOND_SYSTEMDS_PATIENCE: Duration = Duration::from_secs(10);
+const BEYOND_SYSTEMDS_PATIENCE: Duration = Duration::from_secs(18);
+const WAITS: &str = "systemctl show -P StatusText holdfast | grep 'waits for its turn to stop: .*node 3 '";
+const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && $4 > 0 { found = 1 } END { exit !found }'";
 
 /// The upgrade comes while another member is away.
-pub fn waits(program: &Path) -> Result<()> {
+pub fn waits(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let debian = Debian::prepare(&image)?;
     let lab = Lab::build(&image)?;
     let host = lab.boot_system(&debian.system(&lab.directory().join("disk")))?;
-    for version in [FIRST, NEXT] {
-        host.put(&package::build(program, version, lab.directory())?)?;
-    }
-    install(&host, FIRST)?;
+    install_first(&host, packages)?;
+    let played = form_cluster(&host).and_then(|()| upgrade(&host));
+    played.map_err(|error| with_log(&host, &error))
+}
+
+fn form_cluster(host: &Guest) -> Result<()> {
     host.check(CLUSTER)?;
     // Whoever starts one host after the other is not held up by the first.
     host.check("systemctl start holdfast")?;
-    start(&host, 2)?;
-    start(&host, 3)?;
-    let all_there = "[ \"$(holdfast cluster status | grep -c ' alive ')\" = 3 ]";
-    wait_for(&host, "the cluster", all_there).map_err(|error| with_log(&host, &error))?;
+    start(host, 2)?;
+    start(host, 3)?;
+    // A member is alive to the others before it takes orders.
+    let all_ready =
+        "holdfast status && holdfast status --socket /root/2.sock && holdfast status --socket /root/3.sock";
+    wait_for(host, "the cluster", all_ready)?;
+    // Those that were ready first may have all tunnels, and one that stops without any counts as drained.
+    let shared_out = format!("holdfast cluster rebalance && {HAS_SHARE}");
+    wait_for(host, "its first share of the tunnels", &shared_out)
+}
+
+fn upgrade(host: &Guest) -> Result<()> {
     host.check("holdfast shutdown --socket /root/3.sock")?;
-    install(&host, NEXT)?;
+    let process = || host.check("systemctl show -P MainPID holdfast");
+    let old = process()?;
+    install(host, NEXT)?;
+    wait_for(host, "the node to say why it runs on", WAITS)?;
     sleep(BEYOND_SYSTEMDS_PATIENCE);
-    let status = host
-        .run("systemctl status holdfast; holdfast cluster status")?
-        .stdout;
-    let waits = status.contains("waits for its turn to stop: node 3 ") && status.contains("seen by node 1");
-    expect_that(waits, || {
-        format!("the node does not run on and say why:\n{status}")
+    wait_for(host, "it to say so still", WAITS)?;
+    let status = host.check("holdfast cluster status")?;
+    expect_that(process()? == old && status.contains("seen by node 1"), || {
+        format!("the node does not run on:\n{status}")
     })?;
-    start(&host, 3)?;
-    is_new(&host).map_err(|error| with_log(&host, &error))?;
-    let has_share = "holdfast cluster status | awk '$1 == 1 && $4 > 0 { found = 1 } END { exit !found }'";
-    wait_for(&host, "its share of the tunnels", has_share).map_err(|error| with_log(&host, &error))
+    start(host, 3)?;
+    is_new(host)?;
+    wait_for(host, "its share of the tunnels", HAS_SHARE)
 }
 
 fn start(host: &Guest, member: u8) -> Result<()> {
