@@ -12,6 +12,7 @@
 //!
 //! Most packets go elsewhere, and one bit tells: the first half of an IPv4 address, or a hash of the first 32 bits of an IPv6 one.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -44,6 +45,8 @@ pub struct Protected {
     singles: AssignedMap<u128, u8>,
     /// The longest first, of IPv4 and of IPv6.
     networks: [Vec<Network>; 2],
+    /// All but the LACs, as they were given.
+    nets: BTreeSet<IpNet>,
     open: Vec<Rule>,
 }
 
@@ -73,6 +76,7 @@ impl Protected {
             all_of_ipv6: false,
             singles: AssignedMap::default(),
             networks: Default::default(),
+            nets: BTreeSet::new(),
             open,
         };
         for lac in lacs {
@@ -81,6 +85,7 @@ impl Protected {
         }
         for net in nets {
             all.mark(&net);
+            all.nets.insert(net.trunc());
             if net.prefix_len() == net.max_prefix_len() {
                 all.singles.insert(bits(net.addr()), net.prefix_len());
             } else {
@@ -117,6 +122,11 @@ impl Protected {
         let is_wide = |net: &&Network| net.length < REGION_BITS_V6 && net.bits < FIRST_OF_LINKS;
         let all_of_ipv6 = self.networks[1].iter().find(is_wide).is_some();
         self.regions.iter().copied().chain([u64::from(all_of_ipv6)])
+    }
+
+    /// All that is protected but the LACs, who may stand behind a subscriber.
+    pub fn nets(&self) -> &BTreeSet<IpNet> {
+        &self.nets
     }
 
     /// The length of the prefix by which an address is protected.

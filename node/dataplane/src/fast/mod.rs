@@ -20,6 +20,7 @@ use ipnet::{IpNet, Ipv4Net};
 
 use super::counters::SessionShared;
 use super::entry::TableUpdate;
+use super::protect::Protected;
 use super::routes::AssignedMap;
 use super::table::{Session, Table};
 use lists::Lists;
@@ -61,7 +62,7 @@ pub enum Change {
     /// As [`Change::Retire`], of a list ([`Plan::free_list`]).
     RetireList(u32),
     /// Others are protected from now on.
-    Protected(Arc<super::Protected>),
+    Protected(Arc<Protected>),
 }
 
 #[derive(Debug)]
@@ -80,6 +81,8 @@ pub struct Plan {
     taken: AssignedMap<u32, Taken>,
     addresses: AssignedMap<u32, u32>,
     prefixes: BTreeMap<IpNet, u32>,
+    /// What this host takes itself, and its like. The kernel does not route it to a subscriber whose network lies around it.
+    ours: BTreeSet<IpNet>,
     lists: Lists,
     /// Who goes the slow way for now, though he need not.
     left_out: Vec<SessionIds>,
@@ -105,6 +108,7 @@ impl Plan {
             taken: AssignedMap::default(),
             addresses: AssignedMap::default(),
             prefixes: BTreeMap::new(),
+            ours: BTreeSet::new(),
             lists: Lists::default(),
             left_out: Vec::new(),
             unused: Vec::new(),
@@ -142,15 +146,15 @@ impl Plan {
 
     /// What is to be done after a change of the table.
     pub fn apply(&mut self, update: TableUpdate) -> Vec<Change> {
-        match &update {
-            TableUpdate::Protected(protected) => self.changes.push(Change::Protected(protected.clone())),
-            TableUpdate::Filters(number, set) => self.lists.replace(*number, set, &mut self.changes),
-            _ => {}
-        }
         let mut names = Names {
             sessions: self.concerned(&update),
             ..Names::default()
         };
+        match &update {
+            TableUpdate::Protected(protected) => self.protect(protected, &mut names),
+            TableUpdate::Filters(number, set) => self.lists.replace(*number, set, &mut self.changes),
+            _ => {}
+        }
         self.note_names(&mut names);
         self.table.apply(update);
         self.note_names(&mut names);
@@ -169,6 +173,17 @@ impl Plan {
         };
         self.note_names(&mut names);
         self.follow(names)
+    }
+
+    fn protect(&mut self, protected: &Arc<Protected>, names: &mut Names) {
+        self.changes.push(Change::Protected(protected.clone()));
+        for net in self.ours.symmetric_difference(protected.nets()) {
+            names.prefixes.insert(*net);
+            if let IpNet::V4(net) = net {
+                names.addresses.insert(net.network());
+            }
+        }
+        self.ours.clone_from(protected.nets());
     }
 
     fn follow(&mut self, names: Names) -> Vec<Change> {
@@ -289,6 +304,7 @@ impl Plan {
             .table
             .routes()
             .owner(address)
+            .filter(|_| !self.ours.contains(&host(address)))
             .and_then(|index| self.slot_of(index));
         let before = match slot {
             Some(slot) => self.addresses.insert(address.to_bits(), slot),
@@ -304,6 +320,7 @@ impl Plan {
     fn slot_of_prefix(&self, prefix: IpNet) -> Option<u32> {
         let routes = self.table.routes();
         match prefix {
+            _ if self.ours.contains(&prefix) => Some(SLOW),
             IpNet::V4(net) if net.prefix_len() == 32 && routes.owner(net.network()).is_some() => Some(SLOW),
             _ => routes
                 .holder(prefix)

@@ -102,6 +102,9 @@ fn update() -> impl Strategy<Value = TableUpdate> {
         2 => ids().prop_map(|(tunnel, id)| TableUpdate::RemoveSession(tunnel_id(tunnel), session_id(id))),
         1 => (4_u16..6).prop_map(|id| TableUpdate::RemoveTunnel(tunnel_id(id))),
         3 => (4_u16..6).prop_map(|id| TableUpdate::Tunnel(tunnel(id))),
+        1 => prop::collection::vec(prop::sample::select(addresses().to_vec()), 0..3).prop_map(|ours| {
+            TableUpdate::Protected(Arc::new(Protected::new(ours.into_iter().map(host), [], Vec::new())))
+        }),
         1 => ids().prop_map(|(tunnel, id)| {
             TableUpdate::Onward((tunnel_id(tunnel), session_id(id)), Some((tunnel_id(9), session_id(9))))
         }),
@@ -117,10 +120,16 @@ fn addresses() -> [Ipv4Addr; 4] {
     [0, 1, 2, 3].map(|last| Ipv4Addr::new(10, 0, 0, last))
 }
 
+/// Where in the table he is who has an address, unless it is the host's own.
+fn holder(plan: &Plan, address: Ipv4Addr) -> Option<u32> {
+    let is_ours = plan.ours.contains(&host(address));
+    plan.table.route(address.into()).filter(|_| !is_ours)
+}
+
 /// Who has each of them, by our ids.
 fn holders(plan: &Plan) -> [Option<[u8; 4]>; 4] {
     addresses().map(|address| {
-        let session = plan.table.session(plan.table.route(address.into())?);
+        let session = plan.table.session(holder(plan, address)?);
         Some(key((plan.table.tunnel_of(session).id, session.id)).to_be_bytes())
     })
 }
@@ -128,8 +137,7 @@ fn holders(plan: &Plan) -> [Option<[u8; 4]>; 4] {
 /// All names lead to who has them, and to nobody else.
 fn check(plan: &Plan, maps: &Maps) -> Result<(), TestCaseError> {
     for address in addresses() {
-        let holder = plan.table.route(address.into());
-        let expected = holder.and_then(|index| plan.slot_of(index));
+        let expected = holder(plan, address).and_then(|index| plan.slot_of(index));
         prop_assert_eq!(maps.find(address).filter(|slot| *slot != SLOW), expected);
     }
     for session in (4..6).flat_map(|tunnel| plan.table.sessions_of(tunnel)) {

@@ -7,6 +7,8 @@ use std::time::Duration;
 use super::cards::shell;
 use super::same::turned;
 use super::*;
+use crate::dataplane::Protected;
+use crate::dataplane::ip::View;
 use crate::io::clock;
 use crate::io::fast::FastPath;
 use crate::io::memory::Mapping;
@@ -33,6 +35,27 @@ fn a_recalled_route_serves_no_larger_packet_and_not_for_long() {
         verdict(100) == PASS
     });
     assert!(is_forgotten);
+}
+
+#[test]
+fn what_is_for_this_host_goes_to_no_subscriber_who_has_a_network_around_it() {
+    let mut around = session(4, 11, [10, 0, 1, 1]);
+    around.ipv6 = true;
+    around.routes = ["10.0.0.0/8", "2020:2020::/32"]
+        .map(|net| net.parse().expect("a network"))
+        .into();
+    let mut bed = Bed::new(&[tunnel(4)], &[around]);
+    let packets = [false, true].map(|v6| turned(&udp(v6, 4000, 7, 100)));
+    let addresses = packets
+        .each_ref()
+        .map(|packet| View::parse(packet).expect("a packet").destination.into());
+    for (ours, verdict) in [(&addresses[..], PASS), (&[], REDIRECT)] {
+        let protected = Protected::new(ours.iter().copied(), [], Vec::new());
+        bed.apply(TableUpdate::Protected(Arc::new(protected)));
+        for packet in &packets {
+            assert_eq!(bed.kernel.try_out("core", &ethernet(packet)).0, verdict);
+        }
+    }
 }
 
 #[test]
