@@ -9,6 +9,7 @@
  * The licence is that which the kernel demands of a program that asks for its routes. */
 #include "limits.h"
 #include "outer.h"
+#include "sum.h"
 
 #define ARP_REPLY 2
 
@@ -261,7 +262,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	struct found found = {};
 	struct hop hop = {};
 	enum outcome why = judge_down(frame, packet, &found);
-	__u32 front = sizeof(struct iphdr) + sizeof(struct udphdr) + L2TP_HEADER + PPP_HEADER;
+	__u32 front = sizeof(struct iphdr) + sizeof(struct udphdr) + L2TP_HEADER + PPP_HEADER, unfinished;
 	int padding;
 	void *ip;
 
@@ -288,6 +289,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	why = RATE;
 	if (!may_receive(found.way, found.octets))
 		goto slow;
+	unfinished = unfinished_at(packet, frame->end, &found);
 	why = ROOM;
 	if (!make_room(ctx, frame->ethernet, hop.ethernet + front))
 		goto slow;
@@ -295,6 +297,10 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	if (padding > 0 && bpf_xdp_adjust_tail(ctx, -padding))
 		return XDP_ABORTED;
 	count(found.way, found.octets);
+	if (unfinished) {
+		__u32 inner = hop.ethernet + front;
+		finish_sum(ctx, inner + (found.v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), inner + unfinished);
+	}
 	ip = begin(ctx, &hop, found.way->traits & OUTER6);
 	if (!ip || !write_lead(ip, (void *)(long)ctx->data_end, &found, recent))
 		return XDP_ABORTED;
@@ -324,7 +330,8 @@ static __always_inline void hear(struct xdp_md *ctx, const struct frame *frame)
 		__sync_fetch_and_add(count, 1);
 }
 
-SEC("xdp")
+/* "frags": it may be shown the first piece of a frame alone. Drivers refuse other programs at an MTU beyond a page of memory. */
+SEC("xdp.frags")
 int fast(struct xdp_md *ctx)
 {
 	__u32 card = ctx->ingress_ifindex, length = sizeof(struct iphdr);
@@ -361,6 +368,10 @@ int fast(struct xdp_md *ctx)
 		note(LEASE);
 		return XDP_PASS;
 	}
+	if (bpf_xdp_get_buff_len(ctx) != frame.end - frame.data) {
+		note(SIZE);
+		return XDP_PASS;
+	}
 	if (is_udp) {
 		const struct udphdr *udp = ip + length;
 		if ((void *)(udp + 1) <= frame.end && udp->dest == listen_port)
@@ -373,7 +384,7 @@ other:
 }
 
 /* Sends a frame by the card that it is said to have come from, as what is forwarded leaves: so a card is tried before it takes over. */
-SEC("xdp")
+SEC("xdp.frags")
 int probe(struct xdp_md *ctx)
 {
 	return bpf_redirect_map(&ports, ctx->ingress_ifindex, 0);

@@ -57,7 +57,7 @@ struct prefix4 {
 };
 
 /* The same of the networks behind him. Every subscriber's own address stands here too, as one that goes the slow way: `by_address` may miss one
- * that is being written, and another's shorter prefix would be found instead. */
+ * that is being written, and another's shorter prefix would be found instead. So does what this host takes itself. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
 	__uint(max_entries, PREFIXES_MAX);

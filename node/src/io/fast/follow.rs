@@ -29,6 +29,8 @@ const SOON_LOOKS: u32 = 30;
 const KEEP: Duration = Duration::from_secs(600);
 /// Looks in a row that find nothing out, after which all is closed.
 const BLIND_LOOKS: u32 = 3;
+/// Octets up to which drivers have a frame in one piece of memory; older ones take no program beyond that.
+const PLAIN_MTU: u32 = 3000;
 /// Neighbours whom the kernel is told to ask at each look.
 const CONFIRMED_MAX: usize = 4096;
 
@@ -252,7 +254,14 @@ impl Follower {
         let ears = cards::ears(link, links);
         let address = link.address.ok_or("it is no Ethernet")?;
         if !self.ports.has(link.index) {
-            self.ports.attach(link.index, ears, address)?;
+            let attached = self.ports.attach(link.index, ears, address);
+            attached.map_err(|why| match link.mtu > PLAIN_MTU {
+                true => format!(
+                    "{why}; some do only at an MTU of {PLAIN_MTU} or less, and it has {}",
+                    link.mtu
+                ),
+                false => why,
+            })?;
             if features::sends_redirected(link.index) == Some(false) {
                 return Err(does_not_send(link));
             }

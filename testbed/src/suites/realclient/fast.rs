@@ -42,11 +42,8 @@ pub fn path(image: &Image) -> Result<()> {
     // Whose routers they are is no subscriber's business, so the host behind has an address of its own for that.
     lab.behind.ip(&format!("addr add {ROUTER}/24 dev eth0"))?;
     lab.lns.ip(&format!("route add default via {ROUTER}"))?;
-    // The other end of the pair polls and sums up, as a network card does.
-    run(lab
-        .behind
-        .command("ethtool")
-        .args(["-K", "eth0", "gro", "on", "tx", "off"]))?;
+    // The other end of the pair polls, as a network card does. It leaves checksums unfinished, which the client would see.
+    run(lab.behind.command("ethtool").args(["-K", "eth0", "gro", "on"]))?;
     let user = format!("\n[[user]]\nname = {USER:?}\npassword = {PASSWORD:?}\npolicy = \"line\"\n");
     let settings = Settings {
         fast_path: true,

@@ -11,6 +11,7 @@ use nix::net::if_::if_nametoindex;
 use nix::sys::socket::MsgFlags;
 
 use super::arrivals::raw_socket;
+use super::limits::message;
 use super::*;
 use crate::io::fast::ports::Ports;
 use crate::io::fast::{FastPath, Standing, probe};
@@ -141,8 +142,7 @@ fn is_off(standing: &Standing) -> bool {
 /// Has the LAC send a subscriber's packet to an Ethernet address of ours; the frame that comes to the router, if one does.
 pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<u8>> {
     let packet = udp(false, 4000, 7, 50);
-    let message = [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x21][..], &packet].concat();
-    let mut frame = from_lac(&tunnel(4), 0, &message);
+    let mut frame = from_lac(&tunnel(4), 0, &message(&packet));
     frame[..own.len()].copy_from_slice(&own);
     nix::unistd::write(lac, &frame).expect("the interface takes it");
     let mut buffer = [0; 2048];
@@ -184,6 +184,22 @@ fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
     wait_for(&fast, "on again", is_whole);
     let isp = far.run(|| raw_socket("isp"));
     assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
+}
+
+#[test]
+fn cards_for_jumbo_frames_take_it_and_pass_those_up() {
+    let (far, fast) = begin(&["lac", "isp"]);
+    shell("for interface in access core; do ip link set $interface mtu 9000; done");
+    far.run(|| shell("for interface in lac isp; do ip link set $interface mtu 9000; done"));
+    dial_in(&fast);
+    wait_for(&fast, "on", is_whole);
+    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    let mut jumbo = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 50)));
+    jumbo.resize(8000, 0);
+    nix::unistd::write(&lac, &jumbo).expect("the interface takes it");
+    assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
+    let counted = fast.counted();
+    assert_eq!((counted.up, counted.of("size")), (1, 1));
 }
 
 /// The program at the near end of `core`, without a fast path.

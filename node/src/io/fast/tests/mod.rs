@@ -210,6 +210,7 @@ fn the_object_was_compiled_from_this_source() {
         include_str!("../../../../bpf/maps.h"),
         include_str!("../../../../bpf/outer.h"),
         include_str!("../../../../bpf/packet.h"),
+        include_str!("../../../../bpf/sum.h"),
         include_str!("../../../../bpf/fast.bpf.c")
     );
     let mark: String = Md5::digest(source)

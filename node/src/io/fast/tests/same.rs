@@ -196,10 +196,13 @@ impl Bed {
 
 /// Of TCP and UDP.
 fn has_right_sum(packet: &[u8], view: &View) -> bool {
-    let addresses = if view.source.is_ipv4() { 12..20 } else { 8..40 };
     let segment = &packet[view.header..view.length];
-    let pseudo = checksum::pseudo_header(&packet[addresses], view.protocol, segment.len());
-    checksum::add(pseudo, checksum::sum(segment)) == 0xffff
+    checksum::add(pseudo_header(packet, view), checksum::sum(segment)) == 0xffff
+}
+
+fn pseudo_header(packet: &[u8], view: &View) -> u32 {
+    let addresses = if view.source.is_ipv4() { 12..20 } else { 8..40 };
+    checksum::pseudo_header(&packet[addresses], view.protocol, view.length - view.header)
 }
 
 /// What stands before the L2TP header, as the kernel would have written it for a socket. Only around a whole packet the checksum is right that
@@ -292,6 +295,54 @@ fn so_they_do_for_a_lac_with_ipv6() {
     entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
     entry.local = Some("[2001:db8:1::9]:1701".parse().expect("an address"));
     compare(&entry, session(4, 11, [10, 0, 0, 1]));
+}
+
+/// As a virtual interface hands it over whose other end offloads checksums.
+fn unfinished(packet: &[u8]) -> Vec<u8> {
+    let view = View::parse(packet).expect("well formed");
+    let at = view.header + if view.protocol == ip::UDP { 6 } else { 16 };
+    let mut packet = packet.to_vec();
+    let pseudo = pseudo_header(&packet, &view) as u16;
+    packet[at..at + 2].copy_from_slice(&pseudo.to_be_bytes());
+    packet
+}
+
+#[test]
+fn a_checksum_that_was_left_to_the_card_is_finished() {
+    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    owner.ipv6 = true;
+    owner.routes.push("2020:2020::/32".parse().expect("a prefix"));
+    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let mut inside = |packet: &[u8]| {
+        let mut frame = ethernet(packet);
+        frame.resize(frame.len().max(LEAST_FRAME), 0xaa);
+        let (verdict, out) = bed.kernel.try_out("core", &frame);
+        assert_eq!(verdict, REDIRECT);
+        out[out.len() - packet.len()..].to_vec()
+    };
+    for (v6, payload) in (0..40)
+        .chain(1300..1308)
+        .flat_map(|payload| [(false, payload), (true, payload)])
+    {
+        let segment = Tcp {
+            v6,
+            payload,
+            ..Tcp::default()
+        };
+        let clamped = Tcp {
+            flags: SYN,
+            options: &[2, 4, 5, 0xb4],
+            ..segment
+        };
+        for packet in [udp(v6, 4000, 7, payload), segment.packet(), clamped.packet()] {
+            let whole = turned(&packet);
+            assert_eq!(inside(&unfinished(&whole)), inside(&whole));
+        }
+    }
+    // One that is just wrong stays so, for its receiver to see.
+    let mut broken = turned(&udp(false, 4000, 7, 100));
+    broken[100] ^= 1;
+    assert_eq!(inside(&broken)[20..], broken[20..]);
 }
 
 #[test]
