@@ -67,8 +67,9 @@ pub struct Bed {
 }
 
 impl Bed {
-    /// Builds the namespaces; nothing runs in them yet.
-    pub fn build() -> Result<Self> {
+    /// Builds the namespaces, whose interfaces have so many queues each way; nothing runs in them yet.
+    pub fn build(queues: u8) -> Result<Self> {
+        let both = format!("mtu {ACCESS_MTU} txqueuelen {QUEUE} numrxqueues {queues} numtxqueues {queues}");
         let buffers = raise_buffers()?;
         let (lac, server, core) = (
             Namespace::create("lac")?,
@@ -80,8 +81,7 @@ impl Bed {
             ("core", &core, "203.0.113.1/24".to_owned()),
         ] {
             server.ip(&format!(
-                "link add {near} mtu {ACCESS_MTU} txqueuelen {QUEUE} type veth peer name eth0 mtu {ACCESS_MTU} txqueuelen \
-                 {QUEUE} netns {}",
+                "link add {near} {both} type veth peer name eth0 {both} netns {}",
                 far.name()
             ))?;
             server.ip(&format!("addr add {address} dev {near}"))?;

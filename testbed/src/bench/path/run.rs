@@ -58,7 +58,7 @@ pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
         let cores = Cores::divide(&all, stage.cores);
         // What is started from here on stays off the server's cores, unless it is the server.
         cores::pin(&cores.others)?;
-        let bed = Bed::build()?;
+        let bed = Bed::build(1)?;
         if settings.is_empty() {
             settings = bed.settings();
             settings.push(format!(

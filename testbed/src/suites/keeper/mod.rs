@@ -2,6 +2,7 @@
 
 mod alone;
 mod bills;
+mod changes;
 mod member;
 mod stage;
 mod stream;
@@ -23,9 +24,10 @@ pub fn run(context: &Context) -> Outcome {
             ),
             false => alone::restarts(node, node, 1000),
         };
-        let all: [(&str, &dyn Fn() -> Result<()>); 8] = [
+        let all: [(&str, &dyn Fn() -> Result<()>); 9] = [
             ("killed and upgraded under load", &restarts),
             ("the bills are right", &|| bills::exact(node)),
+            ("sessions change under load", &|| changes::under_load(node)),
             ("what is protected stays so", &|| alone::protected(node)),
             ("the routers hear nothing of a restart", &|| {
                 alone::announced(node)

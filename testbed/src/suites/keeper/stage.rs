@@ -19,6 +19,8 @@ use crate::node_config::{NodeUnderTest, Settings};
 
 /// Near a router's address, so that the fast path leaves packets for it to the daemon.
 pub const SLOW: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
+/// Of each interface, as network cards have several.
+const QUEUES: u8 = 4;
 /// Less than a lease, so that what is to end one is not mistaken for its running out.
 const PATIENCE: Duration = Duration::from_secs(45);
 
@@ -37,13 +39,11 @@ pub struct Stage<'a> {
     sessions: Sessions,
 }
 
-/// Its far ends poll and sum up, as network cards do.
+/// Its far ends poll, as network cards do.
 pub fn bed() -> Result<Bed> {
-    let bed = Bed::build()?;
+    let bed = Bed::build(QUEUES)?;
     for far in [&bed.lac, &bed.core] {
-        run(far
-            .command("ethtool")
-            .args(["-K", "eth0", "gro", "on", "tx", "off"]))?;
+        run(far.command("ethtool").args(["-K", "eth0", "gro", "on"]))?;
     }
     bed.core.ip(&format!("addr add {}/32 dev lo", SLOW.ip()))?;
     bed.server.ip(&format!("route add default via {CORE}"))?;

@@ -1,0 +1,61 @@
+//! Sessions that get other slots, and go from one path to the other and back, while their packets flow.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use super::FEW;
+use super::stage::{Node, Stage, bed, settings};
+use crate::faults::node_api;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::freeradius::SECRET;
+use crate::lab::radclient;
+use crate::node_config::Settings;
+
+const COA: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 3799);
+/// Subscribers who get new rates, each of which is far beyond what they send.
+const CHANGED: usize = 10;
+const RATES: [u64; 2] = [1_000_000_000, 2_000_000_000];
+
+pub fn under_load(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    let sections = format!(
+        "[history]\ntrace_packets = true\n[coa]\nlisten = [\"{COA}\"]\n[[coa_client]]\naddress = \"{}\"\nsecret = \"{SECRET}\"\n",
+        COA.ip()
+    );
+    let settings = Settings {
+        sections,
+        ..settings()
+    };
+    Stage::play(Node::new(&bed, program, settings)?, FEW, |stage| {
+        let some = stage.stream.subscribers.iter().take(CHANGED);
+        let addresses: Vec<Ipv4Addr> = some.map(|one| one.address).collect();
+        stage.without_loss("new rates by CoA", |node| {
+            let mut orders = RATES
+                .iter()
+                .flat_map(|rate| addresses.iter().map(move |address| (*address, *rate)));
+            orders.try_for_each(|(address, rate)| set_rate(node, address, rate))
+        })?;
+        let listed = node_api::sessions(&stage.node.own.socket()).map_err(LabError::unmet)?;
+        let changed = listed
+            .iter()
+            .filter(|one| one.rate_down_bits_per_second == RATES[1])
+            .count();
+        expect_that(changed == CHANGED, || {
+            format!("{changed} sessions have their new rate")
+        })?;
+        stage.without_loss("a trace of somebody's packets", |node| {
+            let shown = node.order(&format!("trace {} --packets test --for 3s", addresses[0]))?;
+            expect_that(shown.contains("UDP"), || {
+                format!("none of his packets came up:\n{shown}")
+            })
+        })?;
+        stage.expect_exact_accounts()
+    })
+}
+
+fn set_rate(node: &Node<'_>, address: Ipv4Addr, rate: u64) -> Result<()> {
+    let attributes =
+        format!("Framed-IP-Address={address},WISPr-Bandwidth-Max-Up={rate},WISPr-Bandwidth-Max-Down={rate}");
+    let said = radclient::order(Some(&node.bed.server), COA, "coa", &attributes, SECRET)?;
+    expect_that(said.contains("Received CoA-ACK"), || said.clone())
+}
