@@ -1,8 +1,16 @@
 //! What there is to say of the fast path.
 
+use std::cmp::Reverse;
+
 use crate::api::FastPathStatus;
 use crate::io::Dataplane;
+use crate::io::fast::{Counted, OUTCOMES};
 use crate::keeper::{Deposit, Prospect};
+
+/// Outcomes that are no reason for the slow way: forwarded, not for us, dropped.
+const NO_REASONS: [&str; 3] = ["fast", "not_ours", "rate_up"];
+/// Reasons that the line of `status` has room for.
+const REASONS_SHOWN: usize = 3;
 
 /// Nothing where nobody wants one.
 pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPathStatus> {
@@ -23,10 +31,11 @@ pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPath
     let slow: u64 = shards.iter().map(|shard| shard.uplink + shard.downlink).sum();
     let percent = percent(counted.up + counted.down, slow);
     let on = !standing.cards.is_empty();
+    let share = format!("{percent}% of packets, {sessions} sessions{}", reasons(&counted));
     let text = match (on, &standing.why) {
         (false, _) => standing.to_string(),
-        (true, None) => format!("{percent}% of packets, {sessions} sessions"),
-        (true, Some(why)) => format!("{percent}% of packets, {sessions} sessions; more were possible: {why}"),
+        (true, None) => share,
+        (true, Some(why)) => format!("{share}; more were possible: {why}"),
     };
     let prospect = deposit.map(Deposit::prospect).unwrap_or_default();
     Some(FastPathStatus {
@@ -44,6 +53,21 @@ pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPath
     })
 }
 
+/// The most frequent ones for which packets went the slow way, as the end of a line.
+fn reasons(counted: &Counted) -> String {
+    let all = OUTCOMES.iter().zip(&counted.outcomes);
+    let mut all: Vec<_> = all
+        .filter(|(name, packets)| **packets > 0 && !NO_REASONS.contains(name))
+        .collect();
+    all.sort_by_key(|(_, packets)| Reverse(**packets));
+    let shown = all.iter().take(REASONS_SHOWN);
+    let shown: Vec<_> = shown.map(|(name, packets)| format!("{name} {packets}")).collect();
+    match shown.is_empty() {
+        true => String::new(),
+        false => format!("; the slow way for {}", shown.join(", ")),
+    }
+}
+
 /// What went the fast way, of all.
 fn percent(fast: u64, slow: u64) -> u64 {
     let all = u128::from(fast) + u128::from(slow);
@@ -53,6 +77,31 @@ fn percent(fast: u64, slow: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_most_frequent_reasons_are_named() {
+        assert_eq!(reasons(&Counted::default()), "");
+        let packets = |outcome| match outcome {
+            "fast" | "not_ours" | "rate_up" => 1000,
+            "ppp" => 7,
+            "rate" => 90,
+            "size" => 8,
+            _ => 1,
+        };
+        let counted = Counted {
+            outcomes: OUTCOMES.map(packets).into(),
+            ..Counted::default()
+        };
+        assert_eq!(reasons(&counted), "; the slow way for rate 90, size 8, ppp 7");
+    }
+
+    #[test]
+    fn the_manual_explains_every_outcome() {
+        let manual = include_str!("../../../docs/fast-path.md");
+        for outcome in OUTCOMES {
+            assert!(manual.contains(&format!("`{outcome}`")), "{outcome}");
+        }
+    }
 
     #[test]
     fn a_share_is_rounded_down_and_none_of_nothing() {
