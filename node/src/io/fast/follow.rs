@@ -257,7 +257,7 @@ impl Follower {
             let attached = self.ports.attach(link.index, ears, address);
             attached.map_err(|why| match link.mtu > PLAIN_MTU {
                 true => format!(
-                    "{why}; some do only at an MTU of {PLAIN_MTU} or less, and it has {}",
+                    "{why}; its MTU is {}, and some drivers take no program beyond {PLAIN_MTU}",
                     link.mtu
                 ),
                 false => why,
