@@ -122,13 +122,6 @@ impl Plan {
         self.taken.len()
     }
 
-    /// They, with their tunnels.
-    pub fn sessions(&self) -> impl Iterator<Item = (&Arc<SessionShared>, TunnelId)> {
-        self.taken
-            .iter()
-            .filter_map(|(key, taken)| Some((&taken.shared, TunnelId::new((key >> 16) as u16)?)))
-    }
-
     /// The forwarding table as it is now.
     pub fn table(&self) -> &Table {
         &self.table

@@ -139,6 +139,12 @@ impl Ways {
         self
     }
 
+    /// Our id of the session's tunnel.
+    pub fn tunnel(&self) -> u16 {
+        let [high, low, ..] = self.both[0].ids;
+        u16::from_be_bytes([high, low])
+    }
+
     /// In which pair of slots they are.
     pub fn pair(&self) -> u32 {
         self.both[0].session

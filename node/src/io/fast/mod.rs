@@ -98,6 +98,8 @@ struct Shared {
 struct State {
     kernel: Kernel,
     plan: Plan,
+    /// Pairs of slots that are in use since the last round of [`upkeep`].
+    written: upkeep::Watched,
     /// Pairs of slots that nothing names any more.
     retired: Vec<(u32, Arc<SessionShared>)>,
     /// The same of lists of rules.
@@ -254,6 +256,7 @@ impl Shared {
         let state = State {
             kernel,
             plan: Plan::new(place.listen),
+            written: upkeep::Watched::new(),
             retired: Vec::new(),
             retired_lists: Vec::new(),
             is_broken: false,
@@ -365,7 +368,10 @@ impl State {
             }
             match change {
                 // Its slots begin at zero now, and nothing names them yet.
-                Change::Write(ways, shared) => shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair())),
+                Change::Write(ways, shared) => {
+                    shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair()));
+                    self.written.insert(ways.pair(), (ways.tunnel(), shared));
+                }
                 Change::Retire(pair, shared) => self.retired.push((pair, shared)),
                 Change::RetireList(list) => self.retired_lists.push(list),
                 _ => {}

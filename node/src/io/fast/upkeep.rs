@@ -1,10 +1,12 @@
 //! What is to be done for the fast path from time to time: renew its lease, take back slots, and see who has sent.
 
-use std::sync::{Mutex, Weak};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use super::kernel::wait_for_packets;
 use super::{Shared, State, lock};
+use crate::dataplane::SessionShared;
 use crate::io::clock;
 
 /// How often the lease is renewed, and slots that are over are given back.
@@ -12,18 +14,22 @@ const RENEWAL: Duration = Duration::from_millis(200);
 /// How often is looked who has sent.
 const LOOK: Duration = Duration::from_secs(1);
 
+/// By pair of slots, whom they count for, with our id of his tunnel. This thread has a list of its own, since the table's thread waits for
+/// whoever has the [`State`], and a walk through all sessions takes long.
+pub(super) type Watched = HashMap<u32, (u16, Arc<SessionShared>)>;
+
 /// For as long as there is a fast path.
 pub(super) fn run(seen: &Weak<Shared>) {
-    let mut looked = Duration::ZERO;
+    let (mut looked, mut watched) = (Duration::ZERO, Watched::new());
     while let Some(shared) = seen.upgrade() {
         let state = shared.state.get().expect("it is loaded before");
         shared.renew();
         leave_out_traced(&shared, &mut lock(state));
-        take_back(state);
+        take_back(state, &mut watched);
         let now = clock::since_boot();
         if now >= looked + LOOK {
             looked = now;
-            note_senders(&lock(state), now.as_millis() as u64);
+            note_senders(state, &watched, now.as_millis() as u64);
         }
         drop(shared);
         std::thread::sleep(RENEWAL);
@@ -35,8 +41,14 @@ fn leave_out_traced(shared: &Shared, state: &mut State) {
     state.carry_out(changes);
 }
 
-fn take_back(state: &Mutex<State>) {
+fn take_back(state: &Mutex<State>, watched: &mut Watched) {
     let pairs = std::mem::take(&mut lock(state).retired);
+    // In this order, all that are retired have been written.
+    let written = std::mem::take(&mut lock(state).written);
+    watched.extend(written);
+    for (pair, _) in &pairs {
+        watched.remove(pair);
+    }
     let lists = std::mem::take(&mut lock(state).retired_lists);
     if pairs.is_empty() && lists.is_empty() {
         return;
@@ -52,13 +64,14 @@ fn take_back(state: &Mutex<State>) {
 }
 
 /// Whoever has sent is alive: the packet threads, which know that of all others, do not see him.
-fn note_senders(state: &State, now_ms: u64) {
-    for (shared, tunnel) in state.plan.sessions() {
-        if shared.has_sent_fast() {
-            shared.note_received(now_ms);
-            if let Some(tunnel) = state.plan.table().tunnel(tunnel.get()) {
-                tunnel.shared.note_received(now_ms);
-            }
-        }
+fn note_senders(state: &Mutex<State>, watched: &Watched, now_ms: u64) {
+    let mut tunnels = BTreeSet::new();
+    for (tunnel, shared) in watched.values().filter(|(_, shared)| shared.has_sent_fast()) {
+        shared.note_received(now_ms);
+        tunnels.insert(*tunnel);
+    }
+    let state = lock(state);
+    for tunnel in tunnels.into_iter().filter_map(|id| state.plan.table().tunnel(id)) {
+        tunnel.shared.note_received(now_ms);
     }
 }

@@ -63,7 +63,8 @@ fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
     let fast =
         FastPath::start(place, forward_until, Arc::default(), Succession::default()).expect("it works");
     let entry = session(4, 11, [10, 0, 0, 1]);
-    fast.update(TableUpdate::Tunnel(tunnel(4)));
+    let carrier = tunnel(4);
+    fast.update(TableUpdate::Tunnel(carrier.clone()));
     fast.update(TableUpdate::Session(entry.clone()));
     assert_eq!(fast.sessions(), 1);
     // The thread that holds the lease has begun.
@@ -91,6 +92,17 @@ fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
         "{:?}",
         fast.counted()
     );
+
+    // No packet thread has seen him, and yet he and his LAC are known to live.
+    let is_heard = (0..600).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        entry
+            .shared
+            .last_received()
+            .and(carrier.shared.last_received())
+            .is_some()
+    });
+    assert!(is_heard);
 
     // Who changes keeps his count, and who is gone is served no more.
     let mut changed = entry.clone();
