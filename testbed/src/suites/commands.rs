@@ -104,13 +104,19 @@ pub fn against(node: &Path, arguments: &[&str]) -> Command {
 fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> Outcome {
     let (succeeded, transcript) = transcribe(&mut against(node, arguments), limit);
     let mut outcome = Outcome::default();
-    for line in transcript.lines() {
+    for (at, line) in transcript.lines().enumerate() {
         if line.starts_with("ok  ") {
             outcome.add(line.trim(), Ok(()));
         } else if let Some(failed) = line.strip_prefix("FAIL ") {
+            // Its own lines first, which the summary repeats.
+            let details = transcript
+                .lines()
+                .skip(at + 1)
+                .take_while(|line| line.starts_with(' '));
+            let own: Vec<_> = std::iter::once(line).chain(details).collect();
             outcome.add(
                 failed.split(':').next().unwrap_or(failed),
-                Err(transcript.clone()),
+                Err(format!("{}\n\n{transcript}", own.join("\n"))),
             );
         }
     }
