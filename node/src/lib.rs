@@ -17,6 +17,7 @@ pub mod logging;
 pub mod members;
 pub mod messages;
 pub mod metrics;
+pub mod names;
 pub mod operator;
 pub mod peers;
 pub mod server;

@@ -16,6 +16,7 @@ use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{Layer, Registry, fmt as lines, reload};
 
 use crate::metrics::CounterRow;
+use crate::names;
 
 pub use crate::throttled;
 
@@ -23,8 +24,8 @@ pub use crate::throttled;
 const LINES_PER_SECOND: usize = 5;
 /// Lines a second beyond these, of LACs that had none in it: one that flaps does not drown what is said of the others.
 const OTHERS_PER_SECOND: usize = 5;
-/// Octets of a peer's text that [`Escaped`] shows.
-const SHOWN_OCTETS: usize = 64;
+/// Bytes of a peer's text that [`Escaped`] shows: enough for the longest user name of PAP and RADIUS.
+const SHOWN_BYTES: usize = 255;
 
 /// Lines held back by all throttles since the process started.
 static SUPPRESSED: AtomicU64 = AtomicU64::new(0);
@@ -208,17 +209,17 @@ pub fn counters() -> Vec<CounterRow> {
     )]
 }
 
-/// A peer's octets, safe to print: plain ASCII as it is, all else as `\xNN`, cut after 64 octets.
+/// A peer's text for a log line: [`names::shown`], truncated after 255 bytes. JSON and search keys use [`names::text`] instead.
 #[derive(Clone, Copy, Debug)]
 pub struct Escaped<'a>(pub &'a [u8]);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = &self.0[..self.0.len().min(SHOWN_OCTETS)];
-        fmt::Display::fmt(&shown.escape_ascii(), f)?;
+        let shown = &self.0[..self.0.len().min(SHOWN_BYTES)];
+        f.write_str(&names::shown(shown))?;
         match self.0.len() - shown.len() {
             0 => Ok(()),
-            more => write!(f, "... ({more} octets more)"),
+            more => write!(f, "... ({more} bytes more)"),
         }
     }
 }
@@ -299,11 +300,11 @@ mod tests {
         assert_eq!(shown(b"lac1.example"), "lac1.example");
         assert_eq!(
             shown(b"a\nINFO forged\x1b[2J\xff\\"),
-            "a\\nINFO forged\\x1b[2J\\xff\\\\"
+            r"a\x{0a}INFO forged\x{1b}[2J\x{ff}\"
         );
         assert_eq!(
-            shown(&[b'x'; 70]),
-            format!("{}... (6 octets more)", "x".repeat(64))
+            shown(&[b'x'; 261]),
+            format!("{}... (6 bytes more)", "x".repeat(255))
         );
     }
 }

@@ -362,7 +362,7 @@ mod tests {
         let refused = |text: &[u8]| Reason::Link(ClientFailure::Refused(text.to_vec())).to_string();
         assert_eq!(
             refused(b"no\x1b[2J\n"),
-            "the LNS refuses the user: \"no\\x1b[2J\\n\""
+            "the LNS refuses the user: \"no\\x{1b}[2J\\x{0a}\""
         );
         assert_eq!(refused(b""), "the LNS refuses the user, without a word");
         let stop = Reason::Tunnel {

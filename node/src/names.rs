@@ -1,0 +1,139 @@
+//! Names that a peer chose (user names, calling numbers, host names), as text.
+//!
+//! A name is any sequence of bytes. JSON and the command line need Unicode, and a terminal must not get control characters, so there is one
+//! notation for a byte that cannot stand for itself: `\x{fc}`. [`text`] and [`shown`] write it and [`bytes`] reads it, so whatever a command
+//! prints finds the same name again. The usual `\xfc` would not do: `CORP\xabier` is an ordinary name and must stay as it is.
+
+use std::fmt::Write;
+
+/// Length of `\x{fc}`, in bytes.
+const ESCAPE_BYTES: usize = 6;
+
+/// The name as JSON and the operator's socket carry it: unchanged, except for bytes that are not UTF-8, NUL (which no command line can
+/// carry), and a backslash that would be read as the start of an escape. Not safe for a terminal: see [`printable`].
+pub fn text(name: &[u8]) -> String {
+    let mut text = String::with_capacity(name.len());
+    for chunk in name.utf8_chunks() {
+        let valid = chunk.valid();
+        for (at, character) in valid.char_indices() {
+            match character == '\0' || escaped_byte(&valid.as_bytes()[at..]).is_some() {
+                true => escape(&mut text, &valid.as_bytes()[at..=at]),
+                false => text.push(character),
+            }
+        }
+        escape(&mut text, chunk.invalid());
+    }
+    text
+}
+
+/// The name that [`text`] or [`shown`] wrote, or that an operator typed.
+pub fn bytes(text: &str) -> Vec<u8> {
+    let mut name = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let Some(first) = rest.first() {
+        let (byte, length) = escaped_byte(rest).map_or((*first, 1), |byte| (byte, ESCAPE_BYTES));
+        name.push(byte);
+        rest = &rest[length..];
+    }
+    name
+}
+
+/// The name for a terminal or a log line.
+pub fn shown(name: &[u8]) -> String {
+    printable(&text(name))
+}
+
+/// Makes the result of [`text`], or a sentence that contains one, safe for a terminal. Applying it twice changes nothing.
+pub fn printable(text: &str) -> String {
+    let mut printable = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_unprintable(character) {
+            true => escape(&mut printable, character.encode_utf8(&mut [0; 4]).as_bytes()),
+            false => printable.push(character),
+        }
+    }
+    printable
+}
+
+/// Whether a character could control a terminal, start a new line, reorder the text around it, or hide in a name unseen.
+pub fn is_unprintable(character: char) -> bool {
+    let is_line_or_direction = matches!(
+        character,
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}'
+    );
+    let is_invisible = matches!(
+        character,
+        '\u{ad}' | '\u{200b}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
+    );
+    character.is_control() || is_line_or_direction || is_invisible
+}
+
+fn escape(text: &mut String, bytes: &[u8]) {
+    for byte in bytes {
+        write!(text, "\\x{{{byte:02x}}}").expect("writing to a string cannot fail");
+    }
+}
+
+/// The byte that an escape at the start of `text` stands for.
+fn escaped_byte(text: &[u8]) -> Option<u8> {
+    let [b'\\', b'x', b'{', high, low, b'}', ..] = text else {
+        return None;
+    };
+    let digit = |digit: &u8| char::from(*digit).to_digit(16);
+    u8::try_from(digit(high)? * 16 + digit(low)?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn ordinary_names_are_unchanged() {
+        let long = "x".repeat(253);
+        for name in [
+            "d'arcy",
+            "jürgen",
+            r"CORP\kim",
+            r"CORP\xabier",
+            "\"王\"",
+            r"a\\b\",
+            &long,
+        ] {
+            assert_eq!(text(name.as_bytes()), name);
+            assert_eq!(shown(name.as_bytes()), name);
+            assert_eq!(bytes(name), name.as_bytes());
+        }
+    }
+
+    #[test]
+    fn other_bytes_are_escaped() {
+        assert_eq!(text(b"j\xfcrgen\0"), r"j\x{fc}rgen\x{00}");
+        assert_eq!(text(br"j\x{fc}rgen"), r"j\x{5c}x{fc}rgen");
+        assert_eq!(text(b"a\tb"), "a\tb");
+        assert_eq!(shown(b"a\x1b[2J\n"), r"a\x{1b}[2J\x{0a}");
+        assert_eq!(shown("a\u{202e}".as_bytes()), r"a\x{e2}\x{80}\x{ae}");
+    }
+
+    proptest! {
+        #[test]
+        fn every_form_leads_back_to_the_name(parts in prop::collection::vec(part(), 0..12)) {
+            let name = parts.concat();
+            prop_assert_eq!(&bytes(&text(&name)), &name);
+            prop_assert_eq!(&bytes(&shown(&name)), &name);
+            prop_assert!(!shown(&name).contains(is_unprintable));
+        }
+    }
+
+    /// Random bytes alone would hardly ever look like an escape.
+    fn part() -> impl Strategy<Value = Vec<u8>> {
+        let pieces = vec![
+            "\\", "\\x{", "x{", "fc", "5C}", "}", "\\x{41}", "ü", "\u{9b}", "\u{202e}",
+        ];
+        prop_oneof![
+            prop::sample::select(pieces).prop_map(|piece| piece.as_bytes().to_vec()),
+            any::<u8>().prop_map(|byte| vec![byte]),
+        ]
+    }
+}
