@@ -11,6 +11,7 @@ pub mod admission;
 pub mod change;
 pub mod early_frames;
 pub mod ending;
+pub mod endpoint;
 pub mod endpoints;
 pub mod entropy;
 pub mod granted;

@@ -3,10 +3,12 @@
 //! A profile is a wish: addresses and prefixes are picked afterwards, and the session table has the last word. The result stands in the session's row
 //! ([`holdfast_cluster::records::PppRow`]), which CoA, accounting and the next owner go by.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use holdfast_protocol::Secret;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+
+use crate::endpoint::Endpoint;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,17 +51,36 @@ pub struct Profile {
     pub next: Vec<NextLns>,
 }
 
-/// An LNS to which a server wants a session to be passed on.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// An LNS to which a server wants a session switched.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NextLns {
-    /// Where it is; always there once the reply is read.
-    pub endpoint: Option<SocketAddr>,
+    /// Where it is.
+    pub endpoint: Endpoint,
+    /// When it is tried.
+    pub priority: Priority,
     /// Shared with it.
     pub secret: Option<Secret>,
     /// Sessions with the same one share a tunnel.
     pub assignment: String,
     /// As we call ourselves there; `None`: as everywhere.
     pub host_name: Option<String>,
+}
+
+impl NextLns {
+    /// Whether both lead to the same tunnel, whatever their priorities.
+    pub fn is_same_tunnel(&self, other: &Self) -> bool {
+        (&self.endpoint, &self.secret) == (&other.endpoint, &other.secret)
+            && (&self.assignment, &self.host_name) == (&other.assignment, &other.host_name)
+    }
+}
+
+/// LNSs with a lower priority value are tried first, and those with the same value share the load.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Priority {
+    /// Tunnel-Preference, or the position in a `[[forward]]`. The highest value if the server sent none.
+    pub preference: u32,
+    /// The group within a list of endpoints that `/` separates.
+    pub group: u8,
 }
 
 /// Where a user's address comes from.

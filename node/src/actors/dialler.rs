@@ -70,7 +70,7 @@ impl Target {
                 "" => BY_RADIUS.to_owned(),
                 assignment => format!("{BY_RADIUS}:{assignment}"),
             },
-            endpoint: next.endpoint?,
+            endpoint: next.endpoint.address()?,
             offer: (next.secret, next.host_name),
             source: None,
             told: Told {

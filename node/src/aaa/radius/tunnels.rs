@@ -1,166 +1,280 @@
-//! Where a server wants a session to be passed on to (RFC 2868): the attributes of one tag are one LNS.
+//! The LNSs to which a RADIUS server wants a session switched: the tunnel attributes of RFC 2868 and Cisco's `vpdn:` pairs.
+//!
+//! Attributes with the same tag describe one tunnel. Untagged attributes are defaults for all tags (§3.1).
 
 use std::collections::BTreeMap;
 
 use holdfast_protocol::Secret;
 
-use super::dictionary::{TUNNEL_TYPE_L2TP, attribute};
+use super::attributes::Attribute;
+use super::dictionary::vendor::{CISCO, cisco};
+use super::dictionary::{TUNNEL_MEDIUM_IPV4, TUNNEL_MEDIUM_IPV6, TUNNEL_TYPE_L2TP, attribute};
 use super::error::WrongValue;
 use super::packet::Packet;
-use crate::lns::endpoints;
-use crate::lns::profile::NextLns;
+use crate::lns::endpoint::Endpoint;
+use crate::lns::profile::{NextLns, Priority};
 
-/// LNSs in one reply; more are passed over.
-const MOST: usize = 16;
+/// The keys of Cisco's `vpdn:` pairs that [`read`] understands.
+pub const VPDN_KEYS: &[&str] = &[
+    "tunnel-type",
+    "tunnel-medium-type",
+    "ip-addresses",
+    "ip-address",
+    "l2tp-tunnel-password",
+    "tunnel-id",
+    "tunnel-assignment-id",
+    "vpdn-group",
+    "tunnel-preference",
+];
+
+/// LNSs taken from one reply; the least preferred ones beyond that are ignored.
+const LNS_MAX: usize = 32;
+/// The tag of attributes that have none.
+const UNTAGGED: u8 = 0;
+
+const NOT_L2TP: &str = "must be L2TP, the only tunnel type that sessions can be switched to";
+const NOT_IP: &str = "must be IPv4 or IPv6, the only media that sessions can be switched over";
+const NOT_AN_ENDPOINT: &str = "must list addresses or DNS names of LNSs, each with an optional port";
+const UNREADABLE_PASSWORD: &str = "must be encrypted with the RADIUS secret (RFC 2868 §3.5) and not be empty";
+
+/// The usable LNSs, the preferred ones first, and the attributes that could not be used.
+pub fn read(packet: &Packet<'_>) -> (Vec<NextLns>, Vec<WrongValue>) {
+    let mut reply = Reply::default();
+    for a in packet.attributes() {
+        reply.take_standard(&a);
+        a.of_vendor().for_each(|inside| reply.take_cisco(&inside));
+    }
+    reply.finish()
+}
+
+/// The tag, the key in lower case and the value of a Cisco-AVPair `vpdn:KEY=VALUE`. A `*` instead of `=` marks a pair as optional.
+pub fn vpdn_pair<'a>(a: &Attribute<'a>) -> Option<(u8, String, &'a [u8])> {
+    if (a.vendor, a.kind) != (Some(CISCO), cisco::AV_PAIR) {
+        return None;
+    }
+    let (tag, pair) = a.tagged_octets();
+    let (prefix, rest) = pair.trim_ascii_start().split_at_checked("vpdn:".len())?;
+    let at = rest.iter().position(|byte| b"=*".contains(byte));
+    let (key, value) = at.map_or((rest, &[][..]), |at| (&rest[..at], &rest[at + 1..]));
+    let key = String::from_utf8_lossy(key.trim_ascii()).to_ascii_lowercase();
+    let end = value.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
+    prefix
+        .eq_ignore_ascii_case(b"vpdn:")
+        .then(|| (tag, key, &value[..end]))
+}
+
+/// All instances of one attribute under one tag; `None` is an instance that makes its tunnel unusable.
+type Instances<T> = Vec<Option<T>>;
+
+/// The attributes of one tag.
+#[derive(Default)]
+struct Tagged {
+    types: Instances<()>,
+    media: Instances<()>,
+    /// One list for each attribute, with the priority group of each endpoint.
+    endpoints: Vec<Vec<(u8, Endpoint)>>,
+    secrets: Instances<Secret>,
+    host_names: Instances<String>,
+    assignments: Instances<String>,
+    preferences: Vec<u32>,
+}
 
 #[derive(Default)]
-struct Draft {
-    is_l2tp: Option<bool>,
-    next: NextLns,
-    preference: Option<u32>,
+struct Reply {
+    tags: BTreeMap<u8, Tagged>,
+    wrong: Vec<WrongValue>,
 }
 
-/// All of them, the preferred one first; what makes no sense is in the second part.
-pub fn read(packet: &Packet<'_>) -> (Vec<NextLns>, Vec<WrongValue>) {
-    let (mut drafts, mut wrong) = (BTreeMap::<u8, Draft>::new(), Vec::new());
-    for a in packet.attributes() {
-        let (tag, octets) = a.tagged_octets();
-        let text = || {
-            let text = std::str::from_utf8(octets)
-                .ok()
-                .map(|text| text.trim_end_matches('\0').trim());
-            text.filter(|text| !text.is_empty() && !text.chars().any(char::is_control))
-                .map(str::to_owned)
-                .ok_or(a.wrong("must be text"))
-        };
-        let mut take = || -> Result<(), WrongValue> {
-            match a.kind {
-                attribute::TUNNEL_TYPE => {
-                    let (tag, kind) = a.tagged_u24()?;
-                    drafts.entry(tag).or_default().is_l2tp = Some(kind == TUNNEL_TYPE_L2TP);
-                }
-                attribute::TUNNEL_PREFERENCE => {
-                    let (tag, preference) = a.tagged_u24()?;
-                    drafts.entry(tag).or_default().preference = Some(preference);
-                }
-                attribute::TUNNEL_SERVER_ENDPOINT => {
-                    let address = endpoints::address(&text()?);
-                    let address = address.filter(|address| !address.ip().is_unspecified());
-                    drafts.entry(tag).or_default().next.endpoint =
-                        Some(address.ok_or(a.wrong("must be an address"))?);
-                }
-                attribute::TUNNEL_PASSWORD => {
-                    // As revealed when the reply was verified.
-                    let length = usize::from(a.value.get(3).copied().unwrap_or_default());
-                    let secret = a.value.get(4..4 + length).filter(|secret| !secret.is_empty());
-                    let secret = secret.ok_or(a.wrong("must be hidden with the server's secret"))?;
-                    let tag = a.value[0];
-                    drafts.entry(tag).or_default().next.secret = Some(Secret::new(secret));
-                }
-                attribute::TUNNEL_ASSIGNMENT_ID => drafts.entry(tag).or_default().next.assignment = text()?,
-                attribute::TUNNEL_CLIENT_AUTH_ID => {
-                    drafts.entry(tag).or_default().next.host_name = Some(text()?)
-                }
-                _ => {}
+impl Reply {
+    fn take_standard(&mut self, a: &Attribute<'_>) {
+        let (tag, bytes) = a.tagged_octets();
+        let number = a.tagged_u24().ok().map(|(_, number)| number);
+        match a.kind {
+            attribute::TUNNEL_TYPE => self.take_type(a, tag, number == Some(TUNNEL_TYPE_L2TP)),
+            attribute::TUNNEL_MEDIUM_TYPE => {
+                let is_ip = matches!(number, Some(TUNNEL_MEDIUM_IPV4 | TUNNEL_MEDIUM_IPV6));
+                self.take_medium(a, tag, is_ip);
             }
-            Ok(())
+            attribute::TUNNEL_SERVER_ENDPOINT => self.take_endpoints(a, tag, bytes),
+            attribute::TUNNEL_PASSWORD => {
+                // Decrypted in place when the reply was verified: tag, two zeros, length, password.
+                let length = usize::from(a.value.get(3).copied().unwrap_or_default());
+                self.take_secret(a, tag, a.value.get(4..4 + length), UNREADABLE_PASSWORD);
+            }
+            attribute::TUNNEL_CLIENT_AUTH_ID => self.take_host_name(a, tag, bytes),
+            attribute::TUNNEL_ASSIGNMENT_ID => self.take_assignment(a, tag, bytes),
+            attribute::TUNNEL_PREFERENCE => self.take_preference(a, tag, number),
+            _ => {}
+        }
+    }
+
+    fn take_cisco(&mut self, a: &Attribute<'_>) {
+        let Some((tag, key, value)) = vpdn_pair(a) else {
+            return;
         };
-        wrong.extend(take().err());
+        let word = text(value).unwrap_or_default().to_ascii_lowercase();
+        match key.as_str() {
+            "tunnel-type" => self.take_type(a, tag, word == "l2tp"),
+            "tunnel-medium-type" => self.take_medium(a, tag, matches!(&*word, "ip" | "ipv4" | "ipv6")),
+            "ip-addresses" | "ip-address" => self.take_endpoints(a, tag, value),
+            "l2tp-tunnel-password" => self.take_secret(a, tag, Some(value), "must have a tunnel password"),
+            "tunnel-id" => self.take_host_name(a, tag, value),
+            "tunnel-assignment-id" | "vpdn-group" => self.take_assignment(a, tag, value),
+            "tunnel-preference" => self.take_preference(a, tag, word.parse().ok()),
+            _ => {}
+        }
     }
-    // What has no tag holds for all others (RFC 2868 §3.1).
-    let common = drafts.remove(&0).unwrap_or_default();
-    if drafts.is_empty() {
-        drafts.insert(0, Draft::default());
+
+    fn take_type(&mut self, a: &Attribute<'_>, tag: u8, is_l2tp: bool) {
+        let checked = self.check(a, is_l2tp.then_some(()), NOT_L2TP);
+        self.of(tag).types.push(checked);
     }
-    let mut found: Vec<(u32, NextLns)> = drafts
-        .into_values()
-        .filter_map(|draft| draft.finish(&common))
-        .take(MOST)
-        .collect();
-    found.sort_by_key(|(preference, _)| *preference);
-    (found.into_iter().map(|(_, next)| next).collect(), wrong)
+
+    fn take_medium(&mut self, a: &Attribute<'_>, tag: u8, is_ip: bool) {
+        let checked = self.check(a, is_ip.then_some(()), NOT_IP);
+        self.of(tag).media.push(checked);
+    }
+
+    /// As on a Cisco LAC: commas and spaces separate LNSs that share the load, and `/` starts a group of backups.
+    fn take_endpoints(&mut self, a: &Attribute<'_>, tag: u8, bytes: &[u8]) {
+        let list = self.check(a, text(bytes), NOT_AN_ENDPOINT).unwrap_or_default();
+        let mut endpoints = Vec::new();
+        for (group, members) in (0..=u8::MAX).zip(list.split('/')) {
+            for member in members.split([',', ';', ' ']).filter(|member| !member.is_empty()) {
+                let endpoint = self.check(a, member.parse().ok(), NOT_AN_ENDPOINT);
+                endpoints.extend(endpoint.map(|endpoint| (group, endpoint)));
+            }
+        }
+        self.of(tag).endpoints.push(endpoints);
+    }
+
+    fn take_secret(&mut self, a: &Attribute<'_>, tag: u8, secret: Option<&[u8]>, expected: &'static str) {
+        let secret = secret.filter(|secret| !secret.is_empty()).map(Secret::new);
+        let checked = self.check(a, secret, expected);
+        self.of(tag).secrets.push(checked);
+    }
+
+    fn take_host_name(&mut self, a: &Attribute<'_>, tag: u8, bytes: &[u8]) {
+        let checked = self.check(a, text(bytes).map(str::to_owned), "must be text");
+        self.of(tag).host_names.push(checked);
+    }
+
+    fn take_assignment(&mut self, a: &Attribute<'_>, tag: u8, bytes: &[u8]) {
+        // RFC 2868 §3.7 allows any bytes, and only equality matters.
+        let name = text(bytes).map_or_else(|| bytes.escape_ascii().to_string(), str::to_owned);
+        let checked = self.check(a, Some(name).filter(|name| !name.is_empty()), "must not be empty");
+        self.of(tag).assignments.extend(checked.map(Some));
+    }
+
+    fn take_preference(&mut self, a: &Attribute<'_>, tag: u8, preference: Option<u32>) {
+        let checked = self.check(a, preference, "must be a number");
+        self.of(tag).preferences.extend(checked);
+    }
+
+    fn of(&mut self, tag: u8) -> &mut Tagged {
+        self.tags.entry(tag).or_default()
+    }
+
+    /// Notes the attribute as wrong if there is no value.
+    fn check<T>(&mut self, a: &Attribute<'_>, value: Option<T>, expected: &'static str) -> Option<T> {
+        let wrong = a.wrong(expected);
+        if value.is_none() && !self.wrong.contains(&wrong) {
+            self.wrong.push(wrong);
+        }
+        value
+    }
+
+    fn finish(mut self) -> (Vec<NextLns>, Vec<WrongValue>) {
+        let defaults = self.tags.remove(&UNTAGGED).unwrap_or_default();
+        // Untagged endpoints are tunnels of their own, unless a tag describes how to dial them.
+        let takes_endpoints = |tagged: &Tagged| tagged.endpoints.is_empty() && !tagged.types.contains(&None);
+        let untagged = (!self.tags.values().any(takes_endpoints)).then_some(&defaults);
+        let tunnels = self.tags.values().chain(untagged);
+        let mut all: Vec<NextLns> = tunnels.flat_map(|tagged| tagged.lnss(&defaults)).collect();
+        all.sort_by_key(|next| next.priority);
+        let mut found: Vec<NextLns> = Vec::new();
+        for next in all {
+            if found.len() == LNS_MAX {
+                self.note_endpoint("names more than 32 LNSs; the least preferred ones are not used");
+                break;
+            }
+            if !found.iter().any(|known| known.is_same_tunnel(&next)) {
+                found.push(next);
+            }
+        }
+        let asks_for_a_tunnel = !self.tags.is_empty() || !defaults.is_empty();
+        if found.is_empty() && self.wrong.is_empty() && asks_for_a_tunnel {
+            self.note_endpoint("is missing, and so is vpdn:ip-addresses: the reply names no LNS");
+        }
+        (found, self.wrong)
+    }
+
+    fn note_endpoint(&mut self, expected: &'static str) {
+        let a = Attribute::new(attribute::TUNNEL_SERVER_ENDPOINT, &[]);
+        self.wrong.push(a.wrong(expected));
+    }
 }
 
-impl Draft {
-    fn finish(self, common: &Self) -> Option<(u32, NextLns)> {
-        let (own, all) = (self.next, &common.next);
-        let is_l2tp = self.is_l2tp.or(common.is_l2tp)?;
-        let next = NextLns {
-            endpoint: Some(own.endpoint.or(all.endpoint)?),
-            secret: own.secret.or_else(|| all.secret.clone()),
-            assignment: Some(own.assignment)
-                .filter(|id| !id.is_empty())
-                .unwrap_or_else(|| all.assignment.clone()),
-            host_name: own.host_name.or_else(|| all.host_name.clone()),
-        };
-        let preference = self.preference.or(common.preference).unwrap_or_default();
-        is_l2tp.then_some((preference, next))
+impl Tagged {
+    fn is_empty(&self) -> bool {
+        let instances = [
+            self.types.len(),
+            self.media.len(),
+            self.endpoints.len(),
+            self.secrets.len(),
+            self.host_names.len(),
+            self.assignments.len(),
+            self.preferences.len(),
+        ];
+        instances == [0; 7]
     }
+
+    fn lnss(&self, defaults: &Self) -> Vec<NextLns> {
+        let lists = own_or(&self.endpoints, &defaults.endpoints);
+        let of_list = |(index, list): (usize, &Vec<(u8, Endpoint)>)| {
+            let place = (index, lists.len());
+            usable(own_or(&self.types, &defaults.types), place)?;
+            usable(own_or(&self.media, &defaults.media), place)?;
+            let secret = usable(own_or(&self.secrets, &defaults.secrets), place)?;
+            let host_name = usable(own_or(&self.host_names, &defaults.host_names), place)?;
+            let assignment = usable(own_or(&self.assignments, &defaults.assignments), place)?;
+            let preference = instance(own_or(&self.preferences, &defaults.preferences), place);
+            let lnss = list.iter().map(|(group, endpoint)| NextLns {
+                endpoint: endpoint.clone(),
+                priority: Priority {
+                    preference: preference.copied().unwrap_or(u32::MAX),
+                    group: *group,
+                },
+                secret: secret.clone(),
+                assignment: assignment.clone().unwrap_or_default(),
+                host_name: host_name.clone(),
+            });
+            Some(lnss.collect::<Vec<_>>())
+        };
+        lists.iter().enumerate().filter_map(of_list).flatten().collect()
+    }
+}
+
+fn own_or<'a, T>(own: &'a [T], defaults: &'a [T]) -> &'a [T] {
+    if own.is_empty() { defaults } else { own }
+}
+
+/// The instance that belongs to endpoint attribute `index` of `count`. Servers that send no tags repeat all attributes for each LNS, so
+/// equally many instances pair up by position. Otherwise the first one applies to all.
+fn instance<T>(instances: &[T], (index, count): (usize, usize)) -> Option<&T> {
+    instances.get(if instances.len() == count { index } else { 0 })
+}
+
+/// `None` if the instance is unusable, `Some(None)` if there is none.
+fn usable<T: Clone>(instances: &[Option<T>], place: (usize, usize)) -> Option<Option<T>> {
+    instance(instances, place).map_or(Some(None), |found| found.clone().map(Some))
+}
+
+/// Without the zeros and white space that servers and databases append.
+fn text(bytes: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(bytes).ok()?.trim_end_matches('\0').trim();
+    Some(text).filter(|text| !text.is_empty() && !text.chars().any(char::is_control))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::authenticator::{hide_tunnel_password, reveal_tunnel_passwords};
-    use super::super::{Builder, Code};
-    use super::*;
-
-    const SECRET: &[u8] = b"radius";
-    const REQUEST: [u8; 16] = [7; 16];
-
-    fn read_built(build: impl FnOnce(&mut Builder)) -> (Vec<NextLns>, Vec<WrongValue>) {
-        let mut reply = Builder::new(Code::ACCESS_ACCEPT, 1);
-        build(&mut reply);
-        let octets = reply.finish_reply(SECRET, &REQUEST).expect("it fits");
-        let packet = Packet::parse(&octets).expect("it is whole");
-        let octets = reveal_tunnel_passwords(&packet, SECRET, &REQUEST);
-        read(&Packet::parse(&octets).expect("as long as before"))
-    }
-
-    #[test]
-    fn the_attributes_of_a_tag_are_one_lns_and_the_lower_preference_comes_first() {
-        let password = hide_tunnel_password(b"hunter2", [1, 2], SECRET, &REQUEST).expect("short");
-        let (next, wrong) = read_built(|reply| {
-            reply
-                .tagged_u24(attribute::TUNNEL_TYPE, 0, 3)
-                .tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, b"192.0.2.1")
-                .tagged_u24(attribute::TUNNEL_PREFERENCE, 1, 20)
-                .tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 2, b"2001:db8::2")
-                .tagged_u24(attribute::TUNNEL_PREFERENCE, 2, 10)
-                .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, 2, b"gold")
-                .tagged_octets(attribute::TUNNEL_CLIENT_AUTH_ID, 2, b"wholesale")
-                .tagged_octets(attribute::TUNNEL_PASSWORD, 2, &password);
-        });
-        assert_eq!(wrong, []);
-        let endpoints: Vec<_> = next
-            .iter()
-            .filter_map(|next| next.endpoint)
-            .map(|at| at.to_string())
-            .collect();
-        assert_eq!(endpoints, ["[2001:db8::2]:1701", "192.0.2.1:1701"]);
-        assert_eq!(next[0].secret, Some(Secret::new("hunter2")));
-        assert_eq!(
-            (next[0].assignment.as_str(), next[0].host_name.as_deref()),
-            ("gold", Some("wholesale"))
-        );
-        assert_eq!(next[1].secret, None);
-    }
-
-    #[test]
-    fn a_vlan_is_no_tunnel_and_nonsense_is_named() {
-        let (next, _) = read_built(|reply| {
-            reply.tagged_u24(attribute::TUNNEL_TYPE, 0, 13).tagged_octets(
-                attribute::TUNNEL_PRIVATE_GROUP_ID,
-                0,
-                b"42",
-            );
-        });
-        assert_eq!(next, []);
-        let (next, wrong) = read_built(|reply| {
-            reply
-                .tagged_u24(attribute::TUNNEL_TYPE, 1, 3)
-                .tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, b"lns.example")
-                .tagged_octets(attribute::TUNNEL_PASSWORD, 1, b"in the clear");
-        });
-        assert_eq!((next.len(), wrong.len()), (0, 2));
-    }
-}
+mod tests;

@@ -1,0 +1,157 @@
+//! Where another LNS is, as an operator or a RADIUS server writes it: an address or a DNS name, with an optional port. Pure.
+
+use std::fmt::{self, Debug, Display};
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
+use std::sync::Arc;
+
+use holdfast_protocol::iana::UDP_PORT;
+
+/// Bytes of a DNS name (RFC 1035 §2.3.4).
+const NAME_MAX: usize = 253;
+
+/// An LNS that can be dialled.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Endpoint {
+    /// Needs no DNS.
+    Address(SocketAddr),
+    /// Resolved when a tunnel is needed.
+    Name {
+        /// In lower case.
+        host: Arc<str>,
+        /// The UDP port at each of its addresses.
+        port: u16,
+    },
+}
+
+/// Why a text is not an [`Endpoint`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BadEndpoint {
+    /// It is neither an address nor a DNS name.
+    Syntax,
+    /// The address or the port cannot be the destination of a tunnel.
+    NoDestination,
+}
+
+impl Endpoint {
+    /// `None` for a DNS name.
+    pub fn address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Address(address) => Some(*address),
+            Self::Name { .. } => None,
+        }
+    }
+
+    /// `None` for an address.
+    pub fn host(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Address(_) => None,
+            Self::Name { host, .. } => Some(host),
+        }
+    }
+
+    /// The port that the SCCRQ is sent to.
+    pub fn port(&self) -> u16 {
+        match self {
+            Self::Address(address) => address.port(),
+            Self::Name { port, .. } => *port,
+        }
+    }
+}
+
+impl FromStr for Endpoint {
+    type Err = BadEndpoint;
+
+    fn from_str(text: &str) -> Result<Self, BadEndpoint> {
+        let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let without_port = bare.unwrap_or(text).parse();
+        let without_port = without_port.map(|ip: IpAddr| SocketAddr::new(ip, UDP_PORT));
+        let endpoint = match without_port.or_else(|_| text.parse()) {
+            Ok(address) if is_unicast(address.ip()) => Self::Address(address),
+            Ok(_) => return Err(BadEndpoint::NoDestination),
+            Err(_) => name(text).ok_or(BadEndpoint::Syntax)?,
+        };
+        match endpoint.port() {
+            0 => Err(BadEndpoint::NoDestination),
+            _ => Ok(endpoint),
+        }
+    }
+}
+
+impl Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => Display::fmt(address, f),
+            Self::Name { host, port } => write!(f, "{host}:{port}"),
+        }
+    }
+}
+
+/// The same as [`Display`]: members compare digests of this text, and earlier releases print a plain address this way.
+impl Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Display::fmt(self, f)
+    }
+}
+
+/// Whether a tunnel can lead to this address.
+pub fn is_unicast(ip: IpAddr) -> bool {
+    !ip.is_unspecified() && !ip.is_multicast() && ip != IpAddr::from([255; 4])
+}
+
+/// Labels of letters, digits, `-` and `_`. The last label needs a letter, or the text is a mistyped address.
+pub fn is_host_name(text: &str) -> bool {
+    let mut labels = text.strip_suffix('.').unwrap_or(text).split('.');
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+            && label
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+    };
+    text.len() <= NAME_MAX
+        && labels.clone().all(is_label)
+        && labels
+            .next_back()
+            .is_some_and(|last| last.contains(|c: char| c.is_ascii_alphabetic()))
+}
+
+fn name(text: &str) -> Option<Endpoint> {
+    let (host, port) = match text.split_once(':') {
+        Some((host, port)) => (host, port.parse().ok()?),
+        None => (text, UDP_PORT),
+    };
+    is_host_name(host).then(|| Endpoint::Name {
+        host: host.to_ascii_lowercase().into(),
+        port,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_and_names_with_and_without_a_port() {
+        for (text, expected) in [
+            ("192.0.2.1", Ok("192.0.2.1:1701")),
+            ("192.0.2.1:1702", Ok("192.0.2.1:1702")),
+            ("2001:db8::1", Ok("[2001:db8::1]:1701")),
+            ("[2001:db8::1]", Ok("[2001:db8::1]:1701")),
+            ("[2001:db8::1]:1702", Ok("[2001:db8::1]:1702")),
+            ("LNS.Example", Ok("lns.example:1701")),
+            ("lns.example.:1702", Ok("lns.example.:1702")),
+            ("192.0.2.300", Err(BadEndpoint::Syntax)),
+            ("lns example", Err(BadEndpoint::Syntax)),
+            ("lns.example:70000", Err(BadEndpoint::Syntax)),
+            ("", Err(BadEndpoint::Syntax)),
+            ("0.0.0.0", Err(BadEndpoint::NoDestination)),
+            ("224.0.0.1", Err(BadEndpoint::NoDestination)),
+            ("lns.example:0", Err(BadEndpoint::NoDestination)),
+        ] {
+            let parsed = text.parse::<Endpoint>().map(|endpoint| endpoint.to_string());
+            assert_eq!(parsed, expected.map(str::to_owned), "{text}");
+        }
+    }
+}
