@@ -29,7 +29,7 @@ const NO_INTERFACE: u32 = i32::MAX as u32;
 /// Why nobody watches.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchError {
-    /// Another process has the name of the line.
+    /// Root or this user runs a watch for the device already.
     #[error(
         "TUN device {device} has a watch already: another process of this network namespace listens as @{}. One is enough; \
          \"ss -xlp\" shows which it is, to be ended first if this one is to take its place",
@@ -58,7 +58,9 @@ struct Beside {
     device: String,
     listener: Listener,
     server: Option<FromServer>,
-    /// Whether that one has been announced.
+    /// A connection that has sent no heartbeat yet. It may be a second watch that only checks whether this one exists.
+    newcomer: Option<FromServer>,
+    /// Whether the server has been announced.
     greeted: bool,
     /// A stranger has connected: said once.
     refused: bool,
@@ -94,6 +96,7 @@ pub fn run(device: &str) -> Result<(), WatchError> {
         device: device.to_owned(),
         listener,
         server: None,
+        newcomer: None,
         greeted: false,
         refused: false,
         watch: Watch::new(Patience::BESIDE_BIRD, now),
@@ -132,6 +135,7 @@ impl Beside {
             // What has arrived comes before the time that has passed.
             self.accept();
             self.hear();
+            self.hear_newcomer();
             self.watch.handle_timeout(clock::since_boot());
             match self.watch.poll_output() {
                 Some(Action::LinkDown) => self.set_link_down(),
@@ -147,11 +151,8 @@ impl Beside {
             PollFd::new(signals.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.listener.as_fd(), PollFlags::POLLIN),
         ];
-        fds.extend(
-            self.server
-                .as_ref()
-                .map(|server| PollFd::new(server.as_fd(), PollFlags::POLLIN)),
-        );
+        let servers = self.server.iter().chain(&self.newcomer);
+        fds.extend(servers.map(|server| PollFd::new(server.as_fd(), PollFlags::POLLIN)));
         match poll(&mut fds, until(self.watch.poll_timeout())) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(failed("poll")(error)),
@@ -161,11 +162,10 @@ impl Beside {
     /// One at a time, so that strangers who connect again and again keep nobody from being heard.
     fn accept(&mut self) {
         match self.listener.accept() {
-            // A server connects again only when its last line is closed, or its last process has ended.
-            Some(Ok(server)) => {
-                self.hear();
-                self.server = Some(server);
-                self.greeted = false;
+            // A server whose connection is dropped here connects again with its next heartbeat.
+            Some(Ok(newcomer)) => {
+                self.hear_newcomer();
+                self.newcomer = Some(newcomer);
             }
             Some(Err(uid)) if !self.refused => {
                 self.refused = true;
@@ -182,12 +182,7 @@ impl Beside {
         while let Some(server) = &self.server {
             match server.hear() {
                 None => return,
-                Some(Word::Beat(interface)) => {
-                    self.interface = interface;
-                    self.heard = clock::since_boot();
-                    self.watch.handle_beat(self.heard);
-                    self.greet();
-                }
+                Some(Word::Beat(interface)) => self.handle_beat(interface),
                 Some(Word::Farewell) => {
                     // Its device is gone with it, and there is nothing to say.
                     self.watch.handle_farewell();
@@ -196,6 +191,26 @@ impl Beside {
                 }
             }
         }
+    }
+
+    /// A server connects again only when its last connection is closed or its last process has ended, so its first heartbeat replaces the old one.
+    fn hear_newcomer(&mut self) {
+        match self.newcomer.as_ref().and_then(FromServer::hear) {
+            None => {}
+            Some(Word::Farewell) => self.newcomer = None,
+            Some(Word::Beat(interface)) => {
+                self.hear();
+                (self.server, self.greeted) = (self.newcomer.take(), false);
+                self.handle_beat(interface);
+            }
+        }
+    }
+
+    fn handle_beat(&mut self, interface: u32) {
+        self.interface = interface;
+        self.heard = clock::since_boot();
+        self.watch.handle_beat(self.heard);
+        self.greet();
     }
 
     /// Says whom we hear, and that we hear him again.

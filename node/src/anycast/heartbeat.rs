@@ -38,7 +38,7 @@ impl Heartbeat {
         let stop = Arc::new(AtomicBool::new(false));
         let mut beating = Beating {
             leash,
-            watch: ToWatch::new(&device.to_string_lossy())?,
+            watch: ToWatch::new(&device.to_string_lossy()),
             link,
             pulses,
             restored: restored.clone(),

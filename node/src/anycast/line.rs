@@ -6,22 +6,26 @@
 
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::thread::JoinHandle;
 
-use nix::unistd::geteuid;
-use socket2::{SockAddr, Socket};
+use socket2::Socket;
 
 use super::parent::{FAREWELL, LINK_IS_DOWN};
-use crate::io::local::{self, is_trusted, peer};
+use crate::io::local::{self, Search, is_ours, peer};
 
-/// Servers that wait to be heard; there is one at a time.
-const BACKLOG: i32 = 4;
+/// Heartbeats between two searches for a watch that could not take its plain name: one second.
+const BEATS_PER_SEARCH: u32 = 10;
 
 /// The server's end.
 #[derive(Debug)]
 pub struct ToWatch {
-    address: SockAddr,
+    name: String,
     socket: Option<Socket>,
-    /// A stranger listens: said once.
+    /// A search takes longer the more sockets other users open, and a late heartbeat takes the node off the network. So it has its own thread.
+    search: Option<JoinHandle<Search>>,
+    /// Heartbeats until the next search.
+    search_in: u32,
+    /// Another user's listener has been logged.
     refused: bool,
 }
 
@@ -55,21 +59,22 @@ pub fn name(device: &str) -> String {
 
 impl ToWatch {
     /// For the server with this TUN device. Connects when there is something to say.
-    ///
-    /// # Errors
-    /// The name is too long, which that of a device is not.
-    pub fn new(device: &str) -> io::Result<Self> {
-        Ok(Self {
-            address: address(device)?,
+    pub fn new(device: &str) -> Self {
+        Self {
+            name: name(device),
             socket: None,
+            search: None,
+            search_in: 0,
             refused: false,
-        })
+        }
     }
 
     /// All is well with us and with the interface of this index. Never blocks.
     pub fn beat(&mut self, interface: u32) {
+        // Taken even while connected, so that a connection which is not needed is closed.
+        let found = self.finish_search();
         if self.socket.is_none() {
-            self.socket = self.connect().ok().flatten();
+            self.socket = found.or_else(|| self.connect());
         }
         self.say(interface);
     }
@@ -106,37 +111,47 @@ impl ToWatch {
         }
     }
 
-    /// `None` if a stranger listens.
-    fn connect(&mut self) -> io::Result<Option<Socket>> {
-        let socket = open()?;
-        // At once or not at all: a watch that does not accept has its backlog full.
-        socket.connect(&self.address)?;
-        let (uid, _) = peer(&socket)?;
-        if is_trusted(uid, geteuid().as_raw()) {
-            self.refused = false;
-            return Ok(Some(socket));
+    /// Tries the plain name, unless a search is running: a watch of an earlier release takes a second connection for a new server.
+    fn connect(&mut self) -> Option<Socket> {
+        if self.search.is_some() {
+            return None;
         }
-        if !self.refused {
-            self.refused = true;
-            tracing::warn!(
-                uid,
-                "a watch beside BIRD gets no beats, as it is neither root's nor our own user's: run it as the server's user"
-            );
+        let socket = local::find_at_once(&self.name);
+        self.search_in = self.search_in.saturating_sub(1);
+        if socket.is_none() && self.search_in == 0 {
+            self.search_in = BEATS_PER_SEARCH;
+            let (name, thread) = (self.name.clone(), std::thread::Builder::new());
+            let search = move || local::find(&name, is_ours);
+            // If no thread can be started now, the next search tries again.
+            self.search = thread.name("find-watch".into()).spawn(search).ok();
         }
-        Ok(None)
+        socket
+    }
+
+    fn finish_search(&mut self) -> Option<Socket> {
+        let search = self.search.take_if(|search| search.is_finished())?.join().ok()?;
+        match (&search.found, search.other_users.first()) {
+            (None, Some(uid)) if !self.refused => {
+                self.refused = true;
+                tracing::warn!(
+                    uid,
+                    "a process of another user listens under the watch's name and is ignored: if it is the watch, run it as the server's user"
+                );
+            }
+            (Some(_), _) => self.refused = false,
+            (None, _) => {}
+        }
+        search.found
     }
 }
 
 impl Listener {
-    /// Takes the name of the line for this TUN device.
+    /// Listens for the server with this TUN device.
     ///
     /// # Errors
-    /// `AddrInUse` when another watch has it.
+    /// `AddrInUse` when root or this user has such a watch already.
     pub fn open(device: &str) -> io::Result<Self> {
-        let socket = open()?;
-        socket.bind(&address(device)?)?;
-        socket.listen(BACKLOG)?;
-        Ok(Self { socket })
+        local::listen(&name(device)).map(|socket| Self { socket })
     }
 
     /// The next server that has connected; `Err` has the user of a stranger, who is sent away.
@@ -144,7 +159,7 @@ impl Listener {
         let (socket, _) = self.socket.accept().ok()?;
         socket.set_nonblocking(true).ok()?;
         let (uid, pid) = peer(&socket).ok()?;
-        Some(if is_trusted(uid, geteuid().as_raw()) {
+        Some(if is_ours(uid) {
             Ok(FromServer { socket, pid })
         } else {
             Err(uid)
@@ -186,16 +201,6 @@ impl AsFd for FromServer {
     }
 }
 
-fn open() -> io::Result<Socket> {
-    let socket = local::open()?;
-    socket.set_nonblocking(true)?;
-    Ok(socket)
-}
-
-fn address(device: &str) -> io::Result<SockAddr> {
-    local::address(&name(device))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -210,17 +215,34 @@ mod tests {
         server.expect("it is our own user's")
     }
 
+    /// Sends heartbeats until one has arrived; a search may take some.
+    fn connected(server: &mut ToWatch, listener: &Listener) -> FromServer {
+        for _ in 0..60_000 {
+            server.beat(7);
+            if server.socket.is_some() {
+                return accepted(listener);
+            }
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        panic!("the server does not find the watch");
+    }
+
     #[test]
-    fn only_root_and_the_own_user_are_trusted() {
-        assert!(is_trusted(0, 1000) && is_trusted(1000, 1000) && is_trusted(0, 0));
-        assert!(!is_trusted(1001, 1000) && !is_trusted(1000, 0));
+    fn a_watch_whose_name_is_taken_is_found() {
+        let device = device("squatted");
+        let taken = local::open().expect("a socket");
+        let address = local::address(&name(&device)).expect("a name");
+        taken.bind(&address).expect("the name is free");
+        let listener = Listener::open(&device).expect("it uses another name");
+        let watch = connected(&mut ToWatch::new(&device), &listener);
+        assert_eq!(watch.hear(), Some(Word::Beat(7)));
     }
 
     #[test]
     fn beats_go_one_way_and_the_news_the_other() {
         let device = device("news");
         let listener = Listener::open(&device).expect("the name is free");
-        let mut server = ToWatch::new(&device).expect("a name");
+        let mut server = ToWatch::new(&device);
         assert!(listener.accept().is_none());
         server.beat(7);
         server.beat(8);
@@ -243,13 +265,12 @@ mod tests {
     #[test]
     fn either_end_may_come_first_and_again() {
         let device = device("again");
-        let mut server = ToWatch::new(&device).expect("a name");
+        let mut server = ToWatch::new(&device);
         server.beat(7);
         assert!(!server.link_was_set_down(), "nobody listens");
         for _ in 0..2 {
             let listener = Listener::open(&device).expect("the name is free again");
-            server.beat(7);
-            let watch = accepted(&listener);
+            let watch = connected(&mut server, &listener);
             // Its last words are heard although it ends with a beat unread.
             watch.tell_link_is_down();
             drop((watch, listener));
@@ -262,11 +283,11 @@ mod tests {
     fn a_watch_that_does_not_read_stops_nobody() {
         let device = device("deaf");
         let listener = Listener::open(&device).expect("the name is free");
-        let mut server = ToWatch::new(&device).expect("a name");
+        let mut server = ToWatch::new(&device);
         for _ in 0..10_000 {
             server.beat(7);
         }
-        let mut others: Vec<_> = (0..100).map(|_| ToWatch::new(&device).expect("a name")).collect();
+        let mut others: Vec<_> = (0..100).map(|_| ToWatch::new(&device)).collect();
         others.iter_mut().for_each(|other| other.beat(7));
         drop(listener);
     }

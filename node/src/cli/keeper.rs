@@ -37,6 +37,11 @@ fn failure(error: io::Error) -> CliError {
         io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof => {
             "the keeper has hung up: it listens to root and to its own user alone".to_owned()
         }
+        io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {
+            format!(
+                "this user has no keeper: {error}. If that process is the keeper, run this command as its user"
+            )
+        }
         _ => format!("the keeper: {error}"),
     })
 }

@@ -1,7 +1,10 @@
 //! Unix sockets between our own processes. Their names are abstract, so they belong to the network namespace, as interfaces do: two containers of
 //! a pod share them without a folder in common. Messages keep their bounds (`SOCK_SEQPACKET`).
 //!
-//! An abstract name has no owner and no mode, so each end asks the kernel who the other is.
+//! An abstract name has no owner and no mode, so each end asks the kernel who the other is. [`listen`] and [`find`] work even when
+//! another user has bound the name.
+
+mod name;
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -9,7 +12,10 @@ use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 
 use nix::sys::socket::sockopt::PeerCredentials;
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, getsockopt, recvmsg, sendmsg};
+use nix::unistd::geteuid;
 use socket2::{Domain, SockAddr, Socket, Type};
+
+pub use self::name::{Search, find, find_at_once, listen};
 
 /// Octets of the words that go with a descriptor.
 const WORDS_MAX: usize = 256;
@@ -30,8 +36,12 @@ pub fn peer(socket: &Socket) -> io::Result<(u32, i32)> {
     Ok((peer.uid(), peer.pid()))
 }
 
-/// Whether a user may be at the other end.
-pub fn is_trusted(uid: u32, own: u32) -> bool {
+/// Whether a process of this user may be at the other end: root and this process's own user may.
+pub fn is_ours(uid: u32) -> bool {
+    is_trusted(uid, geteuid().as_raw())
+}
+
+fn is_trusted(uid: u32, own: u32) -> bool {
     uid == 0 || uid == own
 }
 
@@ -82,5 +92,16 @@ fn again_after_signals(mut call: impl FnMut() -> nix::Result<usize>) -> io::Resu
             Err(nix::errno::Errno::EINTR) => {}
             outcome => return Ok(outcome?),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_root_and_the_own_user_are_trusted() {
+        assert!(is_trusted(0, 1000) && is_trusted(1000, 1000) && is_trusted(0, 0));
+        assert!(!is_trusted(1001, 1000) && !is_trusted(1000, 0));
     }
 }

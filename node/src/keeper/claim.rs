@@ -36,7 +36,12 @@ pub struct Claim {
 impl Call {
     /// To the keeper, if there is one.
     pub fn place() -> Self {
-        Self(Line::connect(NAME).ok())
+        let line = Line::connect_to_end(NAME).inspect_err(|error| {
+            if error.kind() != io::ErrorKind::ConnectionRefused {
+                tracing::warn!("keeper: {error}; \"ss -xlp\" shows the process");
+            }
+        });
+        Self(line.ok())
     }
 
     /// For whoever has the data folder now, before other members hear how far his table is. `lingers`: he has a use for a keeper.

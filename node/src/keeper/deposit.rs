@@ -271,14 +271,15 @@ impl State {
 }
 
 fn find_keeper() -> io::Result<Line> {
-    let line = match Line::connect(NAME) {
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            process::spawn()?;
-            Line::connect(NAME)
-        }
-        connected => connected,
-    }?;
-    line.check_user().map(|()| line)
+    Line::connect(NAME).or_else(|missing| {
+        process::spawn().map_err(|error| match missing.kind() {
+            io::ErrorKind::PermissionDenied => io::Error::other(format!(
+                "{error} ({missing}: a keeper must run as the node's user)"
+            )),
+            _ => error,
+        })?;
+        Line::connect(NAME)
+    })
 }
 
 impl std::fmt::Display for Prospect {

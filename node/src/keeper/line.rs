@@ -9,14 +9,14 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::unistd::geteuid;
+use nix::unistd::{User, geteuid};
 use socket2::Socket;
 
 use super::kept::Kept;
-use crate::io::local;
+use crate::io::local::{self, Search};
 
 /// There is one keeper a network namespace.
 pub const NAME: &str = "holdfast-keeper";
@@ -28,8 +28,13 @@ pub const DONE: &str = "done";
 pub const ATTENDED: &str = "attended";
 pub const TAKEN: &str = "taken";
 
-/// How long an answer may take: a keeper may be writing counters to disk.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The user of the package's units.
+const SERVICE_USER: &str = "holdfast";
+
+/// How long a request and its whole answer may take: a keeper may be writing counters to disk.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Descriptors in one request or answer. A node has one for each shard and listen address, one for each NIC, and a few more.
+const DESCRIPTORS_MAX: usize = 16_384;
 
 /// Either end.
 #[derive(Debug)]
@@ -39,32 +44,58 @@ pub struct Line {
     arrived: Kept,
     /// Whether the other end has said a word.
     pub has_spoken: bool,
+    /// See [`TIMEOUT`].
+    pub timeout: Duration,
 }
 
 impl Line {
-    /// To the keeper of this name.
+    /// Connects to the keeper of this name that runs as root or as this user.
     ///
     /// # Errors
-    /// `ConnectionRefused` when there is none.
+    /// `ConnectionRefused` if there is none; `PermissionDenied` if there is none and a process of another user listens under the name.
     pub fn connect(name: &str) -> io::Result<Self> {
-        let line = Self::over(local::open()?)?;
-        line.socket.connect(&local::address(name)?).map(|()| line)
+        Self::of(local::find(name, local::is_ours))
+    }
+
+    /// Like [`Self::connect`], but root also reaches the packaged service's keeper, in order to end it.
+    pub fn connect_to_end(name: &str) -> io::Result<Self> {
+        let search = local::find(name, local::is_ours);
+        if search.found.is_none()
+            && !search.other_users.is_empty()
+            && geteuid().is_root()
+            && let Ok(Some(service)) = User::from_name(SERVICE_USER)
+            && search.other_users.contains(&service.uid.as_raw())
+        {
+            return Self::of(local::find(name, |uid| uid == service.uid.as_raw()));
+        }
+        Self::of(search)
+    }
+
+    fn of(search: Search) -> io::Result<Self> {
+        match (search.found, search.other_users.first()) {
+            (Some(socket), _) => Self::over(socket),
+            (None, None) => Err(io::ErrorKind::ConnectionRefused.into()),
+            (None, Some(uid)) => Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                format!("a process of user {uid} listens under the keeper's name and is ignored"),
+            )),
+        }
     }
 
     pub fn over(socket: Socket) -> io::Result<Self> {
-        socket.set_read_timeout(Some(PATIENCE))?;
-        socket.set_write_timeout(Some(PATIENCE))?;
+        socket.set_nonblocking(false)?;
         Ok(Self {
             socket,
             arrived: Kept::default(),
             has_spoken: false,
+            timeout: TIMEOUT,
         })
     }
 
-    /// A stranger gets no descriptors, since he could read subscribers' packets by them, and his are not used.
+    /// Another user must not get our descriptors, which give access to subscribers' packets, and we must not use that user's.
     pub fn check_user(&self) -> io::Result<()> {
         match local::peer(&self.socket)? {
-            (uid, _) if local::is_trusted(uid, geteuid().as_raw()) => Ok(()),
+            (uid, _) if local::is_ours(uid) => Ok(()),
             (uid, _) => Err(io::Error::other(format!(
                 "the keeper runs as user {uid}, and the node has to as well"
             ))),
@@ -72,28 +103,38 @@ impl Line {
     }
 
     pub fn say(&self, word: &str, kept: &Kept) -> io::Result<()> {
-        for (label, descriptor) in &kept.0 {
-            local::send(&self.socket, label, Some(descriptor))?;
+        let deadline = Instant::now() + self.timeout;
+        let descriptors = kept.0.iter().map(|(label, file)| (label.as_str(), Some(&**file)));
+        for (words, descriptor) in descriptors.chain([(word, None)]) {
+            self.socket.set_write_timeout(Some(time_left(deadline)?))?;
+            local::send(&self.socket, words, descriptor).map_err(as_timeout)?;
         }
-        local::send(&self.socket, word, None)
+        Ok(())
     }
 
-    /// Takes one message. `None`: the word is yet to come.
+    /// Takes one message, which [`Self::has_news`] has announced. `None`: the word is yet to come.
     pub fn hear(&mut self) -> io::Result<Option<(String, Kept)>> {
         let (words, descriptor) = local::receive(&self.socket)?;
         let Some(descriptor) = descriptor else {
             self.has_spoken = true;
             return Ok(Some((words, std::mem::take(&mut self.arrived))));
         };
+        if self.arrived.0.len() >= DESCRIPTORS_MAX {
+            return Err(io::Error::other(format!(
+                "it sent more than {DESCRIPTORS_MAX} descriptors"
+            )));
+        }
         self.arrived.add(words, descriptor);
         Ok(None)
     }
 
-    /// Says it, and waits for the answer.
+    /// Sends a request and waits for the answer.
     pub fn ask(&mut self, word: &str, kept: &Kept) -> io::Result<(String, Kept)> {
+        let deadline = Instant::now() + self.timeout;
         self.say(word, kept)?;
         loop {
-            if let Some(answer) = self.hear()? {
+            self.socket.set_read_timeout(Some(time_left(deadline)?))?;
+            if let Some(answer) = self.hear().map_err(as_timeout)? {
                 return Ok(answer);
             }
         }
@@ -110,6 +151,23 @@ impl Line {
             &mut [PollFd::new(self.as_fd(), PollFlags::POLLIN)],
             PollTimeout::ZERO,
         ) == Ok(1)
+    }
+}
+
+/// At least a millisecond, because a socket timeout of zero means no timeout.
+fn time_left(deadline: Instant) -> io::Result<Duration> {
+    let left = deadline.saturating_duration_since(Instant::now());
+    match left.as_millis() {
+        0 => Err(io::ErrorKind::TimedOut.into()),
+        _ => Ok(left),
+    }
+}
+
+/// The kernel reports a socket timeout as EAGAIN, whose text would mislead.
+fn as_timeout(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
+        _ => error,
     }
 }
 

@@ -57,7 +57,7 @@ pub fn run(is_spawned: bool) -> io::Result<()> {
 /// # Errors
 /// The node runs, or the keeper does not answer.
 pub fn end() -> io::Result<bool> {
-    let mut line = match Line::connect(NAME) {
+    let mut line = match Line::connect_to_end(NAME) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(false),
         line => line?,
     };
@@ -107,12 +107,8 @@ pub(super) struct Keeper {
 
 impl Keeper {
     pub(super) fn listen(name: &str) -> io::Result<Self> {
-        let listener = local::open()?;
-        listener.bind(&local::address(name)?)?;
-        listener.listen(LINES_MAX as i32)?;
-        listener.set_nonblocking(true)?;
         Ok(Self {
-            listener,
+            listener: local::listen(name)?,
             lines: Vec::new(),
             turned_away: 0,
             kept: Kept::default(),

@@ -167,3 +167,19 @@ fn another_node_half_a_deposit_and_nonsense_change_nothing() {
     assert_eq!(shown.0.len(), bed.kept.0.len() + 1);
     assert!(shown.is_of(bed.kept.one(LOCK).unwrap()));
 }
+
+#[test]
+fn an_answer_that_never_ends_times_out_as_a_whole() {
+    let name = format!("holdfast-test-{}", rand::random::<u64>());
+    let listener = local::listen(&name).unwrap();
+    let mut line = Line::connect(&name).unwrap();
+    line.timeout = Duration::from_millis(200);
+    let (keeper, file) = (listener.accept().unwrap().0, tempfile::tempfile().unwrap());
+    std::thread::spawn(move || {
+        while local::send(&keeper, "more", Some(&file)).is_ok() {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    });
+    let error = line.ask(SHOW, &Kept::default()).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
+}
