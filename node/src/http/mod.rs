@@ -7,8 +7,10 @@
 //! | `/metrics` | 200 | all figures, for Prometheus |
 //!
 //! What is to be said comes from whoever serves; here are the connections, which are bounded in number and time. Nothing can be changed by HTTP.
+//! No client can keep a health probe out: `slots` makes room for every new connection, and requests are served in turn.
 
 pub mod exposition;
+mod slots;
 mod tls;
 
 use std::convert::Infallible;
@@ -20,22 +22,26 @@ use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::Mutex;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::slots::Slot;
+pub use self::slots::Slots;
 use self::tls::Certificate;
 use crate::config::http::HttpConfig;
-use crate::metrics::{Limit, Metrics};
 
-/// Connections at once; one more is closed.
-const MAX_CONNECTIONS: usize = 64;
+/// Connections that may wait in the kernel to be accepted; the default of `net.core.somaxconn`, which caps it.
+const BACKLOG: u32 = 4096;
+/// Between two renderings of `/metrics`, so that scrapes leave time for probes and for the other tasks of this thread.
+const METRICS_PAUSE: Duration = Duration::from_millis(20);
 /// A client that is silent for so long, or takes so long over TLS, is dropped.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// No connection lasts longer, whatever comes over it: whoever watches connects again.
@@ -73,7 +79,7 @@ pub enum HttpError {
 /// Sockets that nobody serves yet.
 pub struct Sockets {
     listeners: Vec<TcpListener>,
-    certificate: Option<Arc<Certificate>>,
+    certificate: Option<Certificate>,
 }
 
 impl std::fmt::Debug for Sockets {
@@ -90,14 +96,13 @@ impl Sockets {
     pub async fn open(config: Option<&HttpConfig>) -> Result<Self, HttpError> {
         let mut listeners = Vec::new();
         for address in config.iter().flat_map(|config| &config.listen) {
-            let listener = TcpListener::bind(address).await;
-            listeners.push(listener.map_err(|error| HttpError::Listen(*address, error))?);
+            listeners.push(listen(*address).map_err(|error| HttpError::Listen(*address, error))?);
         }
         let files = config.and_then(|config| config.tls.clone());
         let certificate = files.map(Certificate::read).transpose();
         Ok(Self {
             listeners,
-            certificate: certificate.map_err(HttpError::Certificate)?.map(Arc::new),
+            certificate: certificate.map_err(HttpError::Certificate)?,
         })
     }
 
@@ -105,111 +110,133 @@ impl Sockets {
     pub fn serve<P: Pages>(
         self,
         pages: &Arc<P>,
-        metrics: &Arc<Metrics>,
+        slots: &Arc<Slots>,
     ) -> Vec<impl Future<Output = ()> + Send + use<P>> {
-        metrics.set_limit(Limit::HttpConnections, MAX_CONNECTIONS as u64);
-        let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-        let certificate = self.certificate;
-        let of = |listener| Entrance {
-            listener,
-            certificate: certificate.clone(),
+        let server = Arc::new(Server {
+            certificate: self.certificate,
             pages: pages.clone(),
-            metrics: metrics.clone(),
-            places: places.clone(),
-        };
+            slots: slots.clone(),
+            next_scrape: Mutex::new(Instant::now()),
+        });
         self.listeners
             .into_iter()
-            .map(|listener| of(listener).keep())
+            .map(|listener| server.clone().accept(listener))
             .collect()
     }
 }
 
-/// One address.
-struct Entrance<P> {
-    listener: TcpListener,
-    certificate: Option<Arc<Certificate>>,
-    pages: Arc<P>,
-    metrics: Arc<Metrics>,
-    /// Of all addresses.
-    places: Arc<Semaphore>,
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
-impl<P: Pages> Entrance<P> {
-    async fn keep(self) {
+/// What the listeners and their connections share.
+struct Server<P> {
+    certificate: Option<Certificate>,
+    pages: Arc<P>,
+    slots: Arc<Slots>,
+    /// When `/metrics` may be rendered again; locked while it is rendered.
+    next_scrape: Mutex<Instant>,
+}
+
+impl<P: Pages> Server<P> {
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
         loop {
-            let stream = match self.listener.accept().await {
-                Ok((stream, _)) => stream,
+            let (stream, client) = match listener.accept().await {
+                Ok(accepted) => accepted,
                 Err(error) => {
-                    // Out of descriptors, most likely: they come back, and the backlog keeps who is waiting.
+                    // Out of descriptors, most likely: they come back, and clients wait in the backlog.
                     tracing::warn!(%error, "cannot accept an HTTP connection");
                     sleep(Duration::from_millis(200)).await;
                     continue;
                 }
             };
-            let Ok(place) = self.places.clone().try_acquire_owned() else {
-                self.metrics.hit(Limit::HttpConnections);
-                continue;
-            };
-            let (pages, certificate) = (self.pages.clone(), self.certificate.clone());
+            let (slot, server) = (self.slots.take(client.ip()).await, self.clone());
             tokio::spawn(async move {
-                // Who goes away in the middle, or speaks something else, is no news.
-                if let Err(error) = timeout(LONGEST, converse(stream, certificate, pages)).await {
-                    tracing::debug!(%error, "an HTTP connection has lasted too long");
+                tokio::select! {
+                    // A request that has arrived is answered before the connection is closed for another.
+                    biased;
+                    () = server.converse(stream, &slot) => {}
+                    () = slot.evicted() => {}
+                    () = sleep(LONGEST) => {}
                 }
-                drop(place);
             });
         }
     }
-}
 
-async fn converse<P: Pages>(stream: TcpStream, certificate: Option<Arc<Certificate>>, pages: Arc<P>) {
-    let Some(certificate) = certificate else {
-        return speak(stream, pages).await;
-    };
-    match timeout(PATIENCE, certificate.acceptor().accept(stream)).await {
-        Ok(Ok(stream)) => speak(stream, pages).await,
-        Ok(Err(error)) => tracing::debug!(%error, "an HTTP client does not come to terms on TLS"),
-        Err(_) => {}
+    async fn converse(&self, stream: TcpStream, slot: &Slot) {
+        let Some(certificate) = &self.certificate else {
+            return self.speak(stream, slot).await;
+        };
+        match timeout(PATIENCE, certificate.acceptor().accept(stream)).await {
+            Ok(Ok(stream)) => self.speak(stream, slot).await,
+            Ok(Err(error)) => tracing::debug!(%error, "the TLS handshake with an HTTP client failed"),
+            Err(_) => {}
+        }
     }
-}
 
-async fn speak<P: Pages>(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, pages: Arc<P>) {
-    let service = service_fn(move |request: Request<Incoming>| {
-        let pages = pages.clone();
-        async move { Ok::<_, Infallible>(answer(&*pages, request.method(), request.uri().path()).await) }
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(PATIENCE)
-        .max_buf_size(MAX_REQUEST)
-        .serve_connection(TokioIo::new(stream), service);
-    if let Err(error) = connection.await {
-        tracing::debug!(%error, "an HTTP connection ended early");
+    async fn speak(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, slot: &Slot) {
+        let service = service_fn(move |request: Request<Incoming>| async move {
+            let mut response = self.answer(request.method(), request.uri().path(), slot).await;
+            match slot.may_keep_alive() {
+                // Pipelined requests take turns with those of other connections.
+                true => yield_now().await,
+                false => drop(
+                    response
+                        .headers_mut()
+                        .insert(CONNECTION, HeaderValue::from_static("close")),
+                ),
+            }
+            Ok::<_, Infallible>(response)
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(PATIENCE)
+            .max_buf_size(MAX_REQUEST)
+            // A client may shut down its sending side once its request is out.
+            .half_close(true)
+            .serve_connection(TokioIo::new(stream), service);
+        if let Err(error) = connection.await {
+            tracing::debug!(%error, "an HTTP connection ended early");
+        }
     }
-}
 
-async fn answer<P: Pages>(pages: &P, method: &Method, path: &str) -> Response<Full<Bytes>> {
-    if method != Method::GET && method != Method::HEAD {
-        let mut refusal = page(
-            StatusCode::METHOD_NOT_ALLOWED,
-            TEXT,
-            "only GET and HEAD\n".to_owned(),
-        );
-        refusal
-            .headers_mut()
-            .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-        return refusal;
+    async fn answer(&self, method: &Method, path: &str, slot: &Slot) -> Response<Full<Bytes>> {
+        if method != Method::GET && method != Method::HEAD {
+            let mut refusal = page(
+                StatusCode::METHOD_NOT_ALLOWED,
+                TEXT,
+                "only GET and HEAD\n".to_owned(),
+            );
+            refusal
+                .headers_mut()
+                .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return refusal;
+        }
+        match path {
+            "/live" => verdict("live", &slot.probing(self.pages.unwell()).await),
+            "/ready" => verdict("ready", &slot.probing(self.pages.unready()).await),
+            "/metrics" => page(StatusCode::OK, exposition::CONTENT_TYPE, self.scrape().await),
+            "/" => page(StatusCode::OK, TEXT, OVERVIEW.to_owned()),
+            _ => page(
+                StatusCode::NOT_FOUND,
+                TEXT,
+                format!("there is no such page\n\n{OVERVIEW}"),
+            ),
+        }
     }
-    match path {
-        "/live" => verdict("live", &pages.unwell().await),
-        "/ready" => verdict("ready", &pages.unready().await),
-        "/metrics" => page(StatusCode::OK, exposition::CONTENT_TYPE, pages.metrics().await),
-        "/" => page(StatusCode::OK, TEXT, OVERVIEW.to_owned()),
-        _ => page(
-            StatusCode::NOT_FOUND,
-            TEXT,
-            format!("there is no such page\n\n{OVERVIEW}"),
-        ),
+
+    async fn scrape(&self) -> String {
+        let mut next = self.next_scrape.lock().await;
+        sleep_until(*next).await;
+        let text = self.pages.metrics().await;
+        *next = Instant::now() + METRICS_PAUSE;
+        text
     }
 }
 

@@ -2,8 +2,10 @@
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::slots::{MAX_CONNECTIONS, MAX_KEEP_ALIVE};
 use super::*;
 use crate::config::http::TlsFiles;
+use crate::metrics::{Limit, Metrics};
 
 /// Ready or not, and never well.
 struct Node(bool);
@@ -21,7 +23,7 @@ impl Pages for Node {
     }
 
     async fn metrics(&self) -> String {
-        "holdfast_x 1\n".into()
+        "holdfast_x 1\n".repeat(1_000)
     }
 }
 
@@ -29,7 +31,7 @@ async fn start(is_ready: bool, config: HttpConfig) -> (SocketAddr, Arc<Metrics>)
     let sockets = Sockets::open(Some(&config)).await.expect("a free port");
     let address = sockets.listeners[0].local_addr().expect("bound");
     let metrics = Arc::new(Metrics::default());
-    for entrance in sockets.serve(&Arc::new(Node(is_ready)), &metrics) {
+    for entrance in sockets.serve(&Arc::new(Node(is_ready)), &Slots::new(metrics.clone())) {
         tokio::spawn(entrance);
     }
     (address, metrics)
@@ -83,21 +85,57 @@ async fn each_page_says_what_it_is_for() {
     );
 }
 
-#[tokio::test]
-async fn one_connection_too_many_is_closed_and_the_others_go_on() {
-    let (address, metrics) = start(true, anywhere()).await;
-    let mut silent = Vec::new();
-    for _ in 0..MAX_CONNECTIONS {
-        silent.push(TcpStream::connect(address).await.expect("it listens"));
+/// Opens connections that send `bytes` and then neither send nor read.
+async fn stalled(address: SocketAddr, count: usize, bytes: &[u8]) -> Vec<TcpStream> {
+    let mut streams = Vec::new();
+    for _ in 0..count {
+        let mut stream = TcpStream::connect(address).await.expect("it listens");
+        stream.write_all(bytes).await.expect("taken");
+        streams.push(stream);
     }
-    let mut more = TcpStream::connect(address).await.expect("the kernel takes it");
-    assert_eq!(more.read(&mut [0]).await.unwrap_or(0), 0, "closed");
-    assert_eq!(metrics.hits(Limit::HttpConnections), 1);
-    silent.pop();
-    while !ask_quietly(address).await {}
+    streams
 }
 
-/// Whether there was room.
+#[tokio::test]
+async fn a_probe_gets_through_whatever_other_connections_from_its_address_do() {
+    let scrapes = "GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n".repeat(100);
+    for (bytes, holds_slot) in [
+        ("", true),
+        ("GET /live HTTP/1.1\r\nhost:", true),
+        ("GET /live HTTP/1.1\r\nhost: x\r\n\r\n", false),
+        (scrapes.as_str(), false),
+    ] {
+        let (address, metrics) = start(true, anywhere()).await;
+        let mut others = stalled(address, MAX_CONNECTIONS + 10, bytes.as_bytes()).await;
+        assert!(
+            ask(address, "GET /ready").await.starts_with("HTTP/1.1 200"),
+            "{bytes}"
+        );
+        if holds_slot {
+            assert_eq!(metrics.hits(Limit::HttpConnections), 11, "{bytes}");
+            let oldest = others[0].read(&mut [0]).await;
+            assert_eq!(oldest.unwrap_or(0), 0, "the oldest was closed");
+        }
+    }
+}
+
+#[tokio::test]
+async fn keep_alive_is_offered_only_while_connections_are_few() {
+    let (address, _) = start(true, anywhere()).await;
+    let request = b"GET /ready HTTP/1.1\r\nhost: x\r\n\r\n";
+    let mut client = stalled(address, 1, &request.repeat(2)).await.remove(0);
+    let mut answers = String::new();
+    client.shutdown().await.expect("connected");
+    client.read_to_string(&mut answers).await.expect("text");
+    assert_eq!(answers.matches("200 OK").count(), 2, "{answers}");
+
+    let _others = stalled(address, MAX_KEEP_ALIVE, b"").await;
+    let mut client = stalled(address, 1, request).await.remove(0);
+    client.read_to_string(&mut answers).await.expect("text");
+    assert!(answers.contains("connection: close"), "{answers}");
+}
+
+/// Whether a request without TLS is answered.
 async fn ask_quietly(address: SocketAddr) -> bool {
     let Ok(mut stream) = TcpStream::connect(address).await else {
         return false;
@@ -125,6 +163,8 @@ async fn by_tls_it_shows_its_certificate_and_says_what_is_wrong_with_one() {
     std::fs::write(&files.certificate, own.cert.pem()).expect("written");
     std::fs::write(&files.key, own.signing_key.serialize_pem()).expect("written");
     let (address, _) = start(true, with_files).await;
+    // The first bytes of a ClientHello, and no more.
+    let _others = stalled(address, MAX_CONNECTIONS, b"\x16\x03\x01").await;
     let mut trusted = rustls::RootCertStore::empty();
     trusted.add(own.cert.der().clone()).expect("it parses");
     let client =

@@ -18,6 +18,7 @@ pub struct Front {
     pub waits: Arc<Waits>,
     pub listener: Listener,
     pages: Arc<Answers>,
+    slots: Arc<http::Slots>,
     metrics: Arc<Metrics>,
 }
 
@@ -44,6 +45,7 @@ impl Front {
             waits,
             listener,
             pages,
+            slots: http::Slots::new(metrics.clone()),
             metrics: metrics.clone(),
         };
         front.serve_http(config, false).await?;
@@ -69,7 +71,7 @@ impl Front {
             });
         }
         let http = http::Sockets::open(http.as_ref()).await?;
-        for task in http.serve(&self.pages, &self.metrics) {
+        for task in http.serve(&self.pages, &self.slots) {
             // Until the process ends: what watches it is to hear that it stops.
             tokio::spawn(task);
         }
