@@ -104,9 +104,9 @@ impl Published {
         self.caught_up.load(Relaxed)
     }
 
-    /// Table time in milliseconds, as last applied.
+    /// Table time in milliseconds, as last applied. At least 1, even in a new table's first second: a row's time of 0 means "never".
     pub fn table_ms(&self) -> u64 {
-        self.table_ms.load(Relaxed)
+        self.table_ms.load(Relaxed).max(1)
     }
 
     /// The same by [`Table::elapsed_ms`].
