@@ -267,6 +267,11 @@ impl DiskLog {
             .map_err(LogError::io("sync", &self.folder))
     }
 
+    /// Removes a snapshot file that is of no use but names subscribers. If that fails, the next start removes it.
+    fn discard(&self, path: &Path) {
+        let _ = self.options.disk.remove(path);
+    }
+
     fn remove(&self, path: &Path) -> Result<(), LogError> {
         self.options
             .disk
@@ -412,14 +417,37 @@ impl LogStore for DiskLog {
         self.abandon_job();
         match result {
             // An installed one has overtaken it.
-            Ok(_) if meta.index <= self.snapshot.index => Ok(None),
+            Ok(_) if meta.index == self.snapshot.index => Ok(None),
+            Ok(_) if meta.index < self.snapshot.index => {
+                self.discard(&snapshot_file::path(&self.folder, meta.index));
+                Ok(None)
+            }
             Ok(octets) => {
                 let index = meta.index;
                 self.adopt(meta, octets)?;
                 Ok(Some(Ok(index)))
             }
-            Err(error) => Ok(Some(Err(error.to_string()))),
+            Err(error) => {
+                self.discard(&snapshot_file::path(&self.folder, meta.index).with_extension("tmp"));
+                Ok(Some(Err(error.to_string())))
+            }
         }
+    }
+
+    fn is_writing_snapshot(&self) -> bool {
+        self.job.is_some()
+    }
+
+    fn seal(&mut self) -> Result<u64, LogError> {
+        self.roll()?;
+        self.sync()?;
+        // A segment may hold entries beyond the last index, which a later leader has overwritten.
+        Ok(self
+            .sealed
+            .iter()
+            .map(|sealed| sealed.last_index)
+            .max()
+            .unwrap_or(0))
     }
 
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {

@@ -147,6 +147,16 @@ pub trait LogStore: fmt::Debug + Send {
     /// none; the log then goes on without.
     fn finish_snapshot(&mut self) -> Result<Option<Result<u64, String>>, LogError>;
 
+    /// Whether a snapshot was begun and [`Self::finish_snapshot`] has not taken note of it yet.
+    fn is_writing_snapshot(&self) -> bool {
+        false
+    }
+
+    /// Makes later entries go to new files. Returns the index that a snapshot must reach for all earlier entries to leave the store.
+    fn seal(&mut self) -> Result<u64, LogError> {
+        Ok(self.last_index())
+    }
+
     /// Puts a snapshot that came from the leader in place of everything.
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError>;
 

@@ -14,6 +14,7 @@
 //! so. Nothing here resubmits: that is the owner's part.
 
 mod batcher;
+mod compaction;
 mod consensus;
 mod lineage;
 mod members;
@@ -47,6 +48,7 @@ pub use lineage::{Lineage, is_fresh};
 pub use members::{MemberChange, Members, MembersError, Progress, TransferError};
 pub use recover::{Others, RecoverError, Survivor};
 
+use self::compaction::Compaction;
 use self::raft_group::RaftGroup;
 use crate::commands::command::Kind;
 use crate::commands::{Command, CommandBatch, Raise, Tick};
@@ -196,6 +198,7 @@ pub struct Replica {
     /// When the leader last proposed table time.
     ticked: Option<Duration>,
     ticks: u32,
+    compaction: Compaction,
 }
 
 /// Who a message says it is from, whatever else it says; `None` if it is none. Who knows whence it came compares.
@@ -250,6 +253,7 @@ impl Replica {
             outputs: VecDeque::new(),
             ticked: None,
             ticks: 0,
+            compaction: Compaction::default(),
         };
         replica.apply_all(committed)?;
         // Whoever opens a replica begins with its table.
@@ -266,6 +270,7 @@ impl Replica {
     pub fn tick(&mut self, now: Duration, unix: Duration) -> Result<(), ReplicaError> {
         self.consensus.tick();
         self.forget_vanished();
+        self.compaction.tick();
         self.advance_time(now, unix);
         self.ticks = self.ticks.wrapping_add(1);
         if self.ticks.is_multiple_of(MAINTENANCE_TICKS) {
@@ -558,7 +563,11 @@ impl Replica {
     }
 
     fn keep_snapshots(&mut self) -> Result<(), ReplicaError> {
-        match self.consensus.log_mut().finish_snapshot()? {
+        let finished = self.consensus.log_mut().finish_snapshot()?;
+        if let Some(result) = &finished {
+            self.compaction.snapshot_ended(result.is_ok());
+        }
+        match finished {
             Some(Ok(index)) => self.outputs.push_back(Output::SnapshotTaken { index }),
             Some(Err(reason)) => self.outputs.push_back(Output::SnapshotFailed { reason }),
             None => {}
@@ -566,7 +575,7 @@ impl Replica {
         if self.consensus.log().wants_snapshot() {
             self.consensus.begin_snapshot(self.table.image())?;
         }
-        Ok(())
+        self.advance_compaction()
     }
 }
 

@@ -229,3 +229,36 @@ fn a_single_node_raises_the_version_by_itself() {
     }
     assert_eq!(replica.table().version(), crate::limits::COMMAND_VERSION);
 }
+
+#[test]
+fn compaction_leaves_in_the_files_only_what_the_table_has() {
+    let folder = TempDir::new().expect("a folder");
+    let options = DiskLogOptions {
+        segment_octets: 64 * 1024,
+        ..DiskLogOptions::default()
+    };
+    let log = || DiskLog::open_with(folder.path(), options.clone()).expect("opens");
+    let is_on_disk = |name: &[u8]| {
+        let files = std::fs::read_dir(folder.path()).expect("lists");
+        let mut contents = files.map(|file| std::fs::read(file.expect("a file").path()).expect("reads"));
+        contents.any(|bytes| bytes.windows(name.len()).any(|part| part == name))
+    };
+    let mut replica = single(1, log());
+    replica.propose(0, take(0..256, 1, 1).into()).expect("room");
+    // The second is refused, since its ID is in use: only the log has it.
+    for (token, name) in [(1, "in-the-table"), (2, "only-in-the-log")] {
+        let mut tunnel = create(0x0301);
+        tunnel.row.as_mut().expect("a row").host_name = name.into();
+        replica.propose(token, tunnel.into()).expect("room");
+    }
+    replica.advance().expect("advances");
+    assert!(is_on_disk(b"only-in-the-log"));
+    replica.compact(|_, _| true);
+    while replica.is_compacting() {
+        replica.advance().expect("advances");
+        std::thread::yield_now();
+    }
+    assert!(is_on_disk(b"in-the-table") && !is_on_disk(b"only-in-the-log"));
+    drop(replica);
+    assert_eq!(single(2, log()).table().tunnel_count(), 1);
+}

@@ -28,6 +28,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_protocol::{Group, SessionId, TunnelId};
 
@@ -284,6 +285,13 @@ impl Table {
             let rests = (release.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(self.now_ms);
             (release.span.to_prefix(), rests, release.user)
         })
+    }
+
+    /// See [`crate::replica::Replica::compact`].
+    pub(crate) fn erase_last_users(&mut self, erases: impl Fn(&[u8], Duration) -> bool) {
+        self.spans.erase_users(self.now_ms, |user, age_ms| {
+            erases(user, Duration::from_millis(age_ms))
+        });
     }
 
     /// Accounting records owed, oldest first.

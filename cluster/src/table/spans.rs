@@ -220,6 +220,20 @@ impl Spans {
         })
     }
 
+    /// Drops the user's name from the spans that have rested and for which `erases(name, age in milliseconds)` is true. `take` does not
+    /// read the name of such a span, so no verdict changes.
+    pub(crate) fn erase_users(&mut self, now_ms: u64, erases: impl Fn(&[u8], u64) -> bool) {
+        for found in self.uses.values_mut() {
+            if let State::Released(since_ms, user) = &mut found.state
+                && !user.is_empty()
+                && rested(*since_ms, now_ms)
+                && erases(user, now_ms - *since_ms)
+            {
+                *user = Arc::default();
+            }
+        }
+    }
+
     /// Keeps room for one more release, so that releasing never fails.
     fn forget_one(&mut self, now_ms: u64) -> Result<(), AddressRefusal> {
         if self.released.len() < RELEASES_MAX {

@@ -75,3 +75,20 @@ fn an_image_stays_as_it_was() {
     image.encode(|part| restore.part(part)).expect("decodes");
     assert_eq!(restore.finish().expect("whole").digest(), digest);
 }
+
+#[test]
+fn a_last_user_is_erased_only_when_the_name_decides_nothing_any_more() {
+    let mut bench = Bench::with_tunnel(0x0301);
+    for (id, user) in [(1, "ann"), (2, "bob")] {
+        assert!(bench.put(0x0301, open(id, user, address(id as u8))).is_accepted());
+        assert!(bench.remove(0x0301, id).is_accepted());
+    }
+    let mut erase_after = |seconds| {
+        bench.pass(seconds);
+        bench.table.erase_last_users(|user, _| user == b"ann");
+        let users = bench.table.released().map(|(_, _, user)| user.to_vec());
+        users.collect::<Vec<_>>()
+    };
+    assert_eq!(erase_after(30), [b"ann", b"bob"]);
+    assert_eq!(erase_after(1), [&b""[..], b"bob"]);
+}

@@ -1,0 +1,92 @@
+//! Compaction on request, for erasing personal data: afterwards no file of the log holds anything that the table no longer has.
+//!
+//! An ordinary snapshot is not enough. It leaves the active segment in place, and a quiet node needs days to fill one.
+
+use std::time::Duration;
+
+use super::{Replica, ReplicaError};
+
+/// Ticks before a snapshot that failed is tried again: 10 s.
+const RETRY_TICKS: u32 = 1_000;
+
+/// How far a requested compaction is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Compaction {
+    #[default]
+    Idle,
+    Requested,
+    /// The segments that have to go hold entries up to `through`. The snapshot is not started before `wait` more ticks.
+    Sealed {
+        through: u64,
+        wait: u32,
+    },
+    Writing {
+        through: u64,
+    },
+}
+
+impl Compaction {
+    pub(super) fn tick(&mut self) {
+        if let Self::Sealed { wait, .. } = self {
+            *wait = wait.saturating_sub(1);
+        }
+    }
+
+    /// The log has reported the result of a snapshot.
+    pub(super) fn snapshot_ended(&mut self, is_written: bool) {
+        if let Self::Writing { through } = *self {
+            *self = match is_written {
+                true => Self::Idle,
+                false => Self::Sealed {
+                    through,
+                    wait: RETRY_TICKS,
+                },
+            };
+        }
+    }
+}
+
+impl Replica {
+    /// Starts to replace this node's log and snapshot with a new snapshot. It completes over the following calls of [`Self::advance`], and waits
+    /// while the disk is full or the group has no quorum.
+    ///
+    /// The table remembers who last had each free address. First this node's copy drops the names for which `erases(name, time since the
+    /// release)` is true. Names that still decide who may have an address are kept, so members need not erase the same ones.
+    pub fn compact(&mut self, erases: impl Fn(&[u8], Duration) -> bool) {
+        self.table.erase_last_users(erases);
+        self.compaction = Compaction::Requested;
+    }
+
+    /// Whether [`Self::compact`] has yet to complete.
+    pub fn is_compacting(&self) -> bool {
+        self.compaction != Compaction::Idle
+    }
+
+    pub(super) fn advance_compaction(&mut self) -> Result<(), ReplicaError> {
+        let log = self.consensus.log_mut();
+        // Sealing uses up a spare segment, and a full disk needs those for established sessions.
+        if self.compaction == Compaction::Idle || log.is_writing_snapshot() || log.reserve_in_use() {
+            return Ok(());
+        }
+        let applied = self.table.applied();
+        match self.compaction {
+            Compaction::Requested => {
+                let through = log.seal()?;
+                self.compaction = Compaction::Sealed { through, wait: 0 };
+            }
+            // A snapshot is named after its index, so the new one needs a later index than the old one. The leader's next tick brings it.
+            Compaction::Sealed { through, wait: 0 }
+                if applied >= through && applied > log.snapshot().index =>
+            {
+                self.consensus.begin_snapshot(self.table.image())?;
+                self.compaction = Compaction::Writing { through };
+            }
+            // A snapshot from the leader has overtaken ours, and has replaced the whole log.
+            Compaction::Writing { through } if log.snapshot().index >= through => {
+                self.compaction = Compaction::Idle
+            }
+            Compaction::Idle | Compaction::Sealed { .. } | Compaction::Writing { .. } => {}
+        }
+        Ok(())
+    }
+}
