@@ -3,8 +3,9 @@
 //! A file is its [`MARK`], then records: their length in 2 octets and their CRC-32C in 4, both little-endian, and their octets. A crash leaves at most a
 //! torn last record, which is cut off at the next start. Nothing is synced: a power cut costs what the kernel had not written.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ const UNFINISHED: &str = "new";
 const FILE_MAX: u64 = 16 * 1024 * 1024;
 /// A file covers no more time than this, so that what is old enough goes in time.
 const DAY_MS: u64 = 24 * 3600 * 1000;
+/// An expired record may stay in its file for this long, so that the file is not rewritten for each one.
+const EXPIRY_DELAY_MS: u64 = 30 * 60 * 1000;
 
 /// How much is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +33,13 @@ pub struct Limits {
     pub keep: Duration,
     /// Octets of all files.
     pub size: u64,
+}
+
+impl Limits {
+    /// Records of calls that ended before this time have expired. Both times are milliseconds since 1970.
+    pub fn expired_before(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.keep.as_millis() as u64)
+    }
 }
 
 /// The way to write.
@@ -41,6 +51,9 @@ pub struct Disk {
     octets: u64,
     /// Of the first record in the file.
     begun_ms: Option<u64>,
+    /// The time of the oldest record, by file number; `None`: the file is empty. For a file that this process has neither read nor written,
+    /// the first record stands for the oldest.
+    oldest_ms: BTreeMap<u64, Option<u64>>,
 }
 
 impl Disk {
@@ -49,95 +62,142 @@ impl Disk {
         fs::create_dir_all(folder)?;
         remove_unfinished(folder)?;
         let number = files(folder)?.last().map_or(1, |(number, _)| *number);
-        let mut disk = Self::begin(folder, number)?;
-        let there = fs::read(path(folder, number))?;
-        let (records, valid) = records(&there);
-        let first = records.first().and_then(|record| Record::decode(*record).ok());
-        disk.begun_ms = first.map(|record| record.over_ms);
-        if valid == 0 {
-            disk.file.set_len(0)?;
-            disk.file.write_all(MARK)?;
-        } else {
-            disk.file.set_len(valid as u64)?;
-        }
-        disk.octets = valid.max(MARK.len()) as u64;
-        Ok(disk)
-    }
-
-    fn begin(folder: &Path, number: u64) -> io::Result<Self> {
-        let file = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(path(folder, number))?;
-        Ok(Self {
+        let mut disk = Self {
             folder: folder.to_owned(),
-            file,
+            file: open_to_append(folder, number)?,
             number,
             octets: 0,
             begun_ms: None,
-        })
+            oldest_ms: BTreeMap::new(),
+        };
+        disk.resume()?;
+        Ok(disk)
     }
 
-    /// Appends records in one piece.
-    pub fn append(&mut self, records: &[Record]) -> io::Result<()> {
-        let Some(last) = records.last() else { return Ok(()) };
-        let is_old = self.begun_ms.is_some_and(|begun| last.over_ms > begun + DAY_MS);
-        if self.octets >= FILE_MAX || is_old {
-            *self = Self::begin(&self.folder, self.number + 1)?;
+    /// Opens the file `self.number` for appending, and cuts off a torn end.
+    fn resume(&mut self) -> io::Result<()> {
+        self.file = open_to_append(&self.folder, self.number)?;
+        let there = fs::read(path(&self.folder, self.number))?;
+        let (records, valid) = records(&there);
+        let times = records.iter().map(|record| over_ms(record));
+        self.begun_ms = times.clone().next();
+        self.oldest_ms.insert(self.number, times.min());
+        self.file.set_len(valid as u64)?;
+        if valid == 0 {
             self.file.write_all(MARK)?;
-            self.octets = MARK.len() as u64;
         }
-        self.begun_ms.get_or_insert(last.over_ms);
-        let octets: Vec<u8> = records.iter().flat_map(framed).collect();
-        self.octets += octets.len() as u64;
-        self.file.write_all(&octets)
+        self.octets = valid.max(MARK.len()) as u64;
+        Ok(())
     }
 
-    /// Deletes whole files: what is older than it may be, and the oldest until the rest is small enough.
-    pub fn prune(&self, limits: Limits, now_ms: u64) -> io::Result<()> {
-        let oldest_ms = now_ms.saturating_sub(limits.keep.as_millis() as u64);
-        let mut files = files(&self.folder)?;
-        files.retain(|(number, _)| *number != self.number);
-        let mut left = self.octets + files.iter().map(|(_, octets)| octets).sum::<u64>();
-        for (number, octets) in files {
-            let path = path(&self.folder, number);
-            let is_old = || Ok::<_, io::Error>(newest_ms(&path)? < oldest_ms);
-            if left > limits.size || is_old()? {
-                fs::remove_file(&path)?;
-                left -= octets;
+    /// Appends records, in one piece for each file.
+    pub fn append(&mut self, mut records: &[Record]) -> io::Result<()> {
+        while let Some(first) = records.first() {
+            let is_near = |record: &Record, begun_ms: u64| record.over_ms.abs_diff(begun_ms) <= DAY_MS;
+            if self.octets >= FILE_MAX || self.begun_ms.is_some_and(|begun_ms| !is_near(first, begun_ms)) {
+                self.number += 1;
+                self.resume()?;
             }
+            let begun_ms = *self.begun_ms.get_or_insert(first.over_ms);
+            let count = records
+                .iter()
+                .take_while(|record| is_near(record, begun_ms))
+                .count();
+            let (now, later) = records.split_at(count);
+            let oldest_ms = self.oldest_ms.entry(self.number).or_default();
+            *oldest_ms = now.iter().map(|record| record.over_ms).chain(*oldest_ms).min();
+            let octets: Vec<u8> = now.iter().flat_map(framed).collect();
+            self.octets += octets.len() as u64;
+            self.file.write_all(&octets)?;
+            records = later;
         }
         Ok(())
     }
 
-    /// Writes all files anew without the records of which `forgets` holds; gives how many those were.
-    pub fn forget(&mut self, forgets: impl Fn(&Record) -> bool) -> io::Result<u64> {
-        let mut forgotten = 0;
-        for (number, _) in files(&self.folder)? {
-            let path = path(&self.folder, number);
-            let text = fs::read(&path)?;
-            let records = records(&text)
-                .0
-                .into_iter()
-                .filter_map(|record| Record::decode(record).ok());
-            let (gone, kept): (Vec<_>, Vec<_>) = records.partition(&forgets);
-            if gone.is_empty() {
+    /// Deletes the oldest files until the rest is small enough, and the records that have expired. The records' own times decide, since
+    /// copying a data directory changes the files' times.
+    pub fn prune(&mut self, limits: Limits, now_ms: u64) -> io::Result<()> {
+        let expired_before = limits.expired_before(now_ms);
+        let files = files(&self.folder)?;
+        let mut left: u64 = files.iter().map(|(_, octets)| octets).sum();
+        // One file that cannot be rewritten, on a full disk for example, must not keep the others.
+        let mut outcome = Ok(());
+        for (number, octets) in files {
+            if left > limits.size && number != self.number {
+                self.remove(number)?;
+                left -= octets;
+            } else if self
+                .oldest(number)?
+                .is_some_and(|oldest| oldest.saturating_add(EXPIRY_DELAY_MS) < expired_before)
+            {
+                outcome = outcome.and(
+                    self.rewrite(number, |record| record.over_ms >= expired_before)
+                        .map(drop),
+                );
+            }
+        }
+        outcome
+    }
+
+    /// Passes every record to `keeps`, which may edit it, and deletes those for which it returns false. Returns how many those were.
+    pub fn retain(&mut self, keeps: impl Fn(&mut Record) -> bool) -> io::Result<u64> {
+        let files = files(&self.folder)?.into_iter();
+        files.map(|(number, _)| self.rewrite(number, &keeps)).sum()
+    }
+
+    /// [`Self::retain`] for one file. Damaged records go too, since nobody can tell whom they name.
+    fn rewrite(&mut self, number: u64, keeps: impl Fn(&mut Record) -> bool) -> io::Result<u64> {
+        let path = path(&self.folder, number);
+        let old = fs::read(&path)?;
+        let (mut new, mut deleted, mut oldest_ms) = (MARK.to_vec(), 0, None);
+        for octets in records(&old).0 {
+            let Ok(original) = Record::decode(octets) else {
+                continue;
+            };
+            let mut record = original.clone();
+            if !keeps(&mut record) {
+                deleted += 1;
                 continue;
             }
-            forgotten += gone.len() as u64;
-            let mut text = MARK.to_vec();
-            text.extend(kept.iter().flat_map(framed));
-            let new = path.with_extension(UNFINISHED);
-            fs::write(&new, text)?;
-            // By its age it will be deleted.
-            File::options()
-                .write(true)
-                .open(&new)?
-                .set_modified(fs::metadata(&path)?.modified()?)?;
-            fs::rename(&new, &path)?;
+            oldest_ms = Some(record.over_ms.min(oldest_ms.unwrap_or(u64::MAX)));
+            // An unchanged record keeps the fields that only a later release knows.
+            new.extend(if record == original {
+                frame(octets)
+            } else {
+                framed(&record)
+            });
         }
-        *self = Self::open(&self.folder)?;
-        Ok(forgotten)
+        if oldest_ms.is_none() {
+            self.remove(number)?;
+        } else {
+            if new != old {
+                replace(&path, &new)?;
+            }
+            self.oldest_ms.insert(number, oldest_ms);
+        }
+        if number == self.number {
+            self.resume()?;
+        }
+        Ok(deleted)
+    }
+
+    fn remove(&mut self, number: u64) -> io::Result<()> {
+        self.oldest_ms.remove(&number);
+        fs::remove_file(path(&self.folder, number))
+    }
+
+    fn oldest(&mut self, number: u64) -> io::Result<Option<u64>> {
+        if let Some(known) = self.oldest_ms.get(&number) {
+            return Ok(*known);
+        }
+        let (mut start, longest) = (Vec::new(), MARK.len() + HEAD + usize::from(u16::MAX));
+        File::open(path(&self.folder, number))?
+            .take(longest as u64)
+            .read_to_end(&mut start)?;
+        // A file without a readable first record is of no use, and counts as expired.
+        let first_ms = Some(records(&start).0.first().map_or(0, |record| over_ms(record)));
+        self.oldest_ms.insert(number, first_ms);
+        Ok(first_ms)
     }
 }
 
@@ -163,14 +223,37 @@ pub fn newest_first(folder: &Path, mut take: impl FnMut(&Record) -> bool) -> io:
     Ok(())
 }
 
-fn newest_ms(path: &Path) -> io::Result<u64> {
-    let modified = fs::metadata(path)?.modified()?;
-    let since = modified.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    Ok(since.as_millis() as u64)
+fn open_to_append(folder: &Path, number: u64) -> io::Result<File> {
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(path(folder, number))
+}
+
+/// Replaces a file atomically, and durably: a power cut must not bring deleted records back.
+fn replace(path: &Path, octets: &[u8]) -> io::Result<()> {
+    let new = path.with_extension(UNFINISHED);
+    let mut file = File::create(&new)?;
+    if let Err(error) = file.write_all(octets).and_then(|()| file.sync_data()) {
+        // The disk is probably full, and the first error says more.
+        let _ = fs::remove_file(&new);
+        return Err(error);
+    }
+    fs::rename(&new, path)?;
+    path.parent()
+        .map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+}
+
+/// The time of an encoded record; 0 if it cannot be decoded.
+fn over_ms(octets: &[u8]) -> u64 {
+    Record::decode(octets).map_or(0, |record| record.over_ms)
 }
 
 fn framed(record: &Record) -> Vec<u8> {
-    let body = record.encode_to_vec();
+    frame(&record.encode_to_vec())
+}
+
+fn frame(body: &[u8]) -> Vec<u8> {
     // All of its texts are cut where they come in, so it is far smaller.
     let length = u16::try_from(body.len()).unwrap_or(0);
     let body = &body[..length.into()];
@@ -285,32 +368,70 @@ mod tests {
         assert_eq!(users(&folder), ["dan", "cyd", "ben", "ada"]);
     }
 
+    const WEEK: Limits = Limits {
+        keep: Duration::from_millis(7 * DAY_MS),
+        size: u64::MAX,
+    };
+
+    /// Whether the bytes are in any file, readable as a record or not.
+    fn is_on_disk(folder: &Path, name: &str) -> bool {
+        let contains = |(number, _): &(u64, u64)| {
+            let bytes = fs::read(path(folder, *number)).expect("readable");
+            super::super::backups::contains(&bytes, name.as_bytes())
+        };
+        files(folder).expect("a list").iter().any(contains)
+    }
+
     #[test]
-    fn what_is_too_much_or_too_old_goes_and_who_is_forgotten_too() {
+    fn expired_records_leave_every_file_including_the_one_in_use() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let folder = folder.path();
+        let calls = [(2, "ada"), (3, "ben"), (6, "cyd"), (7, "dan")];
+        let mut disk = Disk::open(folder).expect("a new one");
+        disk.append(&calls.map(|(half_days, user)| record(half_days * DAY_MS / 2, user)))
+            .expect("room");
+        for (half_days, user) in calls {
+            let expiry_ms = half_days * DAY_MS / 2 + 7 * DAY_MS;
+            disk.prune(WEEK, expiry_ms).expect("nothing to do");
+            assert!(is_on_disk(folder, user), "{user}");
+            disk = Disk::open(folder).expect("after a restart");
+            disk.prune(WEEK, expiry_ms + EXPIRY_DELAY_MS + 1).expect("room");
+            assert!(!is_on_disk(folder, user), "{user}");
+        }
+        disk.append(&[record(11 * DAY_MS, "eve")]).expect("it goes on");
+        assert_eq!(users(folder), ["eve"]);
+    }
+
+    #[test]
+    fn a_clock_that_was_wrong_does_not_keep_other_records() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut disk = Disk::open(folder.path()).expect("a new one");
+        let calls = [(900, "ada"), (1, "ben"), (9, "cyd")];
+        disk.append(&calls.map(|(day, user)| record(day * DAY_MS, user)))
+            .expect("room");
+        Disk::open(folder.path())
+            .and_then(|mut disk| disk.prune(WEEK, 9 * DAY_MS))
+            .expect("room");
+        assert_eq!(users(folder.path()), ["cyd", "ada"]);
+    }
+
+    #[test]
+    fn a_forgotten_user_leaves_damaged_files_too_and_the_oldest_files_make_room() {
         let folder = tempfile::tempdir().expect("a folder");
         let folder = folder.path();
         let mut disk = Disk::open(folder).expect("a new one");
         for day in 0..5 {
-            disk.append(&[
-                record(day * (DAY_MS + 1), "ada"),
-                record(day * (DAY_MS + 1), "ben"),
-            ])
-            .expect("room");
+            disk.append(&["ben", "ada"].map(|user| record(day * (DAY_MS + 1), user)))
+                .expect("room");
         }
-        assert_eq!(disk.forget(|record| record.user == b"ada").expect("room"), 5);
-        assert_eq!(users(folder), ["ben"; 5]);
+        let mut damaged = fs::read(path(folder, 1)).expect("there");
+        damaged[MARK.len() + framed(&record(0, "ben")).len() + 2] ^= 1;
+        fs::write(path(folder, 1), damaged).expect("room");
+        assert_eq!(disk.retain(|record| record.user != b"ada").expect("room"), 4);
+        assert!(!is_on_disk(folder, "ada"));
         disk.append(&[record(5 * DAY_MS, "cyd")]).expect("it goes on");
-        let all = Limits {
-            keep: Duration::from_secs(3600),
-            size: u64::MAX,
-        };
-        // By the files' own times, which are those of this minute.
-        let now_ms = newest_ms(&path(folder, 1)).expect("there");
-        disk.prune(all, now_ms).expect("nothing to do");
         assert_eq!(users(folder).len(), 6);
-        disk.prune(Limits { size: 120, ..all }, now_ms).expect("some go");
-        assert!((1..6).contains(&users(folder).len()));
-        disk.prune(all, now_ms + 3_700_000).expect("the others go");
+        disk.prune(Limits { size: 1, ..WEEK }, 0).expect("some go");
         assert_eq!(users(folder), ["cyd", "ben"], "the last file is in use");
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -12,9 +12,10 @@ use holdfast_cluster::records::Why;
 use prost::Message;
 use tokio::sync::mpsc::Receiver;
 
+use super::compaction::Compaction;
 use super::disk::{Disk, Limits};
 use super::search::{Found, his, search, together};
-use super::{Record, disk, lines};
+use super::{Record, backups, disk, lines};
 use crate::accounting::Checkpoint;
 use crate::config::Config;
 use crate::io::clock;
@@ -23,12 +24,16 @@ use crate::metrics::Counter;
 use crate::support::Who;
 use crate::table::Common;
 use crate::table::over::{Event, Over, TurnedAway};
-use crate::throttled;
+use crate::{names, throttled};
 
 /// Events that are written in one piece.
 const BATCH: usize = 1_024;
-/// How often it is looked whether there is too much.
-const LOOK: Duration = Duration::from_secs(300);
+/// In the data directory.
+const FOLDER: &str = "history";
+/// How often expired records are deleted, by the wall clock.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the wall clock and `[history]` are checked for a change.
+const POLL: Duration = Duration::from_secs(1);
 /// A LAC that is turned away for the same reason again and again is noted once in so long.
 const REPEATED_MS: u64 = 60_000;
 /// Of so many such LACs; beyond it all are forgotten, and noted anew.
@@ -46,12 +51,16 @@ pub struct History {
 }
 
 impl History {
-    /// Notes from now on, and what has waited.
+    /// Notes from now on, and what has waited. Must be called where tokio runs.
     pub fn start(common: Common, checkpoint: Arc<Checkpoint>) -> io::Result<Self> {
-        let folder = common.config.load().node.data_dir.join("history");
+        let data_dir = common.config.load().node.data_dir.clone();
+        let folder = data_dir.join(FOLDER);
+        let compaction = Arc::new(Compaction::load(&data_dir, clock::unix()));
+        tokio::spawn(compaction.clone().run(common.clone()));
         let keeper = Keeper {
             common: common.clone(),
             checkpoint,
+            compaction,
             folder: folder.clone(),
             disk: None,
             noted: HashMap::new(),
@@ -98,9 +107,12 @@ impl History {
     pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
         let _searching = self.searching.lock().expect("nothing panics with it locked");
         let is_his = his(&self.folder, user)?;
+        let expired_before = limits(&self.common.config.load()).expired_before(now_ms());
         let mut records = Vec::new();
         disk::newest_first(&self.folder, |record| {
-            records.extend(is_his(record).then(|| record.clone()));
+            if record.over_ms >= expired_before && is_his(record) {
+                records.push(record.clone());
+            }
             true
         })?;
         Ok(records)
@@ -117,6 +129,7 @@ fn limits(config: &Config) -> Limits {
 struct Keeper {
     common: Common,
     checkpoint: Arc<Checkpoint>,
+    compaction: Arc<Compaction>,
     folder: PathBuf,
     /// `None`: it could not be opened, or written to; it is tried again.
     disk: Option<Disk>,
@@ -181,7 +194,7 @@ impl Keeper {
 
     fn turned_away(&mut self, away: TurnedAway) -> Option<Record> {
         let record = Record {
-            over_ms: clock::unix().as_millis() as u64,
+            over_ms: now_ms(),
             calling_number: away.calling_number,
             ..Record::default()
         };
@@ -227,18 +240,37 @@ impl Keeper {
         }
     }
 
-    /// See [`his`]. Gives how many there were.
+    /// Deletes a user's calls (see [`his`]) and starts to erase the name from the session table's files. Returns the number of calls.
     fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
-        let is_his = his(&self.folder, user);
-        let forgotten = is_his.and_then(|is_his| self.disk()?.forget(is_his));
-        forgotten.map_err(|error| {
-            self.disk = None;
-            let text = format!(
-                "a user's calls could not be deleted from {}: {error}",
-                self.folder.display()
-            );
-            tracing::error!("{text}");
-            text
+        let data_dir = self.common.config.load().node.data_dir.clone();
+        let scheduled = self.compaction.forget(user);
+        let deleted = self.delete_calls(user).inspect_err(|_| self.disk = None);
+        let outcome = scheduled
+            .and(deleted)
+            .and_then(|calls| Ok((calls, backups::naming(&data_dir, user)?)));
+        let text = match outcome {
+            Ok((calls, None)) => return Ok(calls),
+            Ok((_, Some(backup))) => format!(
+                "the user's calls were deleted, but the name is still in {}, a backup made by \"holdfast cluster recover\": remove that directory",
+                backup.display()
+            ),
+            Err(error) => format!(
+                "a user's calls could not be deleted from {}: {error}; fix that and run \"holdfast forget\" again",
+                data_dir.display()
+            ),
+        };
+        tracing::error!("{text}");
+        Err(text)
+    }
+
+    fn delete_calls(&mut self, user: &[u8]) -> io::Result<u64> {
+        let is_his = his(&self.folder, user)?;
+        self.disk()?.retain(|record| {
+            let keeps = !is_his(record);
+            if keeps && names_as_holder(record, user) {
+                record.detail.clear();
+            }
+            keeps
         })
     }
 
@@ -251,43 +283,72 @@ impl Keeper {
 
     /// Deletes what is too old or too much.
     fn prune(&mut self) {
-        let limits = limits(&self.common.config.load());
-        let pruned = match limits.keep.is_zero() {
-            true => {
-                self.disk = None;
-                disk::clear(&self.folder)
-            }
-            false => self
-                .disk()
-                .and_then(|disk| disk.prune(limits, clock::unix().as_millis() as u64)),
-        };
-        if let Err(error) = pruned {
-            throttled!(
-                warn,
-                "old calls cannot be deleted from {}: {error}",
-                self.folder.display()
-            );
-        }
+        prune(&self.folder, &mut self.disk, limits(&self.common.config.load()));
     }
 }
 
-/// Has it looked from now on whether there is too much. To be spawned.
+/// Deletes expired records before the history is started, which waits for a quorum of the cluster. The data directory must be locked. Blocks.
+pub fn expire(config: &Config) {
+    let folder = config.node.data_dir.join(FOLDER);
+    if folder.exists() {
+        prune(&folder, &mut None, limits(config));
+    }
+}
+
+/// Has expired records deleted: regularly, whether or not calls end, and as soon as a reload changes the limits. To be spawned.
 pub async fn look(common: Common) {
+    let mut last: Option<(Duration, Limits)> = None;
     loop {
-        common
-            .table
-            .published()
-            .calls_over
-            .note(&common.metrics, Event::Look);
-        tokio::time::sleep(LOOK).await;
+        let (now, limits) = (clock::unix(), limits(&common.config.load()));
+        if last.is_none_or(|(at, before)| now.abs_diff(at) >= PRUNE_INTERVAL || limits != before) {
+            last = Some((now, limits));
+            common
+                .table
+                .published()
+                .calls_over
+                .note(&common.metrics, Event::Look);
+        }
+        tokio::time::sleep(POLL).await;
     }
 }
 
-/// Milliseconds since 1970, for something that the table decided at `unix_s`.
+/// `disk` is opened if necessary, and left closed after an error.
+fn prune(folder: &Path, disk: &mut Option<Disk>, limits: Limits) {
+    let pruned = match disk.take() {
+        _ if limits.keep.is_zero() => disk::clear(folder),
+        open => open.map_or_else(|| Disk::open(folder), Ok).and_then(|mut open| {
+            open.prune(limits, now_ms())?;
+            *disk = Some(open);
+            Ok(())
+        }),
+    };
+    if let Err(error) = pruned {
+        throttled!(
+            warn,
+            "old calls cannot be deleted from {}: {error}",
+            folder.display()
+        );
+    }
+}
+
+/// Whether another subscriber's record says that `user` had the address or prefix which that subscriber was refused.
+fn names_as_holder(record: &Record, user: &[u8]) -> bool {
+    let is_named = |name: &[u8]| backups::contains(&record.detail, name);
+    record.why() == Why::AddressInUse
+        && (is_named(user)
+            || is_named(names::shown(user).as_bytes())
+            || is_named(String::from_utf8_lossy(user).as_bytes()))
+}
+
+fn now_ms() -> u64 {
+    clock::unix().as_millis() as u64
+}
+
+/// Milliseconds since 1970, for something that the table decided at `unix_s`. That is 0 until a new table's first tick.
 fn when(unix_s: u64) -> u64 {
     let now = clock::unix();
-    match now.as_secs().abs_diff(unix_s) {
-        0..=LIVE_S => now.as_millis() as u64,
-        _ => unix_s * 1_000,
+    match unix_s == 0 || now.as_secs().abs_diff(unix_s) <= LIVE_S {
+        true => now.as_millis() as u64,
+        false => unix_s * 1_000,
     }
 }

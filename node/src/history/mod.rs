@@ -8,12 +8,14 @@
 //! Every node hears of every session's end through the table, so each has the whole history since it last joined or lost its disk. What never became a
 //! session, such as a LAC that no section allows, is told to the other members.
 
+mod backups;
+mod compaction;
 mod disk;
 mod keeper;
 mod lines;
 mod record;
 mod search;
 
-pub use keeper::{History, look};
+pub use keeper::{History, expire, look};
 pub use record::Record;
 pub use search::Found;

@@ -24,7 +24,7 @@ use crate::actors::context::{Gate, Shared, Subscribers, admission_limits};
 use crate::anycast::{Leash, Presence};
 use crate::api::BindError;
 use crate::config::{Config, TunMode};
-use crate::history::History;
+use crate::history::{self, History};
 use crate::http::HttpError;
 use crate::io::coa::CoaSocket;
 use crate::io::netlink::Untracked;
@@ -126,6 +126,7 @@ impl Node {
         let (senders, receivers) = inbound::channels(count);
         let call = (!is_tried_out(&config)).then(Call::place).unwrap_or_default();
         let log = DiskLog::open(&config.node.data_dir)?;
+        history::expire(&config);
         let front = Arc::new(Front::open(&config, &metrics).await?);
         let entering = enter_cluster(&config, boot, log, &table, &senders, &metrics, &front);
         let (replica, members) = front.during(entering).await?;

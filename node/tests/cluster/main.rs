@@ -14,6 +14,7 @@ mod forward;
 mod line;
 mod mistakes;
 mod orders;
+mod privacy;
 #[path = "../process_common/mod.rs"]
 mod process;
 mod radius;
