@@ -5,6 +5,7 @@ pub mod accounting;
 pub mod actors;
 pub mod anycast;
 pub mod api;
+pub mod attributes;
 pub mod call;
 pub mod cli;
 pub mod config;

@@ -384,6 +384,20 @@ fn aaa(d: &mut Differences, old: &Config, new: &Config) {
         &new.unknown_policy,
         |policy| policy.clone().unwrap_or_else(|| "refuse".to_owned()),
     );
+    d.shown(
+        "aaa.default_policy",
+        &old.default_policy,
+        &new.default_policy,
+        |policy| policy.clone().unwrap_or_else(|| "none".to_owned()),
+    );
+    let (old, new) = (&old.attributes, &new.attributes);
+    d.shown("aaa.ignore_attributes", &old.ignored, &new.ignored, |names| {
+        let names: Vec<String> = names.iter().map(ToString::to_string).collect();
+        format!("[{}]", names.join(", "))
+    });
+    if old.rates != new.rates {
+        d.0.push("rate_attribute: changed".to_owned());
+    }
 }
 
 fn coa(d: &mut Differences, old: &Config, new: &Config) {

@@ -90,6 +90,8 @@ transport = "tls"
 ca = "/etc/holdfast/ca.pem"
 certificate = "/etc/holdfast/radius-1.pem"
 key = "/etc/holdfast/radius-1.key"
+[[rate_attribute]]
+name = "Filter-Id"
 [[realm]]
 name = "other.example"
 [[coa_client]]

@@ -6,6 +6,7 @@
 
 pub mod accounting;
 mod addresses;
+mod attributes;
 mod check;
 mod cluster;
 pub mod coa;
@@ -44,7 +45,9 @@ mod tests;
 mod text;
 mod values;
 
+pub use crate::attributes::AttributeName;
 pub use accounting::AccountingConfig;
+pub use attributes::{AttributeSettings, RateAttribute};
 pub use check::{Finding, JudgeFiles, is_host, odd_end};
 pub use cluster::{PORT as STANDARD_PEER_PORT, is_cluster_id};
 pub use coa::CoaConfig;

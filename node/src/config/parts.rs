@@ -17,10 +17,11 @@ use super::{accounting, cluster, coa, filter, forward, history, http, policy, pr
 use crate::logging::LogFormat;
 
 /// The sections that are lists of tables; the environment cannot reach into them.
-pub const LISTS: [&str; 11] = [
+pub const LISTS: [&str; 12] = [
     "member",
     "radius",
     "realm",
+    "rate_attribute",
     "coa_client",
     "pool",
     "lac",
@@ -75,7 +76,7 @@ pub fn read(mut root: Section<'_>) -> Config {
     let coa_clients = root.sections("coa_client");
     let mut config = Config {
         coa: coa::coa(root.section("coa"), coa_clients),
-        aaa: radius::aaa(root.section("aaa"), &servers),
+        aaa: radius::aaa(root.section("aaa"), &servers, root.sections("rate_attribute")),
         radius: servers,
         realms: root.sections("realm").into_iter().map(radius::realm).collect(),
         node: node(root.section("node")),

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::attributes::{self, AttributeSettings};
 use super::model::Config;
 use super::read::{Raw, Reader, Scalar, Section};
 use super::values::Name;
@@ -42,6 +43,10 @@ pub struct AaaConfig {
     pub patience: Duration,
     /// The policy of subscribers for whom a server names one, or a filter, that is not here; `None`: they are refused.
     pub unknown_policy: Option<String>,
+    /// The policy of subscribers for whom none is named.
+    pub default_policy: Option<String>,
+    /// Exceptions to the table of RADIUS attributes.
+    pub attributes: AttributeSettings,
 }
 
 /// `[aaa] unknown_policy`: nobody comes in by a name that is not known.
@@ -134,7 +139,7 @@ pub struct RealmConfig {
 }
 
 /// `[aaa]`
-pub fn aaa(mut s: Section<'_>, servers: &[RadiusConfig]) -> AaaConfig {
+pub fn aaa(mut s: Section<'_>, servers: &[RadiusConfig], rate_attributes: Vec<Section<'_>>) -> AaaConfig {
     let mut all: Vec<String> = Vec::new();
     for server in servers {
         if !all.contains(&server.group) {
@@ -159,6 +164,8 @@ pub fn aaa(mut s: Section<'_>, servers: &[RadiusConfig]) -> AaaConfig {
             .optional::<Name<64>>("unknown_policy")
             .map(|name| name.0)
             .filter(|name| name != REFUSE),
+        default_policy: s.optional::<Name<253>>("default_policy").map(|name| name.0),
+        attributes: attributes::settings(&mut s, rate_attributes),
     };
     s.finish();
     config
@@ -293,6 +300,11 @@ pub fn check(config: &Config, reader: &Reader) {
     {
         let text = format!("must be \"{REFUSE}\" or the name of a [[policy]]; there is none called {name:?}");
         reader.mistake("aaa.unknown_policy", text);
+    }
+    if let Some(name) = &config.aaa.default_policy
+        && !config.policies.iter().any(|policy| policy.name == *name)
+    {
+        reader.mistake("aaa.default_policy", format!("there is no [[policy]] {name:?}"));
     }
     if config.radius.is_empty() && config.aaa.local != LocalUse::Only {
         reader.mistake("aaa.local", "there is no [[radius]] that could judge instead");

@@ -8,7 +8,6 @@ pub mod access_line;
 pub mod attributes;
 pub mod authenticator;
 pub mod client;
-pub mod dictionary;
 pub mod error;
 pub mod filter_rules;
 pub mod packet;
@@ -18,6 +17,7 @@ pub mod request;
 mod tunnels;
 pub(crate) mod vendors;
 
+pub use crate::attributes::dictionary;
 pub use attributes::{Attribute, Builder};
 pub use authenticator::{verify_reply, verify_request};
 pub use dictionary::Code;

@@ -61,10 +61,16 @@ attributes! {
     FRAMED_PROTOCOL = 7 "Framed-Protocol";
     FRAMED_IP_ADDRESS = 8 "Framed-IP-Address";
     FRAMED_IP_NETMASK = 9 "Framed-IP-Netmask";
+    FRAMED_ROUTING = 10 "Framed-Routing";
     FILTER_ID = 11 "Filter-Id";
     FRAMED_MTU = 12 "Framed-MTU";
     FRAMED_COMPRESSION = 13 "Framed-Compression";
+    LOGIN_IP_HOST = 14 "Login-IP-Host";
+    LOGIN_SERVICE = 15 "Login-Service";
+    LOGIN_TCP_PORT = 16 "Login-TCP-Port";
     REPLY_MESSAGE = 18 "Reply-Message";
+    CALLBACK_NUMBER = 19 "Callback-Number";
+    CALLBACK_ID = 20 "Callback-Id";
     FRAMED_ROUTE = 22 "Framed-Route";
     STATE = 24 "State";
     CLASS = 25 "Class";
@@ -93,6 +99,7 @@ attributes! {
     EVENT_TIMESTAMP = 55 "Event-Timestamp";
     CHAP_CHALLENGE = 60 "CHAP-Challenge";
     NAS_PORT_TYPE = 61 "NAS-Port-Type";
+    PORT_LIMIT = 62 "Port-Limit";
     TUNNEL_TYPE = 64 "Tunnel-Type";
     TUNNEL_MEDIUM_TYPE = 65 "Tunnel-Medium-Type";
     TUNNEL_CLIENT_ENDPOINT = 66 "Tunnel-Client-Endpoint";
@@ -120,6 +127,7 @@ attributes! {
     FRAMED_IPV6_POOL = 100 "Framed-IPv6-Pool";
     ERROR_CAUSE = 101 "Error-Cause";
     DELEGATED_IPV6_PREFIX = 123 "Delegated-IPv6-Prefix";
+    DS_LITE_TUNNEL_NAME = 144 "DS-Lite-Tunnel-Name";
     FRAMED_IPV6_ADDRESS = 168 "Framed-IPv6-Address";
     DNS_SERVER_IPV6_ADDRESS = 169 "DNS-Server-IPv6-Address";
     ROUTE_IPV6_INFORMATION = 170 "Route-IPv6-Information";
@@ -131,6 +139,7 @@ attributes! {
 #[allow(missing_docs)]
 pub mod service_type {
     pub const FRAMED: u32 = 2;
+    pub const OUTBOUND: u32 = 5;
     pub const AUTHORIZE_ONLY: u32 = 17;
 }
 
@@ -150,13 +159,17 @@ pub const TUNNEL_MEDIUM_IPV6: u32 = 2;
 pub mod vendor {
     pub const CISCO: u32 = 9;
     pub const MICROSOFT: u32 = 311;
+    pub const ASCEND: u32 = 529;
     pub const HUAWEI: u32 = 2011;
+    pub const REDBACK: u32 = 2352;
     pub const ADSL_FORUM: u32 = 3561;
     pub const ERX: u32 = 4874;
     pub const NOKIA: u32 = 6527;
     pub const ROARING_PENGUIN: u32 = 10055;
     pub const WISPR: u32 = 14122;
+    pub const CHILLISPOT: u32 = 14559;
     pub const MIKROTIK: u32 = 14988;
+    pub const ACCEL_PPP: u32 = 55999;
 
     /// In words.
     pub const fn name(vendor: u32) -> &'static str {
