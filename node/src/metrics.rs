@@ -182,6 +182,9 @@ counters! {
     CoaOutOfWindow => "coa_out_of_window_total", "CoA and Disconnect requests dropped because their Event-Timestamp is missing or too far from now.";
     Reloads => "reloads_total", "Configurations reloaded.";
     SitesDialled => "sites_dialled_total", "Attempts to reach a site by a line of our own.";
+    LnsHeldDown => "lns_held_down_total", "Times that an LNS was not dialled for a session because it had just refused a tunnel.";
+    LnsLookupsFailed => "lns_lookups_failed_total", "DNS lookups of the name of another LNS that failed.";
+    LnsLookupsDeferred => "lns_lookups_deferred_total", "Times that a DNS lookup of the name of another LNS had to wait because 32 were running.";
     SessionsPassedOn => "sessions_passed_on_total", "Sessions that another LNS has taken.";
     TracedMissed => "traced_packets_missed_total", "Packets of traced subscribers that were not shown: too many came.";
     ReloadsFailed => "reloads_failed_total", "Reloads that changed nothing because of a mistake in the file.";

@@ -33,6 +33,7 @@ pub mod path;
 mod poller;
 mod pulse;
 pub mod radius;
+pub mod resolver;
 pub mod service_manager;
 mod shard;
 pub mod socket;
