@@ -101,6 +101,16 @@ static __always_inline void count(struct way *way, __u32 octets)
 	__sync_fetch_and_add(&way->octets, octets);
 }
 
+static __always_inline void count_policed(const struct way *way)
+{
+	__u32 session = way->session;
+	__u64 *packets = bpf_map_lookup_elem(&policed, &session);
+
+	if (packets)
+		__sync_fetch_and_add(packets, 1);
+	note(RATE_UP);
+}
+
 /* A frame of a session that another LNS serves goes by another tunnel, as it is. */
 static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct frame *frame, const struct datagram *datagram, struct hop *hop, struct recent *recent)
 {
@@ -181,7 +191,7 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 	if (why != FAST)
 		goto slow;
 	if (!may_send(found.way, found.octets)) {
-		note(RATE_UP);
+		count_policed(found.way);
 		return XDP_DROP;
 	}
 	/* From here on the packet is ours. */

@@ -33,6 +33,15 @@ struct {
 	__type(value, struct way);
 } ways SEC(".maps");
 
+/* By `session`, the packets that were dropped for exceeding the upstream rate limit. A slot has no space left for this counter. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, PAIRS_MAX);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, __u64);
+} policed SEC(".maps");
+
 /* From our tunnel id and session id, as they stand in the header, to the way from the subscriber. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);

@@ -1,7 +1,7 @@
 //! Counters of the packet path: reasons for a drop, totals per shard, totals per session.
 //!
 //! Every counter has one writer, the shard it belongs to: it is loaded, added to and stored without a locked
-//! instruction. Readers on other threads add up the shards; a sum may be a few packets old but never decreases.
+//! instruction. Only some drop counters of a session are shared. Readers on other threads add up the shards; a sum may be a few packets old but never decreases.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -74,6 +74,16 @@ drop_reasons! {
     EmptyPpp = "empty_ppp",
     /// The node forwards no user data: it has no TUN device.
     NoTun = "no_tun",
+    /// For a sequenced session that another node numbers, while that node is dead or not known yet.
+    NoOwner = "no_owner",
+    /// For a sequenced session that another node numbers: more than may be passed to it, or no connection to it.
+    PassFull = "pass_full",
+    /// Marked as congested on its way from the LAC while its sender cannot hear of it (RFC 6040 §4.2): the router that had to mark it would
+    /// have dropped it.
+    Congestion = "congestion",
+    /// This node may not forward: it has not followed the cluster for the isolation limit, or not yet.
+    Isolated = "isolated",
+
     /// The TUN device did not take the packet.
     TunRefused = "tun_refused",
     /// Shorter than the smallest header (S-1).
@@ -102,19 +112,10 @@ drop_reasons! {
     SetupFull = "setup_full",
     /// The shard to which a datagram was to be handed over was slower than we.
     HandOverFull = "hand_over_full",
-    /// For a sequenced session that another node numbers, while that node is dead or not known yet.
-    NoOwner = "no_owner",
-    /// For a sequenced session that another node numbers: more than may be passed to it, or no connection to it.
-    PassFull = "pass_full",
     /// Passed here by another node although the session is not numbered here: ownership has just moved.
     PassAstray = "pass_astray",
-    /// Marked as congested on its way from the LAC while its sender cannot hear of it (RFC 6040 §4.2): the router that had to mark it would
-    /// have dropped it.
-    Congestion = "congestion",
     /// An LCP Echo-Request beyond those that a shard answers in one second.
     EchoRate = "echo_rate",
-    /// This node may not forward: it has not followed the cluster for the isolation limit, or not yet.
-    Isolated = "isolated",
     /// It had waited in a socket, the TUN device or a mailbox while its packet thread stalled.
     Backlog = "backlog",
     /// A PPP frame whose deadline had passed when its turn to be sent came.
@@ -134,7 +135,9 @@ drop_reasons! {
 
 impl DropReason {
     /// How many reasons, from the first, are counted per session too.
-    pub const OF_SESSIONS: usize = DropReason::TooBig as usize + 1;
+    pub const OF_SESSIONS: usize = DropReason::Isolated as usize + 1;
+    /// How many of those fit into a shard's cache line. All shards share one counter for each of the others.
+    const IN_LINE: usize = DropReason::TooBig as usize + 1;
 }
 
 /// Adds to a counter of which the caller is the only writer.
@@ -329,13 +332,20 @@ pub struct FastSlot {
     pub until: AtomicU64,
 }
 
-/// From the subscriber and to him.
-pub type FastSlots = [&'static FastSlot; 2];
+/// Where the fast path counts for one session.
+#[derive(Clone, Copy, Debug)]
+pub struct FastSlots {
+    /// From the subscriber, and to the subscriber.
+    pub directions: [&'static FastSlot; 2],
+    /// Packets above the upstream rate limit. The fast path drops no others: it leaves them to the slow path.
+    pub policed: &'static AtomicU64,
+}
 
 /// What it has counted so far. A session that changes gets other counters.
 #[derive(Debug, Default)]
 struct Fast {
     before: Counts,
+    policed_before: u64,
     now: Vec<FastSlots>,
     /// Packets from the subscriber at the last look.
     seen: u64,
@@ -345,10 +355,15 @@ impl Fast {
     fn totals(&self) -> Counts {
         self.now.iter().map(counted).fold(self.before, ledger::sum)
     }
+
+    fn policed(&self) -> u64 {
+        let now = self.now.iter().map(|slots| slots.policed.load(Relaxed));
+        now.fold(self.policed_before, u64::saturating_add)
+    }
 }
 
 fn counted(slots: &FastSlots) -> Counts {
-    std::array::from_fn(|at| slots[at / 2].counted[at % 2].load(Relaxed))
+    std::array::from_fn(|at| slots.directions[at / 2].counted[at % 2].load(Relaxed))
 }
 
 /// Where shards count for one session. Each has a cache line of its own, so that they do not fight over it: its [`Counts`], then drops, two
@@ -435,6 +450,8 @@ pub struct SessionShared {
     name_servers: ArcSwap<Vec<IpAddr>>,
     /// `None`: all packets have come here.
     fast: Mutex<Option<Box<Fast>>>,
+    /// Drops for the reasons that do not fit into the shards' lines. They stop at 2^32 - 1.
+    more_drops: [AtomicU32; DropReason::OF_SESSIONS - DropReason::IN_LINE],
 }
 
 impl SessionShared {
@@ -463,6 +480,7 @@ impl SessionShared {
             interface_id: AtomicU64::new(0),
             name_servers: ArcSwap::default(),
             fast: Mutex::default(),
+            more_drops: Default::default(),
         }
     }
 
@@ -475,21 +493,22 @@ impl SessionShared {
         if let Lines::InLedger(account) = &self.shards {
             account.begin_pair(pair);
         }
-        self.buckets.up.share(&slots[0].until);
-        self.buckets.down.share(&slots[1].until);
+        self.buckets.up.share(&slots.directions[0].until);
+        self.buckets.down.share(&slots.directions[1].until);
         self.fast().get_or_insert_default().now.push(slots);
     }
 
     /// Nothing moves there any more, and the slots are another session's soon.
     pub fn end_fast(&self, pair: u32, slots: FastSlots) {
-        self.buckets.up.keep(&slots[0].until);
-        self.buckets.down.keep(&slots[1].until);
+        self.buckets.up.keep(&slots.directions[0].until);
+        self.buckets.down.keep(&slots.directions[1].until);
         let mut fast = self.fast();
         let Some(fast) = fast.as_mut() else { return };
-        let is_it = |known: &FastSlots| std::ptr::eq(known[0], slots[0]);
+        let is_it = |known: &FastSlots| std::ptr::eq(known.policed, slots.policed);
         if let Some(at) = fast.now.iter().position(is_it) {
             fast.now.swap_remove(at);
             fast.before = ledger::sum(fast.before, counted(&slots));
+            fast.policed_before += slots.policed.load(Relaxed);
             if let Lines::InLedger(account) = &self.shards {
                 account.end_pair(pair, fast.before);
             }
@@ -577,10 +596,19 @@ impl SessionShared {
     }
 
     pub fn count_drop(&self, shard: usize, reason: DropReason) {
-        if (reason as usize) < DropReason::OF_SESSIONS {
-            let (word, bit) = drops_in(&self.shards.all()[shard], reason as usize);
-            let has_room = (word.load(Relaxed) >> bit) as u32 != u32::MAX;
-            add(word, u64::from(has_room) << bit);
+        self.count_drops(shard, reason, 1);
+    }
+
+    /// Ignores a reason that is not counted per session.
+    pub fn count_drops(&self, shard: usize, reason: DropReason, packets: u32) {
+        let reason = reason as usize;
+        if reason < DropReason::IN_LINE {
+            let (word, bit) = drops_in(&self.shards.all()[shard], reason);
+            let room = u32::MAX - (word.load(Relaxed) >> bit) as u32;
+            add(word, u64::from(packets.min(room)) << bit);
+        } else if let Some(counter) = self.more_drops.get(reason - DropReason::IN_LINE) {
+            let more = |count: u32| (packets > 0).then_some(count.saturating_add(packets));
+            let _ = counter.fetch_update(Relaxed, Relaxed, more);
         }
     }
 
@@ -598,17 +626,23 @@ impl SessionShared {
 
     /// The totals over all shards now.
     pub fn totals(&self) -> SessionTotals {
-        let fast = self.fast().as_ref().map(|fast| fast.totals()).unwrap_or_default();
+        let of_fast = self.fast().as_ref().map(|fast| (fast.totals(), fast.policed()));
+        let (fast, policed) = of_fast.unwrap_or_default();
         let lines = || self.shards.all().iter();
         let [received_packets, received_octets, sent_packets, sent_octets] =
             lines().map(|line| line.read(0)).fold(fast, ledger::sum);
         let dropped = |(word, bit): (&AtomicU64, usize)| u64::from((word.load(Relaxed) >> bit) as u32);
+        let mut drops = std::array::from_fn(|reason| match reason.checked_sub(DropReason::IN_LINE) {
+            None => lines().map(|line| dropped(drops_in(line, reason))).sum(),
+            Some(more) => u64::from(self.more_drops[more].load(Relaxed)),
+        });
+        drops[DropReason::RateUp as usize] += policed;
         SessionTotals {
             received_packets,
             received_octets,
             sent_packets,
             sent_octets,
-            drops: std::array::from_fn(|reason| lines().map(|line| dropped(drops_in(line, reason))).sum()),
+            drops,
         }
     }
 }
@@ -688,11 +722,13 @@ mod tests {
     fn each_reason_has_its_own_count_which_stops_at_its_end() {
         let shared = SessionShared::new(1, SendSequence::default());
         shared.shards.all()[0].0[DROPS].store(u32::MAX.into(), Relaxed);
+        shared.count_drops(0, DropReason::Filter, u32::MAX);
         DropReason::ALL
             .iter()
             .for_each(|reason| shared.count_drop(0, *reason));
         let mut expected = [1; DropReason::OF_SESSIONS];
         expected[0] = u32::MAX.into();
+        expected[DropReason::Filter as usize] = u32::MAX.into();
         assert_eq!(shared.totals().drops, expected);
     }
 }

@@ -38,7 +38,7 @@ use super::{MAX_DATAGRAM, clock};
 use crate::dataplane::offload::Coalescer;
 use crate::dataplane::rate::Shaper;
 use crate::dataplane::uplink::Policy;
-use crate::dataplane::{ShardCounters, Table, TableUpdate};
+use crate::dataplane::{DropReason, ShardCounters, Table, TableUpdate};
 
 mod allowance;
 mod backlog;
@@ -151,6 +151,13 @@ struct Worker {
 const SLEPT: Duration = Duration::from_micros(5);
 
 impl Worker {
+    /// Counts dropped packets for the shard, and for the session at this index.
+    fn count_drops_of(&self, session: u32, reason: DropReason, packets: u32) {
+        self.shard.counters.count_drops(reason, packets.into());
+        let shared = &self.table.session(session).shared;
+        shared.count_drops(self.shard.policy.shard, reason, packets);
+    }
+
     fn new(shard: Shard) -> Self {
         let listen: Vec<SocketAddr> = shard.sockets.iter().map(|socket| socket.address).collect();
         let table = Table::new(&listen);

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray};
@@ -15,6 +16,7 @@ use super::Place;
 use super::ports::index_of;
 use crate::dataplane::counters::{FastSlot, FastSlots};
 use crate::dataplane::fast::{Change, Ends6, List, OUTER6, PAIRS_MAX, Way, Ways};
+use crate::dataplane::ledger::Line;
 use crate::io::memory::Mapping;
 
 /// Compiled by `node/bpf/build.sh`.
@@ -90,6 +92,8 @@ struct Slot {
     limit: [u32; 2],
 }
 
+const LINE_WORDS: usize = size_of::<Line>() / size_of::<u64>();
+
 /// Where [`Way`] has its traits.
 const TRAITS: usize = 28;
 const _: () = assert!(size_of::<Slot>() == size_of::<Way>() && size_of::<Way>() == 64);
@@ -140,6 +144,8 @@ pub struct Kernel {
     /// `None`: [`super::ports::Ports`] has it.
     pub(super) program: Option<Ebpf>,
     slots: &'static [Slot],
+    /// One word for each pair of slots: see [`FastSlots::policed`].
+    policed: &'static [Line],
     ways: Array<MapData, Raw<Way>>,
     ends6: HashMap<MapData, u32, Raw<Ends6>>,
     lists: Array<MapData, Raw<List>>,
@@ -174,6 +180,8 @@ impl Kernel {
             slots: descriptor(&ways)?,
         };
         let slots = map_slots(&maps.slots)?;
+        let policed = descriptor(&take("policed"))?;
+        let policed = Mapping::of(&*policed, PAIRS_MAX as usize / LINE_WORDS).map_err(refused)?;
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("the object has it");
             let loaded: &mut Xdp = loaded.try_into().map_err(refused)?;
@@ -182,6 +190,7 @@ impl Kernel {
         Ok(Self {
             maps,
             slots,
+            policed: policed.for_good(),
             ways: ways.try_into().map_err(refused)?,
             ends6: ends6.try_into().map_err(refused)?,
             lists: lists.try_into().map_err(refused)?,
@@ -205,7 +214,14 @@ impl Kernel {
     /// What moves in a pair of slots.
     pub fn slots(&self, pair: u32) -> FastSlots {
         let at = pair as usize * 2;
-        [&self.slots[at].moving, &self.slots[at + 1].moving]
+        FastSlots {
+            directions: [&self.slots[at].moving, &self.slots[at + 1].moving],
+            policed: self.policed(pair),
+        }
+    }
+
+    fn policed(&self, pair: u32) -> &'static AtomicU64 {
+        &self.policed[pair as usize / LINE_WORDS].0[pair as usize % LINE_WORDS]
     }
 
     /// Nobody looks at a pair of slots any more.
@@ -261,6 +277,7 @@ impl Kernel {
         if let Some(ends) = ways.ends {
             self.ends6.insert(ways.pair(), Raw(ends), 0)?;
         }
+        self.policed(ways.pair()).store(0, Relaxed);
         let at = ways.pair() * 2;
         (at..)
             .zip(ways.both)

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use self::line::Line;
 use super::clock;
 use crate::aaa::radius::client::{
-    Ask, AskError, Client, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState, Settings,
+    Ask, AskError, Client, Discarded, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState, Settings,
 };
 use crate::metrics::{Counter, Limit, Metrics};
 use crate::throttled;
@@ -55,6 +55,9 @@ pub enum NoAnswer {
     /// No server has answered.
     #[error("no RADIUS server has answered")]
     Silence,
+    /// Answers came, but none passed verification.
+    #[error("{0}")]
+    Discarded(Discarded),
     /// Too many questions.
     #[error("too many questions wait for RADIUS servers")]
     Busy,
@@ -150,6 +153,11 @@ impl Radius {
         *lock(&self.settings) = Some(settings);
         // Should the queue be full, the next order brings them.
         let _ = self.orders.try_send(ToThread::Configure);
+    }
+
+    /// The last reply that failed verification, of a request that is still under way.
+    pub fn discarded(&self, token: u64) -> Option<Discarded> {
+        lock(&self.client).discarded(token)
     }
 
     /// All servers and how they do.
@@ -285,9 +293,10 @@ impl Worker {
                         octets,
                     },
                 ),
-                Output::Unanswered { token } => {
+                Output::Unanswered { token, discarded } => {
                     self.metrics.count(Counter::RadiusUnanswered);
-                    self.answer(token, Answer::None(NoAnswer::Silence));
+                    let why = discarded.map_or(NoAnswer::Silence, NoAnswer::Discarded);
+                    self.answer(token, Answer::None(why));
                 }
                 Output::Changed {
                     group,
@@ -295,13 +304,15 @@ impl Worker {
                     purpose,
                     from,
                     to,
+                    discarded,
                 } => {
                     let (purpose, from, to_name) = (purpose.name(), from.name(), to.name());
                     if to == Health::Alive {
                         info!(group, server, purpose, from, "RADIUS server: alive");
                     } else {
                         self.metrics.count(Counter::RadiusServerLost);
-                        warn!(group, server, purpose, from, "RADIUS server: {to_name}");
+                        let cause = discarded.map_or_else(String::new, |discarded| format!(": {discarded}"));
+                        warn!(group, server, purpose, from, "RADIUS server: {to_name}{cause}");
                     }
                 }
                 Output::Dropped { server, why } => {

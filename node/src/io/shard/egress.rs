@@ -136,8 +136,8 @@ impl Worker {
     }
 
     /// Passes the packet of `length` octets in the free slot to the node that owns the session.
-    pub(super) fn pass(&mut self, session: u32, length: usize) {
-        let session = self.table.session(session);
+    pub(super) fn pass(&mut self, index: u32, length: usize) {
+        let session = self.table.session(index);
         let dropped = if !session.open && session.shared.onward().is_none() {
             Err(DropReason::NotOpen)
         } else if !self.passed.take(self.now, PASSED_PER_SECOND) {
@@ -154,7 +154,7 @@ impl Worker {
         };
         match dropped {
             Ok(()) => self.shard.counters.count_passed_on(),
-            Err(reason) => self.shard.counters.count_drop(reason),
+            Err(reason) => self.count_drops_of(index, reason, 1),
         }
     }
 
@@ -227,7 +227,7 @@ impl Worker {
                     self.depart(session, HEADROOM, length, view.dscp_bits);
                 }
             }
-            None => self.shard.counters.count_drop(DropReason::TooBig),
+            None => self.count_drops_of(session, DropReason::TooBig, 1),
         }
         self.scratch = scratch;
     }

@@ -23,10 +23,10 @@ impl Worker {
             return true;
         };
         if !self.filter_answers.take(self.now, ANSWERS_PER_SECOND) {
-            self.shard.counters.count_drop(DropReason::FilterAnswerRate);
+            self.count_drops_of(session, DropReason::FilterAnswerRate, 1);
             return false;
         }
-        self.shard.counters.count_drop(DropReason::Filter);
+        self.count_drops_of(session, DropReason::Filter, 1);
         let own = self.errors.own_in_session(self.now, view.source);
         let mut answer = [0; MAX_ANSWER];
         if let Some(length) = denied.answer(&view, packet, own, &mut answer) {

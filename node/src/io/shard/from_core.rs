@@ -82,7 +82,10 @@ impl Worker {
                     self.tapping
                         .note_downlink(self.now, (table, session), (header, split.as_ref()), packet);
                 }
-                downlink::pass_filters(table, session, &view, packet, packets)?;
+                downlink::pass_filters(table, session, &view, packet, packets).inspect_err(|reason| {
+                    let shared = &table.session(session).shared;
+                    shared.count_drops(self.shard.policy.shard, *reason, packets as u32);
+                })?;
                 Ok((session, view))
             })
         } else {

@@ -144,24 +144,24 @@ impl Worker {
             self.tapping.note_uplink(self.now, &self.table, &judged, octets);
         }
         match judged {
-            Uplink::Packet { .. } | Uplink::Echo { .. } | Uplink::LcpEcho { .. } if !self.forwards => {
-                self.shard.counters.count_drop(DropReason::Isolated);
+            Uplink::Packet { session, .. } | Uplink::Echo { session, .. } | Uplink::LcpEcho { session, .. } if !self.forwards => {
+                self.count_drops_of(session, DropReason::Isolated, 1);
             }
-            Uplink::Packet { packet, .. }
+            Uplink::Packet { session, packet }
                 if tos & ECN != 0 && !ecn::carry(&mut octets[packet.clone()], tos) =>
             {
-                self.shard.counters.count_drop(DropReason::Congestion);
+                self.count_drops_of(session, DropReason::Congestion, 1);
             }
             Uplink::Packet { session, packet } => {
                 if !self.lets_leave(session, &octets[packet.clone()]) {
                     return None;
                 }
-                let (session, policy) = (self.table.session(session), &self.shard.policy);
-                if session.admits(self.now, packet.len()) {
-                    session.shared.count_received(policy.shard, packet.len());
+                let (entry, policy) = (self.table.session(session), &self.shard.policy);
+                if entry.admits(self.now, packet.len()) {
+                    entry.shared.count_received(policy.shard, packet.len());
                     return Some(packet);
                 }
-                self.shard.counters.count_drop(DropReason::RateUp);
+                self.count_drops_of(session, DropReason::RateUp, 1);
             }
             Uplink::Control { tunnel, end } => {
                 let datagram = octets[..end].to_vec();
@@ -197,7 +197,7 @@ impl Worker {
                 if self.table.session(session).admits(self.now, packet.len()) {
                     self.answer_echo(session, &octets[packet]);
                 } else {
-                    self.shard.counters.count_drop(DropReason::RateUp);
+                    self.count_drops_of(session, DropReason::RateUp, 1);
                 }
             }
             Uplink::ForeignSource { session, packet } => {

@@ -14,8 +14,8 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 
 impl Worker {
     /// Whether the packet in the free slot may leave for the session now; otherwise it waits, or is dropped and counted.
-    pub(super) fn shape(&mut self, session: u32, view: &View) -> bool {
-        let session = self.table.session(session);
+    pub(super) fn shape(&mut self, index: u32, view: &View) -> bool {
+        let session = self.table.session(index);
         let Some(limit) = session.down_limit().filter(|_| session.open) else {
             return true;
         };
@@ -24,12 +24,8 @@ impl Worker {
         let bucket = &session.shared.buckets.down;
         match self.shaper.offer(ids, packet, view, self.now, &limit, bucket) {
             Offered::Send => return true,
-            Offered::Waits { dropped } => {
-                self.shard
-                    .counters
-                    .count_drops(DropReason::RateDown, dropped.into());
-            }
-            Offered::Full => self.shard.counters.count_drop(DropReason::RateFull),
+            Offered::Waits { dropped } => self.count_drops_of(index, DropReason::RateDown, dropped.into()),
+            Offered::Full => self.count_drops_of(index, DropReason::RateFull, 1),
         }
         false
     }
@@ -93,9 +89,7 @@ impl Worker {
         self.free_slot();
         let free = &mut self.send.slot()[HEADROOM..];
         let (length, dropped) = self.shaper.pop(number, self.now, limit, free);
-        self.shard
-            .counters
-            .count_drops(DropReason::RateDown, dropped.into());
+        self.count_drops_of(session, DropReason::RateDown, dropped.into());
         let Some(length) = length else { return false };
         if let Some(limit) = limit {
             let buckets = &self.table.session(session).shared.buckets;

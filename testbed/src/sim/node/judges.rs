@@ -202,7 +202,7 @@ impl Process {
                     octets,
                 } => self.send_to_server(endpoint, socket, &octets),
                 Output::Answered { token, reply, .. } => self.answered(token, Some(&reply)),
-                Output::Unanswered { token } => self.answered(token, None),
+                Output::Unanswered { token, .. } => self.answered(token, None),
                 Output::Changed { .. }
                 | Output::Dropped { .. }
                 | Output::Unwanted { .. }

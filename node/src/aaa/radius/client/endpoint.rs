@@ -70,6 +70,8 @@ pub(super) struct Endpoint {
     silent: u32,
     /// It has signed a reply with Message-Authenticator.
     signs: bool,
+    /// Its last reply, if that failed verification.
+    pub(super) discarded: Option<super::Discarded>,
     /// The Status-Server packet under way.
     pub(super) probe: Option<Slot>,
     pub(super) probe_at: Option<Duration>,
@@ -95,6 +97,7 @@ impl Endpoint {
             asked_at: Duration::ZERO,
             silent: 0,
             signs: false,
+            discarded: None,
             probe: None,
             probe_at: None,
             ping: None,
@@ -119,6 +122,15 @@ impl Endpoint {
     pub(super) fn release(&mut self, slot: Slot) {
         if self.open.remove(&slot).is_some() {
             self.slots.give_back(slot);
+        }
+    }
+
+    /// The request that a packet on this socket claims to answer.
+    pub(super) fn token_of(&self, socket: u16, octets: &[u8]) -> Option<u64> {
+        let id = *octets.get(1)?;
+        match self.open.get(&Slot { socket, id })?.by {
+            Use::Exchange(token) => Some(token),
+            Use::Probe => None,
         }
     }
 
@@ -193,6 +205,7 @@ impl Endpoint {
         let packet = verified.inspect_err(|_| self.counts.unverified += 1)?;
         self.signs |= authenticator::has_message_authenticator(&packet);
         self.heard_at = Some(now);
+        self.discarded = None;
         self.silent = 0;
         if !probe {
             self.counts.last_wait = now.saturating_sub(open.sent_at);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::endpoint::{Endpoint, EndpointId, Open, Use};
 use super::health::{Event, Health};
 use super::slots::Slot;
-use super::{Ask, Client, LONGEST_WAIT, Output, Random, Timer};
+use super::{Ask, Client, Discarded, LONGEST_WAIT, Output, Random, Timer};
 use crate::config::Transport;
 
 /// From one connection that is refused to the next, where there is no other server: it may be starting.
@@ -43,6 +43,8 @@ pub(super) struct Exchange {
     pub(super) timer: Duration,
     /// The end of the wait for the active one; the timer is sooner where patience ends before.
     wait_ends: Duration,
+    /// The last reply that failed verification.
+    pub(super) discarded: Option<Discarded>,
 }
 
 /// Which server is asked first: a class, then a place within it.
@@ -59,6 +61,7 @@ impl Exchange {
             tried: Vec::new(),
             timer: now,
             wait_ends: now,
+            discarded: None,
         }
     }
 
@@ -151,8 +154,9 @@ impl Client {
     }
 
     fn give_up(&mut self, token: u64) {
+        let discarded = self.discarded(token);
         self.forget(token);
-        self.outputs.push_back(Output::Unanswered { token });
+        self.outputs.push_back(Output::Unanswered { token, discarded });
     }
 
     /// Nobody waits for the answer any more.

@@ -19,6 +19,7 @@ use std::time::Duration;
 use super::request::{Content, NasIdentity};
 use super::{TooLong, Unverified, authenticator};
 
+mod discarded;
 mod endpoint;
 mod exchange;
 mod health;
@@ -30,6 +31,7 @@ mod waiting;
 mod watchdog;
 mod window;
 
+pub use discarded::Discarded;
 pub use endpoint::{Counts, EndpointId};
 pub use health::Health;
 pub use settings::{EndpointSettings, Purpose, Settings};
@@ -110,10 +112,12 @@ pub enum Output {
         /// The packet.
         reply: Vec<u8>,
     },
-    /// Nobody answered in time.
+    /// No valid reply came in time.
     Unanswered {
         /// What.
         token: u64,
+        /// The last reply that came but failed verification; `None`: there was no reply at all.
+        discarded: Option<Discarded>,
     },
     /// It was not asked, or not again: nobody waits for the answer any more.
     Unwanted {
@@ -132,6 +136,8 @@ pub enum Output {
         from: Health,
         /// Now.
         to: Health,
+        /// Set if the server's last reply failed verification: it is reachable, whatever its state.
+        discarded: Option<Discarded>,
     },
     /// A reply was dropped.
     Dropped {
@@ -289,7 +295,13 @@ impl Client {
             Ok(Some(verified)) => verified,
             Ok(None) => return,
             Err(why) => {
-                let server = endpoint.settings.address.to_string();
+                let server = endpoint.settings.address;
+                endpoint.discarded = Some(Discarded { server, why });
+                let exchange = endpoint.token_of(socket, octets);
+                if let Some(exchange) = exchange.and_then(|token| self.exchanges.get_mut(&token)) {
+                    exchange.discarded = endpoint.discarded;
+                }
+                let server = server.to_string();
                 return self.outputs.push_back(Output::Dropped { server, why });
             }
         };
@@ -383,6 +395,11 @@ impl Client {
         self.outputs.pop_front()
     }
 
+    /// The last reply that failed verification, of a request that is still under way.
+    pub fn discarded(&self, token: u64) -> Option<Discarded> {
+        self.exchanges.get(&token)?.discarded
+    }
+
     /// Requests under way.
     pub fn under_way(&self) -> usize {
         self.exchanges.len()
@@ -419,6 +436,7 @@ impl Client {
             purpose: endpoint.settings.purpose,
             from,
             to: endpoint.health,
+            discarded: endpoint.discarded,
         });
         self.plan_probe(now, id);
         self.plan_waiting(id, Timer::Health);

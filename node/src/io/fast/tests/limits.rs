@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestError, TestRunner};
 
 use super::*;
+use crate::dataplane::DropReason;
 use crate::dataplane::filter::{Answer, Direction, FilterSet, Flow, Rule};
 use crate::dataplane::ip::View;
 use crate::dataplane::rate::Limits;
@@ -110,6 +111,7 @@ fn rates_are_held_by_both_paths_together() {
 
     let up = verdicts("access", &from_lac(&tunnel(4), 0, &message(&packet)));
     assert_eq!(up, [vec![REDIRECT; 11], vec![DROP; 4]].concat());
+    assert_eq!(shared.totals().dropped(DropReason::RateUp), 4);
     let mut back = packet.clone();
     let (from, to) = back[12..20].split_at_mut(4);
     from.swap_with_slice(to);

@@ -81,7 +81,7 @@ impl Crowd {
                 }
             }
             Output::Answered { token, .. } => assert!(self.online.insert(token)),
-            Output::Unanswered { token } => {
+            Output::Unanswered { token, .. } => {
                 self.redials += 1;
                 // A router dials again after a while.
                 let after = Duration::from_millis(1_000 + token * 7_919 % 9_000);

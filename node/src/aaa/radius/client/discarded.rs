@@ -1,0 +1,28 @@
+//! A reply that arrived but failed verification. Its server is reachable, so the remedy differs from that for a timeout.
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use super::super::Unverified;
+
+/// Which server's reply was discarded, and why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Discarded {
+    /// The address that the reply came from.
+    pub server: SocketAddr,
+    /// The check that it failed.
+    pub why: Unverified,
+}
+
+/// The call history stores this sentence, and `support::words` picks the remedy by its wording.
+impl fmt::Display for Discarded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the answers of RADIUS server {} were discarded as ", self.server)?;
+        match self.why {
+            Unverified::MessageAuthenticatorMissing => f.write_str("unsigned (no Message-Authenticator)"),
+            Unverified::MessageAuthenticator => f.write_str("wrongly signed (bad Message-Authenticator)"),
+            Unverified::Authenticator => f.write_str("wrongly signed (bad Response Authenticator)"),
+            why => write!(f, "invalid ({why})"),
+        }
+    }
+}
