@@ -3,7 +3,7 @@
 //! Accounting has a number for it, which says far less ([`super::terminate_cause`]).
 
 use holdfast_cluster::records::{CloseReason as CloseReasonRow, Reason, Why};
-use holdfast_ppp::{Cause, Direction};
+use holdfast_ppp::{AuthMethod, Cause, Direction, Ncp};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, stop_result};
 use holdfast_protocol::{CallEnd, CloseReason};
@@ -72,32 +72,55 @@ pub fn of_link(cause: Cause) -> Reason {
         Cause::IdleTimeout => (Why::IdleTimeout, String::new()),
         Cause::Terminated(Direction::Peer) => (Why::HungUp, String::new()),
         Cause::Terminated(_) => (Why::Operator, String::new()),
-        Cause::LcpTimeout => (Why::NoPpp, "LCP did not come to an end".to_owned()),
+        Cause::LcpTimeout => (Why::NoPpp, "LCP timed out".to_owned()),
         Cause::NoLcp => (Why::NoPpp, String::new()),
         Cause::Loop => (Why::Loop, String::new()),
         Cause::EchoTimeout => (Why::Silent, String::new()),
         Cause::AuthTimeout(method) => (
             Why::NoAuthentication,
-            method.map_or_else(String::new, |method| format!("asked by {method:?}")),
+            method.map_or_else(String::new, |method| {
+                format!("{} was requested", method_name(method))
+            }),
         ),
-        Cause::AuthUnacceptable(method) => (Why::NoCommonMethod, format!("{method:?} was offered last")),
+        Cause::AuthUnacceptable(method) => (
+            Why::NoCommonMethod,
+            format!("{} was offered last", method_name(method)),
+        ),
         Cause::AuthFailed(_) => (Why::Refused, String::new()),
         Cause::AuthUnavailable(_) => (Why::RadiusSilent, String::new()),
-        Cause::NcpTimeout(ncp) => (Why::NoAddressesAgreed, format!("no answer to {ncp:?}")),
+        Cause::NcpTimeout(ncp) => (Why::NoAddressesAgreed, format!("{} timed out", ncp_name(ncp))),
         Cause::NoNcp(ncp) => (
             Why::NoAddressesAgreed,
             ncp.map_or_else(
-                || "he was granted no address".to_owned(),
-                |ncp| format!("the router refuses or closed {ncp:?}"),
+                || "no address was assigned".to_owned(),
+                |ncp| format!("the router rejected or closed {}", ncp_name(ncp)),
             ),
         ),
-        Cause::NoAgreement(ncp, _) => (Why::NoAddressesAgreed, format!("endless talk in {ncp:?}")),
+        Cause::NoAgreement(ncp, _) => (
+            Why::NoAddressesAgreed,
+            format!("{} did not converge", ncp_name(ncp)),
+        ),
         Cause::AddressRefused(ncp) => (
             Why::NoAddressesAgreed,
-            format!("the router insists on another address in {ncp:?}"),
+            format!("the router insists on another address in {}", ncp_name(ncp)),
         ),
     };
     of(why, detail)
+}
+
+const fn method_name(method: AuthMethod) -> &'static str {
+    match method {
+        AuthMethod::Pap => "PAP",
+        AuthMethod::ChapMd5 => "CHAP",
+        AuthMethod::MsChapV2 => "MS-CHAPv2",
+    }
+}
+
+const fn ncp_name(ncp: Ncp) -> &'static str {
+    match ncp {
+        Ncp::Ipcp => "IPCP",
+        Ncp::Ipv6cp => "IPV6CP",
+    }
 }
 
 /// Of a line of our own, at whose other end is no subscriber.
@@ -195,6 +218,20 @@ mod tests {
     use holdfast_protocol::message::Cdn;
 
     use super::*;
+
+    #[test]
+    fn protocols_are_called_by_their_usual_names() {
+        let detail = |cause| of_link(cause).detail;
+        assert_eq!(
+            detail(Cause::AuthTimeout(Some(AuthMethod::ChapMd5))),
+            b"CHAP was requested"
+        );
+        assert_eq!(
+            detail(Cause::AuthUnacceptable(AuthMethod::MsChapV2)),
+            b"MS-CHAPv2 was offered last"
+        );
+        assert_eq!(detail(Cause::NcpTimeout(Ncp::Ipv6cp)), b"IPV6CP timed out");
+    }
 
     #[test]
     fn what_the_lac_says_is_kept_in_its_words() {

@@ -96,7 +96,10 @@ async fn say_off(common: &Common, radius: &Arc<Radius>) {
         let outcome = servers.deliver(&group, Request::Off { unix_s }).await;
         match outcome {
             Outcome::Confirmed => tracing::info!(group, "the accounting servers know that nothing goes on"),
-            other => tracing::warn!(group, ?other, "no server has confirmed the Accounting-Off"),
+            Outcome::Impossible(why) => tracing::warn!(group, "the Accounting-Off cannot be sent: {why}"),
+            Outcome::Unanswered | Outcome::Cancelled => {
+                tracing::warn!(group, "no server has confirmed the Accounting-Off")
+            }
         }
     }
 }

@@ -439,7 +439,11 @@ impl Keeper {
                 self.common.metrics.count(Counter::AccountingImpossible);
                 throttled!(
                     error,
-                    ?key,
+                    record = match key {
+                        Key::On(_) => "Accounting-On",
+                        Key::Owed(_) => "Start or Stop",
+                        Key::Interim(_) => "Interim-Update",
+                    },
                     %why,
                     "an accounting record cannot be written, and is passed over"
                 );
@@ -490,21 +494,25 @@ impl Keeper {
 fn log_left_out(notice: &Notice) {
     let (session, group) = (&notice.owed.session.acct_session_id, &notice.group);
     let user = Escaped(notice.owed.session.user().unwrap_or_default());
-    let (kind, lasted) = (notice.owed.kind, duration::format(notice.lasted));
+    let kind = match notice.owed.kind {
+        AccountingKind::Start => "Start",
+        AccountingKind::Stop => "Stop",
+    };
+    let lasted = duration::format(notice.lasted);
     match notice.given_up {
         false => throttled!(
             warn,
             %session,
             %user,
             %group,
-            ?kind,
+            kind,
             "the accounting servers of the group answer others and have not answered this record for {lasted}; it is tried again"
         ),
         true => tracing::error!(
             %session,
             %user,
             %group,
-            ?kind,
+            kind,
             "an accounting record is given up: for {lasted} the servers of the group have answered others, and never this one"
         ),
     }

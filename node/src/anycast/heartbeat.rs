@@ -93,7 +93,11 @@ impl Beating {
     fn once(&mut self, now: Duration) {
         if let Some((thread, silent)) = self.pulses.late(now) {
             if !self.late {
-                tracing::error!(thread, ?silent, "hangs; no beat for the parent process");
+                tracing::error!(
+                    thread,
+                    silent_ms = silent.as_millis() as u64,
+                    "hangs; no beat for the parent process"
+                );
             }
             self.late = true;
             return;

@@ -104,7 +104,12 @@ impl Presence {
         let mut wish = self.wishes.wish();
         wish.confirmed = clock::since_boot();
         if wish.announcement.standing != standing {
-            tracing::info!(?standing, "announcing to the routers");
+            let name = match standing {
+                Standing::Withdrawn => "withdrawn",
+                Standing::LastResort => "last resort",
+                Standing::Ready => "ready",
+            };
+            tracing::info!(standing = name, "announcing to the routers");
             wish.announcement.standing = standing;
             wish.revision += 1;
             self.wishes.changed.notify_all();

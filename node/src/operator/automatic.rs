@@ -38,15 +38,16 @@ pub async fn keep(shared: Arc<Shared>) {
             Step::Add(node) => ClusterOrder::Add { node },
             Step::Remove(node) => ClusterOrder::Remove { node },
         };
+        let step = leader_orders::in_words(order);
         match leader_orders::carry_out(&shared, members, order).await {
             Ok(_) => {
                 said.clear();
-                tracing::info!(?step, "the members are as the configuration says");
+                tracing::info!(step, "the members are as the configuration says");
             }
             Err(error) => {
                 let text = error.to_string();
                 if text != said {
-                    tracing::warn!(?step, "the members are not yet as the configuration says: {text}");
+                    tracing::warn!(step, "the members are not yet as the configuration says: {text}");
                 }
                 said = text;
                 sleep(PAUSE).await;

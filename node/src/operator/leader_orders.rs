@@ -67,8 +67,8 @@ pub async fn serve(shared: Arc<Shared>) {
     };
     let work = async {
         while let Some(waiting) = orders.recv().await {
-            let (node, order) = (waiting.from.get(), waiting.asked.order);
-            tracing::info!(node, ?order, "another node asks for an order to be carried out");
+            let (node, order) = (waiting.from.get(), in_words(waiting.asked.order));
+            tracing::info!(node, order, "another node asks for an order to be carried out");
             reply(&shared, members, waiting).await;
         }
     };
@@ -186,6 +186,19 @@ pub(super) async fn ask(
                  \"holdfast cluster status\", and give it again if it was not"
             ),
         )),
+    }
+}
+
+/// An order as the log names it.
+pub(super) fn in_words(order: ClusterOrder) -> String {
+    match order {
+        ClusterOrder::Show => "show the status".to_owned(),
+        ClusterOrder::Rebalance => "rebalance".to_owned(),
+        ClusterOrder::Drain { node } => format!("drain node {node}"),
+        ClusterOrder::Undrain { node } => format!("undrain node {node}"),
+        ClusterOrder::TakeTurn { node } => format!("let node {node} restart"),
+        ClusterOrder::Add { node } => format!("add node {node}"),
+        ClusterOrder::Remove { node } => format!("remove node {node}"),
     }
 }
 

@@ -368,7 +368,13 @@ pub(super) fn refusal(error: &std::io::Error) -> Option<Refusal> {
             }
         }
         Error::InvalidCertificate(other) => {
-            Refusal::Certificate(format!("its certificate is not accepted: {other:?}"))
+            let why = match other {
+                CertificateError::UnknownIssuer => "it is not signed by this cluster's CA".to_owned(),
+                CertificateError::BadSignature => "its signature is invalid".to_owned(),
+                CertificateError::BadEncoding => "it is malformed".to_owned(),
+                other => other.to_string(),
+            };
+            Refusal::Certificate(format!("its certificate is not accepted: {why}"))
         }
         Error::NoCertificatesPresented => Refusal::Certificate("it shows no certificate".to_owned()),
         Error::AlertReceived(_) => return None,

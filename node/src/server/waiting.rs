@@ -70,7 +70,7 @@ pub async fn answer(listener: &Listener, waits: Arc<Waits>, metrics: Arc<Metrics
     let backend = Arc::new(Waiting(waits));
     let ended = api::serve(listener, backend, metrics).await;
     tracing::warn!(
-        ?ended,
+        error = ended.err().map(|error| error.to_string()),
         "the operator's socket does not answer before the node is ready"
     );
     pending().await

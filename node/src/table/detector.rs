@@ -190,7 +190,7 @@ impl Membership {
                 () if self.members.ways(from).lacs.is_missed() => "has lost its way to the LACs",
                 () => "has lost its way to the core",
             };
-            tracing::warn!(node = from.get(), to = ?alive, "the groups of a node that {why} go to others");
+            tracing::warn!(node = from.get(), to = %super::listed(&alive), "the groups of a node that {why} go to others");
         }
         Assign {
             from: from.get(),

@@ -108,7 +108,8 @@ impl Combinations {
             self.metrics.hit(Limit::FilterCombinations);
             throttled!(
                 error,
-                ?combination,
+                filters = combination.filters.join(", "),
+                rules = combination.rules.len(),
                 "sessions have {COMBINATIONS_MAX} combinations of filters: a further one passes nothing"
             );
             return None;

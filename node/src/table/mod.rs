@@ -35,3 +35,12 @@ mod users;
 
 pub use common::Common;
 pub use handle::{ReplyTo, TableHandle};
+
+/// Node IDs for a log line, such as `1, 2, 3`.
+fn listed(nodes: &[holdfast_cluster::NodeId]) -> String {
+    nodes
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
+}

@@ -270,7 +270,9 @@ impl TableThread {
                 }
             }
             Output::Members(members) => {
-                tracing::info!(?members, "the cluster has other members");
+                let [voters, learners] =
+                    [&members.voters, &members.learners].map(|nodes| super::listed(nodes));
+                tracing::info!(voters, learners, "the cluster has other members");
                 if let Some(membership) = &mut self.membership {
                     membership.set_group(clock::since_boot(), members);
                 }

@@ -18,7 +18,8 @@ use tracing::{info, warn};
 use self::line::Line;
 use super::clock;
 use crate::aaa::radius::client::{
-    Ask, AskError, Client, Discarded, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState, Settings,
+    Ask, AskError, Client, Discarded, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState,
+    Settings,
 };
 use crate::metrics::{Counter, Limit, Metrics};
 use crate::throttled;

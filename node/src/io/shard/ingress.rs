@@ -144,7 +144,11 @@ impl Worker {
             self.tapping.note_uplink(self.now, &self.table, &judged, octets);
         }
         match judged {
-            Uplink::Packet { session, .. } | Uplink::Echo { session, .. } | Uplink::LcpEcho { session, .. } if !self.forwards => {
+            Uplink::Packet { session, .. }
+            | Uplink::Echo { session, .. }
+            | Uplink::LcpEcho { session, .. }
+                if !self.forwards =>
+            {
                 self.count_drops_of(session, DropReason::Isolated, 1);
             }
             Uplink::Packet { session, packet }

@@ -24,7 +24,7 @@ impl Worker {
         let bucket = &session.shared.buckets.down;
         match self.shaper.offer(ids, packet, view, self.now, &limit, bucket) {
             Offered::Send => return true,
-            Offered::Waits { dropped } => self.count_drops_of(index, DropReason::RateDown, dropped.into()),
+            Offered::Waits { dropped } => self.count_drops_of(index, DropReason::RateDown, dropped),
             Offered::Full => self.count_drops_of(index, DropReason::RateFull, 1),
         }
         false
@@ -89,7 +89,7 @@ impl Worker {
         self.free_slot();
         let free = &mut self.send.slot()[HEADROOM..];
         let (length, dropped) = self.shaper.pop(number, self.now, limit, free);
-        self.count_drops_of(session, DropReason::RateDown, dropped.into());
+        self.count_drops_of(session, DropReason::RateDown, dropped);
         let Some(length) = length else { return false };
         if let Some(limit) = limit {
             let buckets = &self.table.session(session).shared.buckets;

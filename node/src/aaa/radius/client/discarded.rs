@@ -17,7 +17,11 @@ pub struct Discarded {
 /// The call history stores this sentence, and `support::words` picks the remedy by its wording.
 impl fmt::Display for Discarded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the answers of RADIUS server {} were discarded as ", self.server)?;
+        write!(
+            f,
+            "the answers of RADIUS server {} were discarded as ",
+            self.server
+        )?;
         match self.why {
             Unverified::MessageAuthenticatorMissing => f.write_str("unsigned (no Message-Authenticator)"),
             Unverified::MessageAuthenticator => f.write_str("wrongly signed (bad Message-Authenticator)"),

@@ -359,7 +359,10 @@ fn patience_ends() {
     let began = bench.now;
     loop {
         bench.pass(Duration::from_secs(60));
-        if bench.outputs.contains(&Output::Unanswered { token: 7, discarded: None }) {
+        if bench.outputs.contains(&Output::Unanswered {
+            token: 7,
+            discarded: None,
+        }) {
             break;
         }
         bench.outputs.clear();
@@ -625,7 +628,13 @@ fn whose_last_server_is_taken_away_hears_so() {
     bench.ask(ask(1, "bob")).expect("taken");
     bench.configure(Vec::new());
     let all = bench.seconds(1);
-    assert!(all.contains(&Output::Unanswered { token: 1, discarded: None }), "{all:?}");
+    assert!(
+        all.contains(&Output::Unanswered {
+            token: 1,
+            discarded: None
+        }),
+        "{all:?}"
+    );
     assert_eq!((bench.client.under_way(), bench.client.poll_timeout()), (0, None));
 }
 
