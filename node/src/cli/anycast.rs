@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{CliError, output};
 use crate::anycast::beside_bird;
 use crate::anycast::bird::{self, BirdConfigError};
-use crate::config::{self, Config, LoadError};
+use crate::config::Config;
 use crate::io::host;
 
 /// Where BIRD logs.
@@ -35,11 +35,7 @@ pub fn bird_config(file: &Path, log: BirdLog, output: Option<&Path>) -> Result<(
 ///
 /// The file is all that is read: what it names, such as keys, may not be there in BIRD's container.
 pub fn watch(file: &Path) -> Result<(), CliError> {
-    let text = std::fs::read_to_string(file).map_err(|source| LoadError::Read {
-        path: file.to_owned(),
-        source,
-    })?;
-    let config = Config::parse(file, &text, config::environment())?;
+    let config = Config::load_alone(file)?;
     if config.anycast.is_none() {
         return Err(unfit(file, &BirdConfigError::NoAnycast));
     }

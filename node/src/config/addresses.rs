@@ -96,7 +96,7 @@ pub fn check_user(own: &Own, index: usize, user: &UserConfig, reader: &Reader) {
         let key = format!("user[{index}].routes");
         reader.mistake(&key, format!("more than {ROUTES_MAX} are not taken"));
     }
-    for (position, route) in user.routes.iter().enumerate() {
+    for (position, route) in user.routes.iter().enumerate().take(ROUTES_MAX) {
         let key = format!("user[{index}].routes[{position}]");
         if let Some(why) = own.forbids(&route.net) {
             reader.mistake(&key, format!("{} cannot be a user's: {why}", route.net));

@@ -1,17 +1,21 @@
 //! What single values cannot show: names used twice, prefixes that overlap, addresses that lie in no pool.
+//!
+//! Any list may be very long, so no check compares each entry with all others: names go into sets, and networks into a [`NetIndex`].
 
-use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::{BTreeMap, HashSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::ffi::OsStrExt;
 
 use holdfast_cluster::NodeId;
 use ipnet::{IpNet, Ipv4Net};
 
-use super::model::{ClusterConfig, Config, LacConfig, PoolConfig, TunMode, UserConfig};
+use super::model::{ClusterConfig, Config, PoolConfig, TunMode};
 use super::prefixes;
 use super::read::Reader;
 use super::{addresses, cluster, coa, filter, forward, pem, policy, radius, site};
-use crate::config::networks::Own;
+use crate::config::networks::{NetIndex, Own};
+
+mod shadowed;
 
 /// Longest path of a Unix socket, octets: `sun_path` without its final zero.
 const SOCKET_PATH: usize = 107;
@@ -65,7 +69,7 @@ pub fn check(config: &Config, reader: &Reader) {
     pools(config, reader);
     addresses::check_pools(config, reader);
     prefixes::check(config, reader);
-    lacs(&config.lacs, reader);
+    shadowed::check(&config.lacs, reader);
     anycast(config, reader);
     policy::check(config, reader);
     filter::check(config, reader);
@@ -117,8 +121,9 @@ fn listen(config: &Config, reader: &Reader) {
 
 /// Notes addresses to listen at that a key has more than once.
 pub(super) fn once_each(key: &str, listen: &[SocketAddr], reader: &Reader) {
+    let mut seen = HashSet::new();
     for (index, address) in listen.iter().enumerate() {
-        if listen[..index].contains(address) {
+        if !seen.insert(address) {
             reader.mistake(&format!("{key}[{index}]"), format!("{address} is listed twice"));
         }
     }
@@ -137,20 +142,24 @@ fn anycast(config: &Config, reader: &Reader) {
             "is \"never\", but the anycast address is put on that interface",
         );
     }
+    let listened: HashSet<IpAddr> = config.node.listen.iter().map(SocketAddr::ip).collect();
+    let gateways: HashSet<IpAddr> = config.pools.iter().map(|pool| pool.gateway.into()).collect();
+    let mut seen = HashSet::new();
     for (index, address) in anycast.addresses.iter().enumerate() {
         let key = format!("anycast.addresses[{index}]");
-        let heard = |listen: &SocketAddr| {
-            listen.ip() == *address || (listen.ip().is_unspecified() && listen.is_ipv4() == address.is_ipv4())
+        let any: IpAddr = match address {
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
-        if anycast.addresses[..index].contains(address) {
+        if !seen.insert(address) {
             reader.mistake(&key, format!("{address} is listed twice"));
-        } else if !config.node.listen.iter().any(heard) {
+        } else if !listened.contains(address) && !listened.contains(&any) {
             reader.mistake(
                 &key,
                 format!("nobody listens there: node.listen has no \"{address}\""),
             );
         }
-        if config.pools.iter().any(|pool| *address == pool.gateway) {
+        if gateways.contains(address) {
             reader.mistake(&key, format!("{address} is the gateway of a pool"));
         }
     }
@@ -158,8 +167,9 @@ fn anycast(config: &Config, reader: &Reader) {
         ("anycast.lac_neighbours", &anycast.lac_neighbours),
         ("anycast.core_neighbours", &anycast.core_neighbours),
     ];
+    let neighbours: HashSet<&IpAddr> = anycast.neighbours.iter().collect();
     for (key, side) in sides {
-        for router in side.iter().filter(|router| !anycast.neighbours.contains(router)) {
+        for router in side.iter().filter(|router| !neighbours.contains(router)) {
             reader.mistake(key, format!("{router} is not one of anycast.neighbours"));
         }
     }
@@ -190,7 +200,7 @@ fn pools(config: &Config, reader: &Reader) {
             "there must be one [[pool]] at least, for subscribers' addresses",
         );
     }
-    let mut earlier: Vec<(Ipv4Net, &str)> = Vec::new();
+    let mut earlier = NetIndex::default();
     for (index, pool) in config.pools.iter().enumerate() {
         let key = format!("pool[{index}].prefixes");
         let lists = ["prefixes", "link_prefixes", "delegated_prefixes"];
@@ -206,10 +216,10 @@ fn pools(config: &Config, reader: &Reader) {
                     format!("{prefix} is too large; the shortest prefix is /{SHORTEST_PREFIX}"),
                 );
             }
-            for (other, name) in earlier.iter().filter(|(other, _)| overlap(prefix, other)) {
+            if let Some((other, name)) = earlier.overlapping(*prefix).next() {
                 reader.mistake(&key, format!("{prefix} overlaps {other} of the pool \"{name}\""));
             }
-            earlier.push((*prefix, &pool.name));
+            earlier.add(*prefix, &pool.name);
         }
         if !reader.is_wrong(&format!("pool[{index}].prefixes")) {
             gateway(index, pool, reader);
@@ -240,37 +250,18 @@ fn gateway(index: usize, pool: &PoolConfig, reader: &Reader) {
     }
 }
 
-fn lacs(lacs: &[LacConfig], reader: &Reader) {
-    for (index, lac) in lacs.iter().enumerate() {
-        let everything = |earlier: &&LacConfig| {
-            let name = &earlier.host_name;
-            let any_address = earlier.addresses.is_empty() || subset(&lac.addresses, &earlier.addresses);
-            (name.as_str() == "*" || *name == lac.host_name) && any_address
-        };
-        if let Some(earlier) = lacs[..index].iter().find(everything) {
-            let text = format!(
-                "never applies: the profile \"{}\" above takes every such LAC",
-                earlier.name
-            );
-            reader.mistake(&format!("lac[{index}]"), text);
-        }
-    }
-}
-
-fn subset(inner: &[IpNet], outer: &[IpNet]) -> bool {
-    !inner.is_empty()
-        && inner
-            .iter()
-            .all(|net| outer.iter().any(|wide| wide.contains(net)))
-}
-
 fn users(config: &Config, reader: &Reader) {
     let mut fixed: BTreeMap<Ipv4Addr, &str> = BTreeMap::new();
     let own = Own::of(config);
+    let pool_names: HashSet<&String> = config.pools.iter().map(|pool| &pool.name).collect();
+    let of_pools = config.pools.iter();
+    let prefixes: NetIndex<&String> = of_pools
+        .flat_map(|pool| pool.prefixes.iter().map(|prefix| (*prefix, &pool.name)))
+        .collect();
     for (index, user) in config.users.iter().enumerate() {
         addresses::check_user(&own, index, user, reader);
         if let Some(name) = &user.pool
-            && config.pool(name).is_none()
+            && !pool_names.contains(name)
         {
             reader.mistake(
                 &format!("user[{index}].pool"),
@@ -279,7 +270,8 @@ fn users(config: &Config, reader: &Reader) {
         }
         let Some(address) = user.address else { continue };
         let key = format!("user[{index}].address");
-        if let Err(text) = fixed_address(config, user, address) {
+        let pool = user.pool.as_ref().filter(|name| pool_names.contains(name));
+        if let Err(text) = fixed_address(&prefixes, pool, address) {
             reader.mistake(&key, text);
         }
         if let Some(other) = fixed.insert(address, &user.name) {
@@ -292,23 +284,22 @@ fn users(config: &Config, reader: &Reader) {
     }
 }
 
-fn fixed_address(config: &Config, user: &UserConfig, address: Ipv4Addr) -> Result<(), String> {
-    let holds = |pool: &&super::PoolConfig| pool.prefixes.iter().any(|prefix| prefix.contains(&address));
-    let Some(pool) = config.pools.iter().find(holds) else {
+/// `prefixes` has the names of their pools; `wanted` is the user's pool.
+fn fixed_address(
+    prefixes: &NetIndex<&String>,
+    wanted: Option<&String>,
+    address: Ipv4Addr,
+) -> Result<(), String> {
+    let Some((IpNet::V4(prefix), pool)) = prefixes.containing(IpAddr::V4(address)).next() else {
         // Routed by itself while its session is open.
         return Ok(());
     };
-    if user
-        .pool
-        .as_ref()
-        .is_some_and(|name| *name != pool.name && config.pool(name).is_some())
-    {
+    if wanted.is_some_and(|wanted| wanted != *pool) {
         return Err(format!(
-            "{address} lies in the pool \"{}\", not in the user's",
-            pool.name
+            "{address} lies in the pool \"{pool}\", not in the user's"
         ));
     }
-    if !pool.prefixes.iter().any(|prefix| is_host(*prefix, address)) {
+    if !is_host(prefix, address) {
         return Err(format!(
             "{address} is the network or the broadcast address of its prefix"
         ));
@@ -354,10 +345,6 @@ impl PoolConfig {
         }
         hosts
     }
-}
-
-fn overlap(a: &Ipv4Net, b: &Ipv4Net) -> bool {
-    a.contains(b) || b.contains(a)
 }
 
 fn unusable(address: Ipv4Addr) -> bool {

@@ -1,5 +1,6 @@
 //! `[coa]` and `[[coa_client]]`: who may order changes of sessions that run.
 
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -99,15 +100,17 @@ fn client(mut s: Section<'_>) -> Client {
 pub fn check(config: &Config, reader: &Reader) {
     let CoaConfig { listen, policy } = &config.coa;
     once_each("coa.listen", listen, reader);
+    let of_l2tp: HashSet<&SocketAddr> = config.node.listen.iter().collect();
     for (index, address) in listen.iter().enumerate() {
         let key = format!("coa.listen[{index}]");
-        if config.node.listen.contains(address) {
+        if of_l2tp.contains(address) {
             reader.mistake(&key, format!("{address} is where L2TP listens"));
         }
     }
     let clients = &policy.clients;
+    let mut seen = HashSet::new();
     for (index, client) in clients.iter().enumerate() {
-        if clients[..index].iter().any(|earlier| earlier.net == client.net) {
+        if !seen.insert(client.net) {
             let text = format!("{} is listed twice", client.net);
             reader.mistake(&format!("coa_client[{index}].address"), text);
         }

@@ -1,5 +1,6 @@
 //! `[[filter]]`: what the sessions that have it may send and receive.
 
+use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::model::Config;
@@ -202,8 +203,10 @@ pub(super) fn filter(mut s: Section<'_>) -> FilterConfig {
 
 /// Names that mean two things or nothing, and portals that nobody could reach.
 pub(super) fn check(config: &Config, reader: &Reader) {
+    let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
+    let filters: HashSet<&String> = config.filters.iter().map(|filter| &filter.name).collect();
     for (index, filter) in config.filters.iter().enumerate() {
-        if config.policies.iter().any(|policy| policy.name == filter.name) {
+        if policies.contains(&filter.name) {
             reader.mistake(
                 &format!("filter[{index}].name"),
                 format!(
@@ -225,7 +228,7 @@ pub(super) fn check(config: &Config, reader: &Reader) {
     }
     for (index, policy) in config.policies.iter().enumerate() {
         for (position, name) in policy.filters.iter().enumerate() {
-            if !config.filters.iter().any(|filter| filter.name == *name) {
+            if !filters.contains(name) {
                 reader.mistake(
                     &format!("policy[{index}].filters[{position}]"),
                     format!("there is no [[filter]] \"{name}\""),

@@ -5,6 +5,9 @@ use std::ops::Range;
 
 use toml_edit::{Document, Item, TomlError, Value};
 
+/// No known key has a longer path, in bytes. What lies below a longer one is not indexed: each entry would repeat that path.
+const PATH_BYTES_MAX: usize = 128;
+
 /// Key paths such as `ppp.mru`, `user[2]` and `node.listen[1]` with their lines.
 #[derive(Debug, Default)]
 pub struct Lines(BTreeMap<String, usize>);
@@ -102,6 +105,7 @@ impl Walk {
 
     fn item(&mut self, path: &str, item: &Item) {
         match item {
+            _ if path.len() > PATH_BYTES_MAX => {}
             Item::None => {}
             Item::Value(value) => self.value(path, value),
             Item::Table(table) => self.keys(path, table),

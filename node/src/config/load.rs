@@ -1,7 +1,7 @@
 //! From a file and the environment to a [`Config`], or to all mistakes at once.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::io;
 use std::path::Path;
 
 use config::{ConfigError, Environment, File, FileFormat, Map, Source, Value};
@@ -17,6 +17,8 @@ use super::{sense, text};
 
 /// Variables that set a key begin with this; what follows is `SECTION__KEY`.
 const PREFIX: &str = "HOLDFAST_";
+/// Size of the largest configuration file, in MiB: room for about 500,000 users.
+const FILE_MIB_MAX: u64 = 64;
 
 impl Config {
     /// Reads the file and the environment of this process, and has `judge` look at the files that it names.
@@ -46,6 +48,11 @@ impl Config {
         })
     }
 
+    /// Reads the file and the environment of this process, but none of the files that the configuration names.
+    pub fn load_alone(file: &Path) -> Result<Self, LoadError> {
+        Self::parse(file, &text_of(file)?, environment())
+    }
+
     /// Parses the text of `file` and the given environment; reads neither.
     pub fn parse(
         file: &Path,
@@ -72,49 +79,45 @@ impl Config {
         secrets: SecretFiles,
         files: impl Fn(&Self, &Reader),
     ) -> Result<Self, LoadError> {
-        let lines = Lines::of(text).map_err(|error| {
-            let place = Place::File {
-                path: file.to_owned(),
-                line: error.line,
-            };
-            LoadError::Mistakes(vec![Mistake {
-                place,
-                key: String::new(),
-                text: error.text,
-            }])
-        })?;
-        let (variables, mut mistakes) = overrides(environment);
+        // Line numbers take a second pass over the text, which only a file with mistakes needs.
+        let lines = || Lines::of(text).map_err(|error| of_file(file, error.line, error.text));
+        let (variables, mistakes) = overrides(environment);
         let names = variables
             .keys()
             .map(|variable| (key_of(variable), variable.clone()))
             .collect();
-        let reader = Reader::new(file.to_owned(), lines, names, secrets);
-        match merge(text, variables, &reader) {
-            Ok(values) => {
-                let config = parts::read(Section::root(&reader, values));
-                check::check(&config, &reader);
-                files(&config, &reader);
-                mistakes.splice(0..0, reader.into_mistakes());
-                if mistakes.is_empty() {
-                    Ok(config)
-                } else {
-                    Err(LoadError::Mistakes(mistakes))
-                }
-            }
+        let reader = Reader::new(file.to_owned(), names, secrets);
+        let values = match merge(text, variables, &reader) {
+            Ok(values) => values,
             Err(error) => {
-                let place = Place::File {
-                    path: file.to_owned(),
-                    line: None,
-                };
-                mistakes.push(Mistake {
-                    place,
-                    key: String::new(),
-                    text: error.to_string(),
-                });
-                Err(LoadError::Mistakes(mistakes))
+                return Err(lines()
+                    .err()
+                    .unwrap_or_else(|| of_file(file, None, error.to_string())));
             }
+        };
+        let config = parts::read(Section::root(&reader, values));
+        check::check(&config, &reader);
+        files(&config, &reader);
+        if mistakes.is_empty() && !reader.has_mistakes() {
+            return Ok(config);
         }
+        let mut all = reader.into_mistakes(&lines()?);
+        all.extend(mistakes);
+        Err(LoadError::Mistakes(all))
     }
+}
+
+/// A mistake that is not about a key.
+fn of_file(file: &Path, line: Option<usize>, text: String) -> LoadError {
+    let place = Place::File {
+        path: file.to_owned(),
+        line,
+    };
+    LoadError::Mistakes(vec![Mistake {
+        place,
+        key: String::new(),
+        text,
+    }])
 }
 
 fn secrets_beside(file: &Path) -> SecretFiles {
@@ -122,21 +125,20 @@ fn secrets_beside(file: &Path) -> SecretFiles {
 }
 
 fn text_of(file: &Path) -> Result<String, LoadError> {
-    let octets = fs::read(file).map_err(|source| LoadError::Read {
-        path: file.to_owned(),
-        source,
-    })?;
-    text::decode(octets).map_err(|error| {
-        let place = Place::File {
+    let octets = text::read_at_most(file, FILE_MIB_MAX << 20).map_err(|source| match source.kind() {
+        io::ErrorKind::FileTooLarge => {
+            let text = format!(
+                "is larger than {FILE_MIB_MAX} MiB, the limit for a configuration file: check that this is the right file, or move the \
+                 users to a RADIUS server"
+            );
+            of_file(file, None, text)
+        }
+        _ => LoadError::Read {
             path: file.to_owned(),
-            line: error.line,
-        };
-        LoadError::Mistakes(vec![Mistake {
-            place,
-            key: String::new(),
-            text: error.text,
-        }])
-    })
+            source,
+        },
+    })?;
+    text::decode(octets).map_err(|error| of_file(file, error.line, error.text))
 }
 
 /// The environment of this process; octets that are no text are replaced, and so found to be mistakes.
@@ -166,12 +168,16 @@ fn merge(
         }
         is_name
     });
-    config::Config::builder()
-        .add_source(Named(file))
+    // The environment cannot reach into the lists, and the merge would copy them twice.
+    let (mut values, sections): (Map<_, _>, Map<_, _>) = file
+        .into_iter()
+        .partition(|(key, _)| LISTS.contains(&key.as_str()));
+    let merged = config::Config::builder()
+        .add_source(Named(sections))
         .add_source(environment)
-        .build()?
-        .cache
-        .into_table()
+        .build()?;
+    values.extend(merged.cache.into_table()?);
+    Ok(values)
 }
 
 /// What the file holds at its top under plain names. The `config` crate reads a key there as a path, and would make room for

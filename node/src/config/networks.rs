@@ -3,12 +3,18 @@
 //! A route to our own control address would send the tunnels into themselves. One to the loopback, or to everything, would take the host's own traffic. So
 //! what the configuration and RADIUS servers say is checked here before it is used.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::LazyLock;
 
 use ipnet::{IpNet, Ipv4Net};
 
 use crate::config::Config;
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route};
+
+mod index;
+
+pub use index::NetIndex;
 
 /// Routes of one session. More are refused.
 pub const ROUTES_MAX: usize = 64;
@@ -33,7 +39,7 @@ const NOBODYS: [(&str, &str); 10] = [
 
 /// Our own addresses, and what each is.
 #[derive(Clone, Debug, Default)]
-pub struct Own(Vec<(IpAddr, String)>);
+pub struct Own(BTreeMap<IpAddr, String>);
 
 /// Why a subscriber may not have what he was granted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,10 +73,10 @@ impl Own {
 
     /// Those that lie in no pool, as gateways may.
     pub fn but_gateways(config: &Config) -> Self {
-        let mut own = Vec::new();
+        let mut own = BTreeMap::new();
         let mut note = |address: IpAddr, what: String| {
             if !address.is_unspecified() {
-                own.push((address, what));
+                own.entry(address).or_insert(what);
             }
         };
         for listen in &config.node.listen {
@@ -100,14 +106,13 @@ impl Own {
 
     /// One more, such as the LAC's through which a subscriber comes.
     pub fn and(mut self, address: IpAddr, what: &str) -> Self {
-        self.0.push((address, what.to_owned()));
+        self.0.entry(address).or_insert_with(|| what.to_owned());
         self
     }
 
-    /// The first of our addresses within a network, and what it is.
+    /// The lowest of our addresses within a network, and what it is.
     pub fn within(&self, net: &IpNet) -> Option<(IpAddr, &str)> {
-        let mut all = self.0.iter();
-        let (address, what) = all.find(|(address, _)| net.contains(address))?;
+        let (address, what) = self.0.range(net.network()..=net.broadcast()).next()?;
         Some((*address, what))
     }
 
@@ -128,11 +133,9 @@ impl Own {
 
 /// The name of what nobody may have, if the network reaches into it.
 pub fn nobodys(net: &IpNet) -> Option<&'static str> {
+    static PARSED: LazyLock<Vec<IpNet>> = LazyLock::new(|| nobodys_all().collect());
     let overlaps = |other: &IpNet| other.contains(net) || net.contains(other);
-    NOBODYS
-        .iter()
-        .find(|(other, _)| other.parse().is_ok_and(|other| overlaps(&other)))
-        .map(|(_, name)| *name)
+    PARSED.iter().position(overlaps).map(|at| NOBODYS[at].1)
 }
 
 /// All that nobody may have.

@@ -1,10 +1,15 @@
 //! Certificates and keys in the files that the configuration names.
 
-use std::fs;
+use std::io;
 use std::path::Path;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::text;
+
+/// Size of the largest PEM file, in MiB. A bundle of all public certificate authorities has about a quarter of one.
+const FILE_MIB_MAX: u64 = 4;
 
 /// All certificates of a file, one at least.
 ///
@@ -40,5 +45,11 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    let shown = path.display();
+    text::read_at_most(path, FILE_MIB_MAX << 20).map_err(|error| match error.kind() {
+        io::ErrorKind::FileTooLarge => format!(
+            "{shown} is larger than {FILE_MIB_MAX} MiB, the limit for certificates and keys: check that this is the right file"
+        ),
+        _ => format!("cannot read {shown}: {error}"),
+    })
 }

@@ -1,12 +1,13 @@
 //! IPv6 of pools and users: `link_prefixes`, `delegated_prefixes`, `delegated_length`; `ipv6`, `link_prefix`, `delegated_prefix`,
 //! `interface_id`.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 
-use ipnet::Ipv6Net;
+use ipnet::{IpNet, Ipv6Net};
 
 use super::model::Config;
+use super::networks::NetIndex;
 use super::read::{Raw, Reader, Scalar, Section};
 
 /// Length of the prefix of a link: autoconfiguration knows no other (RFC 4862 §5.5.3, RFC 4291 §2.5.1).
@@ -138,7 +139,8 @@ pub fn user(s: &mut Section<'_>) -> UserPrefixes {
 
 /// Notes every mistake with the reader.
 pub fn check(config: &Config, reader: &Reader) {
-    let mut earlier: Vec<(Ipv6Net, &str)> = Vec::new();
+    let own = own_addresses(config);
+    let mut earlier = NetIndex::default();
     for (index, pool) in config.pools.iter().enumerate() {
         let ipv6 = &pool.ipv6;
         for (key, prefixes, length) in [
@@ -147,21 +149,28 @@ pub fn check(config: &Config, reader: &Reader) {
         ] {
             for (position, prefix) in prefixes.iter().enumerate() {
                 let key = format!("pool[{index}].{key}[{position}]");
-                for text in faults(config, *prefix, length) {
+                for text in faults(&own, *prefix, length) {
                     reader.mistake(&key, text);
                 }
-                for (other, name) in earlier.iter().filter(|(other, _)| overlap(prefix, other)) {
+                if let Some((other, name)) = earlier.overlapping(*prefix).next() {
                     reader.mistake(&key, format!("{prefix} overlaps {other} of the pool \"{name}\""));
                 }
-                earlier.push((*prefix, &pool.name));
+                earlier.add(*prefix, &pool.name);
             }
         }
     }
-    users(config, reader);
+    users(config, &own, reader);
+}
+
+/// The addresses at which this node listens for L2TP.
+fn own_addresses(config: &Config) -> BTreeSet<IpAddr> {
+    let anycast = config.anycast.iter().flat_map(|anycast| &anycast.addresses);
+    let listen = config.node.listen.iter().map(|listen| listen.ip());
+    listen.chain(anycast.copied()).collect()
 }
 
 /// What is wrong with a prefix of a pool by itself.
-fn faults(config: &Config, prefix: Ipv6Net, length: u8) -> Vec<String> {
+fn faults(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, length: u8) -> Vec<String> {
     let mut faults = Vec::new();
     if prefix.prefix_len() < SHORTEST_PREFIX {
         faults.push(format!(
@@ -173,28 +182,23 @@ fn faults(config: &Config, prefix: Ipv6Net, length: u8) -> Vec<String> {
             "{prefix} is too small: a prefix of length {length} is handed out of it"
         ));
     }
-    faults.extend(not_for_subscribers(config, prefix));
+    faults.extend(not_for_subscribers(own, prefix));
     faults
 }
 
 /// Why nobody may have the prefix, whoever says so.
-fn not_for_subscribers(config: &Config, prefix: Ipv6Net) -> Vec<String> {
-    let mut faults = Vec::new();
+fn not_for_subscribers(own: &BTreeSet<IpAddr>, prefix: Ipv6Net) -> Option<String> {
     if !is_unicast(prefix) {
-        faults.push(format!("{prefix} is not for hosts of a network"));
+        return Some(format!("{prefix} is not for hosts of a network"));
     }
-    let anycast = config.anycast.iter().flat_map(|anycast| &anycast.addresses);
-    let own = config.node.listen.iter().map(|listen| listen.ip());
-    for address in own.chain(anycast.copied()) {
-        if matches!(address, IpAddr::V6(address) if prefix.contains(&address)) {
-            faults.push(format!("{prefix} contains our own address {address}"));
-        }
-    }
-    faults
+    let net = IpNet::V6(prefix);
+    let address = own.range(net.network()..=net.broadcast()).next()?;
+    Some(format!("{prefix} contains our own address {address}"))
 }
 
-fn users(config: &Config, reader: &Reader) {
-    let mut fixed: BTreeMap<Ipv6Net, &str> = BTreeMap::new();
+fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
+    let pools: NetIndex<u8> = config.prefix_units().collect();
+    let mut fixed: NetIndex<(usize, &str)> = NetIndex::default();
     for (index, user) in config.users.iter().enumerate() {
         let ipv6 = &user.ipv6;
         for (key, prefix) in [
@@ -203,25 +207,29 @@ fn users(config: &Config, reader: &Reader) {
         ] {
             let Some(prefix) = prefix else { continue };
             let key = format!("user[{index}].{key}");
-            if let Err(text) = of_user(config, prefix, ipv6.link_prefix == Some(prefix)) {
+            let unfit = unfit_beside(own, prefix, ipv6.link_prefix == Some(prefix));
+            if let Some(text) = unfit.or_else(|| unfit_for_pools(&pools, prefix)) {
                 reader.mistake(&key, text);
             }
-            // A link prefix out of his own delegated one is his by that.
-            let anothers =
-                |(other, holder): &(&Ipv6Net, &&str)| overlap(&prefix, other) && **holder != user.name;
-            for (_, other) in fixed.iter().filter(anothers) {
+            // A user's link prefix may lie inside the same user's delegated prefix.
+            let anothers = |(_, (holder, _)): &(IpNet, &(usize, &str))| *holder != index;
+            if let Some((_, (_, other))) = fixed.overlapping(prefix).find(anothers) {
                 reader.mistake(
                     &key,
                     format!("{prefix} is a part of what the user \"{other}\" has"),
                 );
             }
-            fixed.insert(prefix, &user.name);
+            fixed.add(prefix, (index, &user.name));
         }
     }
 }
 
 /// Why a prefix cannot be one user's, on the link or delegated, wherever it comes from.
 pub fn unfit(config: &Config, prefix: Ipv6Net, link: bool) -> Option<String> {
+    unfit_beside(&own_addresses(config), prefix, link)
+}
+
+fn unfit_beside(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, link: bool) -> Option<String> {
     let length = prefix.prefix_len();
     if link && length != LINK_LENGTH {
         return Some(format!("{prefix} must have the length {LINK_LENGTH}"));
@@ -231,33 +239,21 @@ pub fn unfit(config: &Config, prefix: Ipv6Net, link: bool) -> Option<String> {
             "{prefix} must have a length of {SHORTEST_PREFIX} to {LINK_LENGTH}"
         ));
     }
-    not_for_subscribers(config, prefix).into_iter().next()
+    not_for_subscribers(own, prefix)
 }
 
 /// A user's prefix lies outside of all pools, or is one that its pool would hand out.
-fn of_user(config: &Config, prefix: Ipv6Net, link: bool) -> Result<(), String> {
-    if let Some(text) = unfit(config, prefix, link) {
-        return Err(text);
-    }
-    for (pool, length) in config.prefix_units() {
-        let whole = pool.contains(&prefix) && prefix.prefix_len() == length;
-        if overlap(&pool, &prefix) && !whole {
-            return Err(format!(
-                "{prefix} is not one of the prefixes of length {length} of {pool}"
-            ));
-        }
-    }
-    Ok(())
+fn unfit_for_pools(pools: &NetIndex<u8>, prefix: Ipv6Net) -> Option<String> {
+    // Pools do not overlap, so a prefix that lies inside one touches no other.
+    let (pool, length) = pools.overlapping(prefix).next()?;
+    let is_whole = pool.contains(&IpNet::V6(prefix)) && prefix.prefix_len() == *length;
+    (!is_whole).then(|| format!("{prefix} is not one of the prefixes of length {length} of {pool}"))
 }
 
 fn is_unicast(prefix: Ipv6Net) -> bool {
     let ends = [prefix.network(), prefix.broadcast()].map(|end| end.segments()[0]);
     let within = |range: std::ops::RangeInclusive<u16>| ends.iter().all(|end| range.contains(end));
     within(0x2000..=0x3fff) || within(0xfc00..=0xfdff)
-}
-
-fn overlap(a: &Ipv6Net, b: &Ipv6Net) -> bool {
-    a.contains(b) || b.contains(a)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! separated by commas. A key that nobody took is unknown, which is how it is found without a second list of keys.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -26,14 +26,12 @@ const MISSING: &str = "is missing";
 #[derive(Debug)]
 pub struct Reader {
     file: PathBuf,
-    lines: Lines,
     /// Environment variables by the key that they set.
     variables: BTreeMap<String, String>,
     secrets: SecretFiles,
     secrets_read: RefCell<Vec<PathBuf>>,
-    mistakes: RefCell<Vec<Mistake>>,
-    /// The keys of `mistakes`.
-    wrong: RefCell<BTreeSet<String>>,
+    /// The text of each mistake by its key, which has one at most.
+    mistakes: RefCell<BTreeMap<String, String>>,
 }
 
 /// One table and the keys that have been asked for.
@@ -59,76 +57,63 @@ pub struct Raw {
 }
 
 impl Reader {
-    /// `lines` of `file`; `variables` by the key that they set.
-    pub fn new(
-        file: PathBuf,
-        lines: Lines,
-        variables: BTreeMap<String, String>,
-        secrets: SecretFiles,
-    ) -> Self {
+    /// `variables` by the key that they set.
+    pub fn new(file: PathBuf, variables: BTreeMap<String, String>, secrets: SecretFiles) -> Self {
         Self {
             file,
-            lines,
             variables,
             secrets,
             secrets_read: RefCell::default(),
             mistakes: RefCell::default(),
-            wrong: RefCell::default(),
         }
     }
 
     /// Whether there is any mistake.
     pub fn has_mistakes(&self) -> bool {
-        !self.wrong.borrow().is_empty()
+        !self.mistakes.borrow().is_empty()
     }
 
     /// Takes back that `key` is missing: it is there, and misspelt.
     fn found_misspelt(&self, key: &str) {
         let mut mistakes = self.mistakes.borrow_mut();
-        let missing = |mistake: &Mistake| mistake.key == key && mistake.text.starts_with(MISSING);
-        if self.wrong.borrow().contains(key)
-            && let Some(place) = mistakes.iter().rposition(missing)
-        {
-            mistakes.remove(place);
-            self.wrong.borrow_mut().remove(key);
+        if mistakes.get(key).is_some_and(|text| text.starts_with(MISSING)) {
+            mistakes.remove(key);
         }
     }
 
     /// Whether the value of `key`, or an element of it, is a mistake already.
     pub fn is_wrong(&self, key: &str) -> bool {
-        let (wrong, element) = (self.wrong.borrow(), format!("{key}["));
+        let (wrong, element) = (self.mistakes.borrow(), format!("{key}["));
         let first = wrong.range(element.clone()..).next();
-        wrong.contains(key) || first.is_some_and(|first| first.starts_with(&element))
+        wrong.contains_key(key) || first.is_some_and(|(first, _)| first.starts_with(&element))
     }
 
     /// Notes a mistake at `key`. A value that is wrong already is not judged again: what was dropped of it would look missing.
     pub fn mistake(&self, key: &str, text: impl Into<String>) {
-        if self.is_wrong(key) {
-            return;
+        if !self.is_wrong(key) {
+            self.mistakes.borrow_mut().insert(key.to_owned(), text.into());
         }
-        self.wrong.borrow_mut().insert(key.to_owned());
-        let place = self.place(key);
-        self.mistakes.borrow_mut().push(Mistake {
-            place,
-            key: key.to_owned(),
-            text: text.into(),
-        });
     }
 
-    /// All mistakes, the file's first and in the order of its lines.
-    pub fn into_mistakes(self) -> Vec<Mistake> {
-        let mut mistakes = self.mistakes.into_inner();
+    /// All mistakes, the file's first and in the order of its `lines`.
+    pub fn into_mistakes(self, lines: &Lines) -> Vec<Mistake> {
+        let placed = |(key, text): (String, String)| Mistake {
+            place: self.place(lines, &key),
+            key,
+            text,
+        };
+        let mut mistakes: Vec<Mistake> = self.mistakes.take().into_iter().map(placed).collect();
         mistakes.sort_by(|a, b| (&a.place, &a.key).cmp(&(&b.place, &b.key)));
         mistakes
     }
 
-    fn place(&self, key: &str) -> Place {
+    fn place(&self, lines: &Lines, key: &str) -> Place {
         let whole = key.split('[').next().unwrap_or(key);
         match self.variables.get(key).or_else(|| self.variables.get(whole)) {
             Some(variable) => Place::Environment(variable.clone()),
             None => Place::File {
                 path: self.file.clone(),
-                line: self.lines.line(key),
+                line: lines.line(key),
             },
         }
     }

@@ -3,6 +3,7 @@
 //! A configuration that can serve nobody is a mistake to `holdfast check`. A node that runs with it goes on with a warning: it may be a
 //! member whose vote and disk the others count on.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use super::duration;
@@ -79,7 +80,9 @@ impl Config {
     /// The groups of servers that some subscriber is judged by.
     fn judges(&self) -> impl Iterator<Item = &Vec<String>> {
         let allowed = self.lacs.iter().filter(|lac| lac.allowed);
-        let of_lacs = allowed.map(|lac| lac.radius.as_ref().unwrap_or(&self.aaa.radius));
+        let has_default = allowed.clone().any(|lac| lac.radius.is_none());
+        let of_lacs = allowed.filter_map(|lac| lac.radius.as_ref());
+        let of_lacs = of_lacs.chain(has_default.then_some(&self.aaa.radius));
         of_lacs.chain(self.realms.iter().map(|realm| &realm.radius))
     }
 
@@ -90,11 +93,9 @@ impl Config {
 
     /// Whether any RADIUS server judges anybody.
     fn servers_judge(&self) -> bool {
-        let asked = |group: &String| {
-            let mut servers = self.radius.iter();
-            servers.any(|server| server.group == *group && server.auth_port != 0)
-        };
-        self.aaa.local != LocalUse::Only && self.judges().flatten().any(asked)
+        let asked = self.radius.iter().filter(|server| server.auth_port != 0);
+        let asked: HashSet<&String> = asked.map(|server| &server.group).collect();
+        self.aaa.local != LocalUse::Only && self.judges().flatten().any(|group| asked.contains(group))
     }
 
     fn uncounted_judges(&self) -> Option<String> {

@@ -1,6 +1,10 @@
 //! The text of a configuration file as editors save it: UTF-8, or UTF-16 with or without its mark. What is neither is refused with
 //! its line, for a password would be read wrong.
 
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
 /// The octets that are no text.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NoText {
@@ -8,6 +12,24 @@ pub struct NoText {
     pub line: Option<usize>,
     /// What is wrong and what helps.
     pub text: String,
+}
+
+/// The content of a file of at most `limit` bytes. A device or a pipe has no size, so reading stops at the limit.
+///
+/// # Errors
+/// [`io::ErrorKind::FileTooLarge`], or what the system reports.
+pub fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    let size = file.metadata()?.len();
+    if size > limit {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    // One allocation, so that no copy of a secret is left in freed memory.
+    let mut bytes = Vec::with_capacity(size as usize + 1);
+    match file.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
+        true => Err(io::ErrorKind::FileTooLarge.into()),
+        false => Ok(bytes),
+    }
 }
 
 /// Reads the octets of a file. No TOML holds a zero, so that one of the first two octets is zero tells UTF-16.

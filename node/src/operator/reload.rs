@@ -1,5 +1,6 @@
 //! Reads the configuration again: takes over what can change while the node runs, and says what changed and what waits for a restart.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -141,15 +142,11 @@ fn log_report(report: &ReloadReport) {
 
 /// A filter that would be gone while sessions have it: nothing of theirs would pass.
 fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
-    let is_kept = |name: &str| config.filters.iter().any(|filter| filter.name == name);
-    let gone: Vec<String> = shared
-        .config
-        .load()
-        .filters
-        .iter()
-        .map(|filter| filter.name.clone())
-        .collect();
-    let gone: Vec<String> = gone.into_iter().filter(|name| !is_kept(name)).collect();
+    let running = shared.config.load();
+    let mut gone: HashSet<&String> = running.filters.iter().map(|filter| &filter.name).collect();
+    for filter in &config.filters {
+        gone.remove(&filter.name);
+    }
     if gone.is_empty() {
         return None;
     }
