@@ -55,6 +55,22 @@ pub fn printable(text: &str) -> String {
     printable
 }
 
+/// The name in lower case, for comparing user names: routers send them in any letter case.
+pub fn folded(name: &[u8]) -> Vec<u8> {
+    match std::str::from_utf8(name) {
+        Ok(name) if !name.is_ascii() => {
+            let lower: String = name.chars().flat_map(char::to_lowercase).collect();
+            lower.into_bytes()
+        }
+        _ => name.to_ascii_lowercase(),
+    }
+}
+
+/// Whether two names differ at most in letter case.
+pub fn eq_folded(one: &[u8], other: &[u8]) -> bool {
+    one.eq_ignore_ascii_case(other) || (!(one.is_ascii() && other.is_ascii()) && folded(one) == folded(other))
+}
+
 /// Whether a character could control a terminal, start a new line, reorder the text around it, or hide in a name unseen.
 pub fn is_unprintable(character: char) -> bool {
     let is_line_or_direction = matches!(
@@ -114,6 +130,12 @@ mod tests {
         assert_eq!(text(b"a\tb"), "a\tb");
         assert_eq!(shown(b"a\x1b[2J\n"), r"a\x{1b}[2J\x{0a}");
         assert_eq!(shown("a\u{202e}".as_bytes()), r"a\x{e2}\x{80}\x{ae}");
+    }
+
+    #[test]
+    fn letter_case_is_ignored_in_any_language_but_other_bytes_are_not() {
+        assert!(eq_folded(b"Bob@ISP", b"bob@isp") && eq_folded("JÜRGEN".as_bytes(), "jürgen".as_bytes()));
+        assert!(eq_folded(b"J\xfc", b"j\xfc") && !eq_folded(b"j\xfc", b"j\xfd"));
     }
 
     proptest! {

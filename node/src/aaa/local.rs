@@ -9,8 +9,10 @@ use std::collections::HashMap;
 use holdfast_ppp::{AuthRequest, Secret};
 use ipnet::Ipv6Net;
 
+use super::conflict::SameUser;
 use crate::config::{UserConfig, UserPrefixes};
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route, Service};
+use crate::names;
 
 /// What an unknown user's proof is checked against; its outcome is not used.
 const DECOY: [u8; 16] = [0; 16];
@@ -21,6 +23,7 @@ pub struct LocalUsers {
     users: HashMap<Vec<u8>, LocalUser>,
     /// By name in small letters: the name as it is written, unless several differ in letter case alone.
     in_small_letters: HashMap<Vec<u8>, Option<Vec<u8>>>,
+    same_user: SameUser,
     decoy: Secret,
 }
 
@@ -77,10 +80,11 @@ impl LocalUsers {
         for config in users {
             let name = config.name.as_bytes();
             in_small_letters
-                .entry(name.to_ascii_lowercase())
+                .entry(names::folded(name))
                 .and_modify(|only| *only = None)
                 .or_insert(Some(name.to_vec()));
         }
+        let same_user = SameUser::new(users);
         let users = users
             .iter()
             .map(|config| (config.name.clone().into_bytes(), user(config)))
@@ -88,8 +92,14 @@ impl LocalUsers {
         Self {
             users,
             in_small_letters,
+            same_user,
             decoy: Secret::new(DECOY),
         }
+    }
+
+    /// Which names mean the same user.
+    pub fn same_user(&self) -> &SameUser {
+        &self.same_user
     }
 
     /// Whether there is such a user.
@@ -100,7 +110,7 @@ impl LocalUsers {
     /// Routers write names in any letter case.
     fn find(&self, name: &[u8]) -> Option<&LocalUser> {
         let other_case = || {
-            let written = self.in_small_letters.get(&name.to_ascii_lowercase())?.as_ref()?;
+            let written = self.in_small_letters.get(&names::folded(name))?.as_ref()?;
             self.users.get(written)
         };
         self.users.get(name).or_else(other_case)

@@ -1,13 +1,14 @@
 //! Who may dial in, and with which address.
 //!
 //! `profile` is what a subscriber gets, `policy` what products are held to, `pool` picks addresses and `prefixes` IPv6 prefixes, both
-//! from `bins`, `resting` knows what was somebody's until a moment ago, `local` judges the users of the configuration file, `networks` says what nobody may have; `radius` speaks with servers, `accounting` says
+//! from `bins`, `conflict` decides who keeps an address that two sessions are given, `resting` knows what was somebody's until a moment ago, `local` judges the users of the configuration file, `networks` says what nobody may have; `radius` speaks with servers, `accounting` says
 //! what they are told, `coa` hears their orders. All are pure: time, the sessions of a user and the rows of the session table are handed
 //! in.
 
 pub mod accounting;
 mod bins;
 pub mod coa;
+pub mod conflict;
 pub mod filters;
 pub mod local;
 pub mod policy;
@@ -18,9 +19,10 @@ pub mod radius;
 mod resting;
 pub mod unknown_names;
 
+pub use conflict::Claim;
 pub use filters::Filters;
 pub use local::{LocalUsers, Rejection};
 pub use policy::Policies;
-pub use pool::{Claim, PickError, Pools, Seat};
+pub use pool::{PickError, Pools, Seat};
 pub use prefixes::Prefixes;
 pub use unknown_names::UnknownNames;

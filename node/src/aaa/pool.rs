@@ -29,9 +29,10 @@ use ipnet::Ipv4Net;
 
 use self::stock::Stock;
 use super::bins::Rest;
+use super::conflict::{Claim, Displaced, Rival, SameUser};
 use super::resting::{Last, Resting};
 use crate::api::PoolStatus;
-use crate::config::{AddressConflict, PoolConfig, UserConfig, is_host, odd_end};
+use crate::config::{PoolConfig, UserConfig, is_host, odd_end};
 
 mod seed;
 mod stock;
@@ -60,8 +61,9 @@ pub struct Pools {
     released: HashMap<Ipv4Addr, Released>,
     /// What the session table gives to its last user alone.
     resting: Resting<Ipv4Addr>,
-    /// The address that each user released last, while it is still in `released`.
-    last: HashMap<String, Ipv4Addr>,
+    /// The address that each user released last, while it is still in `released`; by [`SameUser::key`].
+    last: HashMap<Vec<u8>, Ipv4Addr>,
+    users: SameUser,
     /// So long after it has rested anybody may have an address whoever has applied its release.
     wait: Duration,
 }
@@ -75,19 +77,6 @@ struct Pool {
     exhausted: u64,
     /// Prefixes that a reload has taken from it.
     former: Vec<Ipv4Net>,
-}
-
-/// A session that is to have the address which is fixed for its user.
-#[derive(Clone, Copy, Debug)]
-pub struct Claim<'a> {
-    /// Who.
-    pub user: &'a str,
-    /// Which session; if it has the address already, it keeps it.
-    pub session: SessionIds,
-    /// What becomes of another session that has it.
-    pub conflict: AddressConflict,
-    /// As in [`Seat::horizon`].
-    pub horizon: u64,
 }
 
 /// For which session an address is picked.
@@ -125,6 +114,8 @@ enum Hold {
         since: Duration,
         /// How it rests, should nothing come of it: its last user may have it back sooner than others.
         rest: Rest,
+        /// For which session, if the address was assigned by name.
+        session: Option<SessionIds>,
     },
     /// By which session, so that the end of a replaced one does not free what its successor has.
     InUse(SessionIds),
@@ -194,6 +185,7 @@ impl Pools {
         self.gateways = pools.iter().map(|pool| pool.gateway).collect();
         let fixed = |user: &UserConfig| user.address.map(|address| (address, user.name.clone()));
         self.fixed = users.iter().filter_map(fixed).collect();
+        self.users = SameUser::new(users);
         let old = std::mem::take(&mut self.pools);
         let earlier = |name: &str| old.iter().find(|pool| pool.config.name == name);
         let pool = |config: &&PoolConfig| Pool {
@@ -246,6 +238,7 @@ impl Pools {
             let hold = Hold::Reserved {
                 since: Duration::ZERO,
                 rest,
+                session: None,
             };
             vacant.insert(Holder { user, hold });
             self.free(address, rest);
@@ -279,7 +272,7 @@ impl Pools {
                 waiting,
             });
         };
-        self.keep_apart(now, address, user);
+        self.keep_apart(now, address, user, None);
         Ok(address)
     }
 
@@ -303,41 +296,52 @@ impl Pools {
         }
     }
 
-    /// Keeps a user's fixed address apart. A session that the policy replaces is no obstacle.
+    /// Reserves a user's fixed address. Returns the session that loses it, if the policy replaces one.
     pub fn reserve_fixed(
         &mut self,
         now: Duration,
         address: Ipv4Addr,
         claim: Claim<'_>,
-    ) -> Result<(), PickError> {
+    ) -> Result<Option<Displaced>, PickError> {
         self.expire_reservations(now);
         if let Some(last) = self.last_user(now, address, claim.user)
+            && !self.users.matches(&last.user, claim.user)
             && !last.may_be_succeeded(claim.horizon)
         {
             let user = last.user.clone();
             return Err(PickError::Resting { address, user });
         }
-        match self.held.get(&address) {
-            Some(holder) if !holder.gives_way_to(claim) => Err(PickError::Taken {
-                address,
-                user: holder.user.clone(),
-            }),
-            // In use stays in use: should the redial fail, the stale session still has it.
-            Some(_) => Ok(()),
-            None => {
-                self.keep_apart(now, address, claim.user);
-                Ok(())
-            }
+        let holder = self.held.get(&address);
+        let rival = holder.and_then(Holder::rival);
+        if let Some(Holder { user, .. }) = holder
+            && rival.is_none_or(|rival| rival.session != claim.session)
+            && !claim.may_replace(&self.users, user)
+        {
+            let user = user.clone();
+            return Err(PickError::Taken { address, user });
         }
+        let displaced = rival.and_then(|rival| claim.displace(rival));
+        // An address in use stays in use: if the new login fails, the old session still has it.
+        if rival.is_none_or(|rival| rival.is_pending) {
+            self.cancel(address);
+            self.keep_apart(now, address, claim.user, Some(claim.session));
+        }
+        Ok(displaced)
     }
 
-    /// The last user of an address that rests for everybody else, `user` among them.
+    /// Whether this user has the address, reserved or in use.
+    pub fn is_held_by(&self, address: Ipv4Addr, user: &str) -> bool {
+        self.holder(address)
+            .is_some_and(|holder| self.users.matches(holder, user))
+    }
+
+    /// The last user of a resting address, unless the table has it under exactly the name `user`.
     fn last_user(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&Last> {
         let last = self.resting.all().get(&address)?;
         (last.still_rests(now) && last.user != user).then_some(last)
     }
 
-    /// From whom `user` takes over a fixed address that was reserved for him; `None` if it rests for nobody else.
+    /// The other name under which an address that is reserved for `user` still rests in the table, if any.
     pub fn inherited_from(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&str> {
         self.last_user(now, address, user).map(|last| last.user.as_str())
     }
@@ -368,7 +372,7 @@ impl Pools {
             let user = user.clone();
             let free_at = now + REST;
             self.free(address, Rest { free_at, index });
-            self.last.remove(&user);
+            self.last.remove(&self.users.key(&user));
         }
     }
 
@@ -404,9 +408,11 @@ impl Pools {
 
     /// What the user had last, if he may have it again.
     fn last_address(&self, position: usize, user: &str) -> Option<Ipv4Addr> {
-        let address = *self.last.get(user)?;
+        let address = *self.last.get(&self.users.key(user))?;
         let config = &self.pools[position].config;
-        let free = !self.held.contains_key(&address) && self.is_for_anybody(address);
+        // A reload may have changed who counts as the same user.
+        let is_own = self.users.matches(&self.released.get(&address)?.user, user);
+        let free = is_own && self.is_for_anybody(address);
         (contains(config, address) && !config.skips(address) && free).then_some(address)
     }
 
@@ -415,14 +421,18 @@ impl Pools {
         !self.fixed.contains_key(&address) && !self.gateways.contains(&address)
     }
 
-    fn keep_apart(&mut self, now: Duration, address: Ipv4Addr, user: &str) {
+    fn keep_apart(&mut self, now: Duration, address: Ipv4Addr, user: &str, session: Option<SessionIds>) {
         let released = self.released.get(&address);
         let rest = released.map_or_else(Rest::default, |released| released.rest);
         self.hold(
             address,
             Holder {
                 user: user.to_owned(),
-                hold: Hold::Reserved { since: now, rest },
+                hold: Hold::Reserved {
+                    since: now,
+                    rest,
+                    session,
+                },
             },
         );
         self.reservations.insert((now, address));
@@ -437,7 +447,7 @@ impl Pools {
                 None => pool.stock.take(address),
             }
         }
-        if let Some(Released { user, .. }) = released
+        if let Some(user) = released.map(|released| self.users.key(released.user))
             && self.last.get(&user) == Some(&address)
         {
             self.last.remove(&user);
@@ -459,7 +469,7 @@ impl Pools {
         if let Hold::Reserved { since, .. } = hold {
             self.reservations.remove(&(since, address));
         }
-        self.last.insert(user.clone(), address);
+        self.last.insert(self.users.key(&user), address);
         self.released.insert(address, Released { rest, user });
         let anybody = self.is_for_anybody(address);
         if let Some(pool) = self.pool_of(address).filter(|_| anybody) {
@@ -541,16 +551,17 @@ impl Pool {
 }
 
 impl Holder {
-    fn gives_way_to(&self, claim: Claim<'_>) -> bool {
-        let same_user = self.user == claim.user;
-        match (claim.conflict, self.hold) {
-            (AddressConflict::Replace, _) => true,
-            (AddressConflict::Refuse, Hold::InUse(session)) => same_user && session == claim.session,
-            // The session table decides between two that are being set up.
-            (AddressConflict::ReplaceSameUser, _) | (AddressConflict::Refuse, Hold::Reserved { .. }) => {
-                same_user
-            }
-        }
+    /// `None` while it is an address of a pool that is only reserved: the table decides between that session and a claim.
+    fn rival(&self) -> Option<Rival<'_>> {
+        let (session, is_pending) = match self.hold {
+            Hold::Reserved { session, .. } => (session?, true),
+            Hold::InUse(session) => (session, false),
+        };
+        Some(Rival {
+            user: &self.user,
+            session,
+            is_pending,
+        })
     }
 }
 

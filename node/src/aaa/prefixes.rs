@@ -10,14 +10,13 @@ use std::time::Duration;
 use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;
 
-use self::neighbours::Applicant;
 use self::stock::Stock;
 use super::bins::Rest;
+use super::conflict::{Claim, Displaced, Rival, SameUser};
 use super::pool::{RESERVATION_LIFE, REST, Seat};
 use super::resting::Resting;
 use crate::api::PrefixPoolStatus;
 use crate::config::{LINK_LENGTH, PoolConfig, UserConfig};
-use crate::lns::profile::PrefixAssignment;
 
 mod neighbours;
 mod seed;
@@ -50,10 +49,11 @@ pub struct Prefixes {
     released: HashMap<Ipv6Net, Released>,
     /// What the session table gives to its last user alone.
     resting: Resting<Ipv6Net>,
-    /// Given by name, and refused by the table: the session goes on without them.
+    /// The fixed prefixes that a session had reserved, each time the table refused its row.
     refused: HashMap<SessionIds, Vec<Ipv6Net>>,
-    /// What each user released last.
-    last: HashMap<(Use, String), Ipv6Net>,
+    /// What each user released last, by [`SameUser::key`].
+    last: HashMap<(Use, Vec<u8>), Ipv6Net>,
+    users: SameUser,
     /// So long after it has rested anybody may have a prefix whoever has applied its release.
     wait: Duration,
 }
@@ -101,7 +101,9 @@ pub enum PrefixError {
     #[error("there is no pool \"{0}\" with such prefixes")]
     NoPool(String),
     /// The fixed prefix, or a part of it, is somebody else's.
-    #[error("the prefix {prefix}, or a part of it, is in use by \"{user}\"")]
+    #[error(
+        "the prefix {prefix}, or a part of it, is in use by \"{user}\": correct one of the two assignments"
+    )]
     Taken {
         /// The prefix.
         prefix: Ipv6Net,
@@ -142,6 +144,7 @@ impl Prefixes {
                 .map(move |prefix| (prefix, name.clone()))
         };
         self.fixed = users.iter().flat_map(fixed).collect();
+        self.users = SameUser::new(users);
         let old = std::mem::take(&mut self.shelves);
         for pool in pools {
             for (purpose, prefixes, length) in [
@@ -185,29 +188,18 @@ impl Prefixes {
         self.wait = wait;
     }
 
-    /// A prefix for a session: the one that it has already, if it is still right, else another, which is kept apart until the table
-    /// says that it is in use or [`Self::abandon`]. `None` where nothing is asked for by name and no pool has any.
-    pub fn assign(
+    /// A prefix from the pool of this name, or from the first that has such prefixes: the one that the session has already, else another,
+    /// which is reserved until the table says that it is in use or [`Self::abandon`]. `None` if no pool is named and none has any.
+    pub fn reserve(
         &mut self,
         now: Duration,
         session: SessionIds,
         user: &str,
         purpose: Use,
-        assignment: &PrefixAssignment,
+        pool: Option<&str>,
         seat: Seat<'_>,
     ) -> Result<Option<Ipv6Net>, PrefixError> {
         self.expire_reservations(now);
-        let pool = match assignment {
-            PrefixAssignment::Fixed(prefix) => {
-                let applicant = Applicant {
-                    session,
-                    user,
-                    horizon: seat.horizon,
-                };
-                return self.reserve_fixed(now, applicant, purpose, *prefix).map(Some);
-            }
-            PrefixAssignment::Pool(pool) => pool.as_deref(),
-        };
         let fits = |shelf: &Shelf| shelf.purpose == purpose && pool.is_none_or(|name| shelf.pool == name);
         let Some(at) = self.shelves.iter().position(fits) else {
             return pool.map_or(Ok(None), |name| Err(PrefixError::NoPool(name.to_owned())));
@@ -237,26 +229,34 @@ impl Prefixes {
     /// What the session has, unless it is fixed for somebody.
     fn own(&self, session: SessionIds, user: &str, purpose: Use) -> Option<Ipv6Net> {
         let prefix = self.of_session.get(&session)?[purpose as usize]?;
-        let own = self.held.get(&prefix).is_some_and(|holder| holder.user == user);
+        let own = self.users.matches(&self.held.get(&prefix)?.user, user);
         (own && !self.fixed.contains_key(&prefix)).then_some(prefix)
     }
 
-    /// A user's own stale session is no obstacle: the redial replaces it.
-    fn reserve_fixed(
+    /// Reserves a prefix that is assigned by name. `displaced` is the session that this login replaces anyway; the result is the one that
+    /// it replaces with this prefix taken into account. The table replaces only one session for each login.
+    pub fn reserve_fixed(
         &mut self,
         now: Duration,
-        applicant: Applicant<'_>,
         purpose: Use,
         prefix: Ipv6Net,
-    ) -> Result<Ipv6Net, PrefixError> {
-        if let Some(obstacle) = self.obstacle(now, prefix, applicant) {
+        claim: Claim<'_>,
+        displaced: Option<Displaced>,
+    ) -> Result<Option<Displaced>, PrefixError> {
+        self.expire_reservations(now);
+        if let Some(obstacle) = self.obstacle(now, prefix, claim, displaced) {
             return Err(obstacle);
         }
-        // In use stays in use: should the redial fail, the stale session still has it.
-        if !self.held.contains_key(&prefix) {
-            self.keep_apart(now, applicant.session, applicant.user, purpose, prefix);
+        let holder = self.held.get(&prefix);
+        let displaced = displaced.or_else(|| claim.displace(holder?.rival()));
+        // A prefix in use stays in use: if the new login fails, the old session still has it.
+        if holder.is_none_or(|holder| holder.reserved.is_some()) {
+            if let Some(displaced) = displaced.filter(|displaced| displaced.is_pending) {
+                self.abandon(displaced.session);
+            }
+            self.keep_apart(now, claim.session, claim.user, purpose, prefix);
         }
-        Ok(prefix)
+        Ok(displaced)
     }
 
     /// The session that uses a prefix.
@@ -361,8 +361,10 @@ impl Prefixes {
     }
 
     fn pick_last(&self, at: usize, purpose: Use, user: &str) -> Option<Ipv6Net> {
-        let prefix = *self.last.get(&(purpose, user.to_owned()))?;
-        let free = !self.held.contains_key(&prefix) && !self.fixed.contains_key(&prefix);
+        let prefix = *self.last.get(&(purpose, self.users.key(user)))?;
+        // A reload may have changed who counts as the same user.
+        let is_own = self.users.matches(&self.released.get(&prefix)?.user, user);
+        let free = is_own && !self.fixed.contains_key(&prefix);
         (free && self.shelves[at].gives_out(prefix)).then_some(prefix)
     }
 
@@ -428,7 +430,7 @@ impl Prefixes {
         let fixed = self.fixed.contains_key(&prefix);
         if let Some(shelf) = self.shelf_of(prefix).filter(|_| !fixed) {
             shelf.stock.put(rest, prefix);
-            self.last.insert((purpose, user.clone()), prefix);
+            self.last.insert((purpose, self.users.key(&user)), prefix);
             self.released.insert(prefix, Released { rest, user });
         }
     }
@@ -450,7 +452,7 @@ impl Prefixes {
     /// The user does not get this one back first.
     fn forget_last(&mut self, user: &str, prefix: Ipv6Net) {
         for purpose in [Use::Link, Use::Delegated] {
-            let key = (purpose, user.to_owned());
+            let key = (purpose, self.users.key(user));
             if self.last.get(&key) == Some(&prefix) {
                 self.last.remove(&key);
             }
@@ -471,6 +473,16 @@ impl Prefixes {
             if let Some((_, rest)) = rest {
                 self.free(prefix, rest);
             }
+        }
+    }
+}
+
+impl Holder {
+    fn rival(&self) -> Rival<'_> {
+        Rival {
+            user: &self.user,
+            session: self.session,
+            is_pending: self.reserved.is_some(),
         }
     }
 }

@@ -67,7 +67,6 @@ impl Last {
     /// Whether another user may have the network at once, where he is given it by name: every member that still forwards knows that it
     /// is the last one's no more. He takes it over in the last user's name (`lns::inherited`), so that has to be known to the letter.
     pub(super) fn may_be_succeeded(&self, horizon: u64) -> bool {
-        let is_known = !self.user.is_empty() && !self.user.contains(char::REPLACEMENT_CHARACTER);
-        is_known && self.rest.index <= horizon
+        !self.user.is_empty() && self.rest.index <= horizon
     }
 }

@@ -3,25 +3,25 @@
 //!
 //! Both the configuration and a RADIUS server can be wrong. The subscriber is refused then, and the log says what he cannot have.
 
-use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Why;
 use holdfast_protocol::SessionIds;
 use ipnet::IpNet;
 
 use super::context::Shared;
 use crate::aaa::{Rejection, local};
+use crate::config::Config;
 use crate::config::networks::{self, Misfit, OUTSIDE_MAX, Own};
-use crate::config::{AddressConflict, Config};
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile};
 use crate::lns::session::Denial;
 use crate::metrics::{Counter, Limit};
+use crate::names;
 
 /// The network of his netmask becomes a route, where it can be his alone.
 ///
 /// # Errors
 /// What does not fit.
 pub fn check(shared: &Shared, ids: SessionIds, profile: &mut Profile) -> Result<(), Denial> {
-    let open = |user: &str| shared.directory.sessions_of_user(user.as_bytes(), ids);
+    let open = |user: &str| other_sessions(shared, ids, &names::bytes(user));
     if let Err(rejection) = local::within_limit(profile, open) {
         count_rejection(shared, &rejection);
         return Err(denial(&rejection));
@@ -37,6 +37,23 @@ pub fn check(shared: &Shared, ids: SessionIds, profile: &mut Profile) -> Result<
         };
         Denial::new("Service not available", why, misfit.to_string())
     })
+}
+
+/// How many sessions the user has open besides `ids`.
+pub fn other_sessions(shared: &Shared, ids: SessionIds, name: &[u8]) -> u32 {
+    if !shared
+        .subscribers
+        .users
+        .load()
+        .same_user()
+        .is_case_sensitive(name)
+    {
+        return shared.directory.sessions_of_user(name, ids);
+    }
+    let all = shared.directory.sessions_of_user(name, ids);
+    let spellings = shared.directory.latest_of_user(name, ids);
+    let of_others = spellings.filter(|(_, facts)| facts.row.user() != Some(name));
+    all.saturating_sub(of_others.count() as u32)
 }
 
 /// What a rejected subscriber hears, and what support does.
@@ -107,17 +124,4 @@ fn brings_outside(config: &Config, profile: &Profile) -> bool {
         .into_iter()
         .chain(profile.routes.iter().map(|route| route.net));
     !all.all(|net| covered(&net))
-}
-
-/// How the session `holder` is named that a new one takes the address from; `None` if the policy does not replace it.
-pub fn replacing(conflict: AddressConflict, (tunnel, session): SessionIds) -> Option<SessionKey> {
-    let key = SessionKey::new(tunnel, session);
-    match conflict {
-        AddressConflict::ReplaceSameUser => Some(key),
-        AddressConflict::Replace => Some(SessionKey {
-            any_user: true,
-            ..key
-        }),
-        AddressConflict::Refuse => None,
-    }
 }

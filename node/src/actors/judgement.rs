@@ -18,12 +18,12 @@ use crate::aaa::radius::reply::{self, Asked, Decision};
 use crate::aaa::radius::request::{Content, NasIdentity, SessionFacts, Unaskable};
 use crate::config::LocalUse;
 use crate::io::radius::{Answer, NoAnswer};
-use crate::lns::profile::Profile;
 use crate::lns::reason;
 use crate::lns::session::{Denial, Grant};
 use crate::logging::Escaped;
 use crate::messages::{Answered, SessionOrder, ShardInput};
 use crate::metrics::Counter;
+use crate::names;
 use crate::throttled;
 
 /// A subscriber is told this without a word of the server.
@@ -129,11 +129,7 @@ fn on_reply(
     span: impl Fn() -> EnteredSpan,
 ) -> Result<Grant, Denial> {
     let packet = Packet::parse(octets).expect("the client has parsed it");
-    let user = match std::str::from_utf8(&request.name) {
-        Ok(name) => name.to_owned(),
-        // Another name for each: the table counts by it.
-        Err(_) => request.name.escape_ascii().to_string(),
-    };
+    let user = names::text(&request.name);
     let asked = Asked {
         name: &request.name,
         user: &user,
@@ -142,8 +138,7 @@ fn on_reply(
         passes_on: shared.config.load().aaa.forward,
     };
     match reply::read(&packet, &asked) {
-        Ok(Decision::Accept(mut profile, passed_over)) => {
-            one_spelling(shared, ids, &request.name, &mut profile);
+        Ok(Decision::Accept(profile, passed_over)) => {
             if !passed_over.is_empty() {
                 let _span = span();
                 shared.metrics.count(Counter::RadiusPassedOver);
@@ -182,22 +177,6 @@ fn on_reply(
                 Why::RadiusUnusable,
                 format!("{server}: {wrong}"),
             ))
-        }
-    }
-}
-
-/// A router that writes its user's name in another letter case than before is the same user's: his sessions and addresses count together.
-/// Accounting has the name as it came.
-fn one_spelling(shared: &Shared, ids: SessionIds, name: &[u8], profile: &mut Profile) {
-    let earlier = shared
-        .directory
-        .latest_of_user(profile.user.as_bytes(), ids)
-        .next();
-    let before = earlier.and_then(|(_, facts)| String::from_utf8(facts.row.user()?.to_vec()).ok());
-    if let Some(before) = before.filter(|before| *before != profile.user) {
-        profile.user = before;
-        if profile.identity.accounted_user.is_empty() {
-            profile.identity.accounted_user = name.to_vec();
         }
     }
 }

@@ -1,66 +1,106 @@
 //! Which IPv6 prefixes a subscriber gets: between a session's actor and the pools, beside [`super::subscriber`].
 
-use holdfast_cluster::commands::SessionKey;
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_protocol::{SessionId, TunnelId};
 use ipnet::Ipv6Net;
 use tracing::span::EnteredSpan;
 
 use super::context::Shared;
 use super::subscriber;
+use crate::aaa::conflict::{Claim, Displaced};
 use crate::aaa::prefixes::{Pair, PrefixError, Use};
 use crate::config::unfit_prefix;
 use crate::lns::inherited::Inherited;
 use crate::lns::profile::PrefixAssignment;
 use crate::lns::profile::Profile;
 use crate::lns::{granted, ipv6};
-use crate::logging::Escaped;
 use crate::metrics::Counter;
+use crate::names;
 use crate::throttled;
 
-/// The prefixes of a session. A subscriber goes without one that cannot be had: IPv4 shall not suffer for it.
-pub fn assign(shared: &Shared, ids: SessionIds, profile: &Profile, span: impl Fn() -> EnteredSpan) -> Pair {
-    let without = |why: &dyn std::fmt::Display| {
-        let _span = span();
-        shared.metrics.count(Counter::PrefixExhausted);
-        throttled!(of shared.lac(ids.0) => warn, user = %Escaped(profile.user.as_bytes()), "no IPv6 prefix: {why}");
-        None
-    };
-    let fits = |wish: &PrefixAssignment, purpose| match wish {
-        PrefixAssignment::Fixed(prefix) => unfit_prefix(&shared.config.load(), *prefix, purpose == Use::Link),
-        PrefixAssignment::Pool(_) => None,
-    };
-    let one = |purpose, wish: &Option<PrefixAssignment>, his: Option<Ipv6Net>| {
-        let wish = wish.as_ref()?;
-        if let Some(why) = fits(wish, purpose) {
-            return without(&why);
-        }
-        match wish {
-            // Out of what is delegated to him, as many have it who give each customer one number: his already.
-            PrefixAssignment::Fixed(prefix) if his.is_some_and(|his| his.contains(prefix)) => Some(*prefix),
-            wish => pick(shared, ids, &profile.user, purpose, wish).unwrap_or_else(|error| without(&error)),
-        }
-    };
-    let delegated = one(Use::Delegated, &profile.delegated_prefix, None);
-    [one(Use::Link, &profile.link_prefix, delegated), delegated]
+/// What a login gets of IPv6.
+#[derive(Debug, Default)]
+pub struct Assigned {
+    /// The link prefix and the delegated one.
+    pub pair: Pair,
+    /// The session that the login replaces, for its address or for a prefix.
+    pub displaced: Option<Displaced>,
+    /// Why a fixed prefix is missing, if another session has or had it.
+    pub conflict: Option<PrefixError>,
 }
 
-fn pick(
+/// The prefixes of a session. A subscriber goes without a prefix that is not available, and keeps IPv4. `displaced` is the session that
+/// the login replaces for its IPv4 address.
+pub fn assign(
     shared: &Shared,
-    ids: SessionIds,
-    user: &str,
+    claim: Claim<'_>,
+    displaced: Option<Displaced>,
+    profile: &Profile,
+    span: impl Fn() -> EnteredSpan,
+) -> Assigned {
+    let mut assigned = Assigned {
+        displaced,
+        ..Assigned::default()
+    };
+    let without = |why: &str| {
+        let _span = span();
+        let (user, why) = (names::printable(claim.user), names::printable(why));
+        shared.metrics.count(Counter::PrefixExhausted);
+        throttled!(of shared.lac(claim.session.0) => warn, %user, "no IPv6 prefix: {why}");
+    };
+    for (purpose, wish) in [
+        (Use::Delegated, &profile.delegated_prefix),
+        (Use::Link, &profile.link_prefix),
+    ] {
+        let Some(wish) = wish else { continue };
+        if let PrefixAssignment::Fixed(prefix) = wish
+            && let Some(why) = unfit_prefix(&shared.config.load(), *prefix, purpose == Use::Link)
+        {
+            without(&why);
+            continue;
+        }
+        match reserve(shared, claim, purpose, wish, &mut assigned) {
+            Ok(prefix) => assigned.pair[purpose as usize] = prefix,
+            Err(error) => {
+                without(&error.to_string());
+                if matches!(wish, PrefixAssignment::Fixed(_)) {
+                    assigned.conflict = Some(error);
+                }
+            }
+        }
+    }
+    assigned
+}
+
+fn reserve(
+    shared: &Shared,
+    claim: Claim<'_>,
     purpose: Use,
     wish: &PrefixAssignment,
+    assigned: &mut Assigned,
 ) -> Result<Option<Ipv6Net>, PrefixError> {
-    let published = shared.table.published();
-    let is_own = |group| published.owner(group) == published.me();
-    let seat = subscriber::seat(shared, ids, &is_own);
     let now = shared.now().monotonic;
     let mut prefixes = shared
         .subscribers
         .prefixes
         .lock()
         .expect("nothing panics with the prefixes locked");
-    prefixes.assign(now, ids, user, purpose, wish, seat)
+    match wish {
+        PrefixAssignment::Fixed(prefix) => {
+            // Many ISPs take the link prefix from the delegated one, which is reserved already.
+            let delegated = assigned.pair[Use::Delegated as usize];
+            if !delegated.is_some_and(|delegated| delegated.contains(prefix)) {
+                assigned.displaced =
+                    prefixes.reserve_fixed(now, purpose, *prefix, claim, assigned.displaced)?;
+            }
+            Ok(Some(*prefix))
+        }
+        PrefixAssignment::Pool(pool) => {
+            let published = shared.table.published();
+            let is_own = |group| published.owner(group) == published.me();
+            let seat = subscriber::seat(shared, claim.session, &is_own);
+            prefixes.reserve(now, claim.session, claim.user, purpose, pool.as_deref(), seat)
+        }
+    }
 }
 
 /// Those of a session's prefixes that were somebody else's until a moment ago.
@@ -75,26 +115,13 @@ pub fn inherited(shared: &Shared, user: &str, pair: Pair) -> Vec<Inherited> {
         let from = prefixes.inherited_from(now, prefix, user)?;
         Some(Inherited {
             network: granted::prefix(prefix.into()),
-            from: from.as_bytes().to_vec(),
+            from: names::bytes(from),
         })
     };
-    pair.into_iter().flatten().filter_map(from).collect()
-}
-
-/// The stale session whose fixed prefix this one takes.
-pub fn replaced(shared: &Shared, key: SessionIds, profile: &Profile) -> Option<SessionKey> {
-    let prefixes = shared
-        .subscribers
-        .prefixes
-        .lock()
-        .expect("nothing panics with the prefixes locked");
-    let fixed = [&profile.link_prefix, &profile.delegated_prefix];
-    let mut holders = fixed.into_iter().filter_map(|wish| match wish {
-        Some(PrefixAssignment::Fixed(prefix)) => prefixes.user_of(*prefix),
-        Some(PrefixAssignment::Pool(_)) | None => None,
-    });
-    let (tunnel, session) = holders.find(|holder| *holder != key)?;
-    Some(SessionKey::new(tunnel, session))
+    let mut inherited: Vec<_> = pair.into_iter().flatten().filter_map(from).collect();
+    // Both may be the same /64, which the table has once.
+    inherited.dedup();
+    inherited
 }
 
 /// The table has refused what was reserved for this session: it gets other ones next time.

@@ -564,9 +564,9 @@ impl SessionActor {
         self.question = None;
         if self.refusals >= REFUSALS_MAX {
             // Again, should its tunnel be without a core now.
-            self.core = None;
+            let user = self.core.take().map(|core| core.name().to_vec());
             self.wait_for_tunnel();
-            return self.tell_tunnel(TunnelOrder::ClearRefused(self.id));
+            return self.tell_tunnel(TunnelOrder::ClearRefused(self.id, user.unwrap_or_default()));
         }
         let Born {
             row, begins, proxy, ..

@@ -5,7 +5,6 @@
 
 use std::net::Ipv4Addr;
 
-use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::{Prefix, Why};
 use holdfast_ppp::AuthRequest;
 use holdfast_protocol::Group;
@@ -14,14 +13,20 @@ use tracing::span::EnteredSpan;
 
 use super::context::Shared;
 use super::{claims, prefixes};
+use crate::aaa::conflict::Displaced;
 use crate::aaa::prefixes::Pair;
 use crate::aaa::{Claim, PickError, Seat};
 use crate::lns::inherited::Inherited;
 use crate::lns::profile::{Assignment, Profile};
 use crate::lns::session::{Denial, Grant};
 use crate::logging::Escaped;
+use crate::messages::{SessionOrder, ShardInput};
 use crate::metrics::Counter;
+use crate::names;
 use crate::throttled;
+
+/// What the subscriber is told, whatever the cause.
+const NO_ADDRESS: &str = "No address available";
 
 /// Judges an authentication and finds an address. What is logged goes into `span`.
 pub fn decide(
@@ -30,7 +35,7 @@ pub fn decide(
     request: &AuthRequest,
     span: impl Fn() -> EnteredSpan,
 ) -> Result<Grant, Denial> {
-    let open_sessions = |user: &str| shared.directory.sessions_of_user(user.as_bytes(), ids);
+    let open_sessions = |_: &str| claims::other_sessions(shared, ids, &request.name);
     let judged = shared.subscribers.users.load().judge(request, open_sessions);
     let granted = judged.map_err(|rejection| {
         claims::count_rejection(shared, &rejection);
@@ -39,7 +44,7 @@ pub fn decide(
     grant(shared, ids, &request.name, granted, span)
 }
 
-/// Finds an address for whom somebody has let in. `name` is for the log.
+/// Finds an address and prefixes for an authenticated subscriber, who sent `name`.
 pub fn grant(
     shared: &Shared,
     ids: SessionIds,
@@ -47,28 +52,30 @@ pub fn grant(
     mut granted: Profile,
     span: impl Fn() -> EnteredSpan,
 ) -> Result<Grant, Denial> {
+    // The row has the name as it was sent, so the pools must know the subscriber by that spelling too.
+    granted.user = names::text(name);
     complete(shared, name, &mut granted, &span)?;
     claims::check(shared, ids, &mut granted)?;
-    let no_address = |error: PickError| {
-        shared.metrics.count(match error {
-            PickError::Taken { .. } => Counter::AddressTaken,
-            PickError::Resting { .. } => Counter::AddressResting,
-            PickError::Exhausted { waiting: true, .. } => Counter::PoolWaiting,
-            PickError::Exhausted { .. } | PickError::NoPool(_) | PickError::Draining(_) => {
-                Counter::PoolExhausted
-            }
-        });
-        let why = match error {
-            PickError::Taken { .. } | PickError::Resting { .. } => Why::AddressInUse,
-            PickError::Exhausted { .. } => Why::NoFreeAddress,
-            PickError::Draining(_) | PickError::NoPool(_) => Why::Misconfigured,
-        };
-        Denial::new("No address available", why, error.to_string())
+    let claim = Claim {
+        user: &granted.user,
+        session: ids,
+        conflict: shared.config.load().ppp.address_conflict,
+        horizon: horizon(shared),
     };
-    let wish = granted.ipv4.clone();
-    let address = wish.as_ref().map(|wish| assign(shared, ids, &granted.user, wish));
-    let address = address.transpose().map_err(no_address)?;
-    let prefixes = prefixes::assign(shared, ids, &granted, &span);
+    let address = granted.ipv4.as_ref().map(|wish| assign(shared, claim, wish));
+    let (address, displaced) = address
+        .transpose()
+        .map_err(|error| no_address(shared, &error))?
+        .unzip();
+    let assigned = prefixes::assign(shared, claim, displaced.flatten(), &granted, &span);
+    let prefixes = assigned.pair;
+    if let (None, [None, None], Some(conflict)) = (address, prefixes, assigned.conflict) {
+        shared.metrics.count(Counter::AddressTaken);
+        return Err(Denial::new(NO_ADDRESS, Why::AddressInUse, conflict.to_string()));
+    }
+    if let Some(displaced) = assigned.displaced.filter(|displaced| displaced.is_pending) {
+        end_pending(shared, displaced.session);
+    }
     let inherits = inherited(shared, &granted.user, address, prefixes);
     shared.metrics.count(Counter::AuthAccepted);
     let config = shared.config.load();
@@ -89,12 +96,31 @@ pub fn grant(
             .and_then(|address| config.gateway_for(address))
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
         dns,
-        replaces: wish
-            .and_then(|wish| replaced(shared, ids, &wish))
-            .or_else(|| prefixes::replaced(shared, ids, &granted)),
+        replaces: assigned.displaced.map(Displaced::key),
         inherits,
         profile: granted,
     })
+}
+
+fn no_address(shared: &Shared, error: &PickError) -> Denial {
+    let (counter, why) = match error {
+        PickError::Taken { .. } => (Counter::AddressTaken, Why::AddressInUse),
+        PickError::Resting { .. } => (Counter::AddressResting, Why::AddressInUse),
+        PickError::Exhausted { waiting: true, .. } => (Counter::PoolWaiting, Why::NoFreeAddress),
+        PickError::Exhausted { .. } => (Counter::PoolExhausted, Why::NoFreeAddress),
+        PickError::Draining(_) | PickError::NoPool(_) => (Counter::PoolExhausted, Why::Misconfigured),
+    };
+    shared.metrics.count(counter);
+    Denial::new(NO_ADDRESS, why, error.to_string())
+}
+
+/// Ends a login at this node that is still negotiating, since a newer one has taken over its reservation.
+fn end_pending(shared: &Shared, (tunnel, session): SessionIds) {
+    shared.shard_of(tunnel).send(ShardInput::Session {
+        tunnel,
+        session,
+        order: SessionOrder::Close(Why::Replaced),
+    });
 }
 
 /// Holds him to the policies that are named for him.
@@ -122,13 +148,13 @@ fn complete(
     Ok(())
 }
 
-/// The address of this session: the one it has already, if it is still right for the user, or a new one.
+/// The address of this session: the one it has already, if it is still right for the user, or a new one. Also the session that loses it.
 fn assign(
     shared: &Shared,
-    key: SessionIds,
-    user: &str,
+    claim: Claim<'_>,
     assignment: &Assignment,
-) -> Result<Ipv4Addr, PickError> {
+) -> Result<(Ipv4Addr, Option<Displaced>), PickError> {
+    let (key, user) = (claim.session, claim.user);
     let now = shared.now().monotonic;
     let mut pools = shared
         .subscribers
@@ -138,27 +164,21 @@ fn assign(
     let own = shared
         .directory
         .address_of(key)
-        .filter(|address| pools.holder(*address) == Some(user));
-    let address = match assignment {
-        Assignment::Fixed(address) => {
-            let claim = Claim {
-                user,
-                session: key,
-                conflict: shared.config.load().ppp.address_conflict,
-                horizon: horizon(shared),
-            };
-            pools.reserve_fixed(now, *address, claim)?;
-            *address
+        .filter(|address| pools.is_held_by(*address, user));
+    let (address, displaced) = match (assignment, own) {
+        (Assignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
+        (Assignment::Pool(_), Some(address)) => (address, None),
+        (Assignment::Pool(pool), None) => {
+            let published = shared.table.published();
+            let is_own = |group| published.owner(group) == published.me();
+            let seat = seat(shared, key, &is_own);
+            (pools.reserve(now, pool.as_deref(), user, seat)?, None)
         }
-        Assignment::Pool(pool) => match own {
-            Some(address) => address,
-            None => {
-                let published = shared.table.published();
-                let is_own = |group| published.owner(group) == published.me();
-                pools.reserve(now, pool.as_deref(), user, seat(shared, key, &is_own))?
-            }
-        },
     };
+    if let Some(displaced) = displaced.filter(|displaced| displaced.is_pending) {
+        // Otherwise its end would cancel the reservation that is now this session's.
+        shared.directory.unreserve(displaced.session);
+    }
     if let Some(earlier) = shared
         .directory
         .reserve(key, address)
@@ -166,7 +186,7 @@ fn assign(
     {
         pools.cancel(earlier);
     }
-    Ok(address)
+    Ok((address, displaced))
 }
 
 /// For which session something is picked.
@@ -184,7 +204,7 @@ fn horizon(shared: &Shared) -> u64 {
     members.map_or(u64::MAX, |members| members.horizon())
 }
 
-/// What of a subscriber's networks was somebody else's until a moment ago; he has been given it by name.
+/// Those of a subscriber's networks that still rest in the table under another name, or under another spelling of the same one.
 fn inherited(shared: &Shared, user: &str, address: Option<Ipv4Addr>, pair: Pair) -> Vec<Inherited> {
     let now = shared.now().monotonic;
     let from = |address| {
@@ -196,22 +216,12 @@ fn inherited(shared: &Shared, user: &str, address: Option<Ipv4Addr>, pair: Pair)
         let from = pools.inherited_from(now, address, user)?;
         Some(Inherited {
             network: Prefix::host(address.into()),
-            from: from.as_bytes().to_vec(),
+            from: names::bytes(from),
         })
     };
     let address = address.and_then(from);
     let prefixes = prefixes::inherited(shared, user, pair);
     address.into_iter().chain(prefixes).collect()
-}
-
-/// The stale session whose fixed address this one takes.
-fn replaced(shared: &Shared, key: SessionIds, assignment: &Assignment) -> Option<SessionKey> {
-    let Assignment::Fixed(address) = assignment else {
-        return None;
-    };
-    let holder = shared.directory.holder(*address);
-    let conflict = shared.config.load().ppp.address_conflict;
-    claims::replacing(conflict, holder.filter(|holder| *holder != key)?)
 }
 
 /// The table has refused the address that was reserved for this session: it gets another one next time.

@@ -682,14 +682,12 @@ impl TunnelActor {
                 self.shard.shared.metrics.count(Counter::PanicLoops);
                 self.clear(ctx, session, "internal error", terminate_cause::NAS_ERROR.into());
             }
-            TunnelOrder::ClearRefused(session) => {
+            TunnelOrder::ClearRefused(session, user) => {
                 let text = "no address available";
+                let detail = "the session table refused the subscriber's addresses repeatedly";
                 let end = End {
                     terminate_cause: terminate_cause::NAS_ERROR,
-                    reason: reason::of(
-                        Why::AddressInUse,
-                        "the session table refused his addresses again and again",
-                    ),
+                    reason: reason::of_user(reason::of(Why::AddressInUse, detail), &user),
                 };
                 self.clear(ctx, session, text, end);
             }

@@ -34,8 +34,8 @@ pub enum TunnelOrder {
     BearSession(SessionId),
     /// A session's panics do not end: clear it.
     GiveUpSession(SessionId),
-    /// The table refuses again and again what a session asks for: clear it.
-    ClearRefused(SessionId),
+    /// The table refuses again and again what a session asks for: clear it. With the user name for the log.
+    ClearRefused(SessionId, Vec<u8>),
     /// Bring a call: a session is passed on.
     Bring(Box<Bring>),
     /// The call for this session is of no use any more, if it has not been answered.

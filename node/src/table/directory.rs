@@ -17,6 +17,7 @@ use crate::dataplane::{SessionShared, SessionTotals, TunnelShared};
 use crate::lns::onward;
 use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::tunnel::tie_breaker;
+use crate::names;
 use crate::table::lines::Lines;
 use crate::table::names::Names;
 use crate::table::passes::Passes;
@@ -564,7 +565,7 @@ impl Directory {
     pub fn sessions_of_user(&self, user: &[u8], but: SessionIds) -> u32 {
         let open = self.users.count(user);
         let own = self.sessions.get(&but);
-        let own = own.is_some_and(|facts| facts.user().eq_ignore_ascii_case(user));
+        let own = own.is_some_and(|facts| names::eq_folded(facts.user(), user));
         open.saturating_sub(u32::from(own))
     }
 
@@ -581,7 +582,7 @@ impl Directory {
     pub fn of_user(&self, user: &[u8]) -> impl Iterator<Item = (SessionIds, SessionFacts)> {
         let facts = self.users.known(user).into_iter();
         let facts = facts.filter_map(|ids| Some((ids, self.sessions.get(&ids)?.clone())));
-        facts.filter(|(_, facts)| facts.user().eq_ignore_ascii_case(user))
+        facts.filter(|(_, facts)| names::eq_folded(facts.user(), user))
     }
 
     /// Sessions among which are all that have these names.

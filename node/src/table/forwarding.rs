@@ -31,6 +31,7 @@ use crate::lns::admission::Admission;
 use crate::lns::repeats::PeerKey;
 use crate::lns::{ipv6, reason, rows};
 use crate::metrics::{Counter, Metrics};
+use crate::names;
 
 /// The rates of a session; most have none.
 fn limits(ppp: &PppRow) -> Limits {
@@ -338,11 +339,19 @@ impl Forwarding {
             .as_ref()
             .map(|before| of_row(&before.row))
             .unwrap_or_default();
-        self.settle_prefixes(ids, had, of_row(row), row.user().unwrap_or_default());
+        // A subscriber may authenticate again under another name, and the table releases addresses under the last one.
+        let is_renamed = before
+            .as_ref()
+            .is_some_and(|before| before.row.user() != row.user());
+        if is_renamed || had != of_row(row) {
+            self.settle_prefixes(ids, had, of_row(row), row.user().unwrap_or_default());
+        }
         let filters = self.settle_filters(before.as_ref().map(|before| &*before.row), Some(row));
         let before = before.and_then(|before| before.address);
         self.reach.put(ids, before, now_held, row);
-        self.settle_addresses(ids, before, now_held, row);
+        if is_renamed || before != now_held {
+            self.settle_addresses(ids, before, now_held, row);
+        }
         // From the ICRQ on: what the subscriber says first may come before the ICCN is accepted.
         let name_servers = self.name_servers.of(row);
         if row.site.is_some() {
@@ -414,30 +423,23 @@ impl Forwarding {
         now: Option<Ipv4Addr>,
         row: &SessionRow,
     ) {
-        if before == now {
-            return;
-        }
         let mut pools = self
             .stocks
             .pools
             .lock()
             .expect("nothing panics with the pools locked");
-        if let Some(address) = before {
+        if let Some(address) = before.filter(|_| before != now) {
             self.directory.forget_address(ids, before);
             pools.release(clock::since_boot(), self.applied, address, ids);
         }
         if let Some(address) = now {
-            pools.confirm(
-                address,
-                &String::from_utf8_lossy(row.user().unwrap_or_default()),
-                ids,
-            );
+            pools.confirm(address, &names::text(row.user().unwrap_or_default()), ids);
         }
     }
 
     /// As [`Self::settle_addresses`], for prefixes; also counts them for the routers.
     fn settle_prefixes(&mut self, ids: SessionIds, before: Pair, now: Pair, user: &[u8]) {
-        if before == now {
+        if (before, now) == Default::default() {
             return;
         }
         let mut prefixes = self
@@ -445,10 +447,12 @@ impl Forwarding {
             .prefixes
             .lock()
             .expect("nothing panics with the prefixes locked");
-        let user = String::from_utf8_lossy(user);
+        let user = names::text(user);
         prefixes.settle(clock::since_boot(), self.applied, ids, &user, before, now);
         drop(prefixes);
-        self.reach.move_prefixes(ids, before, now);
+        if before != now {
+            self.reach.move_prefixes(ids, before, now);
+        }
     }
 
     /// The packet threads end only with the node.

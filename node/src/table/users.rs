@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use dashmap::DashMap;
 use holdfast_protocol::SessionIds;
 
+use crate::names;
+
 /// The sessions of one name that are known one by one: the newest. Thousands of lines may share a name.
 const KNOWN_MAX: usize = 64;
 
@@ -54,7 +56,7 @@ impl Users {
 }
 
 fn key(user: &[u8]) -> Box<[u8]> {
-    user.to_ascii_lowercase().into()
+    names::folded(user).into()
 }
 
 #[cfg(test)]

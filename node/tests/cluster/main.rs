@@ -8,6 +8,7 @@ mod automatic;
 mod caller;
 mod certificates;
 mod coa;
+mod conflicts;
 mod data;
 mod drain;
 mod forward;

@@ -177,6 +177,21 @@ fn judge(request: &Packet) -> Builder {
             .tagged_octets(attribute::TUNNEL_CLIENT_AUTH_ID, 1, b"wholesale")
             .tagged_octets(attribute::TUNNEL_PASSWORD, 1, &password.expect("short"));
     }
+    // `ada+192.0.2.9+2001:db8::/56` is assigned these; a /64 is the link prefix.
+    for part in String::from_utf8_lossy(user).split('+').skip(1) {
+        if let Ok(address) = part.parse::<std::net::Ipv4Addr>() {
+            reply.octets(attribute::FRAMED_IP_ADDRESS, &address.octets());
+        } else if let Ok(prefix) = part.parse::<ipnet::Ipv6Net>() {
+            let kind = match prefix.prefix_len() {
+                64 => attribute::FRAMED_IPV6_PREFIX,
+                _ => attribute::DELEGATED_IPV6_PREFIX,
+            };
+            reply.octets(
+                kind,
+                &[&[0, prefix.prefix_len()][..], &prefix.addr().octets()].concat(),
+            );
+        }
+    }
     if user.starts_with(b"twin") {
         reply.octets(attribute::FRAMED_IP_ADDRESS, &[100, 64, 0, 77]);
     }

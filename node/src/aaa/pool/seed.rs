@@ -7,6 +7,7 @@ use holdfast_cluster::Table;
 use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
 
 use super::{Pools, Rest};
+use crate::names;
 
 impl Pools {
     /// Notes which addresses the table's sessions have, and which rest: the table would refuse them to another user.
@@ -18,7 +19,7 @@ impl Pools {
                     0 => Duration::ZERO,
                     rests_ms => Duration::from_millis(rests_ms + TABLE_TIME_STEP_MS),
                 };
-                let (user, index) = (String::from_utf8_lossy(&user), table.applied());
+                let (user, index) = (names::text(&user), table.applied());
                 let free_at = now + rests;
                 self.restore_released(address, &user, free_at, index);
                 if rests_ms > 0 {
@@ -29,7 +30,7 @@ impl Pools {
         for (tunnel, entry) in table.tunnels() {
             for (session, row) in entry.sessions() {
                 let Some(ppp) = &row.ppp else { continue };
-                let user = String::from_utf8_lossy(&ppp.user);
+                let user = names::text(&ppp.user);
                 for prefix in &ppp.addresses {
                     if let (Some(IpAddr::V4(address)), 32) = (prefix.ip(), prefix.length) {
                         self.restore(address, &user, (tunnel, session));

@@ -5,6 +5,7 @@ mod change;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::*;
+use crate::config::AddressConflict;
 use crate::config::{PrefixPoolConfig, Secret, UserPrefixes};
 
 const T: fn(u64) -> Duration = Duration::from_secs;
@@ -202,7 +203,7 @@ fn a_redial_to_a_fixed_address_survives_the_end_of_the_stale_session() {
     };
     assert_eq!(pools.reserve_fixed(T(6), her, claim("bob")), Err(taken));
     pools.release(T(7), 0, her, key(2));
-    assert_eq!(pools.reserve_fixed(T(7), her, claim("ada")), Ok(()), "at once");
+    assert_eq!(pools.reserve_fixed(T(7), her, claim("ada")), Ok(None), "at once");
 }
 
 #[test]
@@ -475,16 +476,16 @@ fn a_fixed_address_rests_for_others_only_while_a_member_may_forward_for_its_last
         user: "ada".to_owned(),
     });
     assert_eq!(pools.reserve_fixed(T(11), at, behind("bob")), rests);
-    assert_eq!(pools.reserve_fixed(T(11), at, behind("ada")), Ok(()));
+    assert_eq!(pools.reserve_fixed(T(11), at, behind("ada")), Ok(None));
     assert_eq!(pools.inherited_from(T(11), at, "ada"), None);
     pools.cancel(at);
-    assert_eq!(pools.reserve_fixed(T(11), at, claim("bob")), Ok(()));
+    assert_eq!(pools.reserve_fixed(T(11), at, claim("bob")), Ok(None));
     assert_eq!(pools.inherited_from(T(11), at, "bob"), Some("ada"));
     // He hangs up before he opens: for the table it is still hers.
     pools.cancel(at);
-    assert_eq!(pools.reserve_fixed(T(12), at, claim("eve")), Ok(()));
+    assert_eq!(pools.reserve_fixed(T(12), at, claim("eve")), Ok(None));
     assert_eq!(pools.inherited_from(T(12), at, "eve"), Some("ada"));
     pools.cancel(at);
-    assert_eq!(pools.reserve_fixed(T(42), at, behind("bob")), Ok(()));
+    assert_eq!(pools.reserve_fixed(T(42), at, behind("bob")), Ok(None));
     assert_eq!(pools.inherited_from(T(42), at, "bob"), None, "it has rested");
 }

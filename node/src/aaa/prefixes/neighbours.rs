@@ -4,57 +4,59 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;
 
+use super::super::conflict::{Claim, Displaced};
 use super::super::resting::Last;
 use super::{Holder, PrefixError, Prefixes};
 
-/// For whom a prefix is to be.
-#[derive(Clone, Copy)]
-pub(super) struct Applicant<'a> {
-    pub(super) session: SessionIds,
-    pub(super) user: &'a str,
-    /// As in [`super::Seat::horizon`].
-    pub(super) horizon: u64,
-}
+/// After so many refusals by the table a session goes without its fixed prefix. The first one may be about another address of the row, or
+/// about a login at another node that this node has applied by now.
+const REFUSALS_MAX: usize = 2;
 
 impl Prefixes {
-    /// Why the table would refuse a prefix that is given to a user by name. A stale session of his that has the very same one is no
-    /// obstacle: the redial replaces it.
+    /// Why a login cannot have a prefix that is assigned to it by name.
+    ///
+    /// Only a session with exactly this prefix can be replaced. Prefixes of different lengths that overlap are an error in the customer
+    /// database, and one mistyped /32 must not disconnect everyone inside it.
     pub(super) fn obstacle(
         &self,
         now: Duration,
         prefix: Ipv6Net,
-        applicant: Applicant<'_>,
+        claim: Claim<'_>,
+        displaced: Option<Displaced>,
     ) -> Option<PrefixError> {
-        let Applicant {
-            session,
-            user,
-            horizon,
-        } = applicant;
-        let refused = self.refused.get(&session);
-        if refused.is_some_and(|refused| refused.contains(&prefix)) {
+        let refused = self.refused.get(&claim.session).into_iter().flatten();
+        if refused.filter(|refused| **refused == prefix).count() >= REFUSALS_MAX {
             return Some(PrefixError::Refused(prefix));
         }
+        let is_replaced = |holder: &Holder| match displaced {
+            Some(displaced) => displaced.session == holder.session,
+            None => claim.may_replace(&self.users, &holder.user),
+        };
         let in_the_way = |(net, holder): &(&Ipv6Net, &Holder)| {
-            let his = holder.session == session || (**net == prefix && holder.user == user);
-            !his && !self.is_within_another_of_its_own(**net, holder)
+            // What the session itself has in the table would rest when it lets go of it, and block a prefix of another length.
+            let yields = match holder.session == claim.session {
+                true => **net == prefix || holder.reserved.is_some(),
+                false => **net == prefix && is_replaced(holder),
+            };
+            !yields && !self.is_within_another_of_its_own(**net, holder)
         };
         if let Some((_, holder)) = overlapping(&self.held, prefix).find(in_the_way) {
             let user = holder.user.clone();
             return Some(PrefixError::Taken { prefix, user });
         }
         let rests = |(net, last): &(&Ipv6Net, &Last)| {
-            let same = **net == prefix;
-            last.still_rests(now) && !(same && (last.user == user || last.may_be_succeeded(horizon)))
+            let passes_on =
+                self.users.matches(&last.user, claim.user) || last.may_be_succeeded(claim.horizon);
+            last.still_rests(now) && !(**net == prefix && passes_on)
         };
         let (_, last) = overlapping(self.resting.all(), prefix).find(rests)?;
         let user = last.user.clone();
         Some(PrefixError::Resting { prefix, user })
     }
 
-    /// From whom `user` takes over a prefix that was assigned to him; `None` if it rests for nobody else.
+    /// The other name under which a prefix that is reserved for `user` still rests in the table, if any.
     pub fn inherited_from(&self, now: Duration, prefix: Ipv6Net, user: &str) -> Option<&str> {
         let last = self.resting.all().get(&prefix)?;
         (last.still_rests(now) && last.user != user).then_some(last.user.as_str())

@@ -9,6 +9,7 @@ use holdfast_cluster::records::SessionRow;
 use super::super::bins::Rest;
 use super::{Pair, Prefixes, Released, Use};
 use crate::lns::ipv6::net;
+use crate::names;
 
 /// What a row says that its session has.
 pub fn of_row(row: &SessionRow) -> Pair {
@@ -34,7 +35,7 @@ impl Prefixes {
                 free_at: now + rests,
                 index: table.applied(),
             };
-            let user = String::from_utf8_lossy(&user).into_owned();
+            let user = names::text(&user);
             if rests_ms > 0 {
                 self.resting.begin(now, prefix, &user, rest);
             }
@@ -44,12 +45,12 @@ impl Prefixes {
             };
             shelf.stock.put(rest, prefix);
             let purpose: Use = shelf.purpose;
-            self.last.insert((purpose, user.clone()), prefix);
+            self.last.insert((purpose, self.users.key(&user)), prefix);
             self.released.insert(prefix, Released { rest, user });
         }
         for (tunnel, entry) in table.tunnels() {
             for (session, row) in entry.sessions() {
-                let user = String::from_utf8_lossy(row.user().unwrap_or_default()).into_owned();
+                let user = names::text(row.user().unwrap_or_default());
                 let ids = (tunnel, session);
                 self.settle(now, 0, ids, &user, Pair::default(), of_row(row));
             }

@@ -3,7 +3,8 @@
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use super::*;
-use crate::config::{PrefixPoolConfig, Secret, UserPrefixes};
+use crate::config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
+use crate::lns::profile::PrefixAssignment;
 
 const T: fn(u64) -> Duration = Duration::from_secs;
 const ANY: PrefixAssignment = PrefixAssignment::Pool(None);
@@ -63,6 +64,36 @@ fn seat(group: Group) -> Seat<'static> {
         group,
         is_own: &all,
         horizon: u64::MAX,
+    }
+}
+
+fn claim(session: SessionIds, user: &str, conflict: AddressConflict) -> Claim<'_> {
+    Claim {
+        user,
+        session,
+        conflict,
+        horizon: u64::MAX,
+    }
+}
+
+impl Prefixes {
+    /// Either kind of assignment, under the default policy.
+    fn assign(
+        &mut self,
+        now: Duration,
+        session: SessionIds,
+        user: &str,
+        purpose: Use,
+        wish: &PrefixAssignment,
+        seat: Seat<'_>,
+    ) -> Result<Option<Ipv6Net>, PrefixError> {
+        let claim = claim(session, user, AddressConflict::default());
+        match wish {
+            PrefixAssignment::Pool(pool) => self.reserve(now, session, user, purpose, pool.as_deref(), seat),
+            PrefixAssignment::Fixed(net) => self
+                .reserve_fixed(now, purpose, *net, claim, None)
+                .map(|_| Some(*net)),
+        }
     }
 }
 
@@ -346,6 +377,12 @@ fn a_session_goes_on_without_a_prefix_that_the_table_refuses_it() {
     assert_eq!(fixed(&mut prefixes, 0, 1, "ada", wish), Ok(()));
     prefixes.refused(T(0), 1, key(1));
     assert_eq!(
+        fixed(&mut prefixes, 0, 1, "ada", wish),
+        Ok(()),
+        "it may have been about the IPv4 address"
+    );
+    prefixes.refused(T(0), 1, key(1));
+    assert_eq!(
         fixed(&mut prefixes, 1, 1, "ada", wish),
         Err(PrefixError::Refused(net(wish)))
     );
@@ -361,4 +398,54 @@ fn a_session_goes_on_without_a_prefix_that_the_table_refuses_it() {
         Ok(()),
         "ids are used again"
     );
+}
+
+#[test]
+fn the_policy_applies_to_an_identical_prefix_and_never_to_an_overlapping_one() {
+    use AddressConflict::{Refuse, Replace, ReplaceSameUser};
+    let (held, wider, narrower) = ("2001:db8:5::/56", "2001:db8:5::/48", "2001:db8:5::/60");
+    for (conflict, user, wish, replaces) in [
+        (ReplaceSameUser, "ada", held, true),
+        (ReplaceSameUser, "ADA", held, true),
+        (ReplaceSameUser, "bob", held, false),
+        (ReplaceSameUser, "ada", wider, false),
+        (Replace, "bob", held, true),
+        (Replace, "bob", wider, false),
+        (Replace, "bob", narrower, false),
+        (Refuse, "ada", held, false),
+    ] {
+        for is_pending in [false, true] {
+            let mut prefixes = Prefixes::new(&[], &[]);
+            fixed(&mut prefixes, 0, 1, "ada", held).expect("free");
+            if !is_pending {
+                prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(net(held))]);
+            }
+            let claim = claim(key(2), user, conflict);
+            let outcome = prefixes.reserve_fixed(T(1), Use::Delegated, net(wish), claim, None);
+            let displaced = outcome.ok().map(|it| it.map(|it| (it.session, it.is_pending)));
+            let expected = replaces.then_some(Some((key(1), is_pending)));
+            assert_eq!(displaced, expected, "{conflict:?}, {user}, {wish}");
+        }
+    }
+}
+
+#[test]
+fn a_login_replaces_one_session_at_most() {
+    let mut prefixes = Prefixes::new(&[], &[]);
+    let [link, delegated] = ["2001:db8:1::/64", "2001:db8:5::/56"].map(net);
+    prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(delegated)]);
+    prefixes.settle(T(0), 1, key(2), "bob", NONE, [Some(link), None]);
+    let claim = claim(key(3), "eve", AddressConflict::Replace);
+    let first = prefixes.reserve_fixed(T(1), Use::Delegated, delegated, claim, None);
+    let second = prefixes.reserve_fixed(T(1), Use::Link, link, claim, first.expect("replaces ada"));
+    assert!(matches!(second, Err(PrefixError::Taken { .. })), "{second:?}");
+}
+
+#[test]
+fn local_users_that_differ_only_in_letter_case_are_two_users() {
+    let wish = "2001:db8:5::/56";
+    let mut prefixes = Prefixes::new(&[], &[user("ada", wish), user("Ada", "2001:db8:6::/56")]);
+    prefixes.settle(T(0), 1, key(1), "Ada", NONE, [None, Some(net(wish))]);
+    let outcome = fixed(&mut prefixes, 1, 2, "ada", wish);
+    assert!(matches!(outcome, Err(PrefixError::Taken { .. })), "{outcome:?}");
 }

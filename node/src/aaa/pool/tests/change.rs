@@ -103,12 +103,14 @@ fn s_153_who_gives_way_is_the_policys_choice() {
     for (conflict, user, session, gets) in [
         (ReplaceSameUser, "ada", 2, true),
         (ReplaceSameUser, "bob", 2, false),
+        (ReplaceSameUser, "ADA", 2, true),
         (Replace, "ada", 2, true),
         (Replace, "bob", 2, true),
         (Refuse, "ada", 2, false),
         (Refuse, "bob", 2, false),
         // The same session negotiates anew.
         (Refuse, "ada", 1, true),
+        (Refuse, "Ada", 1, true),
     ] {
         let mut pools = five();
         pools.confirm(at, "ada", key(1));

@@ -1,0 +1,114 @@
+//! The one rule for a login that is assigned an address or a prefix which another session has: who counts as the same user, and whether the
+//! other session is replaced.
+//!
+//! The session table only keeps addresses unique, and it compares names byte by byte. It is told the result: [`Displaced::key`] names the
+//! session to replace, and `lns::inherited` passes on what still rests under another spelling of the name.
+
+use std::collections::HashSet;
+
+use holdfast_cluster::commands::SessionKey;
+use holdfast_protocol::SessionIds;
+
+use crate::config::{AddressConflict, UserConfig};
+use crate::names;
+
+/// Which names mean the same user. Letter case is ignored, as most RADIUS databases do, unless the configuration has several `[[user]]`s
+/// that differ only in it.
+#[derive(Clone, Debug, Default)]
+pub struct SameUser {
+    /// Folded names that several local users share.
+    case_sensitive: HashSet<Vec<u8>>,
+}
+
+impl SameUser {
+    /// For these local users.
+    pub fn new(users: &[UserConfig]) -> Self {
+        let mut seen = HashSet::with_capacity(users.len());
+        let folded = users.iter().map(|user| names::folded(user.name.as_bytes()));
+        Self {
+            case_sensitive: folded.filter(|name| !seen.insert(name.clone())).collect(),
+        }
+    }
+
+    /// Equal for all spellings of one user's name.
+    pub fn key(&self, name: impl AsRef<[u8]>) -> Vec<u8> {
+        let folded = names::folded(name.as_ref());
+        match self.case_sensitive.contains(&folded) {
+            true => name.as_ref().to_vec(),
+            false => folded,
+        }
+    }
+
+    /// Whether another spelling of this name may be another user.
+    pub fn is_case_sensitive(&self, name: &[u8]) -> bool {
+        self.case_sensitive.contains(&names::folded(name))
+    }
+
+    /// Whether two names mean one user.
+    pub fn matches(&self, one: impl AsRef<[u8]>, other: impl AsRef<[u8]>) -> bool {
+        let (one, other) = (one.as_ref(), other.as_ref());
+        one == other || (names::eq_folded(one, other) && !self.is_case_sensitive(one))
+    }
+}
+
+/// A login that is assigned a particular address or prefix.
+#[derive(Clone, Copy, Debug)]
+pub struct Claim<'a> {
+    /// The name as the subscriber sent it, and as its row will have it, in the form of [`names::text`].
+    pub user: &'a str,
+    /// Its session.
+    pub session: SessionIds,
+    /// `[ppp] address_conflict`.
+    pub conflict: AddressConflict,
+    /// As in [`super::Seat::horizon`].
+    pub horizon: u64,
+}
+
+/// The session that has the address or prefix.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rival<'a> {
+    pub(super) user: &'a str,
+    pub(super) session: SessionIds,
+    /// It has only reserved it, and is still negotiating.
+    pub(super) is_pending: bool,
+}
+
+/// A session that loses its address or prefix to a new one, and ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Displaced {
+    /// Which.
+    pub session: SessionIds,
+    /// The table does not know that it has the address, so the node must end it.
+    pub is_pending: bool,
+    has_other_name: bool,
+}
+
+impl Claim<'_> {
+    /// Whether the policy lets this login replace a session of `user`.
+    pub(super) fn may_replace(&self, users: &SameUser, user: &str) -> bool {
+        match self.conflict {
+            AddressConflict::Replace => true,
+            AddressConflict::ReplaceSameUser => users.matches(self.user, user),
+            AddressConflict::Refuse => false,
+        }
+    }
+
+    /// What becomes of a rival that may be replaced; `None` if it is the claiming session itself.
+    pub(super) fn displace(&self, rival: Rival<'_>) -> Option<Displaced> {
+        (rival.session != self.session).then_some(Displaced {
+            session: rival.session,
+            is_pending: rival.is_pending,
+            has_other_name: rival.user != self.user,
+        })
+    }
+}
+
+impl Displaced {
+    /// How the new session's row names it to the table.
+    pub fn key(self) -> SessionKey {
+        SessionKey {
+            any_user: self.has_other_name,
+            ..SessionKey::new(self.session.0, self.session.1)
+        }
+    }
+}
