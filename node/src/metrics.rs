@@ -248,7 +248,7 @@ limits! {
     CoaSessions => "coa_sessions", "sessions", "Sessions that one Disconnect request may mean; beyond it, it is refused with Error-Cause 508.";
     FilterCombinations => "filter_combinations", "combinations", "Combinations of filters and rules that sessions have at once; one with a further combination passes nothing.";
     FreeSpace => "free_space_min", "MiB", "Free space of the data folder's volume; below it the log and `cluster status` warn.";
-    HttpConnections => "http_connections", "connections", "Connections for health and metrics; beyond it a new one is closed.";
+    HttpConnections => "http_connections", "connections", "Connections for health and metrics; beyond it the oldest is closed to make room.";
     ApiConnections => "api_connections", "connections", "Operators' connections; beyond it a new one is told so and closed.";
 }
 
