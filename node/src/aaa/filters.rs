@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use crate::attributes::{Direction, Family};
 use crate::config::FilterConfig;
 use crate::dataplane::filter::{Answer, Counts, Filter, FilterSet, Rule};
 use crate::metrics::CounterRow;
@@ -11,11 +12,85 @@ use crate::metrics::CounterRow;
 /// Stands for a filter's name where a server has brought the rules along.
 const BROUGHT: &str = "nas-filter-rule";
 
+/// The traffic that a session's filter applies to. A session's row stores it as a suffix of the filter's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scope {
+    /// `None` for both.
+    pub direction: Option<Direction>,
+    /// `None` for both.
+    family: Option<Family>,
+}
+
+impl Scope {
+    /// All traffic.
+    pub const ALL: Self = Self {
+        direction: None,
+        family: None,
+    };
+
+    const SUFFIXES: [(&str, Self); 6] = [
+        (".in", Self::of(Direction::Up, Family::V4).for_both_families()),
+        (".out", Self::of(Direction::Down, Family::V4).for_both_families()),
+        (".in4", Self::of(Direction::Up, Family::V4)),
+        (".out4", Self::of(Direction::Down, Family::V4)),
+        (".in6", Self::of(Direction::Up, Family::V6)),
+        (".out6", Self::of(Direction::Down, Family::V6)),
+    ];
+
+    /// One direction of one address family.
+    pub const fn of(direction: Direction, family: Family) -> Self {
+        Self {
+            direction: Some(direction),
+            family: Some(family),
+        }
+    }
+
+    /// The same direction of both address families.
+    pub const fn for_both_families(self) -> Self {
+        Self { family: None, ..self }
+    }
+
+    /// The name with this scope's suffix.
+    pub fn name(self, name: &str) -> String {
+        let suffix = Self::SUFFIXES.iter().find(|(_, scope)| *scope == self);
+        format!("{name}{}", suffix.map_or("", |(suffix, _)| suffix))
+    }
+
+    /// The configured name and the scope that a name stands for. A configured name wins over reading its end as a suffix.
+    pub fn resolve(name: &str, is_configured: impl Fn(&str) -> bool) -> Option<(&str, Self)> {
+        let scoped = Self::SUFFIXES
+            .iter()
+            .filter_map(|(suffix, scope)| Some((name.strip_suffix(suffix)?, *scope)));
+        [(name, Self::ALL)]
+            .into_iter()
+            .chain(scoped)
+            .find(|(name, _)| is_configured(name))
+    }
+
+    /// Rules that permit all traffic outside the scope.
+    fn exemptions(self) -> impl Iterator<Item = Rule> {
+        let direction = self.direction.map(|direction| match direction {
+            Direction::Up => "permit out ip from any to any",
+            Direction::Down => "permit in ip from any to any",
+        });
+        let family = self.family.map(|family| match family {
+            Family::V4 => "permit both ip from ::/0 to any",
+            Family::V6 => "permit both ip from 0.0.0.0/0 to any",
+        });
+        direction
+            .into_iter()
+            .chain(family)
+            .map(|rule| rule.parse().expect("these rules are valid"))
+    }
+}
+
 /// All of them.
 #[derive(Debug, Default)]
 pub struct Filters {
     /// In the file's order.
     filters: Vec<Arc<Filter>>,
+    /// What each of them answers to a denied packet.
+    answers: Vec<Answer>,
     by_name: HashMap<String, usize>,
     /// Of all rules that servers bring along.
     brought: Arc<Counts>,
@@ -37,6 +112,7 @@ impl Filters {
         let places = filters.iter().enumerate();
         Self {
             filters: filters.iter().map(made).collect(),
+            answers: filters.iter().map(FilterConfig::answer).collect(),
             by_name: places
                 .map(|(place, filter)| (filter.name.clone(), place))
                 .collect(),
@@ -49,14 +125,30 @@ impl Filters {
         Some(&self.filters[*self.by_name.get(name)?])
     }
 
+    /// The filter that an entry of a session's list stands for, with or without the suffix of a [`Scope`].
+    pub fn scoped(&self, name: &str) -> Option<Arc<Filter>> {
+        let (name, scope) = Scope::resolve(name, |name| self.by_name.contains_key(name))?;
+        let place = self.by_name[name];
+        let filter = &self.filters[place];
+        // The last rule decides about packets that match none, so a filter without rules must not get any.
+        if scope == Scope::ALL || filter.rules().is_empty() {
+            return Some(filter.clone());
+        }
+        let rules = scope.exemptions().chain(filter.rules().iter().cloned()).collect();
+        Some(Arc::new(Filter::new(
+            name,
+            rules,
+            self.answers[place].clone(),
+            filter.counts().clone(),
+        )))
+    }
+
     /// What the packet threads do with a session that has these filters, and rules of its own.
     ///
     /// # Errors
     /// What is not known: nothing may pass then, for what the filter would have let is not known either.
     pub fn set<'a>(&self, names: &'a [String], rules: &'a [String]) -> Result<FilterSet, &'a str> {
-        let named = names
-            .iter()
-            .map(|name| self.get(name).cloned().ok_or(name.as_str()));
+        let named = names.iter().map(|name| self.scoped(name).ok_or(name.as_str()));
         let mut filters = named.collect::<Result<Vec<_>, _>>()?;
         if !rules.is_empty() {
             let rules = rules

@@ -6,6 +6,7 @@
 //! in.
 
 pub mod accounting;
+mod attribute_counts;
 mod bins;
 pub mod coa;
 pub mod conflict;
@@ -19,6 +20,7 @@ pub mod radius;
 mod resting;
 pub mod unknown_names;
 
+pub use attribute_counts::AttributeCounts;
 pub use conflict::Claim;
 pub use filters::Filters;
 pub use local::{LocalUsers, Rejection};

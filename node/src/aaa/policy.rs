@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use super::filters::Scope;
+use crate::attributes::{Direction, Family};
 use crate::config::{Config, FilterConfig, PolicyConfig};
 use crate::lns::change::Change;
 use crate::lns::profile::{Profile, Service};
@@ -13,6 +15,8 @@ pub struct Policies {
     filters: HashSet<String>,
     /// Stands for every name that is not known; `None`: whoever has one is refused.
     fallback: Option<String>,
+    /// For subscribers for whom no policy is named.
+    default: Option<String>,
 }
 
 /// A session would be held to something that is not there: better none than one without limits.
@@ -22,14 +26,6 @@ pub struct Policies {
 )]
 pub struct UnknownPolicy(pub String);
 
-/// The directions that a policy is named for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sides {
-    Both,
-    Up,
-    Down,
-}
-
 impl Policies {
     /// Of the configuration; a reload makes new ones. `fallback` names the policy of those for whom an unknown one is named.
     pub fn new(policies: &[PolicyConfig], filters: &[FilterConfig], fallback: Option<&str>) -> Self {
@@ -38,21 +34,47 @@ impl Policies {
             by_name: policies.iter().map(named).collect(),
             filters: filters.iter().map(|filter| filter.name.clone()).collect(),
             fallback: fallback.map(str::to_owned),
+            default: None,
         }
     }
 
     /// The same of a whole configuration.
     pub fn of(config: &Config) -> Self {
-        Self::new(
-            &config.policies,
-            &config.filters,
-            config.aaa.unknown_policy.as_deref(),
-        )
+        let fallback = config.aaa.unknown_policy.as_deref();
+        Self {
+            default: config.aaa.default_policy.clone(),
+            ..Self::new(&config.policies, &config.filters, fallback)
+        }
     }
 
-    /// Whether there is a policy or a filter of this name.
+    /// Whether there is a policy or a filter of this name, with or without the suffix of a [`Scope`].
     pub fn knows(&self, name: &str) -> bool {
-        self.by_name.contains_key(name) || self.filters.contains(name)
+        self.resolve(name).is_some()
+    }
+
+    /// Whether `[aaa] unknown_policy` stands for names that are not known.
+    pub fn has_fallback(&self) -> bool {
+        self.fallback.is_some()
+    }
+
+    fn resolve<'n>(&self, name: &'n str) -> Option<(&'n str, Scope)> {
+        Scope::resolve(name, |name| {
+            self.by_name.contains_key(name) || self.filters.contains(name)
+        })
+    }
+
+    /// [`Self::complete`] for a subscriber, who gets `[aaa] default_policy` if no policy is named.
+    pub fn complete_login(&self, profile: &mut Profile) -> Result<Vec<String>, UnknownPolicy> {
+        let unknown = self.complete(profile)?;
+        if let Some(default) = self
+            .default
+            .as_ref()
+            .filter(|_| profile.service.policy.is_empty())
+        {
+            profile.service.policy.clone_from(default);
+            self.complete(profile)?;
+        }
+        Ok(unknown)
     }
 
     /// Completes a profile by the policies that it names: its own, and those of Filter-Id. What the profile says itself counts more,
@@ -67,35 +89,53 @@ impl Policies {
         let by_filter_id = std::mem::take(&mut service.filters);
         let own = match (up.is_empty(), down.is_empty()) {
             (true, true) => vec![],
-            (true, false) => vec![(down, Sides::Both)],
-            (false, false) if up != down => vec![(up, Sides::Up), (down, Sides::Down)],
-            (false, _) => vec![(up, Sides::Both)],
+            (true, false) => vec![(down, None)],
+            (false, false) if up != down => vec![(up, Some(Direction::Up)), (down, Some(Direction::Down))],
+            (false, _) => vec![(up, None)],
         };
         let named = own
             .into_iter()
-            .chain(by_filter_id.into_iter().map(|name| (name, Sides::Both)));
+            .chain(by_filter_id.into_iter().map(|name| (name, None)));
         let (mut filters, mut unknown) = (Vec::new(), Vec::new());
-        for (name, sides) in named {
-            let name = match (&self.fallback, self.knows(&name)) {
-                (_, true) => name,
-                (Some(fallback), false) => {
-                    unknown.push(name);
-                    fallback.clone()
+        for (name, direction) in named {
+            let (name, scope) = match (self.resolve(&name), &self.fallback) {
+                (Some(known), _) => known,
+                (None, Some(fallback)) => {
+                    unknown.push(name.clone());
+                    (fallback.as_str(), Scope::ALL)
                 }
-                (None, false) => return Err(UnknownPolicy(name)),
+                (None, None) => return Err(UnknownPolicy(name)),
             };
-            let brought = match self.by_name.get(&name) {
+            let brought = match self.by_name.get(name) {
                 Some(policy) => {
-                    fill(profile, policy, sides);
-                    policy.filters.clone()
+                    fill(profile, policy, direction.or(scope.direction));
+                    policy.filters.iter().map(|filter| scope.name(filter)).collect()
                 }
-                None => vec![name],
+                None => vec![scope.name(name)],
             };
-            let new = brought.into_iter().filter(|name| !filters.contains(name));
-            filters.extend(new.collect::<Vec<_>>());
+            for name in brought {
+                self.add_filter(&mut filters, name);
+            }
         }
         profile.service.filters = filters;
         Ok(unknown)
+    }
+
+    /// Lists a filter once. A filter that is named for each direction is listed without a suffix, which every release understands.
+    fn add_filter(&self, filters: &mut Vec<String>, name: String) {
+        let (plain, scope) = self.resolve(&name).unwrap_or((&name, Scope::ALL));
+        let halves = [Direction::Up, Direction::Down]
+            .map(|direction| Scope::of(direction, Family::V4).for_both_families());
+        let is_other_half = |listed: &String| {
+            let is_half =
+                |(own, other): (&str, Scope)| own == plain && other != scope && halves.contains(&other);
+            halves.contains(&scope) && self.resolve(listed).is_some_and(is_half)
+        };
+        match filters.iter().position(is_other_half) {
+            _ if filters.iter().any(|listed| listed == plain || *listed == name) => {}
+            Some(at) => plain.clone_into(&mut filters[at]),
+            None => filters.push(name),
+        }
     }
 
     /// Completes a change by the policies and filters that it names. All of them take the place of the session's filters; the rates of a
@@ -138,19 +178,20 @@ impl Policies {
     }
 }
 
-fn fill(profile: &mut Profile, policy: &PolicyConfig, sides: Sides) {
+/// `direction` is the one that the policy is named for; `None` for both.
+fn fill(profile: &mut Profile, policy: &PolicyConfig, direction: Option<Direction>) {
     let seconds = |timeout: std::time::Duration| u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
     let service = &mut profile.service;
     if service.policy.is_empty() {
         service.policy.clone_from(&policy.name);
-    } else if sides == Sides::Down && service.policy != policy.name {
+    } else if direction == Some(Direction::Down) && service.policy != policy.name {
         // The first of two: the session shows both.
         service.policy = format!("{}/{}", service.policy, policy.name);
     }
-    if sides != Sides::Down && service.rate_up == 0 {
+    if direction != Some(Direction::Down) && service.rate_up == 0 {
         (service.rate_up, service.burst_up) = (policy.rate_up, policy.burst_up);
     }
-    if sides != Sides::Up && service.rate_down == 0 {
+    if direction != Some(Direction::Up) && service.rate_down == 0 {
         (service.rate_down, service.burst_down) = (policy.rate_down, policy.burst_down);
     }
     if profile.session_timeout_s == 0 {

@@ -21,7 +21,7 @@ use super::relay;
 use super::session::SessionActor;
 use super::sites::Sites;
 use super::tunnel::TunnelActor;
-use crate::aaa::{LocalUsers, Policies, Pools, Prefixes, UnknownNames};
+use crate::aaa::{AttributeCounts, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
 use crate::config::Config;
 use crate::io::radius::Radius;
 use crate::lns::Now;
@@ -69,6 +69,8 @@ pub struct Subscribers {
     pub policies: ArcSwap<Policies>,
     /// Names of products that servers use and nobody here knows.
     pub unknown_names: Mutex<UnknownNames>,
+    /// RADIUS attributes that had no effect or caused a rejection.
+    pub attribute_counts: Mutex<AttributeCounts>,
     /// Addresses: who has which, what is free.
     pub pools: Arc<Mutex<Pools>>,
     /// IPv6 prefixes: who has which, what is free.
@@ -85,6 +87,13 @@ impl Subscribers {
         self.unknown_names
             .lock()
             .expect("nothing panics with the names locked")
+    }
+
+    /// The counts of RADIUS attributes, locked.
+    pub fn attribute_counts(&self) -> MutexGuard<'_, AttributeCounts> {
+        self.attribute_counts
+            .lock()
+            .expect("nothing panics with the counts locked")
     }
 }
 

@@ -5,33 +5,30 @@
 
 use std::sync::{Arc, Weak};
 
-use holdfast_cluster::records::{SessionRow, Why};
+use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_ppp::{AuthRequest, Credential};
 use holdfast_protocol::SessionIds;
 use tracing::span::EnteredSpan;
 
 use super::context::Shared;
-use super::subscriber;
+use super::{attributes, subscriber};
 use crate::aaa::radius::client::{Ask, Purpose};
+use crate::aaa::radius::findings::Outcome;
 use crate::aaa::radius::packet::Packet;
-use crate::aaa::radius::reply::{self, Asked, Decision};
+use crate::aaa::radius::reply::{self, Asked, Decision, Refusal};
 use crate::aaa::radius::request::{Content, NasIdentity, SessionFacts, Unaskable};
+use crate::aaa::radius::service::Context;
 use crate::config::LocalUse;
 use crate::io::radius::{Answer, NoAnswer};
 use crate::lns::reason;
 use crate::lns::session::{Denial, Grant};
-use crate::logging::Escaped;
 use crate::messages::{Answered, SessionOrder, ShardInput};
 use crate::metrics::Counter;
 use crate::names;
-use crate::throttled;
 
 /// A subscriber is told this without a word of the server.
 const FAILED: &[u8] = b"Authentication failed";
 const UNAVAILABLE: &[u8] = b"Service temporarily unavailable";
-
-/// Attributes that one line of the log names.
-const NAMED_MAX: usize = 8;
 
 /// Judges at once, or asks: then the answer comes to the session as [`SessionOrder::Judged`], unless the second part of `question` is gone
 /// before. What is logged goes into `span`.
@@ -104,8 +101,15 @@ pub fn finish(
             server,
             octets,
         } => on_reply(shared, ids, request, (group, server), octets, span),
-        Answer::None(_) if shared.config.load().aaa.local == LocalUse::Fallback => {
-            locally(shared, ids, request, span)
+        Answer::None(why) if shared.config.load().aaa.local == LocalUse::Fallback => {
+            locally(shared, ids, request, span).map_err(|denial| match denial.reason.why() {
+                // RADIUS may well know the user, so the cause is that it did not answer.
+                Why::UnknownUser => Denial {
+                    reason: no_answer(*why),
+                    ..denial
+                },
+                _ => denial,
+            })
         }
         Answer::None(why) => Err(unavailable(shared, *why)),
     }
@@ -130,54 +134,57 @@ fn on_reply(
 ) -> Result<Grant, Denial> {
     let packet = Packet::parse(octets).expect("the client has parsed it");
     let user = names::text(&request.name);
+    let (config, policies) = (shared.config.load(), shared.subscribers.policies.load());
     let asked = Asked {
         name: &request.name,
         user: &user,
         ms_chap: matches!(request.credential, Credential::MsChapV2 { .. }),
         group,
-        passes_on: shared.config.load().aaa.forward,
+        passes_on: config.aaa.forward,
+        context: Context {
+            policies: &policies,
+            settings: &config.aaa.attributes,
+        },
     };
-    match reply::read(&packet, &asked) {
-        Ok(Decision::Accept(profile, passed_over)) => {
-            if !passed_over.is_empty() {
-                let _span = span();
-                shared.metrics.count(Counter::RadiusPassedOver);
-                let what: Vec<String> = passed_over
-                    .iter()
-                    .take(NAMED_MAX)
-                    .map(ToString::to_string)
-                    .collect();
-                throttled!(of shared.lac(ids.0) => warn, user = %Escaped(&request.name), server, "passed over in the server's Access-Accept: {}", what.join("; "));
-            }
-            if !profile.next.is_empty() {
-                return Ok(Grant::elsewhere(*profile));
-            }
-            subscriber::grant(shared, ids, &request.name, *profile, span)
-        }
-        Ok(Decision::Refuse(refusal)) => {
-            shared.metrics.count(Counter::AuthRejected);
-            let said = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
-            let said: Vec<&[u8]> = said.into_iter().filter(|said| !said.is_empty()).collect();
-            let reason = reason::of(Why::RadiusRefused, said.join(&b": "[..]));
-            Err(Denial {
-                message: if refusal.message.is_empty() {
-                    FAILED.to_vec()
-                } else {
-                    refusal.message
-                },
-                ms_chap_error: refusal.ms_chap_error,
-                is_temporary: false,
-                reason,
-            })
-        }
-        Err(wrong) => {
+    let reading = reply::read(&packet, &asked);
+    if reading
+        .findings
+        .iter()
+        .any(|finding| finding.outcome != Outcome::Applied)
+    {
+        let _span = span();
+        attributes::report(shared, &reading.findings, &request.name, server);
+    }
+    match reading.decision {
+        Decision::Accept(profile) if !profile.next.is_empty() => Ok(Grant::elsewhere(*profile)),
+        Decision::Accept(profile) => subscriber::grant(shared, ids, &request.name, *profile, span),
+        Decision::Refuse(refusal) => Err(refused(shared, refusal)),
+        Decision::Unusable(why) => {
             shared.metrics.count(Counter::RadiusUnusable);
-            Err(Denial::new(
-                FAILED,
-                Why::RadiusUnusable,
-                format!("{server}: {wrong}"),
-            ))
+            let why = format!("{server}: {why}; correct the reply, or see [aaa] ignore_attributes");
+            Err(Denial::new(FAILED, Why::RadiusUnusable, why))
         }
+        Decision::UnknownName(unknown, why) => {
+            attributes::count_unknown_name(shared, &unknown.0);
+            Err(Denial::new("Service not available", Why::Misconfigured, why))
+        }
+    }
+}
+
+fn refused(shared: &Shared, refusal: Refusal) -> Denial {
+    shared.metrics.count(Counter::AuthRejected);
+    let said = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
+    let said: Vec<&[u8]> = said.into_iter().filter(|said| !said.is_empty()).collect();
+    let reason = reason::of(Why::RadiusRefused, said.join(&b": "[..]));
+    Denial {
+        message: if refusal.message.is_empty() {
+            FAILED.to_vec()
+        } else {
+            refusal.message
+        },
+        ms_chap_error: refusal.ms_chap_error,
+        is_temporary: false,
+        reason,
     }
 }
 
@@ -192,17 +199,23 @@ fn not_asked(shared: &Shared, why: Unaskable) -> Denial {
 
 fn unavailable(shared: &Shared, why: NoAnswer) -> Denial {
     shared.metrics.count(Counter::AuthUnavailable);
-    let said = match why {
-        NoAnswer::Silence => String::new(),
-        why => why.to_string(),
-    };
     Denial {
+        message: UNAVAILABLE.to_vec(),
+        ms_chap_error: None,
         is_temporary: true,
-        ..Denial::new(UNAVAILABLE, Why::RadiusSilent, said)
+        reason: no_answer(why),
     }
 }
 
+fn no_answer(why: NoAnswer) -> Reason {
+    let detail = match why {
+        NoAnswer::Silence => String::new(),
+        why => why.to_string(),
+    };
+    reason::of(Why::RadiusSilent, detail)
+}
+
 /// One question at a time for each session; the client's other questions have tokens above these.
-fn token((tunnel, session): SessionIds) -> u64 {
+pub(super) fn token((tunnel, session): SessionIds) -> u64 {
     u64::from(tunnel.get()) << 16 | u64::from(session.get())
 }

@@ -12,6 +12,7 @@
 //! subscriber's data passes through here.
 
 pub mod accept;
+pub mod attributes;
 pub mod claims;
 pub mod context;
 mod dialler;

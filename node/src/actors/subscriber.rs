@@ -130,11 +130,8 @@ fn complete(
     granted: &mut Profile,
     span: &impl Fn() -> EnteredSpan,
 ) -> Result<(), Denial> {
-    let count = |unknown: &str| {
-        shared.metrics.count(Counter::PolicyUnknown);
-        shared.subscribers.unknown_names().note(unknown);
-    };
-    let completed = shared.subscribers.policies.load().complete(granted);
+    let count = |unknown: &str| super::attributes::count_unknown_name(shared, unknown);
+    let completed = shared.subscribers.policies.load().complete_login(granted);
     let unknown = completed.map_err(|unknown| {
         count(&unknown.0);
         Denial::new("Service not available", Why::Misconfigured, unknown.to_string())

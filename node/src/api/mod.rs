@@ -3,6 +3,7 @@
 //! One JSON object a line, both ways. The server turns each request into a call on a [`Backend`], the client is
 //! what the program's own subcommands use.
 
+mod attribute;
 mod audit;
 pub mod client;
 pub mod cluster;
@@ -14,6 +15,7 @@ mod tests;
 pub mod types;
 pub mod why;
 
+pub use attribute::AttributeCount;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOrder, ClusterStatus, NodeStatus, RevokedCertificate};
 pub use listener::{BindError, Listener};

@@ -11,6 +11,7 @@ use holdfast_cluster::NodeId;
 use holdfast_protocol::{SessionId, TunnelId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use super::attribute::AttributeCount;
 use super::cluster::{ClusterOrder, ClusterStatus};
 use super::site::SiteInfo;
 use super::why::{TraceLine, WhyReport};
@@ -257,6 +258,9 @@ pub struct StatusReport {
     /// RADIUS servers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub radius: Vec<RadiusStatus>,
+    /// RADIUS attributes that had no effect or caused a rejection.
+    #[serde(default)]
+    pub radius_attributes: Vec<AttributeCount>,
     /// IPv6 of each pool.
     pub prefix_pools: Vec<PrefixPoolStatus>,
     /// Every bound.

@@ -121,10 +121,12 @@ pub enum Unsupported {
     Quota,
     /// MPPE, where it is required.
     Encryption,
+    /// Content that cannot be taken apart, from a vendor whose attributes can restrict a subscriber.
+    Malformed,
 }
 
 /// A direction of traffic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
     /// From the subscriber.
     Up,
@@ -133,7 +135,7 @@ pub enum Direction {
 }
 
 /// An address family.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
     /// IPv4.
     V4,

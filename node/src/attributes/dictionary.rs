@@ -171,89 +171,15 @@ pub mod vendor {
     pub const MIKROTIK: u32 = 14988;
     pub const ACCEL_PPP: u32 = 55999;
 
-    /// In words.
-    pub const fn name(vendor: u32) -> &'static str {
-        match vendor {
-            CISCO => "Cisco",
-            MICROSOFT => "Microsoft",
-            HUAWEI => "Huawei",
-            ADSL_FORUM => "ADSL-Forum",
-            ERX => "ERX",
-            NOKIA => "Nokia",
-            ROARING_PENGUIN => "Roaring Penguin",
-            WISPR => "WISPr",
-            MIKROTIK => "Mikrotik",
-            _ => "vendor's",
-        }
-    }
-
     pub mod microsoft {
         pub const MS_CHAP_ERROR: u8 = 2;
         pub const MS_CHAP_CHALLENGE: u8 = 11;
         pub const MS_CHAP2_RESPONSE: u8 = 25;
         pub const MS_CHAP2_SUCCESS: u8 = 26;
-        pub const PRIMARY_DNS: u8 = 28;
-        pub const SECONDARY_DNS: u8 = 29;
     }
 
     pub mod cisco {
         pub const AV_PAIR: u8 = 1;
-        pub const POLICY_UP: u8 = 37;
-        pub const POLICY_DOWN: u8 = 38;
-        pub const SUB_QOS_POLICY_IN: u8 = 55;
-        pub const SUB_QOS_POLICY_OUT: u8 = 56;
-        pub const IN_ACL: u8 = 57;
-        pub const OUT_ACL: u8 = 58;
-    }
-
-    pub mod erx {
-        pub const ADDRESS_POOL: u8 = 2;
-        pub const PRIMARY_DNS: u8 = 4;
-        pub const SECONDARY_DNS: u8 = 5;
-        pub const INGRESS_POLICY: u8 = 10;
-        pub const EGRESS_POLICY: u8 = 11;
-        pub const QOS_PROFILE: u8 = 26;
-        pub const IPV6_PRIMARY_DNS: u8 = 47;
-        pub const IPV6_SECONDARY_DNS: u8 = 48;
-        pub const IPV6_INGRESS_POLICY: u8 = 106;
-        pub const IPV6_EGRESS_POLICY: u8 = 107;
-        pub const IPV6_NDRA_PREFIX: u8 = 129;
-        pub const IPV6_NDRA_POOL: u8 = 157;
-        pub const IPV6_DELEGATED_POOL: u8 = 161;
-    }
-
-    pub mod wispr {
-        pub const MAX_UP: u8 = 7;
-        pub const MAX_DOWN: u8 = 8;
-    }
-
-    pub mod mikrotik {
-        pub const RATE_LIMIT: u8 = 8;
-        pub const DELEGATED_IPV6_POOL: u8 = 22;
-    }
-
-    pub mod nokia {
-        pub const PRIMARY_DNS: u8 = 9;
-        pub const SECONDARY_DNS: u8 = 10;
-        pub const SLA_PROFILE: u8 = 13;
-        pub const IPV6_ADDRESS: u8 = 99;
-        pub const IPV6_DNS: u8 = 105;
-    }
-
-    pub mod huawei {
-        pub const INPUT_AVERAGE: u8 = 2;
-        pub const INPUT_PEAK: u8 = 3;
-        pub const OUTPUT_AVERAGE: u8 = 5;
-        pub const OUTPUT_PEAK: u8 = 6;
-        pub const PRIMARY_DNS: u8 = 135;
-        pub const SECONDARY_DNS: u8 = 136;
-    }
-
-    pub mod roaring_penguin {
-        /// kbit/s.
-        pub const UPSTREAM: u8 = 1;
-        /// kbit/s.
-        pub const DOWNSTREAM: u8 = 2;
     }
 
     /// RFC 4679.

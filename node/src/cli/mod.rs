@@ -20,6 +20,7 @@ mod output;
 mod owner;
 mod password;
 mod query;
+mod radius;
 mod recover;
 mod run;
 mod sessions;
@@ -82,6 +83,8 @@ enum Command {
     },
     /// Dial one test call into an LNS, as a LAC with a subscriber behind it, and say whether it works
     Call(call::CallArgs),
+    /// Test the RADIUS servers of the configuration
+    Radius(radius::RadiusArgs),
     /// Prepare a cluster, show it, or move groups of tunnels between its nodes
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -342,6 +345,7 @@ pub fn main() -> ExitCode {
             anycast::bird_config(&config, log, output.as_deref())
         }
         Some(Command::Keeper(args)) => keeper::run(&args),
+        Some(Command::Radius(args)) => radius::run(&args),
         Some(Command::Call(args)) => call::run(args),
         Some(Command::Anycast(AnycastCommand::Watch { config })) => anycast::watch(&config),
         Some(Command::Status { counters, node, json }) => status::status(&node, counters, json),

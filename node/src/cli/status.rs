@@ -20,6 +20,7 @@ pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliErro
     head(&report, &mut output)?;
     pools(&report, &mut output)?;
     radius(&report, &mut output)?;
+    radius_attributes(&report, &mut output)?;
     prefix_pools(&report, &mut output)?;
     shards(&report, &mut output)?;
     limits(&report, counters, &mut output)?;
@@ -125,6 +126,30 @@ fn pool_notes(pool: &PoolStatus) -> String {
         (pool.leaving > 0).then(|| format!("{} in use of prefixes that were removed", pool.leaving));
     let notes: Vec<String> = draining.into_iter().chain(leaving).collect();
     notes.join(", ")
+}
+
+fn radius_attributes(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+    if report.radius_attributes.is_empty() {
+        return Ok(());
+    }
+    output.line("")?;
+    let mut table = Table::new([
+        ("RADIUS ATTRIBUTE", Left),
+        ("ACTION", Left),
+        ("COUNT", Right),
+        ("REASON", Left),
+    ]);
+    for row in &report.radius_attributes {
+        let action = if row.rejected { "rejected" } else { "ignored" };
+        let cells = [
+            row.attribute.clone(),
+            action.to_owned(),
+            row.count.to_string(),
+            row.reason.clone(),
+        ];
+        table.row(cells, output)?;
+    }
+    table.finish(output)
 }
 
 fn radius(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {

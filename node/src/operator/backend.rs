@@ -212,6 +212,7 @@ impl Backend for NodeBackend {
             .expect("nothing panics with the prefixes locked")
             .status(clock::since_boot());
         let config = shared.config.load();
+        let radius_attributes = shared.subscribers.attribute_counts().report();
         Ok(StatusReport {
             version: env!("CARGO_PKG_VERSION").into(),
             node: config.node.name.clone(),
@@ -244,11 +245,13 @@ impl Backend for NodeBackend {
                 .into_iter()
                 .map(radius_status)
                 .collect(),
+            radius_attributes,
             prefix_pools,
             limits: shared.metrics.limits(),
             counters: if with_counters {
                 let mut rows = counters::rows(shared, &self.process.filters.load());
                 rows.extend(shared.subscribers.unknown_names().counters());
+                rows.extend(shared.subscribers.attribute_counts().counters());
                 rows
             } else {
                 Vec::new()

@@ -22,6 +22,8 @@ use crate::aaa::coa::{
 };
 use crate::aaa::radius::dictionary::attribute;
 use crate::aaa::radius::request::NasIdentity;
+use crate::aaa::radius::service::Context;
+use crate::actors::attributes;
 use crate::actors::context::Shared;
 use crate::config::duration;
 use crate::io::clock;
@@ -225,23 +227,32 @@ impl Listener {
 /// A session that a request means.
 type Found = (SessionIds, Arc<SessionRow>);
 
+/// What the request wants changed, with the policies that it names resolved.
+fn wanted_change(shared: &Shared, request: &Request) -> Result<Change, Refusal> {
+    let packet = request.packet();
+    let (config, policies) = (shared.config.load(), shared.subscribers.policies.load());
+    let context = Context {
+        policies: &policies,
+        settings: &config.aaa.attributes,
+    };
+    let reading = match request.is_disconnect() {
+        true => change::of_disconnect(&packet, context),
+        false => change::of_coa(&packet, context),
+    };
+    let user = packet.first(attribute::USER_NAME).map(|a| a.value);
+    attributes::report(shared, &reading.findings, user.unwrap_or_default(), "CoA client");
+    let mut change = reading.change?;
+    policies.complete_change(&mut change).map_err(|unknown| {
+        attributes::count_unknown_name(shared, &unknown.0);
+        Refusal::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
+    })?;
+    Ok(change)
+}
+
 async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -> Result<(), Refusal> {
     let packet = request.packet();
     let end = request.is_disconnect();
-    let mut change = match end {
-        true => change::of_disconnect(&packet)?,
-        false => change::of_coa(&packet)?,
-    };
-    shared
-        .subscribers
-        .policies
-        .load()
-        .complete_change(&mut change)
-        .map_err(|unknown| {
-            shared.metrics.count(Counter::PolicyUnknown);
-            shared.subscribers.unknown_names().note(&unknown.0);
-            Refusal::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
-        })?;
+    let mut change = wanted_change(shared, request)?;
     let nas = NasIdentity::of(&shared.config.load());
     let wanted = identify::wanted(&packet, &nas, addressed)?;
     let exact = wanted.is_exact();

@@ -61,6 +61,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
         .for_each(|row| limit(&mut out, row));
     let mut rows = counters::rows(shared, &process.filters.load());
     rows.extend(shared.subscribers.unknown_names().counters());
+    rows.extend(shared.subscribers.attribute_counts().counters());
     rows.iter().for_each(|row| out.row(row));
     out.text()
 }

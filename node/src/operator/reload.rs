@@ -7,6 +7,7 @@ use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::SessionRow;
 
+use crate::aaa::filters::Scope;
 use crate::aaa::radius::client::Settings;
 use crate::aaa::{Filters, LocalUsers, Policies};
 use crate::actors::context::{Shared, admission_limits};
@@ -64,6 +65,10 @@ pub fn apply(
     shared.subscribers.radius.configure(Settings::of(&config));
     let policies = Policies::of(&config);
     shared.subscribers.unknown_names().forget_known(&policies);
+    shared
+        .subscribers
+        .attribute_counts()
+        .forget_ignored(&config.aaa.attributes);
     shared.subscribers.policies.store(Arc::new(policies));
     let new = Arc::new(Filters::new(&config.filters, &filters.load()));
     filters.store(new.clone());
@@ -143,16 +148,27 @@ fn log_report(report: &ReloadReport) {
 /// A filter that would be gone while sessions have it: nothing of theirs would pass.
 fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
     let running = shared.config.load();
-    let mut gone: HashSet<&String> = running.filters.iter().map(|filter| &filter.name).collect();
+    let known: HashSet<&str> = running
+        .filters
+        .iter()
+        .map(|filter| filter.name.as_str())
+        .collect();
+    let mut gone = known.clone();
     for filter in &config.filters {
-        gone.remove(&filter.name);
+        gone.remove(filter.name.as_str());
     }
     if gone.is_empty() {
         return None;
     }
     let gone_of = |row: &SessionRow| {
         let service = row.ppp.as_ref()?.service.as_ref()?;
-        service.filters.iter().find(|name| gone.contains(name)).cloned()
+        let mut names = service
+            .filters
+            .iter()
+            .filter_map(|name| Scope::resolve(name, |name| known.contains(name)));
+        names
+            .find(|(name, _)| gone.contains(name))
+            .map(|(name, _)| name.to_owned())
     };
     let (_, row) = shared
         .directory

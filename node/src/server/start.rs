@@ -328,6 +328,7 @@ fn subscribers(
         radius: Arc::new(Radius::start(Settings::of(config), metrics)?),
         policies: ArcSwap::from_pointee(Policies::of(config)),
         unknown_names: Mutex::default(),
+        attribute_counts: Mutex::default(),
         pools,
         prefixes,
         duid: Duid::of_cluster(cluster.unwrap_or(&config.node.name)),

@@ -20,6 +20,7 @@ fuzz_target!(|received: &[u8]| {
         ms_chap: false,
         group: "main",
         passes_on: true,
+        context: Default::default(),
     };
     let _ = reply::read(&packet, &asked);
     let mut builder = Builder::new(Code(packet.code().0), packet.id());

@@ -6,194 +6,142 @@
 use super::answer::{ErrorCause, Refusal};
 use super::identify::identifies;
 use crate::aaa::radius::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
-use crate::aaa::radius::error::name;
-use crate::aaa::radius::packet::ATTRIBUTE_HEADER;
-use crate::aaa::radius::reply::SHORTEST_INTERIM_S;
-use crate::aaa::radius::{Attribute, Packet, WrongValue, filter_rules, rate, vendors};
+use crate::aaa::radius::findings::{Finding, Outcome};
+use crate::aaa::radius::items::{Item, items};
+use crate::aaa::radius::reply::{interim_interval, shorten};
+use crate::aaa::radius::service::{self, Context, Wanted};
+use crate::aaa::radius::{Attribute, Packet, WrongValue};
+use crate::attributes::{Action, Session};
 use crate::lns::change::Change;
-use crate::lns::profile::Service;
-
-/// Filters that a session may have; a request with more is refused.
-const FILTERS_MAX: usize = 16;
 
 /// Class attributes that a session may have; a request with more is refused.
 const CLASSES_MAX: usize = 16;
 
-/// Octets of a Vendor-Specific attribute before the vendor's own ones: who that is.
-const VENDOR_NUMBER: usize = 4;
+const UNCHANGEABLE: &str = "cannot be changed in an open session";
+const OTHER_SERVICE: &str = "must be Framed-User";
 
-/// What is in every request and changes nothing.
-fn is_of_the_packet(kind: u8) -> bool {
-    matches!(
-        kind,
-        attribute::STATE
-            | attribute::PROXY_STATE
-            | attribute::EVENT_TIMESTAMP
-            | attribute::MESSAGE_AUTHENTICATOR
-            | attribute::REPLY_MESSAGE
-    )
+/// A request that was read.
+#[derive(Debug)]
+pub struct Reading<'a> {
+    /// What is to change.
+    pub change: Result<Change, Refusal>,
+    /// What became of each attribute that does not just name the session.
+    pub findings: Vec<Finding<'a>>,
 }
 
 /// What a CoA-Request wants.
-pub fn of_coa(packet: &Packet<'_>) -> Result<Change, Refusal> {
-    let mut draft = Draft::default();
-    let about = |a: &Attribute<'_>| !identifies(a.kind) && !is_of_the_packet(a.kind);
-    for a in packet.attributes().filter(about) {
-        draft.take(&a)?;
-    }
-    let mut change = draft.finish();
-    let rules = filter_rules::rules(packet).map_err(Refusal::value)?;
-    change.rules = Some(rules).filter(|rules| !rules.is_empty());
-    if change.is_empty() {
-        let why = "no attribute says what is to change";
-        return Err(Refusal::new(ErrorCause::MissingAttribute, why));
-    }
-    Ok(change)
+pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
+    let (mut change, mut service) = (Change::default(), service::Draft::new(context));
+    let mut findings = findings(packet, context, |place, item| {
+        match (service.take(place, item), item.action) {
+            // The server is told that nothing has changed, which it would not be after an ACK.
+            (Some(Outcome::Ignored(_)), _) => Outcome::Rejected(UNCHANGEABLE),
+            (Some(outcome), _) => outcome,
+            (None, Action::Session(kind)) => {
+                take(&mut change, &item.value, kind).unwrap_or_else(Outcome::rejected)
+            }
+            (None, _) => Outcome::Rejected(UNCHANGEABLE),
+        }
+    });
+    let change = with_service(change, service.finish(&mut findings));
+    let change = match refusal(&findings) {
+        Some(refusal) => Err(refusal),
+        None if change.is_empty() => Err(Refusal::new(
+            ErrorCause::MissingAttribute,
+            "no attribute says what is to change",
+        )),
+        None => Ok(change),
+    };
+    Reading { change, findings }
 }
 
 /// What a Disconnect-Request wants changed before the end: the classes that the Stop is to bear, if it names any.
-pub fn of_disconnect(packet: &Packet<'_>) -> Result<Change, Refusal> {
-    let mut draft = Draft::default();
-    for a in packet.attributes() {
-        match a.kind {
-            attribute::CLASS => draft.take(&a)?,
-            attribute::ACCT_TERMINATE_CAUSE => {}
-            kind if identifies(kind) || is_of_the_packet(kind) => {}
-            _ => return Err(unsupported(&a)),
+pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
+    let mut change = Change::default();
+    let findings = findings(packet, context, |_, item| {
+        match (item.whole.vendor, item.whole.kind) {
+            (None, attribute::CLASS) => {
+                take(&mut change, &item.value, Session::Class).unwrap_or_else(Outcome::rejected)
+            }
+            (None, attribute::ACCT_TERMINATE_CAUSE) => Outcome::Applied,
+            _ => Outcome::Rejected(UNCHANGEABLE),
         }
-    }
-    Ok(draft.finish())
+    });
+    let change = refusal(&findings).map_or(Ok(change), Err);
+    Reading { change, findings }
 }
 
-fn unsupported(a: &Attribute<'_>) -> Refusal {
-    let inside = a.of_vendor().next().unwrap_or(*a);
-    let why = format!("{} cannot be changed", name(inside.kind, inside.vendor));
-    Refusal::new(ErrorCause::UnsupportedAttribute, why)
+/// Has `take` decide on each item that asks for a change.
+fn findings<'a>(
+    packet: &Packet<'a>,
+    context: Context<'_>,
+    mut take: impl FnMut(usize, &Item<'a>) -> Outcome,
+) -> Vec<Finding<'a>> {
+    let changes_nothing = |item: &Item<'_>| {
+        let is_of_the_packet = matches!(
+            item.action,
+            Action::Session(Session::Envelope | Session::State | Session::ReplyMessage)
+        );
+        is_of_the_packet || (item.whole.vendor.is_none() && identifies(item.whole.kind))
+    };
+    let finding = |(place, item): (usize, Item<'a>)| Finding {
+        outcome: match context.settings.ignores(&item.name) {
+            true => Outcome::IgnoredOnPurpose,
+            false => take(place, &item),
+        },
+        item,
+    };
+    let items = items(packet).into_iter().filter(|item| !changes_nothing(item));
+    items.enumerate().map(finding).collect()
 }
 
-/// Stands for a rate that no attribute names; 0 is one, and no limit.
-const UNSAID: u64 = u64::MAX;
-
-struct Draft {
-    change: Change,
-    /// What is not said is empty here or [`UNSAID`], which no attribute can say.
-    service: Service,
+/// Unknown names are left to [`crate::aaa::Policies::complete_change`].
+fn refusal(findings: &[Finding<'_>]) -> Option<Refusal> {
+    findings.iter().find_map(|finding| {
+        let cause = match finding.outcome {
+            Outcome::Rejected(UNCHANGEABLE) => ErrorCause::UnsupportedAttribute,
+            Outcome::Rejected(OTHER_SERVICE) => ErrorCause::UnsupportedService,
+            Outcome::Rejected(_) => ErrorCause::InvalidAttributeValue,
+            _ => return None,
+        };
+        Some(Refusal::new(cause, finding.to_string()))
+    })
 }
 
-impl Default for Draft {
-    fn default() -> Self {
-        Self {
-            change: Change::default(),
-            service: Service {
-                rate_up: UNSAID,
-                rate_down: UNSAID,
-                ..Service::default()
-            },
+fn take(change: &mut Change, a: &Attribute<'_>, kind: Session) -> Result<Outcome, WrongValue> {
+    match kind {
+        Session::ServiceType if a.u32()? != service_type::FRAMED => return Err(a.wrong(OTHER_SERVICE)),
+        Session::FramedProtocol if a.u32()? != FRAMED_PROTOCOL_PPP => return Err(a.wrong("must be PPP")),
+        Session::ServiceType | Session::FramedProtocol => {}
+        Session::SessionTimeout => shorten(change.session_timeout_s.get_or_insert(0), a)?,
+        Session::IdleTimeout => shorten(change.idle_timeout_s.get_or_insert(0), a)?,
+        Session::InterimInterval => change.interim_interval_s = Some(interim_interval(a)?),
+        Session::Class => {
+            let classes = change.classes.get_or_insert_default();
+            classes.push(a.value.to_vec());
+            if classes.len() > CLASSES_MAX {
+                return Err(a.wrong("a session may have 16"));
+            }
         }
+        _ => return Err(a.wrong(UNCHANGEABLE)),
     }
+    Ok(Outcome::Applied)
 }
 
-impl Draft {
-    fn take(&mut self, a: &Attribute<'_>) -> Result<(), Refusal> {
-        match a.kind {
-            attribute::VENDOR_SPECIFIC => self.take_vendors(a),
-            attribute::SERVICE_TYPE => match a.u32().map_err(Refusal::value)? {
-                service_type::FRAMED => Ok(()),
-                _ => {
-                    let why = "the Service-Type is none of ours";
-                    Err(Refusal::new(ErrorCause::UnsupportedService, why))
-                }
-            },
-            _ => match self.take_standard(a) {
-                Ok(true) => Ok(()),
-                Ok(false) => Err(unsupported(a)),
-                Err(wrong) => Err(Refusal::value(wrong)),
-            },
-        }
-    }
-
-    /// Every attribute inside must be one that is known; so there must be one, and no octet behind the last.
-    fn take_vendors(&mut self, a: &Attribute<'_>) -> Result<(), Refusal> {
-        let mut read = VENDOR_NUMBER;
-        for inside in a.of_vendor() {
-            match vendors::service(&mut self.service, &inside) {
-                Ok(true) if self.service.filters.len() > FILTERS_MAX => {
-                    return Err(Refusal::value(inside.wrong("a session may have 16")));
-                }
-                Ok(true) => read += ATTRIBUTE_HEADER + inside.value.len(),
-                Ok(false) => return Err(unsupported(a)),
-                Err(wrong) => return Err(Refusal::value(wrong)),
-            }
-        }
-        match read > VENDOR_NUMBER && read == a.value.len() {
-            true => Ok(()),
-            false => Err(unsupported(a)),
-        }
-    }
-
-    fn take_standard(&mut self, a: &Attribute<'_>) -> Result<bool, WrongValue> {
-        let change = &mut self.change;
-        match a.kind {
-            attribute::FRAMED_PROTOCOL => {
-                if a.u32()? != FRAMED_PROTOCOL_PPP {
-                    return Err(a.wrong("must be PPP"));
-                }
-            }
-            attribute::SESSION_TIMEOUT => change.session_timeout_s = Some(a.u32()?),
-            attribute::IDLE_TIMEOUT => change.idle_timeout_s = Some(a.u32()?),
-            attribute::ACCT_INTERIM_INTERVAL => {
-                change.interim_interval_s = Some(match a.u32()? {
-                    0 => 0,
-                    interval => interval.max(SHORTEST_INTERIM_S),
-                });
-            }
-            attribute::CLASS => {
-                let classes = change.classes.get_or_insert_default();
-                classes.push(a.value.to_vec());
-                if classes.len() > CLASSES_MAX {
-                    return Err(a.wrong("a session may have 16"));
-                }
-            }
-            // Read from all of its instances at once.
-            attribute::NAS_FILTER_RULE => {}
-            attribute::FILTER_ID => {
-                let text = a.text()?;
-                if !rate::filter_id(&mut self.service, a, text)? {
-                    self.service.filters.push(text.to_owned());
-                }
-                if self.service.filters.len() > FILTERS_MAX {
-                    return Err(a.wrong("a session may have 16"));
-                }
-            }
-            _ => return Ok(false),
-        }
-        Ok(true)
-    }
-
-    fn finish(self) -> Change {
-        let Service {
-            policy,
-            policy_down,
-            rate_up,
-            rate_down,
-            burst_up,
-            burst_down,
-            filters,
-            ..
-        } = self.service;
-        let said = |rate| Some(rate).filter(|rate| *rate != UNSAID);
-        let named = |policy: String| Some(policy).filter(|policy| !policy.is_empty());
-        Change {
-            policy: named(policy),
-            policy_down: named(policy_down),
-            filters: Some(filters).filter(|filters| !filters.is_empty()),
-            rate_up: said(rate_up),
-            rate_down: said(rate_down),
-            // A burst is its rate's: a new rate without one has what it implies.
-            burst_up: said(rate_up).map(|_| burst_up),
-            burst_down: said(rate_down).map(|_| burst_down),
-            ..self.change
-        }
+fn with_service(change: Change, Wanted { service, up, down }: Wanted) -> Change {
+    let named = |policy: String| Some(policy).filter(|policy| !policy.is_empty());
+    let listed = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
+    Change {
+        policy: named(service.policy),
+        policy_down: named(service.policy_down),
+        filters: listed(service.filters),
+        rules: listed(service.rules),
+        rate_up: up.map(|limit| limit.rate),
+        rate_down: down.map(|limit| limit.rate),
+        // A new rate without a burst has the default burst, not the old one.
+        burst_up: up.map(|limit| limit.burst),
+        burst_down: down.map(|limit| limit.burst),
+        ..change
     }
 }
 
@@ -204,7 +152,7 @@ mod tests {
     use crate::aaa::radius::dictionary::Code;
 
     fn ask(
-        read: fn(&Packet<'_>) -> Result<Change, Refusal>,
+        read: for<'a> fn(&Packet<'a>, Context<'_>) -> Reading<'a>,
         fill: impl FnOnce(&mut Builder),
     ) -> Result<Change, ErrorCause> {
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
@@ -217,7 +165,9 @@ mod tests {
         fill(&mut builder);
         let octets = builder.finish_request(b"s").expect("it fits");
         let packet = Packet::parse(&octets).expect("well-formed");
-        read(&packet).map_err(|refusal| refusal.cause)
+        read(&packet, Context::default())
+            .change
+            .map_err(|refusal| refusal.cause)
     }
 
     fn coa(fill: impl FnOnce(&mut Builder)) -> Result<Change, ErrorCause> {
@@ -305,10 +255,8 @@ mod tests {
         assert_eq!(coa(|b| _ = b.u32(27, 60).octets(200, b"x")), unknown);
         assert_eq!(coa(|b| _ = b.octets(200, b"x").u32(27, 60)), unknown);
         assert_eq!(coa(|b| _ = b.u32(27, 60).vendor(99_999, 1, b"x")), unknown);
-        assert_eq!(
-            coa(|b| _ = b.u32(27, 60).vendor(9, 1, b"ip:inacl#1=deny")),
-            unknown
-        );
+        assert_eq!(coa(|b| _ = b.u32(27, 60).vendor(9, 1, b"ip:vrf-id=a")), unknown);
+        assert_eq!(coa(|b| _ = b.u32(27, 60).vendor(14988, 19, b"nowhere")), unknown);
         assert_eq!(
             coa(|b| _ = b.u32(27, 60).octets(26, &[0, 0, 1, 55, 1, 0])),
             unknown,
@@ -322,6 +270,45 @@ mod tests {
         // Another attribute, and what is none: without a length, longer than there is room, without a value.
         for tail in [&[77, 3, 1][..], &[77], &[77, 9, 1], &[77, 2]] {
             assert_eq!(with(tail), unknown, "{tail:?}");
+        }
+    }
+
+    #[test]
+    fn cisco_access_lists() {
+        let named = coa(|b| _ = b.vendor(9, 1, b"ip:inacl=garden")).expect("a name");
+        assert_eq!(
+            (named.filters, named.rules),
+            (Some(vec!["garden.in".to_owned()]), None)
+        );
+        let listed = coa(|b| _ = b.vendor(9, 1, b"ip:outacl#1=deny ip any any")).expect("a list");
+        let rules = ["deny out ip from any to any", "permit both ip from any to any"];
+        assert_eq!(
+            (listed.filters, listed.rules),
+            (None, Some(rules.map(str::to_owned).to_vec()))
+        );
+        assert_eq!(
+            coa(|b| _ = b.vendor(9, 1, b"ip:inacl#1=deny ip any any tos 1")),
+            Err(ErrorCause::InvalidAttributeValue)
+        );
+    }
+
+    #[test]
+    fn an_attribute_that_is_ignored_on_purpose_refuses_nothing() {
+        let settings = crate::config::AttributeSettings {
+            ignored: vec!["Framed-Pool".parse().expect("a name")],
+            rates: Vec::new(),
+        };
+        let context = Context {
+            settings: &settings,
+            ..Context::default()
+        };
+        let mut builder = Builder::new(Code::COA_REQUEST, 1);
+        builder.text(1, "bob").text(88, "other-pool").text(25, "gold");
+        let octets = builder.finish_request(b"s").expect("it fits");
+        let packet = Packet::parse(&octets).expect("well-formed");
+        for read in [of_coa, of_disconnect] {
+            let classes = read(&packet, context).change.map(|change| change.classes);
+            assert_eq!(classes, Ok(Some(vec![b"gold".to_vec()])));
         }
     }
 

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_cluster::records::{Prefix, SessionRow};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use ipnet::Ipv6Net;
 
 use super::answer::{ErrorCause, Refusal};
 use crate::aaa::radius::attributes::{Attribute, LONGEST_VALUE};
@@ -12,6 +13,7 @@ use crate::aaa::radius::dictionary::attribute;
 use crate::aaa::radius::error::name;
 use crate::aaa::radius::request::NasIdentity;
 use crate::aaa::radius::{Packet, WrongValue};
+use crate::config::LINK_LENGTH;
 
 /// The protocol number of IPV6CP (RFC 5072 §4).
 const IPV6CP: u32 = 0x8057;
@@ -167,7 +169,12 @@ impl Criterion {
                     .to_vec(),
             ),
             attribute::FRAMED_IPV6_PREFIX => {
+                // An Access-Accept may have given the address itself, as a /128.
                 let net = a.prefix()?;
+                let net = match net.prefix_len() {
+                    128 => Ipv6Net::new_assert(net.addr(), LINK_LENGTH).trunc(),
+                    _ => net,
+                };
                 Self::LinkPrefix(Prefix {
                     address: net.network().octets().to_vec(),
                     length: u32::from(net.prefix_len()),

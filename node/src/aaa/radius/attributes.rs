@@ -366,7 +366,7 @@ mod tests {
         assert_eq!(attribute(&[0, 0]).prefix(), Ok(Ipv6Net::default()));
         assert_eq!(
             Attribute::new(27, &[1]).u32().unwrap_err().to_string(),
-            "Session-Timeout (27): must have 4 octets"
+            "Session-Timeout: must have 4 octets"
         );
         let of_vendor = Attribute {
             vendor: Some(14988),
@@ -374,7 +374,7 @@ mod tests {
         };
         assert_eq!(
             of_vendor.text().unwrap_err().to_string(),
-            "Mikrotik attribute 8 (vendor 14988): must be text"
+            "Mikrotik-Rate-Limit: must be text"
         );
         assert_eq!(Attribute::new(18, b"ok\0\0").text(), Ok("ok"));
         assert_eq!(Attribute::new(22, b"a\tb \r\n").text(), Ok("a\tb"));

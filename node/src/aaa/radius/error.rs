@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::dictionary;
+use crate::attributes::AttributeName;
 
 /// Octets that are no RADIUS packet (RFC 2865 §3, §5): to be dropped without an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,16 +85,7 @@ impl std::error::Error for WrongValue {}
 #[error("{} does not fit: 253 octets a value, 4096 a packet", name(*.0, None))]
 pub struct TooLong(pub u8);
 
-/// The attribute in words: its name where it has one here, its numbers in any case.
-pub fn name(kind: u8, vendor: Option<u32>) -> String {
-    match vendor {
-        Some(vendor) => {
-            let who = dictionary::vendor::name(vendor);
-            format!("{who} attribute {kind} (vendor {vendor})")
-        }
-        None => match dictionary::name(kind) {
-            Some(name) => format!("{name} ({kind})"),
-            None => format!("attribute {kind}"),
-        },
-    }
+/// The attribute's name, or its numbers if it has none here.
+pub fn name(kind: u8, vendor: Option<u32>) -> AttributeName {
+    AttributeName::new(vendor, kind)
 }

@@ -1,130 +1,194 @@
-//! Rates as vendors and habits write them: 0 is no limit, as routers have it. Whatever is no rate, or one that no line has, is refused: better
-//! than to run unlimited.
+//! Rate limits in the formats of the vendors. A rate of 0 is no limit, as on routers.
+//!
+//! A value that is no rate, or a rate that no line has, is an error: the subscriber must not run unlimited because of a typing error.
 
-use super::attributes::Attribute;
-use super::error::WrongValue;
-use crate::lns::profile::Service;
+use crate::attributes::Direction;
 
-/// The slowest rate that is one, bit/s.
-pub const SLOWEST: u64 = 1_000;
-/// The fastest, bit/s.
-pub const FASTEST: u64 = 400_000_000_000;
+/// The lowest rate limit, bit/s.
+const SLOWEST: u64 = 1_000;
+/// The highest rate limit, bit/s.
+const FASTEST: u64 = 400_000_000_000;
 
-const KILO: u64 = 1_000;
+/// bit/s.
+pub const KILO: u64 = 1_000;
+const SEPARATORS: [char; 3] = ['/', '\\', ':'];
 const NO_RATE: &str = "must be a rate between 1 kbit/s and 400 Gbit/s, or 0 for none";
 
-/// Towards whom.
+type Parsed<T> = Result<T, &'static str>;
+
+/// The rate limit of one direction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Limit {
+    /// bit/s; 0 is no limit.
+    pub rate: u64,
+    /// Bytes; 0 is the default for the rate.
+    pub burst: u32,
+}
+
+/// A rate limit of a Cisco router, which may be for a part of the traffic only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    /// From the subscriber.
-    Up,
-    /// To the subscriber.
-    Down,
+pub struct CiscoLimit {
+    /// Where it applies.
+    pub direction: Direction,
+    /// How much passes.
+    pub limit: Limit,
+    /// Which packets it limits.
+    pub traffic: Traffic,
 }
 
-/// Sets one direction, in bit/s; 0: no limit.
-pub fn set(
-    service: &mut Service,
-    attribute: &Attribute<'_>,
-    direction: Direction,
-    rate: u64,
-) -> Result<(), WrongValue> {
-    if rate != 0 && !(SLOWEST..=FASTEST).contains(&rate) {
-        return Err(attribute.wrong(NO_RATE));
+/// The packets that a [`CiscoLimit`] is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    /// The whole line.
+    All,
+    /// Those that match an access list. accel-ppp takes the list's number for a time range, so its users mean the whole line.
+    AccessGroup,
+    /// Those of a QoS class, QoS group or DSCP value.
+    Class,
+}
+
+impl Limit {
+    /// `count` times `unit` bit/s.
+    pub fn new(count: u64, unit: u64) -> Parsed<Self> {
+        match count.checked_mul(unit) {
+            Some(rate @ (0 | SLOWEST..=FASTEST)) => Ok(Self { rate, burst: 0 }),
+            _ => Err(NO_RATE),
+        }
     }
-    match direction {
-        Direction::Up => service.rate_up = rate,
-        Direction::Down => service.rate_down = rate,
+
+    /// A number in `unit` bit/s, or with one of the suffixes B, K, M and G.
+    pub fn parse(text: &str, unit: u64) -> Parsed<Self> {
+        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+        let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {
+            "" => unit,
+            "b" => 1,
+            "k" => KILO,
+            "m" => KILO * KILO,
+            "g" => KILO * KILO * KILO,
+            _ => return Err(NO_RATE),
+        };
+        let count = Some(digits).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
+        Self::new(count.and_then(|digits| digits.parse().ok()).ok_or(NO_RATE)?, unit)
     }
-    Ok(())
 }
 
-/// A number of `unit` bit/s.
-pub fn number(
-    service: &mut Service,
-    attribute: &Attribute<'_>,
-    direction: Direction,
-    unit: u64,
-) -> Result<(), WrongValue> {
-    set(service, attribute, direction, u64::from(attribute.u32()?) * unit)
+/// Whether a Filter-Id is meant as a rate, even a wrong one, and not as a name.
+pub fn is_rate_like(text: &str) -> bool {
+    let is_part = |c: char| c.is_ascii_digit() || SEPARATORS.contains(&c) || "bBkKmMgG".contains(c);
+    text.starts_with(|c: char| c.is_ascii_digit()) && text.chars().all(is_part)
 }
 
-/// Filter-Id as accel-ppp reads it: `DOWN/UP` in kbit/s, or one number for both; `/`, `\` or `:` between, B, K, M or G behind a number.
-/// `false`: it is none, but the name of a filter.
-pub fn filter_id(service: &mut Service, attribute: &Attribute<'_>, text: &str) -> Result<bool, WrongValue> {
-    let is_rate_like = text.starts_with(|c: char| c.is_ascii_digit())
-        && text
-            .chars()
-            .all(|c| c.is_ascii_digit() || "/\\:bBkKmMgG".contains(c));
-    if !is_rate_like {
-        return Ok(false);
+/// Two rates, or one that stands for both. What follows after a space (MikroTik's bursts and priorities) is not read.
+pub fn pair(text: &str, unit: u64) -> Parsed<[Limit; 2]> {
+    let text = text.split_ascii_whitespace().next().unwrap_or_default();
+    let (first, second) = text.split_once(SEPARATORS).unwrap_or((text, text));
+    Ok([Limit::parse(first, unit)?, Limit::parse(second, unit)?])
+}
+
+/// `input` or `output`, as a router's interface sees the subscriber's traffic.
+pub fn cisco_direction(word: &str) -> Option<Direction> {
+    match word.to_ascii_lowercase().as_str() {
+        "in" | "input" => Some(Direction::Up),
+        "out" | "output" => Some(Direction::Down),
+        _ => None,
     }
-    let (down, up) = pair(text, KILO).ok_or(attribute.wrong(NO_RATE))?;
-    set(service, attribute, Direction::Down, down)?;
-    set(service, attribute, Direction::Up, up)?;
-    Ok(true)
 }
 
-/// Mikrotik-Rate-Limit: `RX[/TX] ...` in bit/s as the router sees it, so that the first is the subscriber's upload. Bursts and priorities
-/// behind it are the router's own and passed over.
-pub fn mikrotik(service: &mut Service, attribute: &Attribute<'_>) -> Result<(), WrongValue> {
-    let wrong = attribute.wrong(NO_RATE);
-    let first = attribute.text()?.split_ascii_whitespace().next().ok_or(wrong)?;
-    let (up, down) = pair(first, 1).ok_or(wrong)?;
-    set(service, attribute, Direction::Up, up)?;
-    set(service, attribute, Direction::Down, down)
-}
-
-/// What follows `lcp:interface-config#N=`: `rate-limit output|input [access-group N] BIT/S BURST ...`, bursts in octets. `false`: another
-/// command.
-pub fn cisco(service: &mut Service, attribute: &Attribute<'_>, command: &str) -> Result<bool, WrongValue> {
-    let wrong = attribute.wrong("must be \"rate-limit output|input [access-group N] BIT/S BURST\"");
-    let mut words = command.split_ascii_whitespace().peekable();
-    if words.next() != Some("rate-limit") {
-        return Ok(false);
-    }
-    let direction = match words.next() {
-        Some("output") => Direction::Down,
-        Some("input") => Direction::Up,
-        _ => return Err(wrong),
+/// The arguments of `rate-limit`: `input|output [access-group N] BIT/S BURST ...`.
+pub fn rate_limit(arguments: &str) -> Parsed<CiscoLimit> {
+    const WRONG: &str = "must be \"rate-limit output|input [access-group N] BIT/S BURST\"";
+    let words: Vec<&str> = arguments.split_ascii_whitespace().collect();
+    let (direction, rest) = words.split_first().ok_or(WRONG)?;
+    let (traffic, rest) = match rest {
+        ["access-group", "rate-limit", _, rest @ ..] | ["qos-group" | "dscp", _, rest @ ..] => {
+            (Traffic::Class, rest)
+        }
+        ["access-group", _, rest @ ..] => (Traffic::AccessGroup, rest),
+        rest => (Traffic::All, rest),
     };
-    if words.next_if_eq(&"access-group").is_some() {
-        words.next();
-    }
-    let mut number = || words.next().and_then(|word| word.parse::<u64>().ok());
-    let (rate, burst) = (number().ok_or(wrong)?, number().ok_or(wrong)?);
-    set(service, attribute, direction, rate)?;
-    let burst = u32::try_from(burst).map_err(|_| wrong)?;
-    match direction {
-        Direction::Up => service.burst_up = burst,
-        Direction::Down => service.burst_down = burst,
-    }
-    Ok(true)
-}
-
-/// Two numbers, or one that stands for both.
-fn pair(text: &str, unit: u64) -> Option<(u64, u64)> {
-    match text.split_once(['/', '\\', ':']) {
-        Some((first, second)) => Some((amount(first, unit)?, amount(second, unit)?)),
-        None => amount(text, unit).map(|both| (both, both)),
-    }
-}
-
-/// A number with a unit behind it, or else in `unit` bit/s.
-fn amount(text: &str, unit: u64) -> Option<u64> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {
-        "" => unit,
-        "b" => 1,
-        "k" => KILO,
-        "m" => KILO * KILO,
-        "g" => KILO * KILO * KILO,
-        _ => return None,
+    let [rate, burst, ..] = rest else {
+        return Err(WRONG);
     };
-    let plain = !digits.is_empty() && digits.bytes().all(|octet| octet.is_ascii_digit());
-    plain
-        .then(|| digits.parse::<u64>().ok()?.checked_mul(unit))
-        .flatten()
+    Ok(CiscoLimit {
+        direction: cisco_direction(direction).ok_or(WRONG)?,
+        limit: Limit {
+            burst: burst.parse().map_err(|_| WRONG)?,
+            ..Limit::parse(rate, 1)?
+        },
+        traffic,
+    })
+}
+
+/// The arguments of `traffic-shape`: `rate BIT/S ...` or `group N BIT/S ...`. A router shapes only what it sends.
+pub fn traffic_shape(arguments: &str) -> Parsed<CiscoLimit> {
+    let (traffic, rate) = match arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] {
+        ["rate", rate, ..] => (Traffic::All, rate),
+        ["group", _, rate, ..] => (Traffic::Class, rate),
+        _ => return Err("must be \"traffic-shape rate BIT/S\""),
+    };
+    Ok(CiscoLimit {
+        direction: Direction::Down,
+        limit: Limit::parse(rate, 1)?,
+        traffic,
+    })
+}
+
+/// `add-class(sub,(CLASSES),ACTION,...)` with `shape(RATE)` or `police(RATE,...)` among the actions; `None` without either.
+pub fn qos_class(text: &str, direction: Direction, unit: u64) -> Parsed<Option<CiscoLimit>> {
+    const WRONG: &str = "must be \"add-class(sub,(class-default),shape(BIT/S))\", or the same with police()";
+    let text = text
+        .split_ascii_whitespace()
+        .collect::<String>()
+        .to_ascii_lowercase();
+    let classes = text.strip_prefix("add-class(sub,(").ok_or(WRONG)?;
+    let (classes, actions) = classes.split_once(')').ok_or(WRONG)?;
+    let mut limits = Vec::new();
+    for (action, arguments) in actions.split(')').filter_map(|action| action.split_once('(')) {
+        match action.trim_start_matches(',') {
+            "shape" | "police" => limits.push(Limit::parse(
+                arguments.split(',').next().unwrap_or_default(),
+                unit,
+            )?),
+            // Such as a percentage of the interface's speed.
+            other if other.contains("shape") || other.contains("police") => return Err(WRONG),
+            _ => {}
+        }
+    }
+    let is_default = classes.split(',').all(|class| class == "class-default");
+    Ok(limits.into_iter().reduce(lower).map(|limit| CiscoLimit {
+        direction,
+        limit,
+        traffic: if is_default { Traffic::All } else { Traffic::Class },
+    }))
+}
+
+/// What follows the `Q` of Cisco-Account-Info: `U;BIT/S[;BURST[;BURST]];D;BIT/S[;BURST[;BURST]]`, or one of the halves.
+pub fn account_info(text: &str) -> Parsed<Vec<(Direction, Limit)>> {
+    const WRONG: &str = "must be \"QU;BIT/S;D;BIT/S\", with optional bursts";
+    let mut limits = Vec::new();
+    let mut fields = text
+        .split(';')
+        .map(str::trim)
+        .filter(|field| !field.is_empty())
+        .peekable();
+    while let Some(field) = fields.next() {
+        let direction = match field {
+            "U" | "u" => Direction::Up,
+            "D" | "d" => Direction::Down,
+            _ => return Err(WRONG),
+        };
+        limits.push((direction, Limit::parse(fields.next().ok_or(WRONG)?, 1)?));
+        while fields.next_if(|burst| burst.parse::<u64>().is_ok()).is_some() {}
+    }
+    Some(limits).filter(|limits| !limits.is_empty()).ok_or(WRONG)
+}
+
+/// The stricter of two limits.
+pub fn lower(one: Limit, other: Limit) -> Limit {
+    match one.rate == 0 || (other.rate != 0 && other.rate < one.rate) {
+        true => other,
+        false => one,
+    }
 }
 
 #[cfg(test)]
@@ -133,23 +197,15 @@ mod tests {
 
     const MEGA: u64 = 1_000_000;
 
-    fn filter(text: &str) -> Result<Option<(u64, u64)>, WrongValue> {
-        let mut service = Service::default();
-        let attribute = Attribute::new(11, text.as_bytes());
-        let is_rate = filter_id(&mut service, &attribute, text)?;
-        Ok(is_rate.then_some((service.rate_down, service.rate_up)))
-    }
-
     #[test]
-    fn accel_ppp_down_first() {
-        assert_eq!(filter("50000/10000"), Ok(Some((50 * MEGA, 10 * MEGA))));
-        assert_eq!(filter("50M\\10m"), Ok(Some((50 * MEGA, 10 * MEGA))));
-        assert_eq!(filter("1G:512K"), Ok(Some((1_000 * MEGA, 512_000))));
-        assert_eq!(filter("2000000b"), Ok(Some((2 * MEGA, 2 * MEGA))));
-        assert_eq!(filter("customers-in"), Ok(None));
-        assert_eq!(filter("10-customers"), Ok(None), "a name");
-        assert_eq!(filter("0/10"), Ok(Some((0, 10_000))), "0 is no limit");
-        assert_eq!(filter("0/0"), Ok(Some((0, 0))));
+    fn pairs() {
+        let rates = |text| pair(text, KILO).map(|pair| pair.map(|limit| limit.rate));
+        assert_eq!(rates("50000/10000"), Ok([50 * MEGA, 10 * MEGA]));
+        assert_eq!(rates("50M\\10m"), Ok([50 * MEGA, 10 * MEGA]));
+        assert_eq!(rates("1G:512K"), Ok([1_000 * MEGA, 512_000]));
+        assert_eq!(rates("2000000b"), Ok([2 * MEGA, 2 * MEGA]));
+        assert_eq!(rates("0/10"), Ok([0, 10_000]), "0 is no limit");
+        assert_eq!(rates("10M/50M 20M/100M 8M/40M 5/5 8"), Ok([10 * MEGA, 50 * MEGA]));
         for wrong in [
             "10/",
             "1M2",
@@ -158,51 +214,82 @@ mod tests {
             "10/20/30",
             "99999999999999999999",
         ] {
-            assert!(filter(wrong).is_err(), "{wrong}");
+            assert!(is_rate_like(wrong) && rates(wrong).is_err(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn mikrotik_up_first() {
-        let read = |text: &str| {
-            let mut service = Service::default();
-            let attribute = Attribute {
-                vendor: Some(14988),
-                ..Attribute::new(8, text.as_bytes())
-            };
-            mikrotik(&mut service, &attribute).map(|()| (service.rate_up, service.rate_down))
-        };
-        assert_eq!(read("10M/50M 20M/100M 8M/40M 5/5 8"), Ok((10 * MEGA, 50 * MEGA)));
-        assert_eq!(read("64k"), Ok((64_000, 64_000)));
-        assert_eq!(read("0/0"), Ok((0, 0)));
-        for wrong in ["", " ", "fast", "1T"] {
-            assert!(read(wrong).is_err(), "{wrong}");
+        for wrong in [
+            "",
+            " ",
+            "fast",
+            "1T",
+            "+5",
+            "1,2000/2000",
+            "customers-in",
+            "10-customers",
+        ] {
+            assert!(!is_rate_like(wrong) && rates(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
     fn cisco_output_is_down() {
-        let read = |command: &str| {
-            let mut service = Service::default();
-            let attribute = Attribute::new(1, command.as_bytes());
-            let is_rate = cisco(&mut service, &attribute, command)?;
-            Ok::<_, WrongValue>(is_rate.then_some(service))
-        };
-        let down = read(
-            "rate-limit output access-group 101 20000000 256000 512000 conform-action transmit exceed-action drop",
-        );
-        let down = down.expect("right").expect("a rate");
+        let read =
+            |text| rate_limit(text).map(|it| (it.direction, it.limit.rate, it.limit.burst, it.traffic));
         assert_eq!(
-            (down.rate_down, down.burst_down, down.rate_up),
-            (20 * MEGA, 256_000, 0)
+            read("output access-group 101 20000000 256000 512000 conform-action transmit exceed-action drop"),
+            Ok((Direction::Down, 20 * MEGA, 256_000, Traffic::AccessGroup))
         );
-        let up = read("rate-limit input 5000000 64000 64000")
-            .expect("right")
-            .expect("a rate");
-        assert_eq!((up.rate_up, up.burst_up, up.rate_down), (5 * MEGA, 64_000, 0));
-        assert_eq!(read("ip unnumbered Loopback0"), Ok(None));
-        assert!(read("rate-limit sideways 1 2").is_err());
-        assert!(read("rate-limit output 1 1").is_err());
-        assert!(read("rate-limit output fast").is_err());
+        assert_eq!(
+            read("input 5000000 64000 64000"),
+            Ok((Direction::Up, 5 * MEGA, 64_000, Traffic::All))
+        );
+        for wrong in ["", "sideways 8000 2", "output 1 1", "output fast", "output 8000"] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn qos_classes() {
+        let read =
+            |text| qos_class(text, Direction::Up, 1).map(|it| it.map(|it| (it.limit.rate, it.traffic)));
+        for (text, expected) in [
+            (
+                "add-class(sub, (class-default), shape(2000000))",
+                Some((2 * MEGA, Traffic::All)),
+            ),
+            (
+                "add-class(sub,(class-default),queue-limit(30),police(64000,0,0,transmit,drop,drop))",
+                Some((64_000, Traffic::All)),
+            ),
+            (
+                "add-class(sub,(class-default,voip),shape(64000))",
+                Some((64_000, Traffic::Class)),
+            ),
+            ("add-class(sub,(voip),set-ip-dscp(46))", None),
+        ] {
+            assert_eq!(read(text), Ok(expected), "{text}");
+        }
+        for wrong in [
+            "gold",
+            "remove-class(sub,(voip))",
+            "add-class(sub,(class-default),shape(x))",
+            "add-class(sub,(class-default),shape-rpct(50))",
+        ] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn account_info_with_and_without_bursts() {
+        let limit = |rate| Limit { rate, burst: 0 };
+        let both = vec![(Direction::Up, limit(MEGA)), (Direction::Down, limit(2 * MEGA))];
+        assert_eq!(account_info("U;1000000;D;2000000"), Ok(both.clone()));
+        assert_eq!(
+            account_info("U;1000000;187500;375000;D;2000000;375000;"),
+            Ok(both.clone())
+        );
+        assert_eq!(account_info("D;2000000"), Ok(both[1..].to_vec()));
+        for wrong in ["", "U", "U;D;2000000", "X;1000", "U;9"] {
+            assert!(account_info(wrong).is_err(), "{wrong}");
+        }
     }
 }

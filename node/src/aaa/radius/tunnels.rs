@@ -9,8 +9,6 @@ use holdfast_protocol::Secret;
 use super::attributes::Attribute;
 use super::dictionary::vendor::{CISCO, cisco};
 use super::dictionary::{TUNNEL_MEDIUM_IPV4, TUNNEL_MEDIUM_IPV6, TUNNEL_TYPE_L2TP, attribute};
-use super::error::WrongValue;
-use super::packet::Packet;
 use crate::lns::endpoint::Endpoint;
 use crate::lns::profile::{NextLns, Priority};
 
@@ -37,18 +35,24 @@ const NOT_IP: &str = "must be IPv4 or IPv6, the only media that sessions can be 
 const NOT_AN_ENDPOINT: &str = "must list addresses or DNS names of LNSs, each with an optional port";
 const UNREADABLE_PASSWORD: &str = "must be encrypted with the RADIUS secret (RFC 2868 §3.5) and not be empty";
 
+/// An attribute that could not be used: its index, and what it should have been.
+pub type Wrong = (usize, &'static str);
+
 /// The usable LNSs, the preferred ones first, and the attributes that could not be used.
-pub fn read(packet: &Packet<'_>) -> (Vec<NextLns>, Vec<WrongValue>) {
+pub fn read<'a>(attributes: impl Iterator<Item = Attribute<'a>>) -> (Vec<NextLns>, Vec<Wrong>) {
     let mut reply = Reply::default();
-    for a in packet.attributes() {
-        reply.take_standard(&a);
-        a.of_vendor().for_each(|inside| reply.take_cisco(&inside));
+    for (place, a) in attributes.enumerate() {
+        reply.place = place;
+        match a.vendor {
+            None => reply.take_standard(&a),
+            Some(_) => reply.take_cisco(&a),
+        }
     }
     reply.finish()
 }
 
 /// The tag, the key in lower case and the value of a Cisco-AVPair `vpdn:KEY=VALUE`. A `*` instead of `=` marks a pair as optional.
-pub fn vpdn_pair<'a>(a: &Attribute<'a>) -> Option<(u8, String, &'a [u8])> {
+fn vpdn_pair<'a>(a: &Attribute<'a>) -> Option<(u8, String, &'a [u8])> {
     if (a.vendor, a.kind) != (Some(CISCO), cisco::AV_PAIR) {
         return None;
     }
@@ -82,7 +86,10 @@ struct Tagged {
 #[derive(Default)]
 struct Reply {
     tags: BTreeMap<u8, Tagged>,
-    wrong: Vec<WrongValue>,
+    wrong: Vec<Wrong>,
+    /// The index of the attribute that is being read, and of the last one with endpoints.
+    place: usize,
+    last_endpoints: usize,
 }
 
 impl Reply {
@@ -90,20 +97,20 @@ impl Reply {
         let (tag, bytes) = a.tagged_octets();
         let number = a.tagged_u24().ok().map(|(_, number)| number);
         match a.kind {
-            attribute::TUNNEL_TYPE => self.take_type(a, tag, number == Some(TUNNEL_TYPE_L2TP)),
+            attribute::TUNNEL_TYPE => self.take_type(tag, number == Some(TUNNEL_TYPE_L2TP)),
             attribute::TUNNEL_MEDIUM_TYPE => {
                 let is_ip = matches!(number, Some(TUNNEL_MEDIUM_IPV4 | TUNNEL_MEDIUM_IPV6));
-                self.take_medium(a, tag, is_ip);
+                self.take_medium(tag, is_ip);
             }
-            attribute::TUNNEL_SERVER_ENDPOINT => self.take_endpoints(a, tag, bytes),
+            attribute::TUNNEL_SERVER_ENDPOINT => self.take_endpoints(tag, bytes),
             attribute::TUNNEL_PASSWORD => {
                 // Decrypted in place when the reply was verified: tag, two zeros, length, password.
                 let length = usize::from(a.value.get(3).copied().unwrap_or_default());
-                self.take_secret(a, tag, a.value.get(4..4 + length), UNREADABLE_PASSWORD);
+                self.take_secret(tag, a.value.get(4..4 + length), UNREADABLE_PASSWORD);
             }
-            attribute::TUNNEL_CLIENT_AUTH_ID => self.take_host_name(a, tag, bytes),
-            attribute::TUNNEL_ASSIGNMENT_ID => self.take_assignment(a, tag, bytes),
-            attribute::TUNNEL_PREFERENCE => self.take_preference(a, tag, number),
+            attribute::TUNNEL_CLIENT_AUTH_ID => self.take_host_name(tag, bytes),
+            attribute::TUNNEL_ASSIGNMENT_ID => self.take_assignment(tag, bytes),
+            attribute::TUNNEL_PREFERENCE => self.take_preference(tag, number),
             _ => {}
         }
     }
@@ -114,60 +121,61 @@ impl Reply {
         };
         let word = text(value).unwrap_or_default().to_ascii_lowercase();
         match key.as_str() {
-            "tunnel-type" => self.take_type(a, tag, word == "l2tp"),
-            "tunnel-medium-type" => self.take_medium(a, tag, matches!(&*word, "ip" | "ipv4" | "ipv6")),
-            "ip-addresses" | "ip-address" => self.take_endpoints(a, tag, value),
-            "l2tp-tunnel-password" => self.take_secret(a, tag, Some(value), "must have a tunnel password"),
-            "tunnel-id" => self.take_host_name(a, tag, value),
-            "tunnel-assignment-id" | "vpdn-group" => self.take_assignment(a, tag, value),
-            "tunnel-preference" => self.take_preference(a, tag, word.parse().ok()),
+            "tunnel-type" => self.take_type(tag, word == "l2tp"),
+            "tunnel-medium-type" => self.take_medium(tag, matches!(&*word, "ip" | "ipv4" | "ipv6")),
+            "ip-addresses" | "ip-address" => self.take_endpoints(tag, value),
+            "l2tp-tunnel-password" => self.take_secret(tag, Some(value), "must have a tunnel password"),
+            "tunnel-id" => self.take_host_name(tag, value),
+            "tunnel-assignment-id" | "vpdn-group" => self.take_assignment(tag, value),
+            "tunnel-preference" => self.take_preference(tag, word.parse().ok()),
             _ => {}
         }
     }
 
-    fn take_type(&mut self, a: &Attribute<'_>, tag: u8, is_l2tp: bool) {
-        let checked = self.check(a, is_l2tp.then_some(()), NOT_L2TP);
+    fn take_type(&mut self, tag: u8, is_l2tp: bool) {
+        let checked = self.check(is_l2tp.then_some(()), NOT_L2TP);
         self.of(tag).types.push(checked);
     }
 
-    fn take_medium(&mut self, a: &Attribute<'_>, tag: u8, is_ip: bool) {
-        let checked = self.check(a, is_ip.then_some(()), NOT_IP);
+    fn take_medium(&mut self, tag: u8, is_ip: bool) {
+        let checked = self.check(is_ip.then_some(()), NOT_IP);
         self.of(tag).media.push(checked);
     }
 
     /// As on a Cisco LAC: commas and spaces separate LNSs that share the load, and `/` starts a group of backups.
-    fn take_endpoints(&mut self, a: &Attribute<'_>, tag: u8, bytes: &[u8]) {
-        let list = self.check(a, text(bytes), NOT_AN_ENDPOINT).unwrap_or_default();
+    fn take_endpoints(&mut self, tag: u8, bytes: &[u8]) {
+        let list = self.check(text(bytes), NOT_AN_ENDPOINT).unwrap_or_default();
         let mut endpoints = Vec::new();
         for (group, members) in (0..=u8::MAX).zip(list.split('/')) {
             for member in members.split([',', ';', ' ']).filter(|member| !member.is_empty()) {
-                let endpoint = self.check(a, member.parse().ok(), NOT_AN_ENDPOINT);
+                let endpoint = self.check(member.parse().ok(), NOT_AN_ENDPOINT);
                 endpoints.extend(endpoint.map(|endpoint| (group, endpoint)));
             }
         }
+        self.last_endpoints = self.place;
         self.of(tag).endpoints.push(endpoints);
     }
 
-    fn take_secret(&mut self, a: &Attribute<'_>, tag: u8, secret: Option<&[u8]>, expected: &'static str) {
+    fn take_secret(&mut self, tag: u8, secret: Option<&[u8]>, expected: &'static str) {
         let secret = secret.filter(|secret| !secret.is_empty()).map(Secret::new);
-        let checked = self.check(a, secret, expected);
+        let checked = self.check(secret, expected);
         self.of(tag).secrets.push(checked);
     }
 
-    fn take_host_name(&mut self, a: &Attribute<'_>, tag: u8, bytes: &[u8]) {
-        let checked = self.check(a, text(bytes).map(str::to_owned), "must be text");
+    fn take_host_name(&mut self, tag: u8, bytes: &[u8]) {
+        let checked = self.check(text(bytes).map(str::to_owned), "must be text");
         self.of(tag).host_names.push(checked);
     }
 
-    fn take_assignment(&mut self, a: &Attribute<'_>, tag: u8, bytes: &[u8]) {
+    fn take_assignment(&mut self, tag: u8, bytes: &[u8]) {
         // RFC 2868 §3.7 allows any bytes, and only equality matters.
         let name = text(bytes).map_or_else(|| bytes.escape_ascii().to_string(), str::to_owned);
-        let checked = self.check(a, Some(name).filter(|name| !name.is_empty()), "must not be empty");
+        let checked = self.check(Some(name).filter(|name| !name.is_empty()), "must not be empty");
         self.of(tag).assignments.extend(checked.map(Some));
     }
 
-    fn take_preference(&mut self, a: &Attribute<'_>, tag: u8, preference: Option<u32>) {
-        let checked = self.check(a, preference, "must be a number");
+    fn take_preference(&mut self, tag: u8, preference: Option<u32>) {
+        let checked = self.check(preference, "must be a number");
         self.of(tag).preferences.extend(checked);
     }
 
@@ -176,15 +184,15 @@ impl Reply {
     }
 
     /// Notes the attribute as wrong if there is no value.
-    fn check<T>(&mut self, a: &Attribute<'_>, value: Option<T>, expected: &'static str) -> Option<T> {
-        let wrong = a.wrong(expected);
+    fn check<T>(&mut self, value: Option<T>, expected: &'static str) -> Option<T> {
+        let wrong = (self.place, expected);
         if value.is_none() && !self.wrong.contains(&wrong) {
             self.wrong.push(wrong);
         }
         value
     }
 
-    fn finish(mut self) -> (Vec<NextLns>, Vec<WrongValue>) {
+    fn finish(mut self) -> (Vec<NextLns>, Vec<Wrong>) {
         let defaults = self.tags.remove(&UNTAGGED).unwrap_or_default();
         // Untagged endpoints are tunnels of their own, unless a tag describes how to dial them.
         let takes_endpoints = |tagged: &Tagged| tagged.endpoints.is_empty() && !tagged.types.contains(&None);
@@ -195,40 +203,21 @@ impl Reply {
         let mut found: Vec<NextLns> = Vec::new();
         for next in all {
             if found.len() == LNS_MAX {
-                self.note_endpoint("names more than 32 LNSs; the least preferred ones are not used");
+                self.wrong.push((
+                    self.last_endpoints,
+                    "names more than 32 LNSs; the least preferred ones are not used",
+                ));
                 break;
             }
             if !found.iter().any(|known| known.is_same_tunnel(&next)) {
                 found.push(next);
             }
         }
-        let asks_for_a_tunnel = !self.tags.is_empty() || !defaults.is_empty();
-        if found.is_empty() && self.wrong.is_empty() && asks_for_a_tunnel {
-            self.note_endpoint("is missing, and so is vpdn:ip-addresses: the reply names no LNS");
-        }
         (found, self.wrong)
-    }
-
-    fn note_endpoint(&mut self, expected: &'static str) {
-        let a = Attribute::new(attribute::TUNNEL_SERVER_ENDPOINT, &[]);
-        self.wrong.push(a.wrong(expected));
     }
 }
 
 impl Tagged {
-    fn is_empty(&self) -> bool {
-        let instances = [
-            self.types.len(),
-            self.media.len(),
-            self.endpoints.len(),
-            self.secrets.len(),
-            self.host_names.len(),
-            self.assignments.len(),
-            self.preferences.len(),
-        ];
-        instances == [0; 7]
-    }
-
     fn lnss(&self, defaults: &Self) -> Vec<NextLns> {
         let lists = own_or(&self.endpoints, &defaults.endpoints);
         let of_list = |(index, list): (usize, &Vec<(u8, Endpoint)>)| {

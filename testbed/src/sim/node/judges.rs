@@ -293,10 +293,11 @@ impl Process {
             ms_chap: false,
             group: GROUP,
             passes_on: false,
+            context: Default::default(),
         };
         let decision = reply.map(|octets| {
             let packet = Packet::parse(octets).expect("the client has parsed it");
-            reply::read(&packet, &asked).expect("the servers say nothing wrong")
+            reply::read(&packet, &asked).decision
         });
         let denial = |message: &[u8], is_temporary| Denial {
             message: message.to_vec(),
@@ -305,7 +306,7 @@ impl Process {
             ..Denial::default()
         };
         let denial = match decision {
-            Some(Decision::Accept(profile, _)) => {
+            Some(Decision::Accept(profile)) => {
                 self.judges
                     .remembered
                     .insert(request.name.clone(), (*profile).clone());
@@ -315,6 +316,7 @@ impl Process {
                 return self.grant(key, serial, &request.name, Profile::default());
             }
             Some(Decision::Refuse(_)) => denial(b"unpaid", false),
+            Some(wrong) => panic!("the servers say nothing wrong: {wrong:?}"),
             None => denial(b"Service temporarily unavailable", true),
         };
         self.at_session(key.0, key.1, |core, now| core.handle_refusal(now, serial, denial));

@@ -1,6 +1,7 @@
 //! Holdfast as a RADIUS client: against Debian's FreeRADIUS, and against a scripted server for what no good server does.
 
 mod accounting;
+mod attributes;
 mod coa;
 mod crowd;
 mod freeradius;
@@ -35,6 +36,7 @@ fn run_all(program: &Path, context: &Context) -> Outcome {
     let tests = freeradius::TESTS
         .iter()
         .chain(accounting::TESTS)
+        .chain(attributes::TESTS)
         .chain(coa::TESTS)
         .chain(scripted::TESTS)
         .chain(crowd::TESTS)

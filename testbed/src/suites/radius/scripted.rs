@@ -175,7 +175,7 @@ fn truncated(program: &Path) -> Result<()> {
     }
     stage.expect_logged(&[
         "reply of a RADIUS server dropped",
-        "Framed-IP-Address (8) at octet 20",
+        "Framed-IP-Address at octet 20",
     ])
 }
 
@@ -194,8 +194,8 @@ fn nonsense(program: &Path) -> Result<()> {
     let radius = Server::start(script)?;
     let stage = Stage::open(program, &one(radius.port, IMPATIENT))?;
     for (user, attribute) in [
-        ("rate", "WISPr attribute 8 (vendor 14122)"),
-        ("timeout", "Session-Timeout (27)"),
+        ("rate", "WISPr-Bandwidth-Max-Down"),
+        ("timeout", "Session-Timeout"),
     ] {
         stage.expect_refused(user, "Authentication failed")?;
         stage.expect_logged(&[&format!("user={user}"), "127.0.0.1", attribute])?;
@@ -204,7 +204,7 @@ fn nonsense(program: &Path) -> Result<()> {
         "they are counted".into()
     })?;
     stage.expect_up("route")?;
-    stage.expect_logged(&["user=route", "passed over", "Framed-Route (22)"])?;
+    stage.expect_logged(&["user=route", "invalid RADIUS attributes ignored", "Framed-Route"])?;
     stage.expect(stage.counter("radius_passed_over_total")? == 1, || {
         "that is counted, too".into()
     })?;

@@ -1,38 +1,61 @@
+use std::net::Ipv4Addr;
+use std::sync::LazyLock;
+
+use ipnet::IpNet;
 use proptest::prelude::*;
 
+use super::network::{NAS_PICKS, ROUTES_MAX, USER_PICKS};
 use super::*;
+use crate::aaa::Policies;
 use crate::aaa::radius::Builder;
-use crate::lns::profile::Service;
+use crate::lns::profile::{Assignment, PrefixAssignment, Service};
 
 fn asked() -> Asked<'static> {
+    // With a fallback, any name of a policy or filter is taken.
+    static POLICIES: LazyLock<Policies> = LazyLock::new(|| Policies::new(&[], &[], Some("fallback")));
     Asked {
         name: b"bob",
         user: "bob",
         ms_chap: false,
         group: "main",
         passes_on: true,
+        context: Context {
+            policies: &POLICIES,
+            ..Context::default()
+        },
     }
 }
 
-fn decide(code: Code, asked: &Asked<'_>, write: impl FnOnce(&mut Builder)) -> Result<Decision, String> {
+/// The decision, and the attributes whose values are wrong but harmless.
+fn reading(code: Code, asked: &Asked<'_>, write: impl FnOnce(&mut Builder)) -> (Decision, Vec<String>) {
     let mut builder = Builder::new(code, 1);
     write(&mut builder);
     let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
-    let packet = Packet::parse(&octets).expect("well-formed");
-    read(&packet, asked).map_err(|error| error.to_string())
+    let Reading { decision, findings } = read(&Packet::parse(&octets).expect("well-formed"), asked);
+    let invalid = findings
+        .iter()
+        .filter(|finding| matches!(finding.outcome, Outcome::Invalid(_)));
+    (decision, invalid.map(ToString::to_string).collect())
+}
+
+fn decide(code: Code, asked: &Asked<'_>, write: impl FnOnce(&mut Builder)) -> Result<Decision, String> {
+    match reading(code, asked, write).0 {
+        Decision::Unusable(why) => Err(why),
+        decision => Ok(decision),
+    }
 }
 
 fn accept(write: impl FnOnce(&mut Builder)) -> Result<Profile, String> {
     match decide(Code::ACCESS_ACCEPT, &asked(), write)? {
-        Decision::Accept(profile, _) => Ok(*profile),
-        Decision::Refuse(refusal) => Err(format!("{refusal:?}")),
+        Decision::Accept(profile) => Ok(*profile),
+        other => Err(format!("{other:?}")),
     }
 }
 
-/// What is passed over of a reply that lets him in.
+/// The invalid attributes of a reply that is accepted.
 fn passed_over(write: impl FnOnce(&mut Builder)) -> Vec<String> {
-    match decide(Code::ACCESS_ACCEPT, &asked(), write) {
-        Ok(Decision::Accept(_, passed_over)) => passed_over.iter().map(ToString::to_string).collect(),
+    match reading(Code::ACCESS_ACCEPT, &asked(), write) {
+        (Decision::Accept(_), invalid) => invalid,
         other => panic!("{other:?}"),
     }
 }
@@ -221,7 +244,7 @@ fn rates_of_vendors() {
     );
     let wrong = rates(14122, &[(7, &[0, 0, 0, 9])]).expect_err("9 bit/s");
     assert!(
-        wrong.starts_with("WISPr attribute 7 (vendor 14122): must be a rate"),
+        wrong.starts_with("WISPr-Bandwidth-Max-Up: must be a rate"),
         "{wrong}"
     );
 }
@@ -271,20 +294,17 @@ fn a_limit_that_makes_no_sense_refuses_him_by_name() {
     let cases: [Complaint<'_>; 5] = [
         (
             &|b| _ = b.octets(27, &[0; 3]),
-            "Session-Timeout (27): must have 4 octets",
+            "Session-Timeout: must have 4 octets",
         ),
-        (
-            &|b| _ = b.octets(28, &[0; 3]),
-            "Idle-Timeout (28): must have 4 octets",
-        ),
-        (&|b| _ = b.text(11, "10/"), "Filter-Id (11): must be a rate"),
+        (&|b| _ = b.octets(28, &[0; 3]), "Idle-Timeout: must have 4 octets"),
+        (&|b| _ = b.text(11, "10/"), "Filter-Id: must be a rate"),
         (
             &|b| _ = b.vendor(14988, 8, b"fast"),
-            "Mikrotik attribute 8 (vendor 14988): must be a rate",
+            "Mikrotik-Rate-Limit: must be a rate",
         ),
         (
             &|b| _ = b.vendor(9, 1, b"lcp:interface-config=rate-limit output much"),
-            "Cisco attribute 1 (vendor 9): must be \"rate-limit",
+            "Cisco-AVPair lcp:interface-config=rate-limit: must be \"rate-limit",
         ),
     ];
     for (write, beginning) in cases {
@@ -343,40 +363,31 @@ fn what_does_no_harm_is_passed_over_by_name() {
     let begins = |text: String, beginning: &str| assert!(text.starts_with(beginning), "{text}");
     begins(
         wrong(&|b| b.octets(8, &[1])),
-        "Framed-IP-Address (8): must be an IPv4 address",
+        "Framed-IP-Address: must be an IPv4 address",
     );
     begins(
         wrong(&|b| b.ipv4(8, [127, 0, 0, 1].into())),
-        "Framed-IP-Address (8): must be an address",
+        "Framed-IP-Address: must be an address",
     );
     begins(
         wrong(&|b| b.ipv4(8, [224, 0, 0, 1].into())),
-        "Framed-IP-Address (8): must be an address",
+        "Framed-IP-Address: must be an address",
     );
     begins(
         wrong(&|b| b.ipv4(8, [10, 0, 0, 1].into()).ipv4(9, [255, 0, 255, 0].into())),
-        "Framed-IP-Netmask (9): must be a netmask",
+        "Framed-IP-Netmask: must be a netmask",
     );
-    begins(wrong(&|b| b.u32(12, 63)), "Framed-MTU (12): must be 64");
-    begins(wrong(&|b| b.u32(12, 65_536)), "Framed-MTU (12): must be 64");
-    begins(
-        wrong(&|b| b.text(22, "10.0.0.0/33 0.0.0.0 1")),
-        "Framed-Route (22)",
-    );
-    begins(wrong(&|b| b.text(99, "fast")), "Framed-IPv6-Route (99)");
-    begins(wrong(&|b| b.octets(96, &[0; 8])), "Framed-Interface-Id (96)");
+    begins(wrong(&|b| b.u32(12, 63)), "Framed-MTU: must be 64");
+    begins(wrong(&|b| b.u32(12, 65_536)), "Framed-MTU: must be 64");
+    begins(wrong(&|b| b.text(22, "10.0.0.0/33 0.0.0.0 1")), "Framed-Route");
+    begins(wrong(&|b| b.text(99, "fast")), "Framed-IPv6-Route");
+    begins(wrong(&|b| b.octets(96, &[0; 8])), "Framed-Interface-Id");
     begins(
         wrong(&|b| b.octets(97, &[0, 64])),
-        "Framed-IPv6-Prefix (97): must be a prefix of unicast",
+        "Framed-IPv6-Prefix: must be a prefix of unicast",
     );
-    begins(
-        wrong(&|b| b.octets(123, &[0, 200])),
-        "Delegated-IPv6-Prefix (123)",
-    );
-    begins(
-        wrong(&|b| b.vendor(311, 28, &[0; 4])),
-        "Microsoft attribute 28 (vendor 311)",
-    );
+    begins(wrong(&|b| b.octets(123, &[0, 200])), "Delegated-IPv6-Prefix");
+    begins(wrong(&|b| b.vendor(311, 28, &[0; 4])), "MS-Primary-DNS-Server");
     begins(
         wrong(&|b| {
             for _ in 0..=ROUTES_MAX {
@@ -384,7 +395,7 @@ fn what_does_no_harm_is_passed_over_by_name() {
             }
             b
         }),
-        "Framed-Route (22): a subscriber may have 64 routes",
+        "Framed-Route: a subscriber may have 64 routes",
     );
 }
 
@@ -398,7 +409,7 @@ fn ms_chap_needs_its_proof() {
     let accepted = decide(Code::ACCESS_ACCEPT, &ms_chap, |b| {
         b.vendor(311, 26, format!("\x07{proof} M=hello").as_bytes());
     });
-    let Ok(Decision::Accept(profile, _)) = accepted else {
+    let Ok(Decision::Accept(profile)) = accepted else {
         panic!("{accepted:?}")
     };
     assert_eq!(profile.ms_chap_success, Some(proof.into_bytes()));
@@ -455,8 +466,8 @@ fn rules_that_a_server_brings_along() {
         "deny in ip from any to any",
     );
     let rules = |fill: &dyn Fn(&mut Builder)| match decide(Code::ACCESS_ACCEPT, &asked(), fill) {
-        Ok(Decision::Accept(profile, _)) => Ok(profile.service.rules),
-        Ok(Decision::Refuse(refusal)) => panic!("{refusal:?}"),
+        Ok(Decision::Accept(profile)) => Ok(profile.service.rules),
+        Ok(other) => panic!("{other:?}"),
         Err(wrong) => Err(wrong.to_string()),
     };
     let together = format!("{first}\0{second}");
@@ -486,6 +497,15 @@ fn rules_that_a_server_brings_along() {
 }
 
 proptest! {
+    #[test]
+    fn any_cisco_pair_is_read(
+        key in prop::sample::select(crate::attributes::table::all().map(|(known, _)| known.key).filter(|key| !key.is_empty()).collect::<Vec<_>>()),
+        words in "( ?(permit|deny|any|host|tcp|icmp|eq|range|input|output|in|add-class\\(sub,\\(|shape\\(|\\)|[0-9]{1,7}|10\\.0\\.0\\.[0-9]|\\PC)){0,9}",
+    ) {
+        let separator = if key.contains('=') { ' ' } else { '=' };
+        reading(Code::ACCESS_ACCEPT, &asked(), |b| _ = b.vendor(9, 1, format!("{key}{separator}{words}").as_bytes()));
+    }
+
     #[test]
     fn any_attributes_are_read(
         attributes in prop::collection::vec((1..=255_u8, prop::collection::vec(any::<u8>(), 1..=60)), 0..12),
@@ -553,7 +573,7 @@ fn an_ipv6_address_is_a_prefix_and_an_interface_id() {
         &|b| _ = b.ipv6(168, "2001:db8:7:9::".parse().expect("an address")),
     ];
     for write in misfits {
-        assert!(passed_over(write)[0].starts_with("Framed-IPv6-Address (168)"));
+        assert!(passed_over(write)[0].starts_with("Framed-IPv6-Address"));
     }
     // A pool of addresses is one of links, unless those have their own.
     let pool = |write: fn(&mut Builder)| accept(write).expect("accepted").link_prefix;

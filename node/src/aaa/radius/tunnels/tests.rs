@@ -3,7 +3,7 @@ use super::super::dictionary::attribute::{
     TUNNEL_ASSIGNMENT_ID, TUNNEL_CLIENT_AUTH_ID, TUNNEL_MEDIUM_TYPE, TUNNEL_PASSWORD, TUNNEL_PREFERENCE,
     TUNNEL_SERVER_ENDPOINT, TUNNEL_TYPE,
 };
-use super::super::{Builder, Code};
+use super::super::{Builder, Code, Packet, WrongValue, items::items};
 use super::*;
 
 const SECRET: &[u8] = b"radius";
@@ -15,7 +15,10 @@ fn read_built(build: impl FnOnce(&mut Builder) -> &mut Builder) -> (Vec<NextLns>
     let bytes = reply.finish_reply(SECRET, &REQUEST).expect("it fits");
     let packet = Packet::parse(&bytes).expect("it is whole");
     let bytes = reveal_tunnel_passwords(&packet, SECRET, &REQUEST);
-    read(&Packet::parse(&bytes).expect("as long as before"))
+    let items = items(&Packet::parse(&bytes).expect("as long as before"));
+    let (next, wrong) = read(items.iter().map(|item| item.whole));
+    let of_attribute = |(place, expected): Wrong| items[place].whole.wrong(expected);
+    (next, wrong.into_iter().map(of_attribute).collect())
 }
 
 fn read_pairs(pairs: &[&str]) -> (Vec<NextLns>, Vec<WrongValue>) {
@@ -132,9 +135,9 @@ fn an_lns_with_an_unsupported_type_or_an_unreadable_password_is_not_used() {
 }
 
 #[test]
-fn a_reply_that_names_no_lns_says_so_and_a_plain_one_says_nothing() {
+fn a_reply_without_an_endpoint_names_no_lns() {
     let (next, wrong) = read_built(|reply| reply.tagged_u24(TUNNEL_TYPE, 0, 3));
-    assert_eq!((next, kinds(&wrong)), (vec![], vec![TUNNEL_SERVER_ENDPOINT]));
+    assert_eq!((next, wrong), (vec![], vec![]));
     assert_eq!(read_pairs(&["ip:addr-pool=p"]), (vec![], vec![]));
 }
 

@@ -1,0 +1,142 @@
+//! Counts the RADIUS attributes that had no effect or caused a rejection, for `status` and the metrics.
+
+use std::collections::BTreeMap;
+
+use super::radius::findings::{Finding, Outcome};
+use crate::api::AttributeCount;
+use crate::attributes::AttributeName;
+use crate::config::AttributeSettings;
+use crate::metrics::CounterRow;
+
+/// Attributes that are counted by name. A server chooses the names, so further ones share the row [`OTHERS`].
+const NAMES_MAX: usize = 256;
+const OTHERS: &str = "(others)";
+
+/// What happened to an attribute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Fate {
+    Rejected,
+    Ignored,
+}
+
+#[derive(Debug, Default)]
+struct Count {
+    times: u64,
+    /// Every reason that has occurred, the latest one last. The code has a fixed number of them.
+    reasons: Vec<&'static str>,
+}
+
+/// The counts since the process started. `None` stands for the attributes beyond [`NAMES_MAX`].
+#[derive(Debug, Default)]
+pub struct AttributeCounts(BTreeMap<(Fate, Option<AttributeName>), Count>);
+
+impl AttributeCounts {
+    /// Counts a finding. Returns whether this attribute has not had this outcome for this reason before.
+    pub fn note(&mut self, finding: &Finding<'_>) -> bool {
+        let (fate, reason) = match finding.outcome {
+            Outcome::Applied | Outcome::IgnoredOnPurpose | Outcome::UnknownName(_) => return false,
+            Outcome::Ignored(reason) | Outcome::Invalid(reason) => (Fate::Ignored, reason),
+            Outcome::Rejected(reason) => (Fate::Rejected, reason),
+        };
+        let mut key = (fate, Some(finding.item.name.clone()));
+        if self.0.len() >= NAMES_MAX && !self.0.contains_key(&key) {
+            key.1 = None;
+        }
+        let count = self.0.entry(key).or_default();
+        let known = count.reasons.iter().position(|known| *known == reason);
+        known.map(|at| count.reasons.remove(at));
+        count.reasons.push(reason);
+        count.times += 1;
+        known.is_none()
+    }
+
+    /// Forgets the attributes that the operator now ignores on purpose.
+    pub fn forget_ignored(&mut self, settings: &AttributeSettings) {
+        self.0
+            .retain(|(_, name), _| !name.as_ref().is_some_and(|name| settings.ignores(name)));
+    }
+
+    /// For `status`: rejections first.
+    pub fn report(&self) -> Vec<AttributeCount> {
+        let row = |((fate, name), count): (&(Fate, Option<AttributeName>), &Count)| AttributeCount {
+            attribute: name.as_ref().map_or(OTHERS.to_owned(), ToString::to_string),
+            rejected: *fate == Fate::Rejected,
+            count: count.times,
+            reason: count.reasons.last().copied().unwrap_or_default().to_owned(),
+        };
+        self.0.iter().map(row).collect()
+    }
+
+    /// One row for each attribute.
+    pub fn counters(&self) -> Vec<CounterRow> {
+        let row = |count: AttributeCount| {
+            let (name, help) = match count.rejected {
+                true => (
+                    "radius_attribute_rejected_total",
+                    "Attributes that rejected a login or a CoA-Request, because Holdfast cannot apply them.",
+                ),
+                false => (
+                    "radius_attribute_ignored_total",
+                    "Attributes of Access-Accepts and CoA-Requests that had no effect.",
+                ),
+            };
+            CounterRow::new(name, &[("attribute", count.attribute)], count.count, help)
+        };
+        self.report().into_iter().map(row).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::radius::items::items;
+    use super::super::radius::{Builder, Code, Packet};
+    use super::*;
+
+    fn note(counts: &mut AttributeCounts, vendor: u32, outcome: Outcome) -> bool {
+        let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
+        builder.vendor(vendor, 200, b"x");
+        let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
+        let item = items(&Packet::parse(&octets).expect("well-formed")).remove(0);
+        counts.note(&Finding { item, outcome })
+    }
+
+    fn shown(counts: &AttributeCounts) -> Vec<String> {
+        let row =
+            |row: AttributeCount| format!("{} {} {} {}", row.attribute, row.rejected, row.count, row.reason);
+        counts.report().into_iter().map(row).collect()
+    }
+
+    #[test]
+    fn each_reason_is_new_once_and_a_reload_forgets_what_is_ignored_on_purpose() {
+        let mut counts = AttributeCounts::default();
+        let outcomes = [
+            Outcome::Ignored("a"),
+            Outcome::Invalid("b"),
+            Outcome::Ignored("a"),
+            Outcome::Applied,
+            Outcome::IgnoredOnPurpose,
+        ];
+        assert_eq!(
+            outcomes.map(|outcome| note(&mut counts, 1, outcome)),
+            [true, true, false, false, false]
+        );
+        assert!(note(&mut counts, 2, Outcome::Rejected("c")));
+        assert_eq!(
+            shown(&counts),
+            ["Attr-26.2.200 true 1 c", "Attr-26.1.200 false 3 a"]
+        );
+        counts.forget_ignored(&AttributeSettings {
+            ignored: vec!["26.1".parse().expect("a vendor")],
+            rates: Vec::new(),
+        });
+        assert_eq!(shown(&counts), ["Attr-26.2.200 true 1 c"]);
+    }
+
+    #[test]
+    fn a_flood_of_names_does_not_grow_the_table() {
+        let mut counts = AttributeCounts::default();
+        (0..1_000).for_each(|vendor| _ = note(&mut counts, vendor, Outcome::Ignored("a")));
+        assert_eq!(counts.counters().len(), NAMES_MAX + 1);
+        assert_eq!(shown(&counts)[0], "(others) false 744 a");
+    }
+}

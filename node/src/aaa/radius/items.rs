@@ -1,0 +1,193 @@
+//! Takes a packet apart into the units that the table of attributes decides on.
+//!
+//! A Vendor-Specific attribute may hold several attributes, and one Cisco-AVPair may hold several interface commands. Each is an item of its
+//! own, so that no part of a packet goes unseen.
+
+use super::attributes::Attribute;
+use super::dictionary::attribute;
+use super::dictionary::vendor::{CISCO, cisco};
+use super::packet::{ATTRIBUTE_HEADER, Packet};
+use crate::attributes::table::{self, INTERFACE_CONFIG};
+use crate::attributes::{Action, AttributeName, Unsupported};
+
+const UNKNOWN: &str = "Holdfast does not use this attribute";
+const MALFORMED: &str = "the content of this Vendor-Specific attribute is malformed";
+
+/// One attribute, Cisco pair or interface command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Item<'a> {
+    /// What it is.
+    pub name: AttributeName,
+    /// What the table says.
+    pub action: Action,
+    /// The same in words.
+    pub effect: &'static str,
+    /// The attribute that it came in.
+    pub whole: Attribute<'a>,
+    /// Its value, without the key of a pair or the name of a command.
+    pub value: Attribute<'a>,
+    /// The `#NUMBER` of a pair, which orders the entries of an access list.
+    pub sequence: Option<u32>,
+}
+
+/// All items, in the packet's order.
+pub fn items<'a>(packet: &Packet<'a>) -> Vec<Item<'a>> {
+    let mut items = Vec::new();
+    for a in packet.attributes() {
+        match a.value.split_first_chunk() {
+            Some((vendor, content)) if a.kind == attribute::VENDOR_SPECIFIC => {
+                vendor_specific(a, u32::from_be_bytes(*vendor), content, &mut items);
+            }
+            _ => items.push(Item::new(AttributeName::new(None, a.kind), a, a.value)),
+        }
+    }
+    items
+}
+
+impl<'a> Item<'a> {
+    fn new(name: AttributeName, whole: Attribute<'a>, value: &'a [u8]) -> Self {
+        let row = name.row();
+        Self {
+            name,
+            action: row.map_or(Action::Ignore, |row| row.action),
+            effect: row.map_or(UNKNOWN, |row| row.effect),
+            whole,
+            value: Attribute { value, ..whole },
+            sequence: None,
+        }
+    }
+}
+
+/// RFC 2865 §5.26 only suggests the layout of type, length and value, and some vendors use another. But if a vendor of the table sends
+/// anything else, the rest could hide a restriction.
+fn vendor_specific<'a>(outer: Attribute<'a>, vendor: u32, mut rest: &'a [u8], items: &mut Vec<Item<'a>>) {
+    while let [kind, length, ..] = *rest
+        && let Some(value) = rest.get(ATTRIBUTE_HEADER..length.into())
+    {
+        rest = &rest[length.into()..];
+        let inner = Attribute {
+            vendor: Some(vendor),
+            kind,
+            value,
+        };
+        let item = || Item::new(AttributeName::new(Some(vendor), kind), inner, value);
+        match (vendor, kind, value) {
+            (.., []) => items.push(Item {
+                action: Action::Ignore,
+                effect: "it has no value",
+                ..item()
+            }),
+            (CISCO, cisco::AV_PAIR, _) => cisco_pair(inner, items),
+            _ => items.push(item()),
+        }
+    }
+    if !rest.is_empty() {
+        let mut item = Item::new(AttributeName::of_vendor(vendor), outer, rest);
+        if table::all().any(|(known, _)| known.vendor == Some(vendor)) {
+            (item.action, item.effect) = (Action::Unsupported(Unsupported::Malformed), MALFORMED);
+        }
+        items.push(item);
+    }
+}
+
+/// `KEY[#NUMBER]=VALUE`. Cisco writes `*` instead of `=` for a pair that a router may skip; Holdfast treats both alike.
+fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
+    let pair = whole.tagged_octets().1;
+    let at = pair.iter().position(|byte| b"=*".contains(byte));
+    let (key, value) = at.map_or((pair, &[][..]), |at| (&pair[..at], pair[at + 1..].trim_ascii()));
+    let key = String::from_utf8_lossy(key);
+    // Some servers write a tag as text: ":1:vpdn:tunnel-id".
+    let key = key.trim_start_matches(|c: char| c == ':' || c == ' ' || c.is_ascii_digit());
+    let (key, sequence) = key.split_once('#').unwrap_or((key, ""));
+    let name = AttributeName::of_pair(key);
+    if name.key() != INTERFACE_CONFIG {
+        return items.push(Item {
+            sequence: sequence.trim().parse().ok(),
+            ..Item::new(name, whole, value)
+        });
+    }
+    for command in lines(value) {
+        let (name, words) = AttributeName::of_command(&String::from_utf8_lossy(command));
+        let arguments = (0..words).fold(command, |rest, _| {
+            let end = rest.iter().position(u8::is_ascii_whitespace);
+            rest[end.unwrap_or(rest.len())..].trim_ascii_start()
+        });
+        items.push(Item::new(name, whole, arguments));
+    }
+}
+
+/// Commands are separated by a line break, or by a backslash and `n` where the server did not translate them.
+fn lines(mut rest: &[u8]) -> Vec<&[u8]> {
+    let mut lines = Vec::new();
+    while let Some(at) = rest.windows(2).position(|two| two == b"\\n") {
+        lines.push(&rest[..at]);
+        rest = &rest[at + 2..];
+    }
+    lines.push(rest);
+    let lines = lines
+        .into_iter()
+        .flat_map(|line| line.split(|byte| b"\n\r\0".contains(byte)));
+    lines
+        .map(<[u8]>::trim_ascii)
+        .filter(|line| !line.is_empty())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Builder, Code};
+    use super::*;
+
+    fn taken_apart(write: impl FnOnce(&mut Builder)) -> Vec<String> {
+        let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
+        write(&mut builder);
+        let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
+        let shown = |item: Item<'_>| {
+            let name = item.name.to_string().replace("Cisco-AVPair ", "");
+            format!("{name} <{}>", item.value.value.escape_ascii())
+        };
+        let packet = Packet::parse(&octets).expect("well-formed");
+        items(&packet).into_iter().map(shown).collect()
+    }
+
+    #[test]
+    fn cisco_pairs_in_every_spelling() {
+        for (pair, expected) in [
+            (&b"ip:inacl#5= deny any "[..], "ip:inacl <deny any>"),
+            (b"IP:InACL*Garden", "ip:inacl <Garden>"),
+            (b"inacl=101", "ip:inacl <101>"),
+            (b"\x01vpdn:tunnel-id=a", "vpdn:tunnel-id <a>"),
+            (b":1:vpdn:tunnel-id=a", "vpdn:tunnel-id <a>"),
+            (b"no value", "no value <>"),
+        ] {
+            assert_eq!(taken_apart(|b| _ = b.vendor(9, 1, pair)), [expected]);
+        }
+    }
+
+    #[test]
+    fn each_interface_command_is_an_item() {
+        let pair = b"lcp:interface-config#2=ip unnumbered Lo0\\n IP  vrf forwarding a\r\nrate-limit input 8000 1\nshutdown\0";
+        let expected = [
+            "ip unnumbered <Lo0>",
+            "ip vrf <forwarding a>",
+            "rate-limit <input 8000 1>",
+            "shutdown <>",
+        ];
+        let expected = expected.map(|command| format!("lcp:interface-config={command}"));
+        assert_eq!(taken_apart(|b| _ = b.vendor(9, 1, pair)), expected);
+    }
+
+    #[test]
+    fn no_byte_of_a_vendor_specific_attribute_is_lost() {
+        let content = b"\0\0\x3a\x8c\x13\x03a\x63\x02\x08\x09b";
+        assert_eq!(
+            taken_apart(|b| _ = b.octets(26, content).octets(26, b"\0")),
+            [
+                "Mikrotik-Address-List <a>",
+                "Attr-26.14988.99 <>",
+                "Attr-26.14988 <\\x08\\tb>",
+                "Vendor-Specific <\\x00>"
+            ]
+        );
+    }
+}

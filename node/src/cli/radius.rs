@@ -1,0 +1,288 @@
+//! `holdfast radius test`: sends one Access-Request and shows what Holdfast would do with the reply.
+//!
+//! It needs the configuration file and no running node, so it also works before the first subscriber is moved.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
+
+use clap::{Args, Subcommand, ValueEnum};
+use holdfast_cluster::records::SessionRow;
+use holdfast_ppp::auth::ms_chap;
+use holdfast_ppp::{AuthRequest, Credential, Secret};
+use holdfast_protocol::TunnelId;
+use holdfast_protocol::iana::UDP_PORT;
+use md5::{Digest, Md5};
+
+use super::output::{self, Output};
+use super::table::{Align::Left, Table};
+use super::{CliError, human, password};
+use crate::aaa::Policies;
+use crate::aaa::radius::Packet;
+use crate::aaa::radius::client::{Ask, Purpose, Settings};
+use crate::aaa::radius::dry_run::{self, Granted, Report, Verdict};
+use crate::aaa::radius::reply::Asked;
+use crate::aaa::radius::request::{Content, NasIdentity, SessionFacts};
+use crate::aaa::radius::service::Context;
+use crate::config::{Config, STANDARD_FILE};
+use crate::io::radius::{Answer, Radius};
+use crate::names;
+
+const PASSWORD_VARIABLE: &str = "HOLDFAST_RADIUS_PASSWORD";
+/// The identifier of the CHAP exchange that is imitated.
+const CHAP_ID: u8 = 1;
+
+#[derive(Debug, Args)]
+pub struct RadiusArgs {
+    /// The configuration file with the RADIUS servers
+    #[arg(long, global = true, value_name = "FILE", default_value = STANDARD_FILE)]
+    config: PathBuf,
+    #[command(subcommand)]
+    command: RadiusCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum RadiusCommand {
+    /// Send an Access-Request, and list every attribute of the reply with what Holdfast would do with it
+    ///
+    /// No session is opened and no accounting is sent. The exit code is 0 if the subscriber would be accepted or switched, and 1 otherwise.
+    Test(TestArgs),
+}
+
+#[derive(Debug, Args)]
+struct TestArgs {
+    /// The user name, as the subscriber's router sends it
+    user: String,
+    /// Read the password from this file [default: from HOLDFAST_RADIUS_PASSWORD, else it is asked for]
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// The authentication method
+    #[arg(long, value_name = "METHOD", value_enum, default_value_t = Method::Pap)]
+    auth: Method,
+    /// Use the RADIUS groups of this [[lac]]
+    #[arg(long, value_name = "NAME")]
+    lac: Option<String>,
+    /// Send this as Tunnel-Client-Endpoint
+    #[arg(long, value_name = "ADDRESS")]
+    lac_address: Option<IpAddr>,
+    /// Send this as Calling-Station-Id
+    #[arg(long, value_name = "TEXT")]
+    calling_number: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Method {
+    Pap,
+    Chap,
+    Mschapv2,
+}
+
+pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
+    let RadiusCommand::Test(test) = &args.command;
+    let config = super::load(&args.config)?;
+    let name = names::bytes(&test.user);
+    let groups = groups(&config, test, &name)?;
+    let request = AuthRequest {
+        credential: credential(test, &name)?,
+        name,
+    };
+    let (group, server, bytes) = match ask(&config, groups, content(&config, test, &request)?)? {
+        Answer::Reply {
+            group,
+            server,
+            octets,
+        } => (group, server, octets),
+        Answer::None(why) => {
+            let hint = "check the server's address and secret in [[radius]], and that this host is one of its clients";
+            return Err(CliError::Failure(format!("{why}; {hint}")));
+        }
+    };
+    let asked = Asked {
+        name: &request.name,
+        user: &test.user,
+        ms_chap: test.auth == Method::Mschapv2,
+        group: &group,
+        passes_on: config.aaa.forward,
+        context: Context {
+            policies: &Policies::of(&config),
+            settings: &config.aaa.attributes,
+        },
+    };
+    let packet = Packet::parse(&bytes).expect("the client has parsed it");
+    let report = dry_run::report(&packet, &asked, &config);
+    match test.json {
+        true => output::print_json(&WithServer {
+            server: &server,
+            report: &report,
+        })?,
+        false => print(&server, &report)?,
+    }
+    match report.result {
+        Verdict::Rejected => Err(CliError::Failure(names::printable(&format!(
+            "the login would be rejected: {}",
+            report.reason
+        )))),
+        Verdict::Accepted | Verdict::Switched => Ok(()),
+    }
+}
+
+#[derive(serde::Serialize)]
+struct WithServer<'a> {
+    server: &'a str,
+    #[serde(flatten)]
+    report: &'a Report,
+}
+
+/// The groups of servers that a login would ask.
+fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [String], CliError> {
+    if let Some(lac) = test
+        .lac
+        .as_ref()
+        .filter(|name| !config.lacs.iter().any(|lac| lac.name == **name))
+    {
+        return Err(CliError::Usage(format!(
+            "there is no [[lac]] {lac:?} in the configuration"
+        )));
+    }
+    match config.radius_groups(test.lac.as_deref().unwrap_or_default(), name) {
+        [] => Err(CliError::Usage(
+            "no RADIUS server authenticates this user; see [[radius]], [[realm]] and [aaa] local in the configuration".to_owned(),
+        )),
+        groups => Ok(groups),
+    }
+}
+
+fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
+    let password = match password::given(test.password_file.as_deref(), PASSWORD_VARIABLE)? {
+        Some(password) => Some(password),
+        None => password::ask(&format!("Password of {}: ", names::shown(name)))?,
+    };
+    // A server that accepts a whole realm does not look at the password.
+    let password = password.unwrap_or_else(|| {
+        output::complain(format!(
+            "sending an empty password; give one with --password-file or {PASSWORD_VARIABLE}"
+        ));
+        Vec::new()
+    });
+    let challenge: [u8; 16] = rand::random();
+    Ok(match test.auth {
+        Method::Pap => Credential::Pap {
+            password: Secret::new(password),
+        },
+        Method::Chap => Credential::ChapMd5 {
+            id: CHAP_ID,
+            challenge: challenge.to_vec(),
+            response: Md5::digest([&[CHAP_ID], &password[..], &challenge].concat()).into(),
+        },
+        Method::Mschapv2 => Credential::MsChapV2 {
+            id: CHAP_ID,
+            challenge,
+            response: ms_chap::response(&challenge, &rand::random(), name, &password)
+                .ok_or_else(|| CliError::Usage("MS-CHAPv2 needs a password in UTF-8".to_owned()))?,
+        },
+    })
+}
+
+/// The Access-Request of a login. NAS-Port is 0, which no session has, so a server does not take it for one that is online.
+fn content(config: &Config, test: &TestArgs, request: &AuthRequest) -> Result<Content, CliError> {
+    let row = SessionRow {
+        acct_session_id: format!("test{:016x}", rand::random::<u64>()),
+        calling_number: test
+            .calling_number
+            .as_deref()
+            .map(names::bytes)
+            .unwrap_or_default(),
+        ..SessionRow::default()
+    };
+    let facts = SessionFacts {
+        tunnel: TunnelId::new(1).expect("1 is not zero"),
+        row: &row,
+        lac: test.lac_address.map(|address| SocketAddr::new(address, UDP_PORT)),
+        local: None,
+        lac_name: &[],
+        own_name: &config.node.host_name,
+    };
+    Content::access(request, &NasIdentity::of(config), &facts).map_err(|why| CliError::Usage(why.to_string()))
+}
+
+fn ask(config: &Config, groups: &[String], content: Content) -> Result<Answer, CliError> {
+    let failure =
+        |error: &dyn std::fmt::Display| CliError::Failure(format!("the RADIUS client failed: {error}"));
+    let radius = Radius::start(Settings::of(config), Arc::default()).map_err(|error| failure(&error))?;
+    let ask = Ask {
+        token: 0,
+        groups: groups.iter().map(|group| group.as_str().into()).collect(),
+        purpose: Purpose::Access,
+        content,
+        patience: config.aaa.patience,
+        wanted: None,
+        lac: None,
+    };
+    let (sender, answer) = mpsc::channel();
+    radius.ask(ask, Box::new(move |answer| _ = sender.send(answer)));
+    answer.recv().map_err(|error| failure(&error))
+}
+
+fn print(server: &str, report: &Report) -> Result<(), CliError> {
+    let mut output = Output::new();
+    output.line(format!("{} from {server}\n", report.reply))?;
+    let mut table = Table::new([
+        ("ATTRIBUTE", Left),
+        ("VALUE", Left),
+        ("ACTION", Left),
+        ("DETAIL", Left),
+    ]);
+    for line in &report.attributes {
+        let cells = [&line.attribute, &line.value, line.action, &line.detail];
+        table.row(cells.map(names::printable), &mut output)?;
+    }
+    table.finish(&mut output)?;
+    output.line("")?;
+    if let Some(session) = &report.session {
+        output.line(match report.result {
+            Verdict::Switched => "The session would be switched to another LNS.",
+            _ => "The login would be accepted, if its addresses are free.",
+        })?;
+        for (name, value) in settings(session).iter().filter(|(_, value)| !value.is_empty()) {
+            output.line(format!("  {name:<17}{}", names::printable(value)))?;
+        }
+    }
+    output.finish()
+}
+
+fn settings(session: &Granted) -> Vec<(&'static str, String)> {
+    let rate = |bits| match bits {
+        _ if !session.switched_to.is_empty() => String::new(),
+        0 => "unlimited".to_owned(),
+        bits => human::rate(bits),
+    };
+    let timeout = |seconds: u32| {
+        if seconds == 0 {
+            String::new()
+        } else {
+            human::duration(seconds.into())
+        }
+    };
+    let mut settings = vec![
+        ("LNS", session.switched_to.join(", ")),
+        ("IPv4", session.ipv4.clone()),
+        ("IPv6 link", session.link_prefix.clone()),
+        ("IPv6 delegated", session.delegated_prefix.clone()),
+        ("policy", session.policy.clone()),
+        ("download", rate(session.rate_down_bits_per_second)),
+        ("upload", rate(session.rate_up_bits_per_second)),
+        ("session timeout", timeout(session.session_timeout_seconds)),
+        ("idle timeout", timeout(session.idle_timeout_seconds)),
+        ("filters", session.filters.join(", ")),
+    ];
+    settings.extend(
+        session
+            .filter_rules
+            .iter()
+            .map(|rule| ("filter rule", rule.clone())),
+    );
+    settings
+}
