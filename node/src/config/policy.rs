@@ -1,5 +1,6 @@
 //! `[[policy]]`: what the sessions of a product are held to.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use super::filter::FILTERS_MAX;
@@ -123,9 +124,10 @@ pub(super) fn policy(mut s: Section<'_>) -> PolicyConfig {
 
 /// A user's policy has to be there.
 pub(super) fn check(config: &Config, reader: &Reader) {
+    let names: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
     for (index, user) in config.users.iter().enumerate() {
         if let Some(name) = &user.policy
-            && !config.policies.iter().any(|policy| policy.name == *name)
+            && !names.contains(name)
         {
             reader.mistake(
                 &format!("user[{index}].policy"),
