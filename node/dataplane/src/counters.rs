@@ -652,6 +652,7 @@ impl SessionShared {
 pub struct TunnelShared {
     last_received_ms: AtomicU64,
     path_mtu: AtomicU16,
+    awaits_answer: AtomicBool,
 }
 
 impl Default for TunnelShared {
@@ -659,11 +660,22 @@ impl Default for TunnelShared {
         Self {
             last_received_ms: AtomicU64::new(NEVER),
             path_mtu: AtomicU16::new(UNLIMITED),
+            awaits_answer: AtomicBool::new(false),
         }
     }
 }
 
 impl TunnelShared {
+    /// Whether we have dialled the peer and do not know yet from which port it answers.
+    pub fn awaits_answer(&self) -> bool {
+        self.awaits_answer.load(Relaxed)
+    }
+
+    /// Sets [`Self::awaits_answer`].
+    pub fn set_awaits_answer(&self, awaits: bool) {
+        self.awaits_answer.store(awaits, Relaxed);
+    }
+
     pub fn note_received(&self, now_ms: u64) {
         self.last_received_ms.store(now_ms, Relaxed);
     }

@@ -145,7 +145,9 @@ pub fn classify(
     let Some(tunnel) = table.tunnel(id.get()) else {
         return Uplink::Drop(DropReason::UnknownTunnel);
     };
-    if (tunnel.peer.ip(), tunnel.peer.port()) != (from.ip(), from.port()) {
+    // An LNS that we have dialled may answer from any port (RFC 2661 §8.1).
+    let may_be_answer = || matches!(header, Header::Control { .. }) && tunnel.shared.awaits_answer();
+    if tunnel.peer.ip() != from.ip() || (tunnel.peer.port() != from.port() && !may_be_answer()) {
         return Uplink::Drop(DropReason::Spoof);
     }
     tunnel.shared.note_received(now_ms);

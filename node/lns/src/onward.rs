@@ -19,6 +19,8 @@ use crate::reason;
 
 /// An LNS that has not taken the call after this long is left for the next one.
 const ANSWER_LIMIT: Duration = Duration::from_secs(6);
+/// An LNS to which there is no tunnel after this long, not even a half-open one, is left for the next one.
+const TUNNEL_LIMIT: Duration = Duration::from_secs(10);
 /// While a tunnel is being opened it is looked for so often.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// Frames of the subscriber that are kept until an LNS has taken him: his first requests, which he would repeat only after seconds.
@@ -70,6 +72,8 @@ pub struct PassedOn<T> {
     call: Option<SessionIds>,
     frames: Vec<Vec<u8>>,
     last: Arc<Reason>,
+    /// When the current target got its turn.
+    waits_since: Option<Duration>,
     wake_at: Option<Duration>,
     commands: VecDeque<Command<T>>,
 }
@@ -98,6 +102,7 @@ impl<T> PassedOn<T> {
             call: None,
             frames: Vec::new(),
             last: Arc::default(),
+            waits_since: None,
             wake_at: None,
             commands: VecDeque::new(),
         }
@@ -115,7 +120,11 @@ impl<T> PassedOn<T> {
 
     /// The next thing to do.
     pub fn poll_output(&mut self) -> Option<Command<T>> {
-        self.commands.pop_front()
+        // Decided this late because the shell may add a target when it hears that the last one has failed.
+        Some(match self.commands.pop_front()? {
+            Command::FindTunnel if self.targets.is_empty() => Command::Over(self.last.clone()),
+            command => command,
+        })
     }
 
     /// When [`Self::handle_timeout`] is due.
@@ -126,15 +135,33 @@ impl<T> PassedOn<T> {
     fn find_tunnel(&mut self) {
         self.asked = None;
         self.wake_at = None;
-        self.commands.push_back(match self.targets.is_empty() {
-            false => Command::FindTunnel,
-            true => Command::Over(self.last.clone()),
-        });
+        self.commands.push_back(Command::FindTunnel);
+    }
+
+    /// Queues a target after all others.
+    pub fn add_target(&mut self, target: T) {
+        self.targets.push_back(target);
+    }
+
+    /// Instead of [`Self::handle_tunnel`]: the current target stands for these, as a DNS name does for its addresses.
+    pub fn replace_target(&mut self, targets: Vec<T>) {
+        self.targets.pop_front();
+        for target in targets.into_iter().rev() {
+            self.targets.push_front(target);
+        }
+        self.waits_since = None;
+        self.find_tunnel();
+    }
+
+    /// Instead of [`Self::handle_tunnel`]: the current target cannot be dialled.
+    pub fn handle_unusable(&mut self, reason: Reason) {
+        self.try_next(Arc::new(reason), false);
     }
 
     /// This tunnel was told to bring the call; `None`: it is being opened.
     pub fn handle_tunnel(&mut self, now: Duration, tunnel: Option<TunnelId>) {
         self.asked = tunnel;
+        self.waits_since.get_or_insert(now);
         self.wake_at = Some(now + tunnel.map_or(LOOK_AGAIN, |_| ANSWER_LIMIT));
     }
 
@@ -144,10 +171,13 @@ impl<T> PassedOn<T> {
             return;
         }
         match self.asked {
+            None if self.waits_since.is_some_and(|since| since + TUNNEL_LIMIT <= now) => {
+                self.handle_unusable(reason::of(Why::OnwardSilent, "no tunnel could be opened in time"));
+            }
             None => self.find_tunnel(),
             Some(tunnel) => {
                 self.commands.push_back(Command::GiveUp(tunnel));
-                let reason = reason::of(Why::OnwardSilent, "no LNS answered in time");
+                let reason = reason::of(Why::OnwardSilent, "it did not answer in time");
                 self.try_next(Arc::new(reason), true);
             }
         }
@@ -164,6 +194,7 @@ impl<T> PassedOn<T> {
         }
         self.attempt = self.attempt.wrapping_add(1);
         self.last = reason;
+        self.waits_since = None;
         self.find_tunnel();
     }
 
@@ -249,6 +280,36 @@ mod tests {
         assert!(wants(&mut passed).is_empty(), "that was the first attempt's");
         passed.handle_outcome(at(6_030), 41, Err(refusal.clone()));
         assert_eq!(wants(&mut passed).last(), Some(&Command::Over(refusal)));
+    }
+
+    #[test]
+    fn a_target_that_never_gets_a_tunnel_is_given_up() {
+        let mut passed = PassedOn::begin(VecDeque::from(['a']), 1);
+        for millis in (0..10_000).step_by(10) {
+            assert_eq!(wants(&mut passed), [Command::FindTunnel]);
+            passed.handle_tunnel(at(millis), None);
+            passed.handle_timeout(at(millis + 10));
+        }
+        assert!(matches!(wants(&mut passed).last(), Some(Command::Over(_))));
+    }
+
+    #[test]
+    fn targets_may_be_replaced_and_added_during_the_search() {
+        let mut passed = PassedOn::begin(VecDeque::from(['n']), 1);
+        wants(&mut passed);
+        passed.replace_target(vec!['a', 'b']);
+        let mut tried = Vec::new();
+        while let Some(command) = passed.poll_output() {
+            match command {
+                Command::FindTunnel => {
+                    tried.extend(passed.target().copied());
+                    passed.handle_unusable(Reason::default());
+                }
+                Command::NotTaken { target: 'b', .. } => passed.add_target('c'),
+                _ => {}
+            }
+        }
+        assert_eq!(tried, ['a', 'b', 'c']);
     }
 
     #[test]

@@ -9,16 +9,21 @@
 //! | sequencing required | never: it is about the data between the LAC and us |
 
 use holdfast_cluster::records::{NcpRow, Onward, PppRow, Reason, SessionRow, Why};
-use holdfast_ppp::{AuthRequest, Credential, Handed};
+use holdfast_ppp::{AuthRequest, Cause, Credential, Direction, Handed};
 use holdfast_protocol::avp::{Context, ResultCode, VendorAvp};
 use holdfast_protocol::header::CONTROL_HEADER_LEN;
-use holdfast_protocol::iana::{VENDOR_ADSL_FORUM, call_result, error_code, proxy_authen};
+use holdfast_protocol::iana::{VENDOR_ADSL_FORUM, call_result, error_code, proxy_authen, stop_result};
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Proxy};
-use holdfast_protocol::{Dial, SessionId};
+use holdfast_protocol::{CloseReason, Dial, NOT_IN_TIME, SessionId};
 
-use crate::Now;
+use crate::change::Change;
 use crate::granted::identity_row;
 use crate::profile::Identity;
+use crate::reason::{self, End};
+use crate::{Now, rows, terminate_cause};
+
+/// Bytes of the longest frame that counts as a keepalive: an LCP echo with its magic number and four bytes of data. Every IP packet is longer.
+const KEEPALIVE_BYTES: u64 = 16;
 
 /// Stands where a real id comes later.
 const ANY: SessionId = SessionId::new(1).expect("not zero");
@@ -108,28 +113,127 @@ pub fn row(before: &SessionRow, onward: Onward, user: &[u8], terms: &Terms, now:
             classes: terms.identity.classes.clone(),
             identity: identity_row(&terms.identity),
             interim_interval: terms.interim_interval_s,
+            session_timeout: terms.session_timeout_s,
+            idle_timeout: terms.idle_timeout_s,
             ..PppRow::default()
         }),
         ..before.clone()
     }
 }
 
-/// How a session is accounted for that another LNS serves.
+/// The accounting and the time limits of a switched session.
 #[derive(Clone, Debug, Default)]
 pub struct Terms {
     /// Who he is to RADIUS.
     pub identity: Identity,
     /// Seconds between two interim records; 0: as configured.
     pub interim_interval_s: u32,
+    /// Seconds that the session may last; 0: any.
+    pub session_timeout_s: u32,
+    /// Seconds without user data after which it ends; 0: never.
+    pub idle_timeout_s: u32,
+}
+
+/// Whether a change is only about time limits and accounting, which is all that a switched session has here.
+pub fn can_apply(change: &Change) -> bool {
+    let rest = Change {
+        session_timeout_s: None,
+        idle_timeout_s: None,
+        interim_interval_s: None,
+        classes: None,
+        order: None,
+        ..change.clone()
+    };
+    rest.is_empty()
+}
+
+/// What a switched session has moved in both directions.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Moved {
+    /// PPP frames.
+    pub frames: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+impl Moved {
+    /// Whether there was more than LCP echoes since `before`. The fast path switches frames unread, so their average size has to tell.
+    pub fn has_data_since(self, before: Self) -> bool {
+        let frames = self.frames.saturating_sub(before.frames);
+        self.bytes.saturating_sub(before.bytes) > frames.saturating_mul(KEEPALIVE_BYTES)
+    }
+}
+
+/// Why a tunnel to another LNS is down, in words.
+pub fn tunnel_end(closed: &CloseReason) -> Vec<u8> {
+    let (what, said) = match closed {
+        CloseReason::NoAnswer => ("it does not answer", Vec::new()),
+        CloseReason::Local(result) if result.text == NOT_IN_TIME.as_bytes() => {
+            ("it does not answer", Vec::new())
+        }
+        CloseReason::Local(result) if result.result == stop_result::NOT_AUTHORIZED => (
+            "tunnel authentication failed: the secret is wrong or missing",
+            Vec::new(),
+        ),
+        CloseReason::Local(result) => ("we closed the tunnel", result.text.clone()),
+        CloseReason::TieLost => ("it opened a tunnel to us at the same time", Vec::new()),
+        CloseReason::Peer(result) => {
+            let is_refusal = result
+                .as_ref()
+                .is_some_and(|result| result.result == stop_result::NOT_AUTHORIZED);
+            let what = match is_refusal {
+                true => "it refused our tunnel secret or host name",
+                false => "it closed the tunnel",
+            };
+            (what, reason::of_tunnel(closed, Reason::default()).detail)
+        }
+    };
+    let separator = if said.is_empty() { "" } else { ": " };
+    [what.as_bytes(), separator.as_bytes(), &said].concat()
+}
+
+/// How accounting and the history record the end of a session that the next LNS ended, or that no LNS accepted. The PPP Disconnect Cause
+/// (RFC 3145) in its CDN tells the same causes apart as for a local session.
+pub fn end(reason: &Reason) -> End {
+    let told = cdn_of_next(reason).map(|cdn| cdn.disconnect).unwrap_or_default();
+    let is_told = |cause: &Cause| {
+        // Implementations disagree on the direction, except for who hung up.
+        let is_any_direction = !matches!(cause, Cause::Terminated(_));
+        let direction = cause.direction() as u8;
+        told.iter()
+            .any(|told| told.code == cause.code() && (is_any_direction || told.direction == direction))
+    };
+    let known = [
+        Cause::Terminated(Direction::Peer),
+        Cause::Administrative,
+        Cause::EchoTimeout,
+        Cause::AuthFailed(None),
+    ];
+    let cause = known.into_iter().find(is_told);
+    let reason = match cause.filter(|_| reason.why() == Why::OnwardCleared) {
+        Some(cause @ (Cause::Terminated(_) | Cause::EchoTimeout)) => reason::of_link(cause),
+        Some(Cause::AuthFailed(_)) => {
+            let detail = [&b"authentication failed there: "[..], &reason.detail].concat();
+            reason::of(Why::OnwardCleared, detail)
+        }
+        _ => reason::of(reason.why(), &reason.detail),
+    };
+    End {
+        terminate_cause: cause.map_or(terminate_cause::LOST_SERVICE, |cause| rows::cdn(cause).1),
+        reason,
+    }
+}
+
+fn cdn_of_next(reason: &Reason) -> Option<Cdn> {
+    match Message::decode(reason.cdn.get(CONTROL_HEADER_LEN..)?, &Context::default()) {
+        Ok(Message::Cdn(cdn)) => Some(cdn),
+        _ => None,
+    }
 }
 
 /// What the LAC is told: the other LNS's own words, if it said any.
 pub fn cdn(reason: &Reason) -> Cdn {
-    let said = reason
-        .cdn
-        .get(CONTROL_HEADER_LEN..)
-        .map(|body| Message::decode(body, &Context::default()));
-    if let Some(Ok(Message::Cdn(cdn))) = said {
+    if let Some(cdn) = cdn_of_next(reason) {
         return Cdn {
             assigned_session_id: None,
             ..cdn
@@ -147,4 +251,56 @@ pub fn cdn(reason: &Reason) -> Cdn {
             "ended by the next LNS",
         ),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_protocol::header::ControlHeader;
+
+    use super::*;
+
+    #[test]
+    fn echoes_are_no_user_data() {
+        let moved = |frames, bytes| Moved { frames, bytes };
+        let before = moved(100, 90_000);
+        assert!(!before.has_data_since(before));
+        assert!(!moved(104, 90_000 + 4 * 12).has_data_since(before));
+        assert!(moved(105, 90_000 + 4 * 12 + 44).has_data_since(before));
+    }
+
+    #[test]
+    fn the_disconnect_cause_of_the_next_lns_gives_the_terminate_cause() {
+        let ended = |cdn: Cdn| {
+            let header = ControlHeader {
+                tunnel: None,
+                session: None,
+                ns: 0,
+                nr: 0,
+            };
+            let end = end(&Reason {
+                cdn: Message::Cdn(cdn).encode(header, None),
+                ..reason::of(Why::OnwardCleared, "")
+            });
+            (end.terminate_cause, end.reason.why())
+        };
+        for (cause, expected) in [
+            (
+                Cause::Terminated(Direction::Peer),
+                (terminate_cause::USER_REQUEST, Why::HungUp),
+            ),
+            (Cause::EchoTimeout, (terminate_cause::LOST_CARRIER, Why::Silent)),
+            (
+                Cause::AuthFailed(None),
+                (terminate_cause::USER_ERROR, Why::OnwardCleared),
+            ),
+            (
+                Cause::Administrative,
+                (terminate_cause::ADMIN_RESET, Why::OnwardCleared),
+            ),
+        ] {
+            assert_eq!(ended(rows::cdn(cause).0), expected, "{cause:?}");
+        }
+        let plain = Cdn::new(ResultCode::new(call_result::ADMINISTRATIVE));
+        assert_eq!(ended(plain), (terminate_cause::LOST_SERVICE, Why::OnwardCleared));
+    }
 }

@@ -17,7 +17,7 @@ const LOOK_MIN: Duration = Duration::from_secs(1);
 
 /// The limits of one session, by the monotonic clock.
 #[derive(Debug, Default)]
-pub(super) struct Timeouts {
+pub struct Timeouts {
     ends_at: Option<Duration>,
     idle: Option<Idle>,
 }
@@ -32,7 +32,7 @@ struct Idle {
 
 impl Timeouts {
     /// Goes by the row from here on.
-    pub(super) fn follow(&mut self, now: Now, row: &SessionRow) {
+    pub fn follow(&mut self, now: Now, row: &SessionRow) {
         let Some(ppp) = row.ppp.as_ref().filter(|ppp| ppp.is_open()) else {
             *self = Self::default();
             return;
@@ -53,14 +53,14 @@ impl Timeouts {
     }
 
     /// There was user data since the last look, either way.
-    pub(super) fn note_traffic(&mut self, now: Duration) {
+    pub fn note_traffic(&mut self, now: Duration) {
         if let Some(idle) = &mut self.idle {
             idle.since = now;
         }
     }
 
     /// Why the session has to end now.
-    pub(super) fn expired(&mut self, now: Duration) -> Option<Cause> {
+    pub fn expired(&mut self, now: Duration) -> Option<Cause> {
         if self.ends_at.is_some_and(|at| now >= at) {
             self.ends_at = None;
             return Some(Cause::SessionTimeout);
@@ -75,7 +75,7 @@ impl Timeouts {
     }
 
     /// When [`Self::expired`] wants to be asked.
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    pub fn deadline(&self) -> Option<Duration> {
         let look = self.idle.as_ref().map(|idle| idle.next_look);
         self.ends_at.into_iter().chain(look).min()
     }

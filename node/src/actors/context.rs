@@ -196,7 +196,9 @@ impl Shared {
         }
         let lac = config.lacs.iter().find(|lac| lac.name == profile);
         let profile_limit = lac.and_then(|lac| lac.max_sessions);
-        self.all_calls_refused().next().or_else(|| {
+        // A switched session needs no TUN device. A call that turns out to be local is cleared after authentication.
+        let applies = |why: &CallRefusal| *why != CallRefusal::NoTun || !config.may_switch(profile);
+        self.all_calls_refused().find(applies).or_else(|| {
             profile_limit
                 .is_some_and(|limit| self.directory.sessions_of_profile(profile) >= limit)
                 .then_some(CallRefusal::ProfileSessions)

@@ -31,6 +31,7 @@ use crate::throttled;
 use onward::Onwards;
 
 mod onward;
+mod search;
 
 /// PPP control frames that may wait for one session; more are dropped and come again.
 const MAILBOX: usize = 32;
@@ -408,6 +409,9 @@ impl SessionActor {
     }
 
     fn decided(&mut self, ctx: &mut Context<Self>, serial: u32, decision: Result<Grant, Denial>) {
+        if decision.is_ok() && !self.shard.shared.gate.carries && self.site().is_none() {
+            return self.clear_for_want_of_tun();
+        }
         self.trace(|| Said::decided(&decision));
         self.run(ctx, |core, now| match decision {
             Ok(grant) => core.handle_grant(now, serial, grant),
@@ -696,6 +700,7 @@ impl Handler<SessionOrder> for SessionActor {
             SessionOrder::Refused(refused) => self.on_refused(ctx, *refused),
             SessionOrder::ReserveSequence if self.passed_on.is_some() => self.reserve_numbers(),
             SessionOrder::ReserveSequence => self.run(ctx, |core, now| core.reserve_sequence(now)),
+            SessionOrder::Change(change) if self.passed_on.is_some() => self.change_passed(&change),
             SessionOrder::Change(change) => self.run(ctx, |core, now| core.change(now, &change)),
             SessionOrder::Probe => self.run(ctx, |core, now| core.probe(now)),
             SessionOrder::Close(why) => self.run(ctx, |core, now| {

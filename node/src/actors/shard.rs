@@ -130,7 +130,9 @@ impl ShardActor {
             ShardInput::Replaced { tunnel, session } => {
                 self.to_tunnel(tunnel, TunnelOrder::ClearReplaced(session))
             }
-            ShardInput::Control { tunnel, datagram } => self.to_tunnel(tunnel, tunnel::Datagram(datagram)),
+            ShardInput::Control { tunnel, datagram } => {
+                self.to_tunnel(tunnel, tunnel::Datagram(None, datagram))
+            }
             ShardInput::Tunnel { tunnel, order } => self.on_tunnel_order(tunnel, order),
             ShardInput::Session {
                 tunnel,
@@ -191,7 +193,12 @@ impl ShardActor {
             } => {
                 accept::on_sccrq(&self.context, from, to, &datagram, relayed);
             }
-            Inbound::Control { tunnel, datagram, .. } => {
+            Inbound::Control {
+                tunnel,
+                from,
+                datagram,
+                ..
+            } => {
                 let Some(tunnel) = TunnelId::new(tunnel) else {
                     return;
                 };
@@ -200,7 +207,7 @@ impl ShardActor {
                     reclaim_tunnel(&self.context.shared, tunnel);
                     return;
                 };
-                if address.try_send(tunnel::Datagram(datagram)).is_err() {
+                if address.try_send(tunnel::Datagram(Some(from), datagram)).is_err() {
                     self.context.shared.metrics.hit(Limit::Mailbox);
                 }
             }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::limits::SITES_FROM;
@@ -18,6 +19,7 @@ use super::accept;
 use super::context::{ShardContext, Shared};
 use super::dialler::{self, Target};
 use crate::config::{Config, SiteConfig};
+use crate::lns::endpoint::Endpoint;
 use crate::lns::fnv1a;
 use crate::lns::patience::Patience;
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Service};
@@ -63,8 +65,8 @@ pub fn look(shard: &Rc<ShardContext>) {
         {
             attempts.patience.note_up(now);
         }
-        for (tunnel, endpoint) in &tunnels {
-            if is_surplus(shared, site, *tunnel, *endpoint, &tunnels) {
+        for (tunnel, _) in &tunnels {
+            if is_surplus(shared, site, *tunnel, &tunnels) {
                 close(shard, *tunnel);
             }
         }
@@ -92,22 +94,68 @@ fn home(name: &str) -> Group {
 fn see_to(shard: &Rc<ShardContext>, site: &SiteConfig, attempts: &mut Attempts) {
     let shared = &shard.shared;
     let now = shard.now().monotonic;
-    if hindrance(shared).is_some()
-        || is_called_by_peer(shared, site)
-        || !attempts
-            .patience
-            .dials(now, shard.entropy.borrow_mut().next_u16())
+    if hindrance(shared).is_some() || is_called_by_peer(shared, site) {
+        return;
+    }
+    let Some(targets) = targets(shared, site) else {
+        return;
+    };
+    let addresses: Vec<_> = targets.iter().map(|(address, _)| *address).collect();
+    let next = next_endpoint(&addresses, attempts.endpoint);
+    let Some((address, endpoint)) = targets.into_iter().find(|(address, _)| Some(*address) == next) else {
+        return;
+    };
+    if !attempts
+        .patience
+        .dials(now, shard.entropy.borrow_mut().next_u16())
     {
         return;
     }
-    let Some(endpoint) = next_endpoint(&site.endpoints, attempts.endpoint) else {
-        return;
-    };
-    attempts.endpoint = Some(endpoint);
+    attempts.endpoint = Some(address);
+    if let Some(host) = endpoint.host() {
+        // The next lookup is needed only when this tunnel has failed, and must not return the same cached answer.
+        dialler::endpoints(shared).names.expire(host);
+    }
     shared.metrics.count(Counter::SitesDialled);
     // Both ends may dial at once; then one tunnel is enough (RFC 2661 §4.4.3).
     let tie_breaker = site.peer_user.as_ref().map(|_| rand::random());
-    dialler::open(shard, &Target::to(site, endpoint), tie_breaker);
+    dialler::open(shard, &Target::to(site, endpoint), address, tie_breaker);
+}
+
+/// All addresses of the far end, each once. `None`: a DNS lookup is still running.
+fn targets<'a>(shared: &Arc<Shared>, site: &'a SiteConfig) -> Option<Vec<(SocketAddr, &'a Endpoint)>> {
+    let (mut targets, mut is_pending) = (Vec::new(), false);
+    for endpoint in &site.endpoints {
+        let resolved = dialler::resolve(shared, endpoint);
+        is_pending |= resolved.is_pending;
+        for address in resolved.addresses {
+            if is_dialable(shared, site, address) && targets.iter().all(|(known, _)| *known != address) {
+                targets.push((address, endpoint));
+            }
+        }
+    }
+    (!is_pending).then_some(targets)
+}
+
+/// What `holdfast check` verifies for an address, and cannot for a DNS name.
+fn is_dialable(shared: &Shared, site: &SiteConfig, address: SocketAddr) -> bool {
+    let is_routed_into_the_line = site.routes.iter().any(|route| route.net.contains(&address.ip()));
+    !is_routed_into_the_line && !shared.config.load().node.listen.contains(&address)
+}
+
+/// Why none of the site's DNS names gives an address to dial.
+fn unresolved(shared: &Shared, site: &SiteConfig) -> Option<String> {
+    let why_not = |endpoint: &Endpoint| {
+        let resolved = dialler::cached(shared, endpoint);
+        let why = match resolved.addresses.as_slice() {
+            [] => resolved.error?,
+            all if all.iter().any(|address| is_dialable(shared, site, *address)) => return None,
+            _ => "its address is this node's own, or lies in the site's routes".to_owned(),
+        };
+        Some(format!("{endpoint}: {why}"))
+    };
+    let all: Option<Vec<String>> = site.endpoints.iter().map(why_not).collect();
+    all?.into_iter().next()
 }
 
 /// By turns: whichever it was that came to nothing, the one behind it is tried.
@@ -127,9 +175,11 @@ fn hindrance(shared: &Shared) -> Option<&'static str> {
 }
 
 /// The same, if it is this node that is to dial this site.
-pub fn not_dialled(shared: &Shared, name: &str) -> Option<&'static str> {
-    shared.table.published().own_epoch(home(name))?;
+pub fn not_dialled(shared: &Shared, site: &SiteConfig) -> Option<String> {
+    shared.table.published().own_epoch(home(&site.name))?;
     hindrance(shared)
+        .map(str::to_owned)
+        .or_else(|| unresolved(shared, site))
 }
 
 /// Whether the far end has a line to us.
@@ -148,16 +198,12 @@ fn open_session(shared: &Shared, name: &str) -> Option<TunnelId> {
 
 /// Whether a tunnel of the site is to be closed: its address is none of the far end's any more, another tunnel does the work, or a line of the
 /// far end does. All nodes decide alike, from what the table has.
-fn is_surplus(
-    shared: &Shared,
-    site: &SiteConfig,
-    tunnel: TunnelId,
-    endpoint: SocketAddr,
-    all: &[(TunnelId, SocketAddr)],
-) -> bool {
+fn is_surplus(shared: &Shared, site: &SiteConfig, tunnel: TunnelId, all: &[(TunnelId, SocketAddr)]) -> bool {
     let open = open_session(shared, &site.name);
     let chosen = open.or_else(|| all.iter().map(|(tunnel, _)| *tunnel).min());
-    if !site.endpoints.contains(&endpoint) || chosen != Some(tunnel) {
+    // Compared as configured, so that a line stays up when the addresses of its DNS name change.
+    let endpoint = shared.directory.tunnel(tunnel).and_then(|facts| facts.endpoint);
+    if endpoint.is_some_and(|endpoint| !site.endpoints.contains(&endpoint)) || chosen != Some(tunnel) {
         return true;
     }
     // Of two lines that are up, that of the lower name stays, in whatever letters either end writes them.

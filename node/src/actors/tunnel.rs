@@ -41,10 +41,10 @@ const ORDERS_WAITING_MAX: usize = 16;
 /// A tunnel that waits for its rebirth asks for it again after this long.
 const REBIRTH_RETRY: Duration = Duration::from_secs(1);
 
-/// A control message for the tunnel.
+/// A control message for the tunnel, with its source if that may differ from the peer.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct Datagram(pub Vec<u8>);
+pub struct Datagram(pub Option<SocketAddr>, pub Vec<u8>);
 
 /// The table's answer to a change.
 #[derive(Debug, Message)]
@@ -207,6 +207,10 @@ impl TunnelActor {
         self.panics.handled();
         self.under_way.set(core.has_under_way());
         self.shard.table_took.set(core.table_took());
+        if let Some(peer) = core.dialled_peer() {
+            self.peer = peer;
+            dialler::endpoints(&self.shard.shared).set_stalls_at(self.id, core.stalls_at());
+        }
         self.core = Some(core);
         self.shard
             .timers
@@ -308,7 +312,7 @@ impl TunnelActor {
         let metrics = &self.shard.shared.metrics;
         metrics.count(Counter::TunnelsClosed);
         if self.dialled {
-            return dialler::on_closed(&self.shard.shared, &self.profile, self.peer, reason);
+            return dialler::on_closed(&self.shard.shared, self.id, &self.profile, self.peer, reason);
         }
         match reason {
             CloseReason::NoAnswer => metrics.count(Counter::TunnelsNoAnswer),
@@ -438,7 +442,7 @@ impl TunnelActor {
         let settings = match row.dialled {
             true => Settings {
                 tie_breaker: tie_breaker(row),
-                ..dialler::settings_of(&self.shard.shared, &row.profile, peer)
+                ..dialler::settings_of(&self.shard.shared, self.id, &row.profile)
             },
             false => accept::settings(&config, &row.profile, None),
         };
@@ -599,9 +603,10 @@ impl Handler<Born> for TunnelActor {
 
 impl Handler<Datagram> for TunnelActor {
     type Result = ();
-    fn handle(&mut self, Datagram(datagram): Datagram, ctx: &mut Self::Context) {
+    fn handle(&mut self, Datagram(from, datagram): Datagram, ctx: &mut Self::Context) {
         self.trace(true, &datagram);
-        self.run(ctx, |core, now| core.handle_input(now, &datagram));
+        let from = from.unwrap_or(self.peer);
+        self.run(ctx, |core, now| core.handle_input_from(now, from, &datagram));
     }
 }
 

@@ -1,11 +1,11 @@
 //! `[[forward]]`: whose sessions are passed on to another LNS, and to which.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use super::read::{Raw, Reader, Scalar, Section};
 use super::values::Name;
 use super::{Config, Secret};
-use crate::lns::endpoints;
+use crate::lns::endpoint::{BadEndpoint, Endpoint};
 use crate::lns::passing::Told;
 
 /// Endpoints of one section.
@@ -21,7 +21,7 @@ pub struct ForwardConfig {
     /// Names of `[[lac]]`s whose sessions are meant; empty: all.
     pub lacs: Vec<String>,
     /// The LNSs, the first one first.
-    pub endpoints: Vec<SocketAddr>,
+    pub endpoints: Vec<Endpoint>,
     /// Shared with them.
     pub secret: Option<Secret>,
     /// As we call ourselves there; `None`: as everywhere.
@@ -43,21 +43,15 @@ pub(super) fn is_of_radius(name: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
 }
 
-/// An address, with a port or without.
-pub(super) struct Endpoint(pub(super) SocketAddr);
-
 impl Scalar for Endpoint {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
-        match endpoints::address(text) {
-            Some(address) if address.ip().is_unspecified() || address.port() == 0 => {
-                Err(format!("\"{text}\" names nobody"))
-            }
-            Some(address) => Ok(Self(address)),
-            None => Err(format!(
-                "must be an address such as \"192.0.2.7\" or \"192.0.2.7:1701\", not \"{text}\""
-            )),
-        }
+        text.parse().map_err(|bad| match bad {
+            BadEndpoint::NoDestination => format!("\"{text}\" cannot be dialled: use the LNS's unicast address and a port above 0"),
+            BadEndpoint::Syntax => format!(
+                "must be an address or a DNS name, such as \"192.0.2.7\" or \"lns.example.net:1701\", not \"{text}\""
+            ),
+        })
     }
 }
 
@@ -80,7 +74,7 @@ pub(super) fn forward(mut s: Section<'_>) -> ForwardConfig {
         name: name.0,
         realms: realms.iter().map(|realm| realm.to_ascii_lowercase()).collect(),
         lacs,
-        endpoints: endpoints.into_iter().map(|endpoint| endpoint.0).collect(),
+        endpoints,
         secret: s.secret("secret", "secret_file"),
         host_name: s.optional::<Name<64>>("host_name").map(|name| name.0),
         source: s.optional("source"),
@@ -105,8 +99,8 @@ pub(super) fn check(config: &Config, reader: &Reader) {
                 );
             }
         }
-        let own = |endpoint: &&SocketAddr| config.node.listen.contains(endpoint);
-        if let Some(own) = forward.endpoints.iter().find(own) {
+        let mut addresses = forward.endpoints.iter().filter_map(Endpoint::address);
+        if let Some(own) = addresses.find(|address| config.node.listen.contains(address)) {
             reader.mistake(
                 &format!("forward[{index}].endpoints"),
                 format!("{own} is this node itself: its sessions would go round for ever"),
@@ -116,6 +110,18 @@ pub(super) fn check(config: &Config, reader: &Reader) {
 }
 
 impl Config {
+    /// Whether a tunnel of this name was ordered by a RADIUS server.
+    pub fn is_ordered_by_radius(tunnel_name: &str) -> bool {
+        is_of_radius(tunnel_name)
+    }
+
+    /// Whether any session of this `[[lac]]` can be switched to another LNS.
+    pub fn may_switch(&self, lac: &str) -> bool {
+        let covers =
+            |forward: &ForwardConfig| forward.lacs.is_empty() || forward.lacs.iter().any(|name| name == lac);
+        self.aaa.forward || self.forwards.iter().any(covers)
+    }
+
     /// Where a session of this `[[lac]]` is passed on to; `user` as far as he has said who he is.
     pub fn forward(&self, lac: &str, user: Option<&[u8]>) -> Option<&ForwardConfig> {
         let realm = user.and_then(|name| {
@@ -147,7 +153,7 @@ mod tests {
         let config = parse(
             "[[lac]]\nname = \"a\"\nhost_name = \"a\"\n[[lac]]\nname = \"b\"\nhost_name = \"b\"\n\
              [[forward]]\nname = \"realm\"\nrealms = [\"Shop.example\"]\nendpoints = [\"192.0.2.7\"]\n\
-             [[forward]]\nname = \"all of b\"\nlacs = [\"b\"]\nendpoints = [\"192.0.2.8:1702\", \"2001:db8::8\"]\n",
+             [[forward]]\nname = \"all of b\"\nlacs = [\"b\"]\nendpoints = [\"192.0.2.8:1702\", \"2001:db8::8\", \"lns.invalid\"]\n",
         )
         .expect("it is right");
         let name = |lac, user: Option<&str>| {
@@ -166,7 +172,10 @@ mod tests {
             .iter()
             .map(ToString::to_string)
             .collect();
-        assert_eq!(endpoints, ["192.0.2.8:1702", "[2001:db8::8]:1701"]);
+        assert_eq!(
+            endpoints,
+            ["192.0.2.8:1702", "[2001:db8::8]:1701", "lns.invalid:1701"]
+        );
     }
 
     #[test]
@@ -179,12 +188,15 @@ mod tests {
         for (keys, said) in [
             ("endpoints = [\"192.0.2.7\"]", "whose sessions are meant"),
             ("realms = [\"a\"]", "from 1 to 16 LNSs"),
-            ("realms = [\"a\"]\nendpoints = [\"0.0.0.0\"]", "names nobody"),
+            ("realms = [\"a\"]\nendpoints = [\"0.0.0.0\"]", "cannot be dialled"),
             (
                 "lacs = [\"a\"]\nendpoints = [\"192.0.2.7\"]",
                 "no [[lac]] with the name \"a\"",
             ),
-            ("realms = [\"a\"]\nendpoints = [\"0.0.0.0:1701\"]", "names nobody"),
+            (
+                "realms = [\"a\"]\nendpoints = [\"0.0.0.0:1701\"]",
+                "cannot be dialled",
+            ),
         ] {
             let told = mistakes(keys);
             assert!(told.contains(said), "{keys}: {told}");

@@ -5,9 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use super::cluster::PORT;
-
-/// Characters of a name (RFC 1035 §2.3.4).
-const NAME_MAX: usize = 253;
+use crate::lns::endpoint::is_host_name;
 
 /// As `[[member]] address` says it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,24 +92,6 @@ impl FromStr for MemberAddress {
             Err(_) => Err(form()),
         }
     }
-}
-
-/// Labels of letters, digits, `-` and `_`; the last one has a letter, or it would be a mistyped address.
-fn is_host_name(text: &str) -> bool {
-    let mut labels = text.strip_suffix('.').unwrap_or(text).split('.');
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && !label.starts_with('-')
-            && !label.ends_with('-')
-            && label
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
-    };
-    text.len() <= NAME_MAX
-        && labels.clone().all(is_label)
-        && labels
-            .next_back()
-            .is_some_and(|last| last.contains(|c: char| c.is_ascii_alphabetic()))
 }
 
 #[cfg(test)]

@@ -1,14 +1,15 @@
 //! `[[site]]`: lines of our own to other sites, dialled from here.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use super::Secret;
-use super::forward::{ENDPOINTS_MAX, Endpoint};
+use super::forward::ENDPOINTS_MAX;
 use super::model::Config;
 use super::networks::{Own, ROUTES_MAX};
 use super::read::{Reader, Section};
 use super::values::Name;
+use crate::lns::endpoint::Endpoint;
 use crate::lns::profile::Route;
 
 /// Sites in all; each is looked at several times a second.
@@ -21,8 +22,8 @@ const PASSWORD_MAX: usize = 255;
 pub struct SiteConfig {
     /// Unique; the line is listed by it, and its tunnel remembers by it what it is for.
     pub name: String,
-    /// Addresses of the far end, the first one first.
-    pub endpoints: Vec<SocketAddr>,
+    /// Addresses or DNS names of the far end, the first one first.
+    pub endpoints: Vec<Endpoint>,
     /// The tunnel's secret.
     pub secret: Option<Secret>,
     /// As we call ourselves there; `None`: as everywhere.
@@ -70,7 +71,7 @@ pub(super) fn site(mut s: Section<'_>) -> SiteConfig {
     }
     let config = SiteConfig {
         name: name.0,
-        endpoints: endpoints.into_iter().map(|endpoint| endpoint.0).collect(),
+        endpoints,
         secret: s.secret("secret", "secret_file"),
         host_name: s.optional::<Name<64>>("host_name").map(|name| name.0),
         source: s.optional("source"),
@@ -118,7 +119,8 @@ pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
         if super::forward::is_of_radius(&site.name) {
             mistake("name", super::forward::OF_RADIUS.to_owned());
         }
-        if let Some(own) = site.endpoints.iter().find(|end| config.node.listen.contains(end)) {
+        let addresses = || site.endpoints.iter().filter_map(Endpoint::address);
+        if let Some(own) = addresses().find(|end| config.node.listen.contains(end)) {
             mistake("endpoints", format!("{own} is this node itself"));
         }
         let policy = site.policy.as_ref();
@@ -131,7 +133,7 @@ pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
         for (position, route) in site.routes.iter().enumerate() {
             let key = format!("routes[{position}]");
             let net = route.net;
-            if let Some(end) = site.endpoints.iter().find(|end| net.contains(&end.ip())) {
+            if let Some(end) = addresses().find(|end| net.contains(&end.ip())) {
                 let end = end.ip();
                 mistake(
                     &key,

@@ -30,6 +30,7 @@ use crate::io::clock;
 use crate::io::coa::{CoaSocket, Datagram};
 use crate::lns::change::Change;
 use crate::lns::ordered::ORDERS_REMEMBERED;
+use crate::lns::passing;
 use crate::logging::Escaped;
 use crate::members::remote_orders::{Outcome, RemoteOrder};
 use crate::metrics::{Counter, Limit};
@@ -282,6 +283,10 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
         let cause = ErrorCause::MultipleSessionSelectionUnsupported;
         return Err(Refusal::new(cause, why));
     }
+    if !end && found.iter().any(|(_, row)| row.onward.is_some()) && !passing::can_apply(&change) {
+        let why = "the session is switched to another LNS, which alone can apply rate limits and filters";
+        return Err(Refusal::new(ErrorCause::UnsupportedAttribute, why));
+    }
     if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
         // Another node has heard it.
         shared.metrics.count(Counter::CoaRepeated);
@@ -290,8 +295,7 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
     have_done(shared, &found, &change, end).await
 }
 
-/// The sessions that are meant, one more than may be at the most. One that is not open, or that another LNS serves, can be
-/// ended, not changed.
+/// The sessions that are meant, one more than may be at the most. One that is not open can be ended, not changed.
 async fn find(shared: &Arc<Shared>, wanted: Wanted, end: bool) -> Vec<Found> {
     let directory = shared.directory.clone();
     let search = move || {
@@ -302,8 +306,7 @@ async fn find(shared: &Arc<Shared>, wanted: Wanted, end: bool) -> Vec<Found> {
         };
         let found = candidates.into_iter().filter_map(|ids| {
             let row = directory.session(ids.0, ids.1)?.row;
-            let may_change = row.is_open() && row.onward.is_none();
-            let fits = (end || may_change) && wanted.fits(ids.0, &row);
+            let fits = (end || row.is_open()) && wanted.fits(ids.0, &row);
             fits.then_some((ids, row))
         });
         found.take(SESSIONS_MAX + 1).collect()

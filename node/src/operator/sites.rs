@@ -37,7 +37,7 @@ fn info(shared: &Shared, site: &SiteConfig, elapsed_ms: u64) -> SiteInfo {
         _ if tunnels.is_empty() => "down",
         _ => "dialling",
     };
-    let hindrance = (state == "down").then(|| sites::not_dialled(shared, &site.name));
+    let hindrance = (state == "down").then(|| sites::not_dialled(shared, site));
     let (hindrance, last) = (hindrance.flatten(), line.last_end);
     let endpoint = tunnels.first().map(|(_, endpoint)| *endpoint);
     let endpoint = endpoint.or_else(|| last.as_ref().and_then(|last| last.endpoint));

@@ -14,9 +14,10 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use crate::aaa::coa::identify::{self, Name};
 use crate::dataplane::path::UNLIMITED;
 use crate::dataplane::{SessionShared, SessionTotals, TunnelShared};
+use crate::lns::endpoint::Endpoint;
 use crate::lns::onward;
 use crate::lns::repeats::{Known, PeerKey, Repeat};
-use crate::lns::tunnel::tie_breaker;
+use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::names;
 use crate::table::lines::Lines;
 use crate::table::names::Names;
@@ -41,6 +42,8 @@ pub struct TunnelFacts {
     pub state: TunnelState,
     /// We have opened it, to another LNS, for the `[[forward]]` or `[[site]]` that `profile` names.
     pub dialled: bool,
+    /// What we have dialled, as it is configured.
+    pub endpoint: Option<Endpoint>,
     /// What we have said in its SCCRQ, if both ends may open one.
     pub tie_breaker: Option<u64>,
     /// Whether the LAC has acknowledged our StopCCN.
@@ -50,6 +53,13 @@ pub struct TunnelFacts {
 }
 
 impl TunnelFacts {
+    /// Where our SCCRQ went. The peer may have answered from another port.
+    pub fn dialled_address(&self) -> SocketAddr {
+        let mut address = self.peer;
+        address.set_port(self.endpoint.as_ref().map_or(self.peer.port(), Endpoint::port));
+        address
+    }
+
     fn is_of(&self, (peer, peer_tunnel): PeerKey, local: Option<SocketAddr>, state: TunnelState) -> bool {
         (self.peer, self.peer_tunnel, self.local, self.state) == (peer, peer_tunnel, local, state)
     }
@@ -345,7 +355,7 @@ impl Directory {
     }
 
     fn note_dialled(&self, tunnel: TunnelId, facts: &TunnelFacts, is_up: bool) {
-        let key = (facts.profile.clone(), facts.peer);
+        let key = (facts.profile.clone(), facts.dialled_address());
         let mut known = self.lock_dialled();
         if is_up {
             known.entry(key).or_default().entry(tunnel).or_default();
@@ -361,7 +371,7 @@ impl Directory {
     fn count_brought(&self, tunnel: TunnelId, more: bool) {
         let Some(facts) = self.tunnel(tunnel) else { return };
         let mut known = self.lock_dialled();
-        let tunnels = known.get_mut(&(facts.profile, facts.peer));
+        let tunnels = known.get_mut(&(facts.profile.clone(), facts.dialled_address()));
         if let Some(calls) = tunnels.and_then(|tunnels| tunnels.get_mut(&tunnel)) {
             *calls = if more { *calls + 1 } else { calls.saturating_sub(1) };
         }
@@ -504,6 +514,7 @@ impl Directory {
             host_name: row.host_name.as_slice().into(),
             state: row.state(),
             dialled: row.dialled,
+            endpoint: dialled_endpoint(row),
             tie_breaker: tie_breaker(row),
             heard: known.as_ref().is_some_and(|facts| facts.heard),
             shared: known.map_or_else(Arc::default, |facts| facts.shared),
@@ -511,6 +522,9 @@ impl Directory {
         if row.dialled {
             let is_up = matches!(facts.state, TunnelState::HalfOpen | TunnelState::Established);
             self.note_dialled(tunnel, &facts, is_up);
+            facts
+                .shared
+                .set_awaits_answer(facts.state == TunnelState::HalfOpen);
         }
         self.tunnels.insert(tunnel, facts);
         self.note_key(key, tunnel, row);

@@ -260,18 +260,17 @@ impl Forwarding {
             return;
         };
         let is_up = before == Some(TunnelState::HalfOpen) && row.state() == TunnelState::Established;
-        if row.dialled
-            && before == Some(TunnelState::HalfOpen)
-            && !is_up
-            && row.state() != TunnelState::HalfOpen
-        {
+        // From here on the row has the port and the id of the LNS that we dialled, if it has answered.
+        let is_settled =
+            row.dialled && before == Some(TunnelState::HalfOpen) && row.state() != TunnelState::HalfOpen;
+        if is_settled && !is_up {
             self.note_not_reached(row, facts.peer);
         }
         if !row.dialled {
             self.count_half_open(before, row.state(), facts.peer.ip());
             self.established.extend(is_up.then_some(tunnel));
         }
-        if before.is_none() || (row.dialled && is_up) {
+        if before.is_none() || is_settled {
             // Known before the first packet, whatever it is then.
             if let Some(mtu) = self.paths.mtu(&facts) {
                 facts.shared.set_path_mtu(mtu);

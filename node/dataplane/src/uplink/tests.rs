@@ -164,6 +164,24 @@ fn s_8_another_address_or_port_is_a_spoof() {
 }
 
 #[test]
+fn only_the_control_message_of_an_lns_that_was_just_dialled_may_come_from_another_port() {
+    let mut bench = Bench::new();
+    let entry = tunnel(4);
+    entry.shared.set_awaits_answer(true);
+    bench.table.apply(TableUpdate::Tunnel(entry));
+    let zlb = [0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1];
+    let mut from =
+        |from: &str, datagram: &[u8]| bench.input_from(from.parse().expect("an address"), datagram);
+    let spoof = Uplink::Drop(DropReason::Spoof);
+    assert_eq!(
+        from("192.0.2.1:1702", &zlb),
+        Uplink::Control { tunnel: 4, end: 12 }
+    );
+    assert_eq!(from("192.0.2.2:1701", &zlb), spoof);
+    assert_eq!(from("192.0.2.1:1702", &data(10, None, &from_subscriber())), spoof);
+}
+
+#[test]
 fn a_tunnel_of_another_shard_is_handed_over_unread() {
     let mut bench = Bench::new();
     bench.policy.shard = 1;

@@ -11,20 +11,27 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::TunnelUpdate;
 use holdfast_cluster::records::{
-    Caller, Reason, SessionRow, SessionState, Site, TunnelRow, TunnelState, Why,
+    Caller, Reason, SessionRow, SessionState, Site, SocketAddress, TunnelRow, TunnelState, Why,
 };
 use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{CONTROL_HEADER_LEN, ControlHeader};
 use holdfast_protocol::iana::{call_result, error_code, framing, stop_result};
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Sccrq};
-use holdfast_protocol::{CallEnd, Connection, Dial, SessionId, SessionIds, Settings, TunnelId};
+use holdfast_protocol::{CallEnd, CloseReason, Connection, Dial, SessionId, SessionIds, Settings, TunnelId};
 
-use super::{Command, Tunnel, put};
+use super::{Command, Occurrence, Tunnel, put};
+use crate::endpoint::Endpoint;
 use crate::reason::{self, End};
-use crate::{Now, rows, terminate_cause};
+use crate::{Now, passing, rows, terminate_cause};
 
 /// One that carries no call is closed after this long: its `[[forward]]` may be gone.
 const IDLE: Duration = Duration::from_secs(300);
+
+/// An established tunnel gets no new calls once a message has been unacknowledged for this long: its peer may have restarted. Its sessions
+/// stay, and it gets calls again with the next acknowledgement.
+const STALLED: Duration = Duration::from_secs(4);
+/// The same for a tunnel that is still half-open, whose SCCRQ is retransmitted ever more rarely.
+const STALLED_HALF_OPEN: Duration = Duration::from_secs(10);
 
 /// What a line of our own claims to carry, bit/s: it is as fast as the way there.
 const SPEED: u32 = 1_000_000_000;
@@ -36,6 +43,42 @@ pub struct Bring {
     pub caller: Caller,
     /// What the other LNS is told.
     pub dial: Dial,
+}
+
+/// The state that only a dialled tunnel needs.
+#[derive(Debug)]
+pub(super) struct Dialling {
+    peer: Option<SocketAddr>,
+    /// The peer has answered from another port than the one in the row.
+    has_moved: bool,
+    /// The last acknowledged Ns, and when the tunnel stalls if that stays so.
+    stalls: Option<(u16, Duration)>,
+}
+
+impl Dialling {
+    pub(super) fn new(row: &TunnelRow) -> Self {
+        let peer = row.peer.as_ref().filter(|_| row.dialled);
+        Self {
+            peer: peer.and_then(SocketAddress::to_std),
+            has_moved: false,
+            stalls: None,
+        }
+    }
+}
+
+/// Records in a first row which endpoint is dialled: `peer` tells neither the DNS name nor, once the LNS has answered from another port,
+/// the port. A dialled tunnel has no other use for the field, and members of earlier releases keep it.
+pub fn note_endpoint(row: &mut TunnelRow, endpoint: &Endpoint) {
+    row.sccrq_hash = endpoint.to_string().into_bytes();
+}
+
+/// What [`note_endpoint`] recorded; the peer for a row of an earlier release. `None` for the tunnel of a LAC.
+pub fn dialled_endpoint(row: &TunnelRow) -> Option<Endpoint> {
+    let peer = row.peer.as_ref().filter(|_| row.dialled)?.to_std()?;
+    let noted = std::str::from_utf8(&row.sccrq_hash)
+        .ok()
+        .and_then(|text| text.parse().ok());
+    Some(noted.unwrap_or(Endpoint::Address(peer)))
 }
 
 /// The first row of a tunnel `local` that we open from one address to another, with the SCCRQ in it. `name` is that of its `[[forward]]` or `[[site]]`.
@@ -57,6 +100,51 @@ pub fn first_row(
 }
 
 impl Tunnel {
+    /// A control message from the peer's IP address. An LNS may answer our SCCRQ from any port, which is its port from then on
+    /// (RFC 2661 §8.1).
+    pub fn handle_input_from(&mut self, now: Now, from: SocketAddr, datagram: &[u8]) {
+        let has_answered = |tunnel: &Self| tunnel.connection.progress().received != 0;
+        if self.dialling.peer.is_none_or(|peer| peer.port() == from.port()) {
+            return self.handle_input(now, datagram);
+        }
+        if self.state != TunnelState::HalfOpen || has_answered(self) {
+            return self.count(Occurrence::ControlDropped);
+        }
+        self.receive(now, datagram);
+        // A bare acknowledgement does not settle the port.
+        if has_answered(self) {
+            self.dialling
+                .peer
+                .iter_mut()
+                .for_each(|peer| peer.set_port(from.port()));
+            self.dialling.has_moved = true;
+        }
+        self.settle(now);
+    }
+
+    /// Where the messages of a tunnel that we opened go.
+    pub fn dialled_peer(&self) -> Option<SocketAddr> {
+        self.dialling.peer
+    }
+
+    /// From when on a tunnel that we opened is to get no new calls, unless its peer answers before.
+    pub fn stalls_at(&self) -> Option<Duration> {
+        self.dialling.stalls.map(|(_, at)| at)
+    }
+
+    pub(super) fn watch_acknowledgements(&mut self, now: Now) {
+        let acknowledged = self.connection.progress().acknowledged;
+        let (since, limit) = match self.state {
+            _ if !self.dialled => return,
+            // Acknowledging the SCCRQ is not enough: the SCCRP has to come.
+            TunnelState::HalfOpen => (0, STALLED_HALF_OPEN),
+            TunnelState::Established if acknowledged != self.next_to_send => (acknowledged, STALLED),
+            _ => return self.dialling.stalls = None,
+        };
+        let unchanged = self.dialling.stalls.filter(|(known, _)| *known == since);
+        self.dialling.stalls = unchanged.or(Some((since, now.monotonic + limit)));
+    }
+
     /// Brings a call, as soon as the tunnel is open. What becomes of it stands in its row; where it never had one, in a
     /// [`Command::NotBrought`].
     pub fn bring(&mut self, now: Now, bring: Bring) {
@@ -200,7 +288,7 @@ impl Tunnel {
     }
 
     /// The other LNS is gone, or never was there.
-    pub(super) fn on_dialled_closed(&mut self) {
+    pub(super) fn on_dialled_closed(&mut self, closed: &CloseReason) {
         let was_open = self.state == TunnelState::Established;
         let why = match (self.has_one_call, self.end.reason.why()) {
             (true, Why::LacClosedTunnel) => Why::SiteCleared,
@@ -209,6 +297,9 @@ impl Tunnel {
             (false, _) if was_open => Why::OnwardCleared,
             (false, _) => Why::OnwardSilent,
         };
+        if !self.has_one_call {
+            self.end.reason = reason::of(why, passing::tunnel_end(closed));
+        }
         self.end.reason.why = why.into();
         for id in std::mem::take(&mut self.unsaid) {
             if let Some(caller) = self.waiting.get(&id).and_then(|row| row.caller) {
@@ -256,6 +347,11 @@ impl Tunnel {
                 peer_tunnel_id: Some(id.get().into()),
                 host_name: Some(peer.host_name.clone()),
                 peer_window: Some(peer.receive_window.into()),
+                peer: self
+                    .dialling
+                    .peer
+                    .filter(|_| self.dialling.has_moved)
+                    .map(Into::into),
                 ..TunnelUpdate::default()
             },
             None => TunnelUpdate::default(),

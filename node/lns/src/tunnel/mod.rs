@@ -37,7 +37,8 @@ mod tests;
 mod under_way;
 mod vocabulary;
 
-pub use dialled::{Bring, first_row, tie_breaker};
+use dialled::Dialling;
+pub use dialled::{Bring, dialled_endpoint, first_row, note_endpoint, tie_breaker};
 use refused::Interruption;
 use under_way::UnderWay;
 pub use vocabulary::{CallRefusal, Command, Occurrence, RefusedSession, SessionRequest};
@@ -108,6 +109,8 @@ pub struct Tunnel {
     end: End,
     /// We have opened it, and bring the calls.
     dialled: bool,
+    /// Where and whether the peer of such a tunnel answers.
+    dialling: Dialling,
     /// The call of a line of our own is all that it is for.
     has_one_call: bool,
     /// When it is closed if no call comes, as one of ours without any.
@@ -159,6 +162,7 @@ impl Tunnel {
                 reason: Reason::default(),
             },
             dialled: birth.row.dialled,
+            dialling: Dialling::new(birth.row),
             has_one_call: false,
             idle_until: None,
             unsaid: BTreeSet::new(),
@@ -237,6 +241,11 @@ impl Tunnel {
 
     /// A control message for this tunnel, whose source has been checked.
     pub fn handle_input(&mut self, now: Now, datagram: &[u8]) {
+        self.receive(now, datagram);
+        self.settle(now);
+    }
+
+    fn receive(&mut self, now: Now, datagram: &[u8]) {
         self.count(Occurrence::ControlReceived);
         if self.is_repeat(datagram) {
             self.count(Occurrence::ControlDuplicate);
@@ -244,7 +253,6 @@ impl Tunnel {
         if self.abandoned || self.connection.handle_input(now.monotonic, datagram).is_err() {
             self.count(Occurrence::ControlDropped);
         }
-        self.settle(now);
     }
 
     /// Data came through the tunnel at `at`: the peer is alive.
@@ -413,6 +421,7 @@ impl Tunnel {
         while let Some(datagram) = self.connection.poll_transmit(now.monotonic) {
             self.transmit(datagram);
         }
+        self.watch_acknowledgements(now);
         let progress = self.connection.progress();
         if self.state == TunnelState::Closing && !self.heard && progress.acknowledged == progress.queued {
             self.heard = true;
@@ -458,7 +467,7 @@ impl Tunnel {
                 };
                 self.close_reason = Some(reason.clone());
                 if self.dialled {
-                    self.on_dialled_closed();
+                    self.on_dialled_closed(&reason);
                 }
                 self.drop_sessions();
                 self.held.push(Command::Closed(reason));

@@ -3,30 +3,36 @@
 //! Which call that is stands in the call's row, and the packet threads follow that. This actor looks for an LNS that takes it, and clears the
 //! call of the LAC when the other one ends.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use holdfast_cluster::limits::{NUMBERED_ONWARD_FROM, ONWARD_FROM};
 use holdfast_cluster::records::{Caller, Onward, Reason, SessionRow, Why};
-use holdfast_ppp::AuthRequest;
+use holdfast_ppp::{AuthRequest, Cause};
 use holdfast_protocol::SessionIds;
-use holdfast_protocol::message::Proxy;
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{call_result, error_code};
+use holdfast_protocol::message::{Cdn, Proxy};
 
+use super::search::Search;
 use super::{SessionActor, send};
 use crate::actors::context::TimerKey;
-use crate::actors::dialler::{self, Target};
-use crate::actors::tunnel;
+use crate::actors::dialler::Target;
+use crate::actors::traced::Said;
+use crate::actors::{goodbye, tunnel};
 use crate::config::Config;
+use crate::lns::change::Change;
 use crate::lns::onward::{self, PassedOn};
-use crate::lns::passing::{self, Terms};
+use crate::lns::passing::{self, Moved, Terms};
 use crate::lns::profile::{Identity, Profile};
 use crate::lns::reason::{self, End};
 use crate::lns::session::SEQUENCE_BLOCK;
-use crate::lns::terminate_cause;
-use crate::lns::tunnel::{Bring, SessionRequest};
+use crate::lns::timeouts::Timeouts;
+use crate::lns::tunnel::{Bring, CallRefusal, SessionRequest};
+use crate::lns::{rows, terminate_cause};
 use crate::logging::Escaped;
 use crate::messages::{self, ShardInput, TunnelOrder};
 use crate::metrics::Counter;
+use crate::table::online;
 use crate::throttled;
 
 /// Who wants to be passed on, as far as it is known.
@@ -46,41 +52,52 @@ pub(super) struct Onwards {
     row: SessionRow,
     whose: Whose,
     core: PassedOn<Target>,
+    /// `None` once an LNS has accepted the session.
+    search: Option<Box<Search>>,
+    timeouts: Timeouts,
+    /// When the idle timeout last looked.
+    moved: Moved,
+}
+
+impl Onwards {
+    fn new(row: &SessionRow, whose: Whose, core: PassedOn<Target>, search: Option<Search>) -> Box<Self> {
+        Box::new(Self {
+            row: row.clone(),
+            whose,
+            core,
+            search: search.map(Box::new),
+            timeouts: Timeouts::default(),
+            moved: Moved::default(),
+        })
+    }
+
+    /// Empty if the session is switched by its LAC, which has not told the name.
+    pub(super) fn user(&self) -> &[u8] {
+        &self.whose.user
+    }
 }
 
 impl SessionActor {
     /// Whether the session that is being born is passed on, or was. `proxy` tells who calls, if its LAC knows that.
     pub(super) fn goes_onward(&mut self, row: &SessionRow, proxy: Option<&Proxy>) -> bool {
         let shared = self.shard.shared.clone();
-        let ids = (self.tunnel, self.id);
-        let call = shared.directory.onward(ids);
+        let call = shared.directory.onward((self.tunnel, self.id));
         let standing = call.and_then(|call| shared.directory.session(call.0, call.1));
         if let (Some(call), Some(facts)) = (call, standing) {
-            self.core = None;
             let attempt = facts.row.caller.map_or(0, |caller| caller.attempt);
-            self.passed_on = Some(Box::new(Onwards {
-                row: row.clone(),
-                whose: Whose::default(),
-                core: PassedOn::standing(call, attempt),
-            }));
-            if row.onward.is_none() {
-                // Its former owner died before he could say so.
-                self.write_onward(call);
-            }
-            if let Some(own) = shared
-                .directory
-                .session(ids.0, ids.1)
-                .filter(|_| row.sequencing_required)
-            {
-                // What was asked before this birth is lost.
-                own.shared.sequence.ask_again();
-                if own.shared.sequence.is_used_up() {
-                    self.reserve_numbers();
-                }
-            }
+            self.resume(row, call, attempt);
             return true;
         }
-        if row.onward.is_some() {
+        if self
+            .passed_on
+            .as_ref()
+            .is_some_and(|passed| passed.search.is_some())
+        {
+            // Only the tunnel's actor has restarted: the search goes on, and PPP must not begin here.
+            self.follow(|_, _| {});
+            return true;
+        }
+        if row.onward.is_some() || self.passed_on.is_some() {
             // What carried it ended while nobody owned it.
             self.clear_passed(
                 &reason::of(Why::OnwardCleared, ""),
@@ -101,6 +118,40 @@ impl SessionActor {
         true
     }
 
+    /// Goes on with the call that already carries the session.
+    fn resume(&mut self, row: &SessionRow, call: SessionIds, attempt: u32) {
+        let shared = self.shard.shared.clone();
+        self.core = None;
+        let remembered = self.passed_on.take().map(|passed| passed.whose);
+        let next = shared.directory.tunnel(call.0);
+        if remembered.is_none()
+            && row.onward.is_none()
+            && next.is_some_and(|next| Config::is_ordered_by_radius(&next.profile))
+        {
+            // The name and the time limits from RADIUS were lost with the former owner. The subscriber dials again.
+            let reason = reason::of(Why::OnwardSilent, "a failover interrupted the setup");
+            return self.clear_passed(&reason, b"");
+        }
+        let whose = remembered.unwrap_or_else(|| Whose {
+            user: row.user().unwrap_or_default().to_vec(),
+            ..Whose::default()
+        });
+        self.passed_on = Some(Onwards::new(row, whose, PassedOn::standing(call, attempt), None));
+        match row.onward {
+            // The former owner died before it could write the row.
+            None => self.write_onward(call),
+            Some(_) => self.follow_row(),
+        }
+        let own = shared.directory.session(self.tunnel, self.id);
+        if let Some(own) = own.filter(|_| row.sequencing_required) {
+            // What was asked before this birth is lost.
+            own.shared.sequence.ask_again();
+            if own.shared.sequence.is_used_up() {
+                self.reserve_numbers();
+            }
+        }
+    }
+
     /// Whether somebody who has said who he is belongs to another LNS. Nobody here judges him then.
     pub(super) fn goes_by_name(&mut self, request: &AuthRequest) -> bool {
         let Some((targets, terms)) = self.destination(Some(&request.name)) else {
@@ -112,31 +163,38 @@ impl SessionActor {
 
     /// Whom a RADIUS server sends to one of these.
     pub(super) fn goes_by_order(&mut self, request: &AuthRequest, profile: Profile) {
-        let targets = profile.next.into_iter().filter_map(Target::ordered).collect();
+        let targets = profile.next.into_iter().map(Target::ordered).collect();
         let terms = Terms {
             identity: profile.identity,
             interim_interval_s: profile.interim_interval_s,
+            session_timeout_s: profile.session_timeout_s,
+            idle_timeout_s: profile.idle_timeout_s,
         };
         self.pass_on_from_here(targets, request, terms);
     }
 
     /// The LNSs of the `[[forward]]` that fits, and how he is accounted for; `None`: he is served here.
-    fn destination(&self, user: Option<&[u8]>) -> Option<(VecDeque<Target>, Terms)> {
+    fn destination(&self, user: Option<&[u8]>) -> Option<(Vec<Target>, Terms)> {
         let shared = &self.shard.shared;
         let config = shared.config.load();
         let profile = shared.directory.tunnel(self.tunnel).map(|tunnel| tunnel.profile);
         let lac = profile.as_deref().unwrap_or_default();
         let forward = config.forward(lac, user)?;
-        let now = self.shard.now().monotonic;
-        let endpoints = dialler::endpoints(shared).in_order(now, &forward.endpoints);
-        let targets = endpoints
-            .into_iter()
-            .map(|endpoint| Target::of(forward, endpoint));
-        Some((targets.collect(), terms(&config, lac, user.unwrap_or_default())))
+        Some((
+            Target::all_of(forward),
+            terms(&config, lac, user.unwrap_or_default()),
+        ))
     }
 
     /// Somebody with whom PPP has begun here.
-    fn pass_on_from_here(&mut self, targets: VecDeque<Target>, request: &AuthRequest, terms: Terms) {
+    fn pass_on_from_here(&mut self, targets: Vec<Target>, request: &AuthRequest, terms: Terms) {
+        self.trace(|| {
+            let endpoints: Vec<_> = targets.iter().map(ToString::to_string).collect();
+            Said::Words(format!(
+                "the session is to be switched to {}",
+                endpoints.join(" or ")
+            ))
+        });
         let Some(core) = &self.core else { return };
         let row = core.row().clone();
         let proxy = core.handed().and_then(|handed| passing::proxy(request, handed));
@@ -149,27 +207,16 @@ impl SessionActor {
     }
 
     /// Looks for an LNS that takes it.
-    fn pass_on(&mut self, mut targets: VecDeque<Target>, whose: Whose, row: &SessionRow) {
+    fn pass_on(&mut self, targets: Vec<Target>, whose: Whose, row: &SessionRow) {
         let shared = self.shard.shared.clone();
         self.core = None;
         self.question = None;
-        let config = shared.config.load();
-        let lac = shared
-            .directory
-            .tunnel(self.tunnel)
-            .map(|tunnel| tunnel.peer.ip());
-        targets.retain(|target| {
-            let back = Some(target.endpoint.ip()) == lac;
-            !back && !dialler::own_addresses(&config).any(|own| own == target.endpoint.ip())
-        });
         let least = match row.sequencing_required {
             true => NUMBERED_ONWARD_FROM,
             false => ONWARD_FROM,
         };
-        let hindrance = if targets.is_empty() {
-            Some("he would go round in a loop: the next LNS is this one, or the one that he came from")
-        } else if shared.directory.passes().is_loop(row) {
-            Some("he goes round in a loop: the same call has come back from another LNS twice")
+        let hindrance = if shared.directory.passes().is_loop(row) {
+            Some("the call is in a loop: the same call has come back from another LNS twice")
         } else if shared.table.published().version() < least {
             Some("a member of the cluster runs an older program, which does not know it")
         } else {
@@ -180,11 +227,13 @@ impl SessionActor {
         }
         // Later attempts are higher, at whichever node.
         let first = self.shard.now().table_ms as u32;
-        self.passed_on = Some(Box::new(Onwards {
-            row: row.clone(),
+        let (search, targets) = Search::begin(&self.shard, self.tunnel, targets);
+        self.passed_on = Some(Onwards::new(
+            row,
             whose,
-            core: PassedOn::begin(targets, first),
-        }));
+            PassedOn::begin(targets, first),
+            Some(search),
+        ));
         self.follow(|_, _| {});
     }
 
@@ -200,11 +249,13 @@ impl SessionActor {
         {
             self.carry_onward(command);
         }
-        let deadline = self
-            .passed_on
-            .as_ref()
-            .and_then(|passed| passed.core.poll_timeout());
-        self.wake_at(deadline);
+        self.set_timer();
+    }
+
+    fn set_timer(&self) {
+        let deadlines = self.passed_on.iter();
+        let deadlines = deadlines.flat_map(|passed| [passed.core.poll_timeout(), passed.timeouts.deadline()]);
+        self.wake_at(deadlines.flatten().min());
     }
 
     fn carry_onward(&mut self, command: onward::Command<Target>) {
@@ -224,8 +275,11 @@ impl SessionActor {
             C::Taken(call) => self.on_taken(call),
             C::SendFrame(call, frame) => send(&self.shard, call, frame),
             C::Over(reason) => {
-                let user = self.passed_on.as_ref().map(|passed| passed.whose.user.clone());
-                self.clear_passed(&reason, &user.unwrap_or_default());
+                let Some(passed) = self.passed_on.take() else {
+                    return;
+                };
+                let failure = passed.search.map(|search| search.into_failure());
+                self.clear_passed(failure.as_ref().unwrap_or(&reason), &passed.whose.user);
             }
         }
     }
@@ -238,43 +292,67 @@ impl SessionActor {
         else {
             return;
         };
-        let Some(target) = passed.core.target() else {
+        let search = passed.search.as_mut();
+        let tunnel = search.and_then(|search| search.find_tunnel(&self.shard, &mut passed.core));
+        let Some((tunnel, target)) = tunnel.zip(passed.core.target()) else {
             return;
         };
-        let tunnel = dialler::tunnel_to(&self.shard, target);
-        if let Some(tunnel) = tunnel {
-            // A password goes only to who can hide it.
-            let (secret, _) = &target.offer;
-            let proxy = passed.whose.proxy.as_deref().filter(|_| secret.is_some());
-            let dial = passing::dial(&facts.row, target.told, proxy, rand::random());
-            let caller = Caller {
-                tunnel_id: ids.0.get().into(),
-                session_id: ids.1.get().into(),
-                attempt: passed.core.attempt(),
-            };
-            let order = TunnelOrder::Bring(Box::new(Bring { caller, dial }));
-            shared.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
-        }
-        let now = self.shard.now().monotonic;
-        passed.core.handle_tunnel(now, tunnel);
+        // A password goes only to an LNS with a secret, which hides it.
+        let (secret, _) = &target.offer;
+        let proxy = passed.whose.proxy.as_deref().filter(|_| secret.is_some());
+        let dial = passing::dial(&facts.row, target.told, proxy, rand::random());
+        let caller = Caller {
+            tunnel_id: ids.0.get().into(),
+            session_id: ids.1.get().into(),
+            attempt: passed.core.attempt(),
+        };
+        let order = TunnelOrder::Bring(Box::new(Bring { caller, dial }));
+        shared.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
     }
 
-    /// The endpoint has not answered in time, or its tunnel may be there now.
+    /// A deadline of the search or a time limit of the session has come.
     pub(super) fn look_onward(&mut self) {
-        self.follow(PassedOn::handle_timeout);
+        let (now, moved) = (self.shard.now().monotonic, self.moved());
+        let Some(passed) = &mut self.passed_on else { return };
+        if moved.has_data_since(std::mem::replace(&mut passed.moved, moved)) {
+            passed.timeouts.note_traffic(now);
+        }
+        match passed.timeouts.expired(now) {
+            Some(cause) => {
+                self.on_ended(cause);
+                self.end_for(cause, reason::of_link(cause));
+            }
+            None => self.follow(PassedOn::handle_timeout),
+        }
     }
 
-    fn on_not_taken(&self, target: &Target, reason: &Reason, is_silent: bool) {
+    /// Summed over all nodes, as far as the others have reported.
+    fn moved(&self) -> Moved {
         let shared = &self.shard.shared;
-        if is_silent {
-            dialler::endpoints(shared).note_silent(self.shard.now().monotonic, target.endpoint);
+        let Some(facts) = shared.directory.session(self.tunnel, self.id) else {
+            return Moved::default();
+        };
+        let here = facts.shared.totals();
+        let members = shared.members.as_ref();
+        let elsewhere = members.map(|members| members.reports().of(&facts.row.acct_session_id));
+        let elsewhere = elsewhere.unwrap_or_default();
+        Moved {
+            frames: here.received_packets + here.sent_packets + elsewhere.rx_packets + elsewhere.tx_packets,
+            bytes: here.received_octets + here.sent_octets + elsewhere.rx_octets + elsewhere.tx_octets,
         }
-        let user = self.passed_on.as_ref().map(|passed| &passed.whose.user[..]);
+    }
+
+    fn on_not_taken(&mut self, target: &Target, reason: &Reason, is_silent: bool) {
+        let shared = &self.shard.shared;
+        let Some(passed) = &mut self.passed_on else { return };
+        if let Some(search) = &mut passed.search {
+            search.note_not_taken(shared, &mut passed.core, target, (reason, is_silent));
+        }
         throttled!(
             of shared.lac(self.tunnel) => warn,
-            user = %Escaped(user.unwrap_or_default()),
+            user = %Escaped(passed.user()),
             forward = target.name,
-            endpoint = %target.endpoint,
+            endpoint = %target,
             why = %Escaped(&reason.detail),
             "an LNS does not take a session that is to be passed on; the next one is tried"
         );
@@ -290,8 +368,8 @@ impl SessionActor {
         let shared = self.shard.shared.clone();
         let Some(passed) = &mut self.passed_on else { return };
         passed.whose.proxy = None;
-        if let Some(target) = passed.core.target() {
-            dialler::endpoints(&shared).note_answer(target.endpoint);
+        if let Some((search, target)) = passed.search.take().zip(passed.core.target()) {
+            search.note_answer(&shared, target, call.0);
         }
         shared.metrics.count(Counter::SessionsPassedOn);
         self.write_onward(call);
@@ -318,7 +396,32 @@ impl SessionActor {
             endpoint: Some(next.peer.into()),
         };
         passed.row = passing::row(&passed.row, onward, &passed.whose.user, &passed.whose.terms, now);
+        let lac = self.shard.shared.directory.tunnel(self.tunnel);
+        online::log_online(
+            self.tunnel,
+            lac.as_ref().map_or(&[][..], |lac| &lac.host_name),
+            &passed.row,
+        );
         self.put_row();
+        self.follow_row();
+    }
+
+    /// Takes the time limits from the row.
+    fn follow_row(&mut self) {
+        if let Some(passed) = &mut self.passed_on {
+            passed.timeouts.follow(self.shard.now(), &passed.row);
+        }
+        self.set_timer();
+    }
+
+    /// New time limits or accounting attributes from a CoA-Request or a Disconnect-Request.
+    pub(super) fn change_passed(&mut self, change: &Change) {
+        let Some(passed) = &mut self.passed_on else { return };
+        if let Some(row) = change.applied(passed.row.clone()) {
+            passed.row = row;
+            self.put_row();
+            self.follow_row();
+        }
     }
 
     /// His LAC wants numbered data, and half of the numbers that may be given are used.
@@ -340,27 +443,50 @@ impl SessionActor {
         self.tell_tunnel(tunnel::Ask(self.id, put));
     }
 
-    /// Somebody's order.
+    /// An operator or a RADIUS server ends the session.
     pub(super) fn end_passed(&mut self, why: Why) {
-        let user = self.passed_on.as_ref().map(|passed| passed.whose.user.clone());
-        self.clear_passed(&reason::of(why, ""), &user.unwrap_or_default());
+        self.end_for(Cause::Administrative, reason::of(why, ""));
+    }
+
+    /// Ends the session as a local one would end: LCP Terminate-Request, then a CDN with the cause.
+    fn end_for(&mut self, cause: Cause, reason: Reason) {
+        let Some(passed) = self.passed_on.take() else {
+            return;
+        };
+        goodbye::to(&self.shard, (self.tunnel, self.id));
+        let (cdn, terminate_cause) = rows::cdn(cause);
+        self.clear_call(
+            cdn,
+            End {
+                terminate_cause,
+                reason,
+            },
+            passed.user(),
+        );
     }
 
     /// Ends the LAC's call in the words of the LNS that had the session, if it said any.
     fn clear_passed(&mut self, reason: &Reason, user: &[u8]) {
+        self.clear_call(passing::cdn(reason), passing::end(reason), user);
+    }
+
+    /// This node has no TUN device, and took the call only because it might have been switched.
+    pub(super) fn clear_for_want_of_tun(&mut self) {
+        let Some(core) = self.core.take() else { return };
+        let text = CallRefusal::NoTun.text();
+        let result = ResultCode::with_error(call_result::GENERAL_ERROR, error_code::TRY_ANOTHER, text);
+        let end = End {
+            terminate_cause: terminate_cause::SERVICE_UNAVAILABLE,
+            reason: reason::of(Why::CallRefused, text),
+        };
+        self.shard.shared.metrics.count(Counter::CallsRefused);
+        self.clear_call(Cdn::new(result), end, core.name());
+    }
+
+    fn clear_call(&mut self, cdn: Cdn, mut end: End, user: &[u8]) {
         self.wake_at(None);
         self.passed_on = None;
-        let end = End {
-            terminate_cause: terminate_cause::LOST_SERVICE,
-            reason: reason::of_user(
-                Reason {
-                    cdn: Vec::new(),
-                    ..reason.clone()
-                },
-                user,
-            ),
-        };
-        let cdn = passing::cdn(reason);
+        end.reason = reason::of_user(end.reason, user);
         self.tell_tunnel(tunnel::Ask(self.id, SessionRequest::End { cdn, end }));
     }
 
@@ -383,6 +509,6 @@ fn terms(config: &Config, lac: &str, user: &[u8]) -> Terms {
             server_group: group.cloned().unwrap_or_default(),
             ..Identity::default()
         },
-        interim_interval_s: 0,
+        ..Terms::default()
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdfast::lns::endpoints::Endpoints;
+use holdfast::lns::endpoints::{Destination, Endpoints, Offer};
 use holdfast::lns::onward::{self, PassedOn};
 use holdfast::lns::passing::{self, Terms, Told};
 use holdfast::lns::reason::{self, End};
@@ -312,8 +312,11 @@ impl Process {
             })
             .map(|(id, _)| id)
             .next();
-        if known.is_none() && self.switch.endpoints.may_open(self.now, target) {
+        let destination = Destination::new(NAME, target, &Offer::default());
+        if known.is_none() && self.switch.endpoints.opening(self.now, &destination).is_none() {
             let local = self.draw_tunnel_id()?;
+            let endpoints = &mut self.switch.endpoints;
+            endpoints.note_opening(self.now, local, destination, Offer::default());
             let row = first_row(self.clocks(), self.settings.clone(), local, NAME, (None, target));
             let epoch = self.groups[local.group().index()].epoch;
             let create = CreateTunnel {

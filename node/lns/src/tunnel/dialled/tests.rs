@@ -75,6 +75,10 @@ struct Pair {
     not_brought: Vec<Caller>,
     /// All that we sent, as it went.
     sent: Vec<u8>,
+    /// The port from which the other LNS answers.
+    port: u16,
+    /// The peer addresses that the table was told.
+    moved_to: Vec<SocketAddr>,
 }
 
 impl Pair {
@@ -91,6 +95,8 @@ impl Pair {
             removed: Vec::new(),
             not_brought: Vec::new(),
             sent: Vec::new(),
+            port: 1701,
+            moved_to: Vec::new(),
         }
     }
 
@@ -106,6 +112,8 @@ impl Pair {
                 match command {
                     Command::Transmit(datagram) => self.hear(&datagram, &mut events),
                     Command::Propose(change) => {
+                        let peer = change.update.as_ref().and_then(|update| update.peer.as_ref());
+                        self.moved_to.extend(peer.and_then(SocketAddress::to_std));
                         for change in change
                             .sessions
                             .iter()
@@ -159,7 +167,7 @@ impl Pair {
         }
         theirs.accept(NOW.monotonic, theirs.progress());
         while let Some(datagram) = theirs.poll_transmit(NOW.monotonic) {
-            self.ours.handle_input(NOW, &datagram);
+            self.ours.handle_input_from(NOW, lns_at(self.port), &datagram);
         }
     }
 
@@ -178,6 +186,58 @@ fn born(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secret: Option
         max_sessions: 2,
     };
     Tunnel::born(NOW, settings(secret), &birth)
+}
+
+fn lns_at(port: u16) -> SocketAddr {
+    ([192, 0, 2, 7], port).into()
+}
+
+#[test]
+fn the_port_of_the_sccrp_is_the_peers_port_from_then_on() {
+    let mut pair = Pair::new(Some("hunter2"));
+    let zlb = [0xc8, 2, 0, 12, 0, 7, 0, 0, 0, 0, 0, 0];
+    pair.ours.handle_input_from(NOW, lns_at(999), &zlb);
+    assert_eq!(pair.ours.dialled_peer(), Some(lns_at(1701)));
+    pair.port = 40_001;
+    pair.ours.bring(NOW, bring(1));
+    assert!(pair.talk().iter().any(is_connected));
+    assert_eq!(pair.moved_to, [lns_at(40_001)]);
+    pair.port = 40_002;
+    pair.ours.bring(NOW, bring(2));
+    assert!(
+        !pair.talk().iter().any(is_connected),
+        "the port changes only once"
+    );
+    assert_eq!(pair.ours.dialled_peer(), Some(lns_at(40_001)));
+}
+
+#[test]
+fn the_row_keeps_the_endpoint_that_was_dialled() {
+    let tunnel = TunnelId::new(7).expect("not zero");
+    let mut row = first_row(NOW, settings(None), tunnel, "next", (None, lns_at(1701)));
+    assert_eq!(dialled_endpoint(&row), Some(Endpoint::Address(lns_at(1701))));
+    let name = "lns.example:1701".parse().expect("a name");
+    note_endpoint(&mut row, &name);
+    row.peer = Some(lns_at(40_001).into());
+    assert_eq!(dialled_endpoint(&row), Some(name));
+}
+
+#[test]
+fn a_tunnel_stalls_while_a_message_is_unacknowledged_and_keeps_its_sessions() {
+    let mut pair = Pair::new(None);
+    assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + STALLED_HALF_OPEN));
+    pair.ours.bring(NOW, bring(1));
+    pair.talk();
+    // Its acknowledgements are lost from here on.
+    pair.port = 999;
+    pair.ours.bring(NOW, bring(2));
+    pair.talk();
+    assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + STALLED));
+    let [high, low] = pair.ours.next_to_send.to_be_bytes();
+    let zlb = [0xc8, 2, 0, 12, 0, 7, 0, 0, 0, 2, high, low];
+    pair.ours.handle_input_from(NOW, lns_at(1701), &zlb);
+    assert_eq!(pair.ours.stalls_at(), None);
+    assert_eq!(pair.removed, []);
 }
 
 fn is_connected(event: &Event) -> bool {
