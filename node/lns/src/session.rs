@@ -33,6 +33,9 @@ use super::{Now, ending, rows};
 use crate::profile::Profile;
 
 mod line;
+mod progress;
+
+pub use progress::{Phase, Progress};
 
 /// Data sequence numbers are reserved in blocks of this many, so that a successor can start after the block's end.
 pub const SEQUENCE_BLOCK: u64 = 4096;

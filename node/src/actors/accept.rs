@@ -383,7 +383,7 @@ fn reject(shard: &Rc<ShardContext>, from: SocketAddr, to: SocketAddr, rejection:
         }
         Rejection::Refused(refusal) => {
             metrics.count(Counter::LacRefused);
-            throttled!(of Some(from.ip()) => warn, %from, result = ?refusal.result, "SCCRQ refused");
+            throttled!(of Some(from.ip()) => warn, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused");
             answer(shard, from, to, &refusal);
         }
     }

@@ -26,11 +26,13 @@ use crate::lns::tunnel::{RefusedSession, SessionRequest};
 use crate::logging::Escaped;
 use crate::messages::{Answered, Refused, SessionOrder, TunnelOrder};
 use crate::metrics::Counter;
+use crate::support::words;
 use crate::table::online;
 use crate::throttled;
 use onward::Onwards;
 
 mod onward;
+mod progress;
 mod search;
 
 /// PPP control frames that may wait for one session; more are dropped and come again.
@@ -73,6 +75,8 @@ struct Question {
     serial: u32,
     /// As long as this is here, somebody waits for the answer.
     waits: Arc<()>,
+    /// Whether it has gone to the servers.
+    is_sent: bool,
 }
 
 /// See the module.
@@ -346,6 +350,7 @@ impl SessionActor {
                     number,
                     serial,
                     waits: Arc::new(()),
+                    is_sent: false,
                 });
                 self.wait_for_turn(ctx, number, request);
             }
@@ -353,7 +358,7 @@ impl SessionActor {
             Command::Request(request) => self.tell_tunnel(tunnel::Ask(self.id, request)),
             Command::Online => {
                 self.shard.shared.metrics.count(Counter::SessionsOpened);
-                self.trace(|| Said::Words("he is online".to_owned()));
+                self.trace(|| Said::Words("the session is online".to_owned()));
                 if let Some(core) = &self.core {
                     if let Some(site) = &core.row().site {
                         return sites::log_up(&self.shard.shared, self.tunnel, &site.name);
@@ -438,7 +443,7 @@ impl SessionActor {
             of self.shard.shared.lac(self.tunnel) => warn,
             user = %Escaped(&request.name),
             calling = %Escaped(&row.calling_number),
-            "this line dials without end: its subscriber is judged in {:.1} s; look at his router, and at what it was told before",
+            "this line dials without end: authentication is delayed by {:.1} s; check the router, and why its earlier calls failed",
             seconds
         );
         self.trace(|| {
@@ -483,7 +488,8 @@ impl SessionActor {
         let ids = (self.tunnel, self.id);
         let decision = judgement::begin(&self.shard.shared, ids, question, &row, request, || self.span());
         if decision.is_none() {
-            self.trace(|| Said::Words("RADIUS is asked about him".to_owned()));
+            self.trace(|| Said::Words("RADIUS is asked".to_owned()));
+            self.watch_radius(ctx, number, Duration::ZERO);
         }
         if let Some(decision) = decision {
             self.question = None;
@@ -497,6 +503,7 @@ impl SessionActor {
         let Some(Question { serial, .. }) = asked else {
             return;
         };
+        self.run(ctx, |core, _| core.set_radius_overdue(None));
         let ids = (self.tunnel, self.id);
         let decision = judgement::finish(&self.shard.shared, ids, answered, || self.span());
         match decision {
@@ -527,7 +534,8 @@ impl SessionActor {
             }
             _ => {}
         }
-        tracing::debug!(?cause, "PPP ended");
+        let reason = reason::of_link(cause);
+        tracing::debug!("PPP ended: {}", words::cause(reason.why(), &reason.detail));
     }
 
     fn tell_tunnel<M>(&self, message: M)
@@ -704,9 +712,12 @@ impl Handler<SessionOrder> for SessionActor {
             SessionOrder::Change(change) => self.run(ctx, |core, now| core.change(now, &change)),
             SessionOrder::Probe => self.run(ctx, |core, now| core.probe(now)),
             SessionOrder::Close(why) => self.run(ctx, |core, now| {
+                core.set_radius_overdue(None);
                 core.give_reason(reason::of(why, ""));
                 core.close(now, Cause::Administrative);
             }),
+            // The operator may have stopped waiting.
+            SessionOrder::Describe(answer) => _ = self.progress().map(|progress| answer.send(progress)),
             SessionOrder::InjectPanic => {
                 self.run(ctx, |core, _| panic!("injected into session {}", core.id()))
             }

@@ -11,7 +11,9 @@ use super::context::Shared;
 use crate::io::clock;
 use crate::io::tap::Tapped;
 use crate::lns::session::{Denial, Grant, Session};
-use crate::support::{Call, Line, Subject, data_message, frame_in_words, frame_without_secrets, words};
+use crate::support::{
+    Call, Line, LineIds, Subject, data_message, frame_in_words, frame_without_secrets, words,
+};
 use crate::table::forwarding::address;
 
 /// Lines of one session that are kept until it is known whose it is.
@@ -24,7 +26,7 @@ const EARLY_US: u64 = 120_000_000;
 pub enum Said<'a> {
     /// By the subscriber.
     Came(&'a [u8]),
-    /// To him.
+    /// To the subscriber.
     Sent(&'a [u8]),
     /// Something happened.
     Words(String),
@@ -42,7 +44,7 @@ impl Said<'_> {
     /// Somebody was judged.
     pub fn decided(decision: &Result<Grant, Denial>) -> Self {
         Self::Words(match decision {
-            Ok(grant) => format!("he may come in: {}", granted(grant)),
+            Ok(grant) => format!("login accepted: {}", granted(grant)),
             Err(Denial { reason, .. }) => words::cause(reason.why(), &reason.detail),
         })
     }
@@ -215,7 +217,14 @@ fn of_tunnel(shared: &Shared, tunnel: TunnelId, subject: &Subject) -> Line {
 }
 
 fn subscriber(shared: &Shared, tunnel: TunnelId, row: &SessionRow) -> Subject {
+    let line = LineIds::of(row);
     Subject {
+        circuit_id: line.circuit_id.to_vec(),
+        remote_id: line.remote_id.to_vec(),
+        site: row
+            .site
+            .as_ref()
+            .map_or_else(String::new, |site| site.name.clone()),
         user: row.user().unwrap_or_default().to_vec(),
         calling_number: row.calling_number.clone(),
         address: address(row).map(IpAddr::V4),

@@ -29,6 +29,7 @@ use crate::logging::Escaped;
 use crate::members::handover::Word;
 use crate::messages::{Image, Onwards, SessionOrder, ShardInput, TunnelOrder, session_row};
 use crate::metrics::{Counter, Limit};
+use crate::support::words;
 use crate::table::ReplyTo;
 use crate::throttled;
 
@@ -336,7 +337,7 @@ impl TunnelActor {
             }
             CloseReason::Local(_) | CloseReason::Peer(_) | CloseReason::TieLost => {}
         }
-        throttled!(of self.shard.shared.lac(self.id) => info, profile = self.profile, ?reason, "tunnel closed");
+        throttled!(of self.shard.shared.lac(self.id) => info, profile = self.profile, reason = words::tunnel_end(reason), "tunnel closed");
     }
 
     fn trace(&self, came: bool, datagram: &[u8]) {
@@ -369,7 +370,7 @@ impl TunnelActor {
             if let Some(limit) = limit {
                 metrics.hit(limit);
             }
-            throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, ?why, "call refused");
+            throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, why = why.text(), "call refused");
             self.turned_away(reason::of(Why::CallRefused, why.text()));
         }
         metrics.count(match occurrence {
@@ -652,7 +653,8 @@ impl Handler<TunnelOrder> for TunnelActor {
     type Result = ();
     fn handle(&mut self, order: TunnelOrder, ctx: &mut Self::Context) {
         // A session is born with its tunnel in any case.
-        let waits = self.core.is_none() && !matches!(order, TunnelOrder::BearSession(_));
+        let waits =
+            self.core.is_none() && !matches!(order, TunnelOrder::BearSession(_) | TunnelOrder::Describe(_));
         if waits && self.waiting.len() < ORDERS_WAITING_MAX {
             self.waiting.push(order);
         } else {
@@ -702,6 +704,10 @@ impl TunnelActor {
             }
             TunnelOrder::ClearBrought(session, reason) => self.clear_brought(ctx, session, reason.as_deref()),
             TunnelOrder::Cross(sccrq) => self.run(ctx, |core, now| core.cross(now, &sccrq)),
+            // The operator may have stopped waiting.
+            TunnelOrder::Describe(answer) => {
+                _ = self.core.as_ref().map(|core| answer.send(core.unacknowledged()))
+            }
             TunnelOrder::InjectPanic => self.run(ctx, |core, _| panic!("injected into tunnel {}", core.id())),
         }
     }

@@ -26,4 +26,4 @@ pub use types::{
     ReloadReport, Reply, Request, SessionInfo, ShardStatus, StateCount, StatusReport, TableStatus, Target,
     TunStatus, TunnelInfo, VERSION,
 };
-pub use why::{PastCall, TraceLine, WhyReport};
+pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, WhyReport};

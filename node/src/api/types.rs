@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use super::attribute::AttributeCount;
 use super::cluster::{ClusterOrder, ClusterStatus};
 use super::site::SiteInfo;
-use super::why::{TraceLine, WhyReport};
+use super::why::{Diagnosis, TraceLine, WhyReport};
 use crate::metrics::{CounterRow, LimitRow};
 
 /// Version of everything in this file.
@@ -543,6 +543,21 @@ pub struct SessionInfo {
     pub lac_address: String,
     /// The node that owns the session.
     pub owner: NodeId,
+    /// Agent Circuit ID (RFC 5515).
+    pub circuit_id: String,
+    /// Agent Remote ID.
+    pub remote_id: String,
+    /// Actual data rate of the access line to the subscriber (RFC 5515); 0: not sent.
+    pub line_down_bits_per_second: u64,
+    /// The same from the subscriber.
+    pub line_up_bits_per_second: u64,
+    /// The DNS servers that the subscriber was offered.
+    pub dns_servers: Vec<String>,
+    /// The `[[site]]` that the session was dialled for; empty for a subscriber.
+    pub site: String,
+    /// Present in the answers to `why` and `session`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub diagnosis: Option<Diagnosis>,
 }
 
 /// `holdfast reload`, or SIGHUP.

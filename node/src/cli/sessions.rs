@@ -1,4 +1,4 @@
-//! `holdfast sessions` and `session`: who is there, found and sorted as one needs them; and `disconnect --user`.
+//! `holdfast sessions`: lists, searches and sorts sessions; and `disconnect --user`.
 
 use std::cmp::Reverse;
 
@@ -11,13 +11,17 @@ use super::table::Table;
 use super::{CliError, NodeArgs, connect, human, query};
 use crate::api::{ClientError, ErrorCode, Reply, Request, SessionInfo, Target};
 
+mod details;
+
+pub use details::{bit_rate, id, show};
+
 /// Which sessions, and how many.
 #[derive(Debug, Args)]
 pub struct Which {
     /// Only those of this user
     #[arg(long, value_name = "NAME", conflicts_with = "find")]
     user: Option<String>,
-    /// Only those that fit: part of a name, a calling number, an address, a network, or a LAC
+    /// Only those that match: a user name or part of one, a calling number, a circuit ID, a remote ID, an address, a network, or a LAC
     #[arg(long, value_name = "WHO")]
     find: Option<String>,
     /// The most of this first
@@ -86,82 +90,6 @@ fn sorted(node: &NodeArgs, request: Request, order: Order, top: usize, json: boo
         .try_for_each(|info| table.row(row(info), &mut output))?;
     table.finish(&mut output)?;
     output.finish()
-}
-
-/// Of a session that is to be shown.
-pub fn id(text: &str) -> Result<Target, String> {
-    let id = text.parse().ok().filter(|id| matches!(id, Target::Session(..)));
-    id.ok_or_else(|| {
-        format!(
-            "\"{text}\" is no session, such as 4711/23; find it with: holdfast sessions --find \"{text}\""
-        )
-    })
-}
-
-/// Shows one whole.
-pub fn show(node: &NodeArgs, id: Target, json: bool) -> Result<(), CliError> {
-    let mut found = None;
-    let request = Request::Find { who: id.to_string() };
-    connect::connect(node)?.request::<CliError>(request, |reply| {
-        found = session(reply);
-        Ok(())
-    })?;
-    let missing = || CliError::Failure(format!("there is no session {id}; see \"holdfast sessions\""));
-    let info = found.ok_or_else(missing)?;
-    if json {
-        return output::print_json(&info);
-    }
-    let mut output = Output::new();
-    for (what, is) in lines(&info) {
-        if !is.is_empty() {
-            output.line(format_args!("{what:<14}{}", is.replace(char::is_control, "?")))?;
-        }
-    }
-    output.finish()
-}
-
-fn lines(info: &SessionInfo) -> [(&'static str, String); 19] {
-    let optional = |value: &Option<String>| value.clone().unwrap_or_default();
-    let both = |down: String, up: String| format!("{down} down, {up} up");
-    let limits = [info.rate_down_bits_per_second, info.rate_up_bits_per_second].map(human::rate);
-    let [limit_down, limit_up] = limits;
-    let now = info.tx_rate_bits_per_second.zip(info.rx_rate_bits_per_second);
-    let rules = info.filters.iter().chain(&info.filter_rules).cloned();
-    [
-        ("session", format!("{}/{}", info.tunnel_id, info.session_id)),
-        ("user", info.user.clone()),
-        ("state", info.state.clone()),
-        (
-            "online for",
-            info.connected_seconds.map_or_else(String::new, human::duration),
-        ),
-        ("passed on to", info.onward.clone()),
-        ("address", optional(&info.address)),
-        ("link prefix", optional(&info.link_prefix)),
-        ("delegated", optional(&info.delegated_prefix)),
-        (
-            "moves now",
-            now.map_or_else(String::new, |(down, up)| {
-                both(human::speed(down), human::speed(up))
-            }),
-        ),
-        (
-            "has moved",
-            both(human::octets(info.tx_octets), human::octets(info.rx_octets)),
-        ),
-        ("dropped", human::count(info.drops, "packet")),
-        ("policy", info.policy.clone()),
-        ("rate limits", both(limit_down, limit_up)),
-        ("filters", rules.collect::<Vec<_>>().join(", ")),
-        ("largest packet", format!(" {} octets to him", info.mru)),
-        ("calling", info.calling_number.clone()),
-        ("called", info.called_number.clone()),
-        ("LAC", format!("{} at {}", info.lac, info.lac_address)),
-        (
-            "owner",
-            format!("node {}; accounting id {}", info.owner, info.acct_session_id),
-        ),
-    ]
 }
 
 /// Ends all sessions of a user.

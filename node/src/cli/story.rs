@@ -1,20 +1,26 @@
-//! What support reads out first: how somebody is, since when, and where the fault lies. Pure.
+//! What support staff read first: the subscriber's state, since when, and where the fault lies. Pure.
 
 use time::{OffsetDateTime, UtcOffset};
 
+use self::drops::{CARRIER, PROVIDER};
+use self::findings::Finding;
 use super::human;
-use crate::api::{PastCall, SessionInfo, WhyReport};
-use crate::logging::Escaped;
+use crate::api::{PastCall, SessionInfo, SiteInfo, Subscriber, WhyReport};
 
-/// Who came and went so often within a day is told so.
-const DROPS_WORTH_A_WORD: usize = 3;
+pub mod drops;
+pub mod findings;
+
+/// This many disconnects within a day are a fault.
+const DISCONNECTS_MIN: usize = 3;
 const DAY_S: u64 = 24 * 3600;
-/// So many lines that were lost together are no matter of one line.
-const FAILURE_LINES: u64 = 5;
-/// For so long afterwards a failure explains why somebody is offline: others are back by then.
-const FAILURE_S: u64 = 1800;
-/// A router that has not dialled anew by then will hardly do so by itself.
+/// This many lines lost together are an outage, not the fault of one line.
+const OUTAGE_LINES: u64 = 5;
+/// For this long an outage explains why a subscriber is offline; afterwards the others are back.
+const OUTAGE_S: u64 = 1800;
+/// A router that has not redialled by then is unlikely to.
 const REDIAL_S: u64 = 180;
+/// A call that has been negotiating for this long is stuck.
+const STUCK_S: u64 = 5;
 
 /// The times of day where the reader is.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +50,7 @@ impl Clock {
     }
 }
 
-/// The first lines.
+/// The first lines of `why`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Story {
     pub headline: String,
@@ -52,84 +58,118 @@ pub struct Story {
     pub fault: String,
     /// What to do; empty: nothing.
     pub remedy: String,
-    /// What else is worth a look.
+    /// The findings behind it, and what else is worth knowing.
     pub notes: Vec<String>,
 }
 
-/// Of what a node has answered about `who`.
+impl Story {
+    /// The first finding that is a fault says where to look; without one, `otherwise` does.
+    fn new(headline: String, findings: Vec<Finding>, otherwise: &str) -> Self {
+        let first = findings.iter().find(|finding| !finding.fault.is_empty());
+        let (fault, remedy) = first.map_or((otherwise, ""), |first| (&first.fault, &first.remedy));
+        let note = |finding: &Finding| match finding.remedy.as_str() {
+            own if own.is_empty() || own == remedy => finding.text.clone(),
+            own => format!("{} {own}", finding.text),
+        };
+        let notes = findings
+            .iter()
+            .filter(|finding| !finding.text.is_empty())
+            .map(note);
+        Self {
+            headline,
+            fault: fault.to_owned(),
+            remedy: remedy.to_owned(),
+            notes: notes.collect(),
+        }
+    }
+}
+
+/// Tells what a node has answered about the search text `who`.
 pub fn tell(who: &str, report: &WhyReport, clock: Clock) -> Story {
-    let newest = report.past.first();
-    let his: Vec<&PastCall> = match (newest, report.sessions.first()) {
-        (_, Some(session)) => calls_of(report, |call| is_same(session, call)),
-        (Some(newest), None) => calls_of(report, |call| {
-            (&call.user, is_anonymous(call).then_some(&call.calling_number))
-                == (
-                    &newest.user,
-                    is_anonymous(newest).then_some(&newest.calling_number),
-                )
-        }),
-        (None, None) => Vec::new(),
-    };
-    let open: Vec<&SessionInfo> = report
-        .sessions
-        .iter()
-        .filter(|session| matches!(session.state.as_str(), "open" | "forwarded"))
-        .collect();
-    let mut story = match (open.as_slice(), report.sessions.first(), newest) {
-        ([one], _, _) if report.sessions_total == 1 => online(one, &his, report, clock),
-        ([_, ..], _, _) => several(who, report),
-        ([], Some(dialling), _) => is_dialling(dialling, his.first().copied(), clock),
-        ([], None, Some(newest)) => gone(newest, &his, report, clock),
-        ([], None, None) => unknown(who, report, clock),
-    };
-    let mut names: Vec<&str> = report
-        .past
-        .iter()
-        .map(|call| call.user.as_str())
-        .filter(|user| !user.is_empty())
-        .collect();
-    names.sort_unstable();
-    names.dedup();
-    if report.sessions.is_empty() && names.len() > 1 {
-        story.notes.push(format!(
-            "That is the newest call. {} users fit \"{who}\": ask for one of them.",
-            names.len()
-        ));
+    if report.subscribers_total > 1 {
+        return several(who, report, clock);
     }
+    let mut story = match (report.sessions.first(), &report.site, report.past.first()) {
+        (Some(session), _, _) if is_online(session) => return online(session, report, clock),
+        (_, Some(site), _) => return site_down(site, report),
+        (Some(session), None, _) => connecting(session, report, clock),
+        (None, None, Some(newest)) => offline(newest, report, clock),
+        (None, None, None) => unknown(who, report, clock),
+    };
     if let Some(other) = report.elsewhere.first() {
-        story.notes.push(format!(
-            "But {} is online now, from the line {}.",
-            quoted(&other.user),
-            other.calling_number
-        ));
-    }
-    if open.is_empty() {
+        let (user, ids) = (quoted(&other.user), ids(other));
         story
             .notes
-            .extend(report.turned_away.iter().map(|lac| turned_away(lac, clock)));
+            .push(format!("{user} is online now in another session, {ids}."));
     }
+    story.notes.extend(hindrances(report).map(|finding| finding.text));
+    story
+        .notes
+        .extend(report.turned_away.iter().map(|lac| turned_away(lac, clock)));
     story
 }
 
-fn calls_of(report: &WhyReport, is_his: impl Fn(&PastCall) -> bool) -> Vec<&PastCall> {
-    report.past.iter().filter(|call| is_his(call)).collect()
+pub fn is_online(session: &SessionInfo) -> bool {
+    matches!(session.state.as_str(), "open" | "forwarded")
 }
 
-fn is_anonymous(call: &PastCall) -> bool {
-    call.user.is_empty()
-}
-
-/// Whether a call was of the subscriber who has this session. Sessions have odd octets of names escaped.
-fn is_same(session: &SessionInfo, call: &PastCall) -> bool {
-    match session.user.is_empty() || is_anonymous(call) {
-        true => session.calling_number == call.calling_number && !call.calling_number.is_empty(),
-        false => Escaped(call.user.as_bytes())
-            .to_string()
-            .eq_ignore_ascii_case(&session.user),
+fn several(who: &str, report: &WhyReport, clock: Clock) -> Story {
+    let at_least = if report.subscribers_more { "At least " } else { "" };
+    let headline = format!(
+        "{at_least}{} subscribers match \"{who}\":",
+        report.subscribers_total
+    );
+    let listed = report
+        .subscribers
+        .iter()
+        .map(|subscriber| listed(subscriber, clock));
+    let more = report
+        .subscribers_total
+        .saturating_sub(report.subscribers.len() as u64);
+    let more = (more > 0).then(|| format!("  and {more} more"));
+    let mut findings: Vec<Finding> = listed.chain(more).map(Finding::caveat).collect();
+    findings.extend(hindrances(report));
+    findings.extend(
+        report
+            .past
+            .first()
+            .and_then(|newest| outage(newest, report, clock)),
+    );
+    for session in &report.sessions {
+        let of_tunnels = session
+            .diagnosis
+            .iter()
+            .flat_map(|known| findings::of_tunnels(session, known));
+        let new: Vec<Finding> = of_tunnels.filter(|finding| !findings.contains(finding)).collect();
+        findings.extend(new);
     }
+    Story::new(headline, findings, "not known yet; ask again with one full name")
 }
 
-fn online(session: &SessionInfo, his: &[&PastCall], report: &WhyReport, clock: Clock) -> Story {
+fn listed(subscriber: &Subscriber, clock: Clock) -> String {
+    let Subscriber {
+        user,
+        site,
+        calling_number,
+        circuit_id,
+        remote_id,
+        ..
+    } = subscriber;
+    let line = [calling_number, circuit_id, remote_id];
+    let state = match subscriber.over_unix_s {
+        Some(over) => format!(
+            "offline, last call ended at {}: {}",
+            clock.at(over),
+            subscriber.cause
+        ),
+        None => subscriber.state.clone(),
+    };
+    let from = line.into_iter().find(|id| !id.is_empty() && !user.is_empty());
+    let from = from.map_or_else(String::new, |line| format!(" (line {line})"));
+    format!("  {}{from} is {state}", name(site, user, line))
+}
+
+fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
     let since = report
         .now_unix_s
         .saturating_sub(session.connected_seconds.unwrap_or_default());
@@ -138,176 +178,274 @@ fn online(session: &SessionInfo, his: &[&PastCall], report: &WhyReport, clock: C
         .flatten()
         .next();
     let address = address.map_or_else(String::new, |address| format!(" with {address}"));
-    let headline = format!(
-        "{} is online since {}{address}.",
-        name(&session.user, &session.calling_number),
-        clock.since(since)
-    );
-    let mut notes = Vec::new();
-    if !session.onward.is_empty() {
-        notes.push(format!(
-            "Another LNS serves him: {}. Ask there about his address and his account.",
-            session.onward
-        ));
-    }
-    if !session.filters.is_empty() || !session.filter_rules.is_empty() {
-        let policy = match session.policy.is_empty() {
-            true => String::new(),
-            false => format!(" by the policy {}", session.policy),
-        };
-        notes.push(format!(
-            "He is held{policy} to the filters {}: what they deny does not pass. If he should have it all, look at his account.",
-            session.filters.join(", ")
-        ));
-    }
-    match (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) {
-        (Some(1..), Some(0)) => notes.push(
-            "Packets go to him and none comes back just now: if that stays, his line or the carrier's LAC is dead, which is noticed within two minutes."
-                .to_owned(),
+    let headline = match report.sessions_total {
+        0 | 1 => format!(
+            "{} is online since {}{address}.",
+            session_name(session),
+            clock.since(since)
         ),
-        (Some(0), Some(0)) => notes.push("Nothing moves just now, either way.".to_owned()),
-        _ => {}
-    }
-    let lately = his
-        .iter()
-        .copied()
-        .filter(|call| call.online_seconds.is_some() && call.over_unix_s + DAY_S >= report.now_unix_s);
-    let drops: Vec<&PastCall> = lately.filter(|call| call.side != "nowhere").collect();
-    let worst = drops
-        .iter()
-        .max_by_key(|one| drops.iter().filter(|other| other.why == one.why).count());
-    let (fault, remedy) = match (report.hindrances.first(), worst) {
-        (Some(hindrance), _) => {
-            notes.push(format!("But {hindrance}."));
-            (
-                "our own network".to_owned(),
-                "See \"holdfast status\".".to_owned(),
-            )
-        }
-        (None, Some(worst)) if drops.len() >= DROPS_WORTH_A_WORD => {
-            notes.push(format!(
-                "He dropped {} times within a day, most often because {}.",
-                drops.len(),
-                worst.cause
-            ));
-            (worst.side_text.clone(), worst.remedy.clone())
-        }
-        _ => ("nothing is wrong with his session".to_owned(), String::new()),
+        count => format!("{} is online and has {count} sessions.", session_name(session)),
     };
-    Story {
-        headline,
-        fault,
-        remedy,
-        notes,
-    }
-}
-
-fn several(who: &str, report: &WhyReport) -> Story {
-    Story {
-        headline: format!(
-            "{} fit \"{who}\" and are there now.",
-            human::count(report.sessions_total, "session")
-        ),
-        fault: "ask for one of them to hear more".to_owned(),
-        ..Story::default()
-    }
-}
-
-fn is_dialling(session: &SessionInfo, newest: Option<&PastCall>, clock: Clock) -> Story {
-    let who = name(&session.user, &session.calling_number);
-    let since = human::duration(session.age_seconds);
-    let last = newest.filter(|call| call.over_unix_s + 2 * REDIAL_S >= clock.now_unix_s);
-    match last {
-        Some(last) => Story {
-            headline: format!(
-                "{who} is dialling in for {since} and is not in yet. The last time, at {}: {}.",
-                clock.at(last.over_unix_s),
-                last.cause
-            ),
-            fault: last.side_text.clone(),
-            remedy: last.remedy.clone(),
-            notes: vec!["After several tries in vain his answer is held back for some seconds: let him wait before he changes anything again.".to_owned()],
-        },
-        None => Story {
-            headline: format!("{who} is dialling in for {since} and is not in yet."),
-            fault: "not known yet; ask again in half a minute".to_owned(),
-            ..Story::default()
-        },
-    }
-}
-
-fn gone(newest: &PastCall, his: &[&PastCall], report: &WhyReport, clock: Clock) -> Story {
-    let told = |headline| Story {
-        headline,
-        fault: newest.side_text.clone(),
-        remedy: newest.remedy.clone(),
-        notes: Vec::new(),
-    };
-    let who = name(&newest.user, &newest.calling_number);
-    let when = clock.since(newest.over_unix_s);
-    let is_of_lac = matches!(newest.side.as_str(), "carrier" | "line" | "provider");
-    let is_fresh = newest.over_unix_s + FAILURE_S > report.now_unix_s;
-    if is_fresh && report.together >= FAILURE_LINES && newest.online_seconds.is_some() && is_of_lac {
-        let lac = [&newest.lac, &newest.lac_address]
-            .into_iter()
-            .find(|lac| !lac.is_empty());
-        let lac = lac.map_or("one LAC", String::as_str);
-        return Story {
-            fault: if newest.side == "line" {
-                "the carrier".to_owned()
-            } else {
-                newest.side_text.clone()
-            },
-            ..told(format!(
-                "{} lines of LAC {lac} fell in the same minute, at {when}: {}.",
-                report.together, newest.cause
-            ))
-        };
-    }
-    if newest.online_seconds.is_none() {
-        // In a row.
-        let same = his
+    let mut findings: Vec<Finding> = hindrances(report).collect();
+    findings.extend(
+        report
+            .sessions
             .iter()
-            .take_while(|call| call.why == newest.why && call.online_seconds.is_none());
-        let again = match same.count() {
+            .flat_map(|session| of_session(session, report)),
+    );
+    findings.extend(disconnects(report));
+    let failed = report
+        .past
+        .first()
+        .filter(|call| call.online_seconds.is_none() && call.over_unix_s > since);
+    findings.extend(failed.map(|call| {
+        Finding::caveat(format!(
+            "Another call failed at {}: {}.",
+            clock.at(call.over_unix_s),
+            call.cause
+        ))
+    }));
+    let otherwise = match findings.is_empty() {
+        true => "nothing is wrong with the session",
+        false => "no current fault was found here, but see the notes",
+    };
+    let mut story = Story::new(headline, findings, otherwise);
+    let is_idle = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) == (Some(0), Some(0));
+    if is_idle && report.sessions_total <= 1 {
+        story.notes.push("There is no traffic at the moment.".to_owned());
+    }
+    story
+}
+
+/// The findings for one of a subscriber's sessions.
+fn of_session(session: &SessionInfo, report: &WhyReport) -> Vec<Finding> {
+    let mut findings = match is_online(session) {
+        true => findings::of(session),
+        false => vec![Finding::caveat(format!(
+            "The call is still negotiating; phase: {}.",
+            phase(session).0
+        ))],
+    };
+    for finding in findings.iter_mut().filter(|_| report.sessions_total > 1) {
+        finding.text = format!("Session {}: {}", ids(session), finding.text);
+    }
+    findings
+}
+
+fn hindrances(report: &WhyReport) -> impl Iterator<Item = Finding> {
+    let finding = |text| {
+        Finding::fault(
+            format!("The LNS has a problem: {text}."),
+            PROVIDER,
+            "See \"holdfast status\".",
+        )
+    };
+    report.hindrances.iter().map(finding)
+}
+
+/// A line that disconnects again and again.
+fn disconnects(report: &WhyReport) -> Option<Finding> {
+    let is_recent =
+        |call: &&PastCall| call.online_seconds.is_some() && call.over_unix_s + DAY_S >= report.now_unix_s;
+    let lost: Vec<&PastCall> = report
+        .past
+        .iter()
+        .filter(is_recent)
+        .filter(|call| call.side != "nowhere")
+        .collect();
+    let worst = lost
+        .iter()
+        .max_by_key(|one| lost.iter().filter(|other| other.why == one.why).count())?;
+    let at_least = if report.past_more > 0 { "at least " } else { "" };
+    let text = format!(
+        "The session dropped {at_least}{} times within a day, most often because {}.",
+        lost.len(),
+        worst.cause
+    );
+    (lost.len() >= DISCONNECTS_MIN).then(|| Finding::fault(text, &worst.side_text, &worst.remedy))
+}
+
+fn phase(session: &SessionInfo) -> (&'static str, &'static str) {
+    findings::phase(
+        session
+            .diagnosis
+            .as_ref()
+            .map_or("", |diagnosis| &diagnosis.phase),
+    )
+}
+
+fn connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
+    let (phase, if_stuck) = phase(session);
+    let headline = format!(
+        "{} is not online yet: the call has been negotiating for {}; phase: {phase}.",
+        session_name(session),
+        human::duration(session.age_seconds)
+    );
+    let diagnosis = session.diagnosis.clone().unwrap_or_default();
+    let problem = diagnosis.problem.iter();
+    let problem =
+        problem.map(|it| Finding::fault(format!("So far: {}.", it.cause), &it.side_text, &it.remedy));
+    let mut findings: Vec<Finding> = problem.chain(findings::of_tunnels(session, &diagnosis)).collect();
+    let last = report
+        .past
+        .first()
+        .filter(|call| call.over_unix_s + 2 * REDIAL_S >= clock.now_unix_s);
+    findings.extend(last.map(|last| {
+        let text = format!(
+            "The previous call ended at {}: {}.",
+            clock.at(last.over_unix_s),
+            last.cause
+        );
+        // How an earlier session ended says nothing about this attempt.
+        match last.online_seconds {
+            Some(_) => Finding::caveat(text),
+            None => Finding::fault(text, &last.side_text, &last.remedy),
+        }
+    }));
+    findings.extend(findings::missing_nodes(&diagnosis));
+    let is_stuck = session.age_seconds >= STUCK_S && !if_stuck.is_empty();
+    Story::new(
+        headline,
+        findings,
+        if is_stuck {
+            if_stuck
+        } else {
+            "not known yet; ask again in a few seconds"
+        },
+    )
+}
+
+fn site_down(site: &SiteInfo, report: &WhyReport) -> Story {
+    let name = quoted(&site.name);
+    let headline = match site.state.as_str() {
+        "called" => {
+            let headline = format!("Site {name} is connected by a call from its side, so it is not dialled.");
+            return Story::new(
+                headline,
+                Vec::new(),
+                "not known here; ask about the user name that the site dials in with",
+            );
+        }
+        "down" => format!("Site {name} is down."),
+        _ => format!("Site {name} is not up yet: {} is being dialled.", site.endpoint),
+    };
+    let mut findings: Vec<Finding> = hindrances(report).collect();
+    let connecting = report
+        .sessions
+        .first()
+        .map(|session| format!("Phase: {}.", phase(session).0));
+    findings.extend(connecting.map(Finding::caveat));
+    if !site.last_end.is_empty() {
+        let text = format!("The last failure: {}.", site.last_end);
+        findings.push(
+            match report.past.first().filter(|call| call.cause == site.last_end) {
+                Some(call) => Finding::fault(text, &call.side_text, &call.remedy),
+                None => Finding::caveat(text),
+            },
+        );
+    }
+    Story::new(headline, findings, "the other site, or its [[site]] section")
+}
+
+/// Whether the call ended together with many others of its LAC.
+fn outage(newest: &PastCall, report: &WhyReport, clock: Clock) -> Option<Finding> {
+    let is_of_lac = matches!(newest.side.as_str(), "carrier" | "line" | "provider");
+    let is_recent = newest.over_unix_s + OUTAGE_S > report.now_unix_s;
+    if !is_of_lac || !is_recent || report.together < OUTAGE_LINES || newest.online_seconds.is_none() {
+        return None;
+    }
+    let lac = if newest.lac.is_empty() {
+        &newest.lac_address
+    } else {
+        &newest.lac
+    };
+    let (count, when) = (report.together, clock.since(newest.over_unix_s));
+    let text = format!(
+        "{count} lines of LAC {lac} went down in the same minute, at {when}: {}.",
+        newest.cause
+    );
+    Some(match newest.side.as_str() {
+        "line" => Finding::fault(text, CARRIER, "Ask the carrier."),
+        _ => Finding::fault(text, &newest.side_text, &newest.remedy),
+    })
+}
+
+fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
+    let (who, when, cause) = (call_name(newest), clock.since(newest.over_unix_s), &newest.cause);
+    let mut findings = unnamed_calls(report, clock);
+    let is_quiet = findings.is_empty() && newest.over_unix_s + REDIAL_S <= report.now_unix_s;
+    let is_recent = newest.over_unix_s + OUTAGE_S > report.now_unix_s;
+    let is_explained = is_recent && matches!(newest.side.as_str(), "provider" | "carrier");
+    let headline = if let Some(outage) = outage(newest, report, clock) {
+        findings.push(Finding::fault(String::new(), &outage.fault, &outage.remedy));
+        outage.text
+    } else if newest.online_seconds.is_none() {
+        let is_same = |call: &&PastCall| call.why == newest.why && call.online_seconds.is_none();
+        let again = match report.past.iter().take_while(is_same).count() {
             0 | 1 => String::new(),
             times => format!(", for the {} time in a row", ordinal(times)),
         };
-        return told(format!(
-            "{who} did not get in at {when}{again}: {}.",
-            newest.cause
-        ));
-    }
-    if newest.over_unix_s + REDIAL_S > report.now_unix_s {
-        return told(format!("{who} is offline since {when}: {}.", newest.cause));
-    }
-    let story = told(format!("No call from {who} since {when}, when {}.", newest.cause));
-    match newest.side.as_str() {
-        "provider" | "carrier" if is_fresh => story,
-        _ => Story {
-            fault: "router, line or carrier".to_owned(),
-            remedy: "Restart the router. If no call comes then, report the line to the carrier.".to_owned(),
-            ..story
-        },
-    }
+        format!("{who} did not get in at {when}{again}: {cause}.")
+    } else if is_quiet {
+        let remedy = "Restart the router. If no call arrives then, report the line to the carrier.";
+        let is_subscriber = newest.site.is_empty() && report.elsewhere.is_empty();
+        findings.extend(
+            (is_subscriber && !is_explained)
+                .then(|| Finding::fault(String::new(), "router, line or carrier", remedy)),
+        );
+        format!("No call from {who} since {when}, when the last one ended: {cause}.")
+    } else {
+        format!("{who} is offline since {when}: {cause}.")
+    };
+    // The end was intended, but the subscriber is not back yet.
+    let fault = if newest.side == "nowhere" {
+        ""
+    } else {
+        &newest.side_text
+    };
+    findings.push(Finding::fault(String::new(), fault, &newest.remedy));
+    Story::new(
+        headline,
+        findings,
+        "not known yet; the router should redial within a few minutes",
+    )
+}
+
+/// Newer calls from the subscriber's line, which a search by user name does not find.
+fn unnamed_calls(report: &WhyReport, clock: Clock) -> Vec<Finding> {
+    let current = report.unnamed_session.iter().map(|session| {
+        Finding::caveat(format!(
+            "A call from the same line is negotiating now; phase: {}.",
+            phase(session).0
+        ))
+    });
+    let past = report.unnamed_call.iter().map(|call| {
+        let when = clock.since(call.over_unix_s);
+        let text = format!(
+            "A later call from the same line ended at {when} without a user name: {}.",
+            call.cause
+        );
+        Finding::fault(text, &call.side_text, &call.remedy)
+    });
+    current.chain(past).collect()
 }
 
 fn unknown(who: &str, report: &WhyReport, clock: Clock) -> Story {
     let since = report.since_unix_s.map_or_else(
-        || "there are no records yet".to_owned(),
+        || "this node has no records".to_owned(),
         |since| format!("records begin at {}", clock.at(since)),
     );
     Story {
         headline: format!("Nothing is known of \"{who}\" ({since})."),
         fault: "the spelling first".to_owned(),
-        remedy: "Try part of the name, his calling number or his address. If it is right, no call has come from him: router, line or carrier.".to_owned(),
+        remedy: "Try part of the name, the calling number, the circuit ID or the address. If nothing matches, this node has no record of a call (ask another one if it is new): check router, line and carrier.".to_owned(),
         notes: Vec::new(),
     }
 }
 
 fn turned_away(lac: &PastCall, clock: Clock) -> String {
     format!(
-        "LAC {} ({}) was turned away at {}: {}. {} Until then its lines cannot come in.",
+        "LAC {} ({}) was turned away at {}: {}. {} Until then its subscribers cannot connect.",
         lac.lac,
         lac.lac_address,
         clock.at(lac.over_unix_s),
@@ -316,11 +454,35 @@ fn turned_away(lac: &PastCall, clock: Clock) -> String {
     )
 }
 
-fn name(user: &str, calling_number: &str) -> String {
-    match (user, calling_number) {
-        ("", "") => "a line without a name or number".to_owned(),
-        ("", number) => format!("the line {number}"),
-        (user, _) => quoted(user),
+fn ids(session: &SessionInfo) -> String {
+    format!("{}/{}", session.tunnel_id, session.session_id)
+}
+
+fn session_name(session: &SessionInfo) -> String {
+    name(
+        &session.site,
+        &session.user,
+        [&session.calling_number, &session.circuit_id, &session.remote_id],
+    )
+}
+
+fn call_name(call: &PastCall) -> String {
+    match call.why.as_str() {
+        "lac_unknown" | "lac_secret" => format!("LAC {} ({})", call.lac, call.lac_address),
+        _ => name(
+            &call.site,
+            &call.user,
+            [&call.calling_number, &call.circuit_id, &call.remote_id],
+        ),
+    }
+}
+
+fn name(site: &str, user: &str, line: [&String; 3]) -> String {
+    match (site, user, line.into_iter().find(|id| !id.is_empty())) {
+        ("", "", None) => "An unidentified line".to_owned(),
+        ("", "", Some(line)) => format!("Line {}", quoted(line)),
+        ("", user, _) => quoted(user),
+        (site, _, _) => format!("Site {}", quoted(site)),
     }
 }
 
@@ -344,145 +506,4 @@ fn ordinal(number: usize) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: u64 = 1_800_000_000;
-
-    fn call(minutes_ago: u64, side: &str, cause: &str) -> PastCall {
-        PastCall {
-            over_unix_s: NOW - minutes_ago * 60,
-            online_seconds: Some(600),
-            user: "ada".to_owned(),
-            calling_number: "030123".to_owned(),
-            lac: "bng-7".to_owned(),
-            why: cause.to_owned(),
-            cause: cause.to_owned(),
-            side: side.to_owned(),
-            side_text: format!("side {side}"),
-            remedy: "Do it.".to_owned(),
-            ..PastCall::default()
-        }
-    }
-
-    fn told(change: impl FnOnce(&mut WhyReport)) -> Story {
-        let mut report = WhyReport {
-            now_unix_s: NOW,
-            together: 1,
-            ..WhyReport::default()
-        };
-        change(&mut report);
-        report.sessions_total = report.sessions.len() as u64;
-        let clock = Clock {
-            now_unix_s: NOW,
-            offset: UtcOffset::UTC,
-        };
-        tell("ada", &report, clock)
-    }
-
-    fn open() -> SessionInfo {
-        SessionInfo {
-            user: "ada".to_owned(),
-            state: "open".to_owned(),
-            address: Some("100.64.0.9".to_owned()),
-            connected_seconds: Some(3_600),
-            ..SessionInfo::default()
-        }
-    }
-
-    #[test]
-    fn a_router_that_is_off_is_told_by_its_silence() {
-        let story = told(|report| report.past = vec![call(60, "router", "his router hung up")]);
-        assert_eq!(
-            story.headline,
-            "No call from ada since 07:00 (1h 00m ago), when his router hung up."
-        );
-        assert_eq!(story.fault, "router, line or carrier");
-        let story = told(|report| report.past = vec![call(1, "router", "his router hung up")]);
-        assert!(
-            story.headline.starts_with("ada is offline since 07:59"),
-            "{story:?}"
-        );
-    }
-
-    #[test]
-    fn what_a_whole_lac_suffers_is_no_matter_of_one_line() {
-        let story = told(|report| {
-            report.past = vec![call(5, "carrier", "the carrier's LAC stopped answering")];
-            report.together = 212;
-        });
-        assert!(
-            story
-                .headline
-                .starts_with("212 lines of LAC bng-7 fell in the same minute"),
-            "{story:?}"
-        );
-    }
-
-    #[test]
-    fn who_is_online_hears_what_may_still_be_wrong() {
-        let story = told(|report| report.sessions = vec![open()]);
-        assert_eq!(
-            story.headline,
-            "ada is online since 07:00 (1h 00m ago) with 100.64.0.9."
-        );
-        assert!(story.remedy.is_empty() && story.notes.is_empty());
-        let story = told(|report| {
-            report.sessions = vec![SessionInfo {
-                tx_rate_bits_per_second: Some(9_000),
-                rx_rate_bits_per_second: Some(0),
-                ..open()
-            }];
-        });
-        assert!(story.notes[0].contains("none comes back"), "{story:?}");
-        let story = told(|report| {
-            report.sessions = vec![open()];
-            report.hindrances = vec!["this node has no way to the core".to_owned()];
-        });
-        assert!(
-            story.fault == "our own network" && story.notes[0].contains("no way to the core"),
-            "{story:?}"
-        );
-        let story = told(|report| {
-            report.sessions = vec![open()];
-            report.past = (1..=4)
-                .map(|hour| call(hour * 60, "line", "the line was lost"))
-                .collect();
-        });
-        assert!(
-            story.notes[0].contains("dropped 4 times within a day"),
-            "{story:?}"
-        );
-        assert_eq!(story.fault, "side line");
-    }
-
-    #[test]
-    fn who_keeps_dialling_in_vain_hears_why_it_was_in_vain_before() {
-        let story = told(|report| {
-            report.sessions = vec![SessionInfo {
-                state: "negotiating".to_owned(),
-                calling_number: "030123".to_owned(),
-                ..SessionInfo::default()
-            }];
-            report.past = vec![call(1, "account", "wrong password")];
-        });
-        assert!(
-            story.headline.contains("not in yet") && story.headline.contains("wrong password"),
-            "{story:?}"
-        );
-    }
-
-    #[test]
-    fn another_day_is_named() {
-        let clock = Clock {
-            now_unix_s: NOW,
-            offset: UtcOffset::from_hms(2, 0, 0).expect("an offset"),
-        };
-        assert_eq!(clock.at(NOW), "10:00");
-        assert_eq!(clock.at(NOW - 11 * 3_600), "2027-01-14 23:00");
-        assert_eq!(
-            [1, 2, 3, 11, 22].map(ordinal),
-            ["1st", "2nd", "3rd", "11th", "22nd"]
-        );
-    }
-}
+mod tests;

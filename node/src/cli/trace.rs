@@ -100,7 +100,9 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
         output.finish()
     })?;
     if lines == 0 && !json {
-        output::complain("nothing came: if he has dialled, it is the router, the line or the carrier");
+        output::complain(
+            "nothing arrived: if the subscriber has dialled, the fault is in the router, on the line or at the carrier",
+        );
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `holdfast why`: tells support what is wrong with somebody's line.
+//! `holdfast why`: tells support staff what is wrong with a subscriber's connection.
 
 use std::io::{self, IsTerminal};
 
@@ -8,11 +8,12 @@ use time::UtcOffset;
 
 use super::human::{dash, or_dash};
 use super::output::{self, Output};
-use super::story::{Clock, Story, tell};
+use super::story::{Clock, Story, is_online, tell};
 use super::table::Align::{Left, Right};
 use super::table::Table;
 use super::{CliError, NodeArgs, human, query};
 use crate::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
+use crate::names;
 
 /// Characters of a name and of a cause in the table.
 const NAME_MAX: usize = 32;
@@ -51,11 +52,10 @@ pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
         });
     }
     let mut output = Output::new();
-    output.line(&story.headline)?;
-    output.line(format!("Where to look: {}. {}", story.fault, story.remedy).trim_end())?;
-    for note in &story.notes {
-        output.line(note)?;
+    for line in std::iter::once(&story.headline).chain(&story.notes) {
+        output.line(names::printable(line))?;
     }
+    output.line(format!("Where to look: {}. {}", story.fault, story.remedy).trim_end())?;
     if report.sessions.len() + report.past.len() > 0 {
         output.line("")?;
         table(&report, clock, &mut output)?;
@@ -81,7 +81,7 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
     output::print_json(&json!({ "user": user, "sessions": report.sessions, "past": report.past }))
 }
 
-/// Has it deleted, once whoever sits at a terminal has said that he means it.
+/// Has it deleted, after asking for confirmation at a terminal.
 pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
     if !yes && io::stdin().is_terminal() {
         output::complain(format_args!(
@@ -106,11 +106,14 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
         return output::print_json(&json!({ "calls": calls, "sessions": sessions, "missing": missing }));
     }
     output::print(format_args!("{} forgotten", human::count(calls, "call")))?;
+    output::print("The name leaves the session table's files on every node within a minute.")?;
     if calls == 0 && sessions == 0 {
         output::print("It takes a user's whole name, as \"holdfast why\" shows it.")?;
     }
     if sessions > 0 {
-        output::print("He is online: that session is noted when it ends. Give the order again then.")?;
+        output::print(
+            "The user is online, and that session is recorded when it ends. Run the command again then.",
+        )?;
     }
     match missing.as_slice() {
         [] => Ok(()),
@@ -151,17 +154,19 @@ fn table(report: &WhyReport, clock: Clock, output: &mut Output) -> Result<(), Cl
 
 fn there(session: &SessionInfo) -> [String; 9] {
     let online = session.connected_seconds;
-    let what = match online {
-        Some(_) => format!("is online; session {}/{}", session.tunnel_id, session.session_id),
-        None => "is dialling in".to_owned(),
+    let state = if is_online(session) {
+        "is online"
+    } else {
+        "is negotiating"
     };
+    let what = format!("{state}; session {}/{}", session.tunnel_id, session.session_id);
     let address = session.address.as_ref().or(session.link_prefix.as_ref());
     [
         "now".to_owned(),
         online.map_or_else(dash, human::duration),
         what,
         short(&session.user, NAME_MAX),
-        or_dash(&session.calling_number),
+        short(&session.calling_number, NAME_MAX),
         short(&session.lac, NAME_MAX),
         address.map_or_else(dash, Clone::clone),
         human::octets(session.tx_octets),
@@ -186,7 +191,7 @@ fn past(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
         call.online_seconds.map_or_else(dash, human::duration),
         short(&cause, CAUSE_MAX),
         short(&call.user, NAME_MAX),
-        or_dash(&call.calling_number),
+        short(&call.calling_number, NAME_MAX),
         short(lac, NAME_MAX),
         address.map_or_else(dash, Clone::clone),
         human::octets(call.tx_octets),
@@ -196,8 +201,9 @@ fn past(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
 
 /// One long text would push all columns aside; `--json` has it whole.
 fn short(text: &str, most: usize) -> String {
+    let text = names::printable(text);
     match text.char_indices().nth(most) {
-        None => or_dash(text),
+        None => or_dash(&text),
         Some((end, _)) => format!("{}...", &text[..end]),
     }
 }

@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use holdfast_cluster::records::{Reason, SessionRow, Why};
-use ipnet::Ipv6Net;
+use ipnet::{IpNet, Ipv6Net};
 
 use crate::aaa::prefixes::of_row;
-use crate::support::words;
+use crate::support::{Identity, LineIds, words};
 use crate::table::forwarding::address;
 use crate::traffic::Totals;
 
@@ -51,7 +51,7 @@ pub struct Record {
     /// Name of the accounting session; empty where there was none.
     #[prost(string, tag = "15")]
     pub session: String,
-    /// Octets of the largest packet to the subscriber, as he has agreed.
+    /// Octets of the largest packet to the subscriber, as negotiated.
     #[prost(uint32, tag = "16")]
     pub mru: u32,
     #[prost(string, tag = "17")]
@@ -59,15 +59,31 @@ pub struct Record {
     /// It was a line of our own.
     #[prost(bool, tag = "18")]
     pub is_line: bool,
+    /// Agent Circuit ID (RFC 5515).
+    #[prost(bytes = "vec", tag = "19")]
+    pub circuit_id: Vec<u8>,
+    /// Agent Remote ID.
+    #[prost(bytes = "vec", tag = "20")]
+    pub remote_id: Vec<u8>,
+    /// The `[[site]]` that the call was dialled for.
+    #[prost(string, tag = "21")]
+    pub site: String,
 }
 
 impl Record {
     /// Of a session that has left the table.
     pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
-        let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened_ms > 0);
+        let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened_ms > 0 || ppp.is_open());
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
         let [link_prefix, delegated_prefix] = of_row(row).map(|net| net.map_or_else(Vec::new, octets_of_net));
+        let line = LineIds::of(row);
         Self {
+            circuit_id: line.circuit_id.to_vec(),
+            remote_id: line.remote_id.to_vec(),
+            site: row
+                .site
+                .as_ref()
+                .map_or_else(String::new, |site| site.name.clone()),
             lasted_ms: table_ms.saturating_sub(row.created_ms),
             online_ms: ppp.map_or(0, |ppp| (ppp.lasted(elapsed_ms).as_millis() as u64).max(1)),
             user: row.user().unwrap_or(unnamed).to_vec(),
@@ -116,6 +132,28 @@ impl Record {
     /// Why it is over, with what somebody said of it, safe to be shown.
     pub fn cause(&self) -> String {
         words::cause(self.why(), &self.detail)
+    }
+
+    /// Everything by which it can be found.
+    pub fn identity(&self) -> Identity<'_> {
+        let [lac, own] = [self.lac_address(), ip(&self.address)].map(|address| address.map(IpNet::from));
+        let [link, delegated] = self.prefixes().map(|prefix| prefix.map(IpNet::V6));
+        Identity {
+            user: &self.user,
+            site: &self.site,
+            line: self.line(),
+            lac: &self.lac,
+            networks: [lac, own, link, delegated],
+        }
+    }
+
+    /// The access line that it came from.
+    pub fn line(&self) -> LineIds<'_> {
+        LineIds {
+            calling_number: &self.calling_number,
+            circuit_id: &self.circuit_id,
+            remote_id: &self.remote_id,
+        }
     }
 
     /// Whether the subscriber was online.

@@ -1,32 +1,36 @@
-//! Finds somebody in the history.
+//! Searches the call history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use holdfast_cluster::records::Why;
-use ipnet::IpNet;
 
 use super::{Record, disk};
-use crate::support::Who;
+use crate::support::{Key, Match, Who, is_same_user};
 
-/// Calls that fit, the newest first.
+/// The calls that match best.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Matches {
+    /// How well they match; `None`: there are none.
+    pub quality: Option<Match>,
+    /// The newest ones, newest first.
     pub records: Vec<Record>,
     /// How many more there are.
     pub more: u64,
+    /// The newest call of each subscriber, for at most [`SUBSCRIBERS_MAX`] of them.
+    pub subscribers: BTreeMap<Key, Record>,
+    /// Whether there are more subscribers than that.
+    pub has_more_subscribers: bool,
+    /// A call from the line of the newest match that came after it and sent no user name.
+    pub later: Option<Record>,
 }
 
-/// What the history has.
+/// The result of a search.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Found {
-    /// Of whoever has that very name, number or address.
-    pub exactly: Matches,
-    /// Of those who have it in their name or number.
-    pub partly: Matches,
+    pub matches: Matches,
     /// Since when there are any, in milliseconds since 1970.
     pub since_ms: Option<u64>,
     /// LACs that were turned away lately, each once, the newest first.
@@ -34,10 +38,27 @@ pub struct Found {
 }
 
 impl Matches {
-    fn add(&mut self, record: &Record, limit: usize) {
+    /// Takes a record that is older than all before it. `unnamed` has the newest call without a user name of each line so far.
+    fn add(&mut self, quality: Match, record: &Record, limit: usize, unnamed: &BTreeMap<Key, Record>) {
+        if Some(quality) < self.quality {
+            return;
+        }
+        if Some(quality) > self.quality {
+            *self = Self {
+                quality: Some(quality),
+                later: unnamed.get(&record.line().key()).cloned(),
+                ..Self::default()
+            };
+        }
         match self.records.len() < limit {
             true => self.records.push(record.clone()),
             false => self.more += 1,
+        }
+        let key = record.identity().key();
+        if self.subscribers.len() < SUBSCRIBERS_MAX {
+            self.subscribers.entry(key).or_insert_with(|| record.clone());
+        } else {
+            self.has_more_subscribers |= !self.subscribers.contains_key(&key);
         }
     }
 }
@@ -59,51 +80,54 @@ const TOGETHER_MS: u64 = 60_000;
 const LATELY: Duration = Duration::from_secs(3_600);
 /// Of so many LACs it is told.
 const LACS_MAX: usize = 5;
+/// Subscribers, and lines with calls without a user name, that one search keeps apart.
+const SUBSCRIBERS_MAX: usize = 10_000;
 
 /// Looks through all files for at most `limit` records since `oldest`, by wall time.
 pub fn search(folder: &Path, who: &Who, limit: usize, oldest: Duration, now: Duration) -> io::Result<Found> {
     let mut found = Found::default();
-    let part = who.part();
+    let mut unnamed = BTreeMap::new();
     disk::newest_first(folder, |record| {
         let over = Duration::from_millis(record.over_ms);
+        // Older records may still be followed by newer ones, if the clock was stepped.
         if over < oldest {
-            return false;
+            return true;
         }
         found.since_ms = Some(record.over_ms);
         if over + LATELY >= now {
             found.note_turned_away(record);
         }
-        if is(who, record) {
-            found.exactly.add(record, limit);
-        } else if part.as_ref().is_some_and(|part| is(part, record)) {
-            found.partly.add(record, limit);
+        if let Some(quality) = who.matches(&record.identity()) {
+            found.matches.add(quality, record, limit, &unnamed);
+        }
+        if record.user.is_empty() && record.line().is_known() && unnamed.len() < SUBSCRIBERS_MAX {
+            unnamed
+                .entry(record.line().key())
+                .or_insert_with(|| record.clone());
         }
         true
     })?;
     Ok(found)
 }
 
-/// Tells the calls of a user from others': those with his name, and those without a name from his lines.
+/// Recognises the calls of a user: those with the user's name, and those without a name from the user's lines.
 pub fn his(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> bool + use<>> {
     let user = user.to_vec();
-    let mut lines = BTreeSet::new();
+    let (mut numbers, mut lines) = (BTreeSet::new(), BTreeSet::new());
     disk::newest_first(folder, |record| {
-        if record.user.eq_ignore_ascii_case(&user) && !record.calling_number.is_empty() {
-            lines.insert(record.calling_number.clone());
+        if is_same_user(&user, &record.user) && record.line().is_known() {
+            numbers.insert(record.calling_number.clone());
+            lines.insert(record.line().key());
         }
         true
     })?;
-    Ok(move |record: &Record| match record.user.is_empty() {
-        true => lines.contains(&record.calling_number),
-        false => record.user.eq_ignore_ascii_case(&user),
-    })
-}
-
-fn is(who: &Who, record: &Record) -> bool {
-    who.is_in(&[&record.user, &record.calling_number, &record.lac])
-        || who.is_at(record.address().map(|address| IpNet::from(IpAddr::V4(address))))
-        || who.is_at(record.prefixes().into_iter().flatten().map(IpNet::V6))
-        || who.is_at(record.lac_address().map(IpNet::from))
+    Ok(
+        move |record: &Record| match (&record.user[..], &record.calling_number[..]) {
+            ([], []) => lines.contains(&record.line().key()),
+            ([], number) => numbers.contains(number),
+            (name, _) => is_same_user(&user, name),
+        },
+    )
 }
 
 /// How many lines of its LAC were lost for the same reason within a minute of it, itself among them.
@@ -128,10 +152,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn somebody_is_found_by_any_part_of_what_is_known_of_him() {
+    fn a_call_is_found_by_any_part_of_what_is_known_about_it() {
         let record = Record {
             user: b"Ada@isp.example".to_vec(),
             calling_number: b"+49 30 1234567".to_vec(),
+            circuit_id: b"olt-3 pon 1/2".to_vec(),
+            remote_id: b"DEU.X.77".to_vec(),
             lac: b"bng-7".to_vec(),
             lac_address: vec![10, 0, 0, 7],
             address: vec![100, 64, 0, 9],
@@ -139,13 +165,17 @@ mod tests {
             ..Record::default()
         };
         let is_found = |who: &str| {
-            let who: Who = who.parse().expect("somebody");
-            is(&who, &record) || who.part().is_some_and(|part| is(&part, &record))
+            who.parse::<Who>()
+                .expect("a search text")
+                .matches(&record.identity())
+                .is_some()
         };
         for who in [
             "ada@",
             "ADA",
             "1234567",
+            "olt-3 pon 1/2",
+            "deu.x.77",
             "bng-7",
             "100.64.0.9",
             "100.64.0.0/16",
@@ -157,8 +187,26 @@ mod tests {
         for who in ["adam", "100.64.0.8", "2001:db8:1::1", "7654321"] {
             assert!(!is_found(who), "{who}");
         }
-        assert!(" ".parse::<Who>().is_err());
-        let exactly = |who: &str| is(&who.parse().expect("somebody"), &record);
-        assert!(exactly("ada@ISP.example") && !exactly("ada"));
+    }
+
+    #[test]
+    fn only_the_best_matches_are_kept_whichever_come_first() {
+        let who: Who = "ann".parse().expect("a search text");
+        let mut matches = Matches::default();
+        for user in ["joanna", "ann@a", "hannah", "ann@b", "ANN@a"] {
+            let record = Record {
+                user: user.into(),
+                ..Record::default()
+            };
+            let quality = who.matches(&record.identity()).expect("it matches");
+            matches.add(quality, &record, 2, &BTreeMap::new());
+        }
+        let users: Vec<_> = matches
+            .subscribers
+            .values()
+            .map(|record| &record.user[..])
+            .collect();
+        assert_eq!(users, [b"ann@a", b"ann@b"]);
+        assert_eq!((matches.records.len(), matches.more), (2, 1));
     }
 }

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::agreement::Agreements;
 use super::handover::HandOver;
 use super::hosts::Hosts;
+use super::inquiries::Inquiries;
 use super::joining::Knocks;
 use super::leader_orders::LeaderOrders;
 use super::probe_ways::ProbeWays;
@@ -44,6 +45,7 @@ pub struct Heard {
     pub(crate) reports: Reports,
     pub(crate) leader_orders: LeaderOrders,
     pub(crate) remote_orders: RemoteOrders,
+    pub(crate) inquiries: Inquiries,
     /// Sessions of whose subscribers a sign of life is awaited here, and whether it came.
     pub(crate) signs: DashMap<SessionIds, bool>,
     pub(crate) probe_ways: ProbeWays,
@@ -78,6 +80,7 @@ impl Heard {
             reports: Reports::default(),
             leader_orders: LeaderOrders::default(),
             remote_orders: RemoteOrders::default(),
+            inquiries: Inquiries::default(),
             signs: DashMap::new(),
             probe_ways: ProbeWays::default(),
             hosts: Hosts::default(),

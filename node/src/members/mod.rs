@@ -9,6 +9,7 @@ pub mod handover;
 mod heard;
 pub mod history;
 pub mod hosts;
+pub mod inquiries;
 pub mod joining;
 pub mod leader_orders;
 mod probe_ways;
@@ -172,6 +173,11 @@ impl Members {
     /// Orders that wait.
     pub fn leader_orders(&self) -> &LeaderOrders {
         &self.heard.leader_orders
+    }
+
+    /// Questions about sessions, ours and the other members'.
+    pub fn inquiries(&self) -> &inquiries::Inquiries {
+        &self.heard.inquiries
     }
 
     /// What RADIUS servers ordered of sessions at other nodes.

@@ -10,9 +10,11 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::message::Sccrq;
 use holdfast_protocol::{SessionId, SessionIds};
+use tokio::sync::oneshot;
 
 use crate::io::radius::Answer;
 use crate::lns::change::Change;
+use crate::lns::session::Progress;
 use crate::lns::terminate_cause;
 use crate::lns::tunnel::Bring;
 
@@ -44,6 +46,8 @@ pub enum TunnelOrder {
     ClearBrought(SessionId, Option<Arc<Reason>>),
     /// The peer opens one to us while we open this one, and its tie breaker wins.
     Cross(Box<Sccrq>),
+    /// Answer with [`crate::lns::tunnel::Tunnel::unacknowledged`].
+    Describe(oneshot::Sender<(u16, u16)>),
     /// Panic, to show that it is contained.
     InjectPanic,
 }
@@ -80,6 +84,8 @@ pub enum SessionOrder {
     Onwards(Box<Onwards>),
     /// End it by somebody's order: LCP Terminate, then CDN.
     Close(Why),
+    /// Answer how far the call has come.
+    Describe(oneshot::Sender<Progress>),
     /// Panic, to show that it is contained.
     InjectPanic,
 }

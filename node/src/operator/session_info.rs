@@ -1,5 +1,7 @@
 //! All that is told of a session that is there.
 
+use std::net::IpAddr;
+
 use holdfast_cluster::records::{Onward, SessionRow, SessionState, SocketAddress};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
@@ -10,9 +12,14 @@ use crate::actors::context::Shared;
 use crate::api::SessionInfo;
 use crate::config;
 use crate::lns::{granted, rows};
-use crate::logging::Escaped;
+use crate::names;
+use crate::support::LineIds;
 use crate::table::forwarding;
 use crate::watchers::path_mtu;
+
+/// Actual Data Rate Upstream and Downstream (RFC 5515 §5.3 and §5.4).
+const LINE_RATE_UP: u32 = 129;
+const LINE_RATE_DOWN: u32 = 130;
 
 /// Of a session that is there. `now`: table time and elapsed time of the table, in milliseconds.
 pub fn tell(
@@ -34,7 +41,22 @@ pub fn tell(
         .and_then(|ppp| rows::auth_method(ppp.auth_method))
         .map(config_method);
     let service = granted::service(ppp.and_then(|ppp| ppp.service.as_ref()));
+    let line = LineIds::of(row);
+    let dns_servers = rows::name_servers(row).into_iter().filter(|server| match server {
+        IpAddr::V4(_) => rows::has_open(row, Ncp::Ipcp),
+        IpAddr::V6(_) => ipv6,
+    });
     SessionInfo {
+        circuit_id: names::text(line.circuit_id),
+        remote_id: names::text(line.remote_id),
+        line_down_bits_per_second: line_rate(row, LINE_RATE_DOWN),
+        line_up_bits_per_second: line_rate(row, LINE_RATE_UP),
+        dns_servers: dns_servers.map(|server| server.to_string()).collect(),
+        site: row
+            .site
+            .as_ref()
+            .map_or_else(String::new, |site| site.name.clone()),
+        diagnosis: None,
         policy: service.policy,
         rate_up_bits_per_second: service.rate_up,
         rate_down_bits_per_second: service.rate_down,
@@ -43,17 +65,15 @@ pub fn tell(
         tunnel_id: tunnel.get(),
         session_id: session.get(),
         peer_session_id: row.peer_session_id as u16,
-        user: row
-            .user()
-            .map_or_else(String::new, |user| Escaped(user).to_string()),
+        user: row.user().map_or_else(String::new, names::text),
         address: ppp
             .and_then(|_| forwarding::address(row))
             .map(|address| address.to_string()),
         link_prefix: prefixes[0].map(|prefix| prefix.to_string()),
         delegated_prefix: prefixes[1].map(|prefix| prefix.to_string()),
         state: state(row).into(),
-        calling_number: Escaped(&row.calling_number).to_string(),
-        called_number: Escaped(&row.called_number).to_string(),
+        calling_number: names::text(&row.calling_number),
+        called_number: names::text(&row.called_number),
         acct_session_id: row.acct_session_id.clone(),
         auth_method: method.map_or_else(String::new, |method| method.name().into()),
         mru: ppp.map_or(0, |ppp| rows::link_mtu(Some(ppp), mtu)),
@@ -71,10 +91,17 @@ pub fn tell(
         tx_rate_bits_per_second: rate.map(|[_, tx]| tx),
         lac: lac
             .as_ref()
-            .map_or_else(String::new, |lac| Escaped(&lac.host_name).to_string()),
+            .map_or_else(String::new, |lac| names::text(&lac.host_name)),
         lac_address: lac.map_or_else(String::new, |lac| lac.peer.to_string()),
         owner: shared.table.published().owner(tunnel.group()),
     }
+}
+
+/// In bit/s; 0 if the LAC did not send it.
+fn line_rate(row: &SessionRow, number: u32) -> u64 {
+    let attribute = row.line.iter().find(|attribute| attribute.number == number);
+    let value = attribute.and_then(|attribute| attribute.value.first_chunk());
+    value.map_or(0, |value| u64::from_be_bytes(*value))
 }
 
 const fn config_method(method: holdfast_ppp::AuthMethod) -> config::AuthMethod {

@@ -9,6 +9,7 @@ use holdfast_protocol::SessionIds;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use super::search::{self, Names};
 use super::why;
 use crate::actors::context::Shared;
 use crate::actors::traced::{note_missed, note_packet};
@@ -74,7 +75,7 @@ fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
             "subscribers' own packets are not shown here: set trace_packets = true in [history] of each node, and reload",
         ));
     }
-    match why::exactly_or_partly(shared, who).len() {
+    match search::best(shared, who, &Names::new()).1.len() {
         0..=SESSIONS_MAX => Ok(()),
         fit => Err(ApiError::new(
             ErrorCode::BadRequest,
@@ -171,7 +172,7 @@ async fn chosen(shared: &Arc<Shared>) -> Option<Vec<SessionIds>> {
     let shared = shared.clone();
     let look = move || {
         let there = whose.iter().flat_map(|who| {
-            let there = why::exactly_or_partly(&shared, who).into_iter();
+            let there = search::best(&shared, who, &Names::new()).1.into_iter();
             there.take(SESSIONS_MAX)
         });
         there.map(|(ids, _)| ids).collect()

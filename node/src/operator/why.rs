@@ -1,55 +1,72 @@
-//! `holdfast why`: who is online, dialling or gone, and why.
+//! `holdfast why`: which subscribers are online, connecting or offline, and why.
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::{SessionRow, TunnelState};
-use holdfast_protocol::{SessionIds, TunnelId};
-use ipnet::IpNet;
 use tokio::sync::oneshot;
 
 use super::backend::Process;
-use super::session_info;
-use crate::aaa::prefixes::of_row;
+use super::observer::{SESSIONS_MAX as SHOWN, is_connecting};
+use super::search::{self, FOUND_MAX as COUNTED, Names, There};
+use super::subscribers::{self, Call};
+use super::{diagnosis, session_info, sites};
 use crate::actors::context::Shared;
-use crate::api::{ApiError, ErrorCode, PastCall, Reply, SessionInfo, Target, WhyReport};
+use crate::api::{ApiError, ErrorCode, PastCall, Reply, SessionInfo, SiteInfo, Target, WhyReport};
 use crate::history::{Found, Record};
 use crate::io::clock;
 use crate::members::history;
-use crate::support::words::{key, words};
-use crate::support::{Who, shown};
+use crate::members::inquiries::Question;
+use crate::names;
+use crate::support::{Identity, LineIds, Match, Who, is_same_user, words};
 use crate::table::directory::TunnelFacts;
-use crate::table::forwarding;
 use crate::table::over::Event;
 
-/// Sessions that are there, and calls that are over, of which all is told.
-const SHOWN: usize = 20;
-/// Sessions that are counted.
-const COUNTED: usize = 100_000;
-
-/// Whom an operator means.
+/// Parses an operator's search text.
 pub(super) fn meant(who: &str) -> Result<Who, ApiError> {
     who.parse()
         .map_err(|text: String| ApiError::new(ErrorCode::BadRequest, text))
 }
 
-/// Looks at both.
-pub async fn tell(shared: &Arc<Shared>, process: &Arc<Process>, who: &str) -> Result<WhyReport, ApiError> {
-    let who = meant(who)?;
+/// Searches the current sessions and the history, and asks the nodes about what it finds.
+pub async fn tell(shared: &Arc<Shared>, process: &Arc<Process>, text: &str) -> Result<WhyReport, ApiError> {
+    let who = meant(text)?;
+    let names = connecting_as(shared, text).await?;
     process.checkpoint.write().await;
-    let (shared, process) = (shared.clone(), process.clone());
-    blocking(move || look(&shared, &process, &who)).await
+    let (node, own) = (shared.clone(), process.clone());
+    let mut report = blocking(move || look(&node, &own, &who, &names)).await?;
+    diagnosis::add(shared, process, &mut report.sessions).await;
+    diagnosis::add(shared, process, report.unnamed_session.as_mut_slice()).await;
+    // With a name it is another user's call, or it would have matched.
+    report.unnamed_session.take_if(|session| !session.user.is_empty());
+    Ok(report)
+}
+
+/// The calls of all nodes that are not online yet and whose user name matches.
+async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Names, ApiError> {
+    let node = shared.clone();
+    if blocking(move || Ok(node.directory.select(1, |_, row| is_connecting(row))))
+        .await?
+        .is_empty()
+    {
+        return Ok(Names::new());
+    }
+    let question = Question {
+        who: who.to_owned(),
+        ..Question::default()
+    };
+    let calls = diagnosis::ask_all(shared, &question).await.observations;
+    Ok(calls.into_iter().map(|call| (call.session, call.user)).collect())
 }
 
 /// All that is kept of a user.
 pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) -> Result<WhyReport, ApiError> {
     process.checkpoint.write().await;
-    let (shared, process, user) = (shared.clone(), process.clone(), user.trim().to_owned());
+    let (shared, process, user) = (shared.clone(), process.clone(), names::bytes(user));
     blocking(move || {
-        let name = user.as_bytes();
+        let name = user.as_slice();
         let there = of_user(&shared, name, COUNTED);
         let past = process.history.of_user(name).map_err(unreadable)?;
         Ok(WhyReport {
@@ -75,50 +92,88 @@ fn unreadable(error: io::Error) -> ApiError {
     ApiError::new(ErrorCode::Internal, text)
 }
 
-fn look(shared: &Shared, process: &Process, who: &Who) -> Result<WhyReport, ApiError> {
+fn look(shared: &Shared, process: &Process, who: &Who, names: &Names) -> Result<WhyReport, ApiError> {
     let Found {
-        exactly,
-        partly,
+        matches: mut past,
         since_ms,
         turned_away,
     } = process.history.search(who, SHOWN).map_err(unreadable)?;
-    let (mut there, mut past) = (sessions(shared, who), exactly);
-    if let Some(part) = who.part().filter(|_| there.is_empty() && past.records.is_empty()) {
-        (there, past) = (sessions(shared, &part), partly);
+    let (quality, mut there) = search::best(shared, who, names);
+    let site = site(shared, who);
+    let best = quality.max(past.quality).max(site.as_ref().map(|_| Match::Name));
+    there.retain(|_| quality == best);
+    if past.quality < best {
+        past = Default::default();
     }
+    let current = there.iter().map(|(ids, row)| match is_connecting(row) {
+        true => Call::Connecting(search::identity(*ids, row, names)),
+        false => Call::Online(search::identity(*ids, row, names)),
+    });
+    let calls = current.chain(past.subscribers.values().map(Call::Past));
+    let (subscribers, subscribers_total) = subscribers::of(calls.collect(), SHOWN);
     let newest = past.records.first();
     let together = newest.map(|newest| process.history.together(newest)).transpose();
     let sessions: Vec<SessionInfo> = there.iter().take(SHOWN).map(tell_of(shared, process)).collect();
-    let named = newest.filter(|newest| there.is_empty() && !newest.user.is_empty());
-    let elsewhere = named.map_or_else(Vec::new, |newest| of_user(shared, &newest.user, SHOWN));
-    // Another node's session is no worse for what this one lacks.
-    let me = shared.config.load().node.id;
-    let is_ours = sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
-    let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
-    let hindrances = ours.map(|one| one.text()).chain(lost_ways(shared, &sessions));
-    let is_in = |lac: &Record| {
-        let serves = |tunnel: &TunnelFacts| {
-            let is_he = Some(tunnel.peer.ip()) == lac.lac_address() && *tunnel.host_name == *lac.lac;
-            is_he && tunnel.state == TunnelState::Established
-        };
-        !shared.directory.tunnels_where(serves).is_empty()
-    };
+    let last = newest.filter(|newest| there.is_empty() && !newest.user.is_empty());
+    let elsewhere = last.map_or_else(Vec::new, |last| of_user(shared, &last.user, SHOWN));
+    let unnamed = last.and_then(|last| connecting_on(shared, last.line()));
+    let turned_away = turned_away.iter().filter(|lac| !has_tunnel(shared, lac));
     Ok(WhyReport {
         now_unix_s: clock::unix().as_secs(),
+        subscribers,
+        subscribers_total,
+        subscribers_more: past.has_more_subscribers || there.len() == COUNTED,
+        site,
+        unnamed_session: unnamed.as_ref().map(tell_of(shared, process)),
+        unnamed_call: last.and(past.later.as_ref()).map(past_call),
         sessions_total: there.len() as u64,
         elsewhere: elsewhere.iter().map(tell_of(shared, process)).collect(),
+        hindrances: hindrances(shared, process, &sessions),
         sessions,
         past: past.records.iter().map(past_call).collect(),
         past_more: past.more,
         together: together.map_err(unreadable)?.unwrap_or_default(),
         since_unix_s: since_ms.map(|since| since / 1_000),
-        turned_away: turned_away
-            .iter()
-            .filter(|lac| !is_in(lac))
-            .map(past_call)
-            .collect(),
-        hindrances: hindrances.collect(),
+        turned_away: turned_away.map(past_call).collect(),
     })
+}
+
+/// The `[[site]]` that has this name. One that has never come up has no session and no history.
+fn site(shared: &Shared, who: &Who) -> Option<SiteInfo> {
+    let is_meant = |site: &SiteInfo| {
+        who.matches(&Identity {
+            site: &site.name,
+            ..Identity::default()
+        }) == Some(Match::Name)
+    };
+    sites::tell(shared, shared.table.published().elapsed_ms())
+        .into_iter()
+        .find(is_meant)
+}
+
+/// A call from this line that is not online yet.
+fn connecting_on(shared: &Shared, line: LineIds<'_>) -> Option<There> {
+    let is_meant = |_, row: &SessionRow| line.is_known() && is_connecting(row) && LineIds::of(row) == line;
+    shared.directory.select(1, is_meant).pop()
+}
+
+/// Whether a LAC that was turned away has established a tunnel since.
+fn has_tunnel(shared: &Shared, lac: &Record) -> bool {
+    let serves = |tunnel: &TunnelFacts| {
+        let is_same = Some(tunnel.peer.ip()) == lac.lac_address() && *tunnel.host_name == *lac.lac;
+        is_same && tunnel.state == TunnelState::Established
+    };
+    !shared.directory.tunnels_where(serves).is_empty()
+}
+
+/// What keeps the nodes that serve these sessions from working; without sessions, what keeps this node from working.
+fn hindrances(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> Vec<String> {
+    let me = shared.config.load().node.id;
+    let is_ours = sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
+    let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
+    ours.map(|one| one.text())
+        .chain(lost_ways(shared, sessions))
+        .collect()
 }
 
 /// What the other nodes that serve these sessions cannot reach.
@@ -134,7 +189,9 @@ fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
         let ends = [(ways.core, "core"), (ways.lacs, "LACs")];
         let lost = ends.into_iter().find(|(way, _)| !way.is_sure());
         lost.map(|(_, end)| {
-            format!("node {owner}, which serves him, has no way to the {end}: see there which routes it has (ip route)")
+            format!(
+                "node {owner}, which serves the session, has no way to the {end}: check its routes (ip route)"
+            )
         })
     };
     others.filter_map(told).collect()
@@ -142,7 +199,7 @@ fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
 
 /// Has all members delete what they keep of a user.
 pub async fn forget(shared: &Arc<Shared>, user: &str) -> Result<Reply, ApiError> {
-    let name = user.trim().as_bytes();
+    let name = &names::bytes(user)[..];
     if name.is_empty() {
         return Err(ApiError::new(
             ErrorCode::BadRequest,
@@ -171,35 +228,37 @@ pub async fn forget(shared: &Arc<Shared>, user: &str) -> Result<Reply, ApiError>
     })
 }
 
-/// The sessions of somebody, or one by its ids.
+/// One session by its IDs, or the sessions that match best. A single session comes with its diagnosis.
 pub async fn find(
     shared: &Arc<Shared>,
     process: &Arc<Process>,
-    who: &str,
+    text: &str,
 ) -> Result<Vec<SessionInfo>, ApiError> {
+    let who = meant(text)?;
+    // A calling number or a circuit ID may look like IDs, too.
+    let by_ids = match text.parse() {
+        Ok(Target::Session(tunnel, session)) => {
+            let facts = shared.directory.session(tunnel, session);
+            facts.map(|facts| vec![((tunnel, session), facts.row)])
+        }
+        _ => None,
+    };
+    let names = match by_ids {
+        Some(_) => Names::new(),
+        None => connecting_as(shared, text).await?,
+    };
     process.checkpoint.write().await;
-    if let Ok(Target::Session(tunnel, session)) = who.parse() {
-        let there = shared.directory.session(tunnel, session);
-        let there = there.map(|facts| ((tunnel, session), facts.row));
-        return Ok(there.iter().map(tell_of(shared, process)).collect());
+    let (node, own) = (shared.clone(), process.clone());
+    let search = move || {
+        let there = by_ids.unwrap_or_else(|| search::best(&node, &who, &names).1);
+        Ok(there.iter().map(tell_of(&node, &own)).collect())
+    };
+    let mut found: Vec<SessionInfo> = blocking(search).await?;
+    if found.len() == 1 {
+        diagnosis::add(shared, process, &mut found).await;
     }
-    let who = meant(who)?;
-    let (shared, process) = (shared.clone(), process.clone());
-    blocking(move || {
-        let there = exactly_or_partly(&shared, &who);
-        Ok(there.iter().map(tell_of(&shared, &process)).collect())
-    })
-    .await
+    Ok(found)
 }
-
-/// The sessions of whoever has that very name, or else of all who have it in theirs.
-pub(super) fn exactly_or_partly(shared: &Shared, who: &Who) -> Vec<There> {
-    let there = sessions(shared, who);
-    let part = who.part().filter(|_| there.is_empty());
-    part.map_or(there, |part| sessions(shared, &part))
-}
-
-pub(super) type There = (SessionIds, Arc<SessionRow>);
 
 fn tell_of(shared: &Shared, process: &Process) -> impl Fn(&There) -> SessionInfo {
     let published = shared.table.published();
@@ -209,40 +268,23 @@ fn tell_of(shared: &Shared, process: &Process) -> impl Fn(&There) -> SessionInfo
 
 /// The sessions of one user, `most` at the most.
 fn of_user(shared: &Shared, name: &[u8], most: usize) -> Vec<There> {
-    let is_his = |row: &SessionRow| row.user().is_some_and(|his| his.eq_ignore_ascii_case(name));
-    shared.directory.select(most, |_, row| is_his(row))
-}
-
-/// Who is online first, then who came last.
-fn sessions(shared: &Shared, who: &Who) -> Vec<There> {
-    let tunnels: BTreeSet<TunnelId> = shared.directory.tunnels_where(|tunnel| {
-        who.is_in(&[&tunnel.host_name]) || who.is_at([IpNet::from(tunnel.peer.ip())])
-    });
-    let is_his = |tunnel: TunnelId, row: &SessionRow| {
-        tunnels.contains(&tunnel)
-            || who.is_in(&[row.user().unwrap_or_default(), &row.calling_number])
-            || who.is_at(forwarding::address(row).map(|address| IpNet::from(IpAddr::V4(address))))
-            || who.is_at(of_row(row).into_iter().flatten().map(IpNet::V6))
-    };
-    // A call by which somebody is passed on is not his own.
-    let mut there = shared.directory.select(COUNTED, |(tunnel, _), row| {
-        row.caller.is_none() && is_his(tunnel, row)
-    });
-    there.sort_by_key(|(_, row)| std::cmp::Reverse((row.is_open(), row.created_ms)));
-    there
+    let is_meant = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
+    shared.directory.select(most, |_, row| is_meant(row))
 }
 
 fn past_call(record: &Record) -> PastCall {
     let why = record.why();
-    let words = words(why);
     let [link_prefix, delegated_prefix] = record.prefixes().map(|net| net.map(|net| net.to_string()));
     PastCall {
         over_unix_s: record.over_ms / 1_000,
         lasted_seconds: record.lasted_ms / 1_000,
         online_seconds: record.was_online().then_some(record.online_ms / 1_000),
-        user: shown(&record.user),
-        calling_number: shown(&record.calling_number),
-        lac: shown(&record.lac),
+        user: names::text(&record.user),
+        calling_number: names::text(&record.calling_number),
+        circuit_id: names::text(&record.circuit_id),
+        remote_id: names::text(&record.remote_id),
+        site: record.site.clone(),
+        lac: names::text(&record.lac),
         lac_address: record
             .lac_address()
             .map_or_else(String::new, |address| address.to_string()),
@@ -254,10 +296,10 @@ fn past_call(record: &Record) -> PastCall {
         mru: record.mru,
         policy: record.policy.clone(),
         acct_session_id: record.session.clone(),
-        why: key(why),
+        why: words::key(why, &record.detail),
         cause: record.cause(),
-        side: words.side.key().to_owned(),
-        side_text: words.side.text().to_owned(),
-        remedy: words.remedy.to_owned(),
+        side: words::words(why).side.key().to_owned(),
+        side_text: words::place(why).to_owned(),
+        remedy: words::remedy(why, &record.detail).to_owned(),
     }
 }

@@ -40,7 +40,8 @@ use crate::history;
 use crate::io::{self, host};
 use crate::logging::LogControl;
 use crate::operator::{
-    NodeBackend, Stop, Watched, automatic, coa, handover, leader_orders, role, service_manager, trace, turns,
+    NodeBackend, Stop, Watched, automatic, coa, handover, leader_orders, observer, role, service_manager,
+    trace, turns,
 };
 use crate::watchers::own_files::Seen;
 use crate::watchers::ways::Device;
@@ -132,6 +133,8 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
         tokio::spawn(leader_orders::serve(shared.clone())),
         tokio::spawn(turns::come_back(shared.clone())),
         tokio::spawn(role::follow(shared.clone())),
+        tokio::spawn(observer::serve(shared.clone())),
+        tokio::spawn(observer::sample_drops(shared.clone())),
         tokio::spawn(trace::serve(shared.clone())),
         tokio::spawn(trace::serve_packets(shared.clone())),
         tokio::spawn(history::look(common())),

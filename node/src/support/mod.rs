@@ -1,17 +1,20 @@
-//! What support staff type and read: whom they mean, why a call ended, what PPP and L2TP say, and the live trace of somebody.
+//! What support staff type and read: which subscriber they mean, why a call ended, PPP and L2TP in words, and live traces.
 
+mod drop_times;
 mod l2tp;
 mod line;
 mod packet;
 mod ppp;
-mod shown;
+pub mod restriction;
 mod tracer;
 mod who;
 pub mod words;
 
+pub use drop_times::DropTimes;
 pub use l2tp::{Call, data_message};
 pub use line::Line;
 pub use ppp::{without_secrets as frame_without_secrets, words as frame_in_words};
-pub use shown::shown;
 pub use tracer::{Subject, Tracer, WATCHES_MAX};
-pub use who::Who;
+pub use who::{Identity, Key, LineIds, Match, Who, is_same_user};
+
+pub use crate::names::shown;

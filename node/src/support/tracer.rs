@@ -10,7 +10,7 @@ use holdfast_cluster::NodeId;
 use ipnet::IpNet;
 use tokio::sync::mpsc;
 
-use super::{Line, Who};
+use super::{Identity, Line, LineIds, Who};
 
 /// Traces at once; each looks at all that is said.
 pub const WATCHES_MAX: usize = 16;
@@ -24,6 +24,10 @@ const LEASE: Duration = Duration::from_secs(15);
 pub struct Subject {
     pub user: Vec<u8>,
     pub calling_number: Vec<u8>,
+    pub circuit_id: Vec<u8>,
+    pub remote_id: Vec<u8>,
+    /// The `[[site]]` that the call was dialled for.
+    pub site: String,
     pub lac: Vec<u8>,
     pub lac_address: Option<IpAddr>,
     /// The subscriber's, if he has one.
@@ -39,9 +43,19 @@ impl Subject {
     }
 
     fn is(&self, who: &Who) -> bool {
-        let part = who.part().unwrap_or_else(|| who.clone());
-        part.is_in(&[&self.user, &self.calling_number, &self.lac])
-            || who.is_at(self.lac_address.into_iter().chain(self.address).map(IpNet::from))
+        let [lac, own] = [self.lac_address, self.address].map(|address| address.map(IpNet::from));
+        let call = Identity {
+            user: &self.user,
+            site: &self.site,
+            line: LineIds {
+                calling_number: &self.calling_number,
+                circuit_id: &self.circuit_id,
+                remote_id: &self.remote_id,
+            },
+            lac: &self.lac,
+            networks: [lac, own, None, None],
+        };
+        who.matches(&call).is_some()
     }
 }
 
@@ -106,7 +120,7 @@ impl Tracer {
         Some(())
     }
 
-    /// He has seen enough.
+    /// Ends a trace.
     pub fn end(&self, number: u64) {
         lock(&self.operators).remove(&number);
         self.retain(|watch| watch.number != number);
@@ -173,7 +187,7 @@ impl Tracer {
         self.tell_where(line, |watch| subject.is(&watch.who));
     }
 
-    /// As [`Self::tell`], of a packet of his own.
+    /// As [`Self::tell`], for one of the subscriber's own packets.
     pub fn tell_packet(&self, subject: &Subject, line: &Line) {
         self.tell_where(line, |watch| watch.packets && subject.is(&watch.who));
     }
@@ -200,7 +214,7 @@ impl Tracer {
         }
     }
 
-    /// To an operator at this node, if he still listens.
+    /// To an operator at this node, if the trace still runs.
     pub fn deliver(&self, number: u64, line: Line) {
         if let Some(lines) = lock(&self.operators).get(&number) {
             let _ = lines.try_send(line);

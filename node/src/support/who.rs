@@ -1,76 +1,228 @@
-//! Who is meant by what an operator has typed.
+//! Which subscribers an operator's search text matches, and how well.
 
 use std::net::IpAddr;
 use std::str;
 
+use holdfast_cluster::records::SessionRow;
 use ipnet::IpNet;
 
-/// An operator's words for somebody.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Who {
-    /// An address, or a network that holds it: a subscriber's of any time, or a LAC's.
-    Net(IpNet),
-    /// A name or number.
-    Name(Text),
-    /// Part of one.
-    Part(Text),
-}
+use crate::names;
 
-/// What he typed that is no address.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Text {
-    /// In small letters.
-    text: String,
-    /// The digits, if it looks like the number of a line.
-    number: Option<Vec<u8>>,
-}
-
-/// Digits from which on a number says whose it is.
+/// A telephone number with fewer digits identifies no line.
 const DIGITS_MIN: usize = 5;
+/// The longest search text, in bytes. No name is longer than an L2TP attribute.
+const TEXT_BYTES_MAX: usize = 1_024;
+/// RFC 5515 §5.1 and §5.2.
+const AGENT_CIRCUIT_ID: u32 = 1;
+const AGENT_REMOTE_ID: u32 = 2;
 
-impl Text {
-    fn new(text: &str) -> Self {
+/// A search text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Who {
+    /// As typed.
+    name: Vec<u8>,
+    /// Without surrounding spaces, and in lower case.
+    folded: Vec<u8>,
+    /// The digits, if it looks like a telephone number.
+    number: Option<Vec<u8>>,
+    /// Set if it is an address or a network.
+    net: Option<IpNet>,
+}
+
+/// How well a search text matches, from worst to best. A search shows only its best matches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Match {
+    /// It is part of a name, a number or an ID.
+    Part,
+    /// It is the same telephone number, written in another way.
+    Number,
+    /// It is a login (the user name without its realm), a calling number, a circuit ID, a remote ID, an address or a LAC.
+    Whole,
+    /// It is the name of the user or of the site.
+    Name,
+}
+
+/// What the LAC sends to identify an access line. Each part may be empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LineIds<'a> {
+    pub calling_number: &'a [u8],
+    pub circuit_id: &'a [u8],
+    pub remote_id: &'a [u8],
+}
+
+/// Everything by which a call can be found.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Identity<'a> {
+    pub user: &'a [u8],
+    /// The `[[site]]` that the call was dialled for.
+    pub site: &'a str,
+    pub line: LineIds<'a>,
+    /// The LAC's host name.
+    pub lac: &'a [u8],
+    /// The LAC's address, and the subscriber's address and prefixes.
+    pub networks: [Option<IpNet>; 4],
+}
+
+/// What tells one subscriber from another.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Key {
+    /// A `[[site]]`.
+    Site(String),
+    /// A user name, in lower case.
+    User(Vec<u8>),
+    /// The line of a call that sent no user name.
+    Line([Vec<u8>; 3]),
+}
+
+impl Identity<'_> {
+    /// Calls with the same key belong to the same subscriber.
+    pub fn key(&self) -> Key {
+        match (self.site, self.user) {
+            ("", []) => self.line.key(),
+            ("", user) => Key::User(names::folded(user)),
+            (site, _) => Key::Site(site.to_owned()),
+        }
+    }
+}
+
+impl<'a> LineIds<'a> {
+    /// Those of a session.
+    pub fn of(row: &'a SessionRow) -> Self {
+        let attribute = |number| {
+            let found = row.line.iter().find(|attribute| attribute.number == number);
+            found.map_or(&[][..], |attribute| &attribute.value)
+        };
         Self {
-            text: text.to_lowercase(),
-            number: number(text.as_bytes()),
+            calling_number: &row.calling_number,
+            circuit_id: attribute(AGENT_CIRCUIT_ID),
+            remote_id: attribute(AGENT_REMOTE_ID),
         }
     }
 
-    fn fits(&self, other: &[u8], whole: bool) -> bool {
-        let (text, is_ascii) = (self.text.as_bytes(), self.text.is_ascii());
-        let is_text = match whole {
-            _ if !is_ascii => {
-                let other = String::from_utf8_lossy(other).to_lowercase();
-                if whole {
-                    other == self.text
-                } else {
-                    other.contains(&self.text)
-                }
-            }
-            true => other.eq_ignore_ascii_case(text),
-            // The first octet tells most apart, for a fraction of the time.
-            false => other
-                .windows(text.len())
-                .any(|part| part[0].eq_ignore_ascii_case(&text[0]) && part.eq_ignore_ascii_case(text)),
-        };
-        // With the country's prefix or without: the end counts.
-        let is_number = || {
-            let (ours, other) = (self.number.as_ref()?, number(other)?);
-            let fits = match whole {
-                true => other.ends_with(ours) || ours.ends_with(&other),
-                false => other.windows(ours.len()).any(|part| part == ours),
-            };
-            Some(fits)
-        };
-        is_text || is_number().unwrap_or(false)
+    /// Whether the LAC sent any of them.
+    pub fn is_known(&self) -> bool {
+        *self != Self::default()
+    }
+
+    /// The key of the calls from this line that sent no user name.
+    pub fn key(&self) -> Key {
+        Key::Line(self.all().map(<[u8]>::to_vec))
+    }
+
+    /// All three.
+    pub fn all(&self) -> [&'a [u8]; 3] {
+        [self.calling_number, self.circuit_id, self.remote_id]
     }
 }
 
-/// The digits of a line's number however it is written, without the zeros and the plus before it.
+impl str::FromStr for Who {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let name = names::bytes(text);
+        if name.is_empty() || name.len() > TEXT_BYTES_MAX {
+            return Err(format!(
+                "give a user name or part of one, a calling number, a circuit ID, a remote ID, an address or a LAC (1 to {TEXT_BYTES_MAX} bytes)"
+            ));
+        }
+        let text = text.trim();
+        Ok(Self {
+            folded: fold(name.trim_ascii()),
+            number: number(&name),
+            net: text
+                .parse::<IpAddr>()
+                .map(IpNet::from)
+                .or_else(|_| text.parse())
+                .ok(),
+            name,
+        })
+    }
+}
+
+impl Who {
+    /// How well a call matches; `None`: not at all. Letter case is ignored.
+    pub fn matches(&self, call: &Identity<'_>) -> Option<Match> {
+        let names = [call.user, call.site.as_bytes()];
+        if names.iter().any(|name| is_same_user(&self.name, name)) {
+            return Some(Match::Name);
+        }
+        let [calling, circuit, remote] = call.line.all();
+        let texts = [call.user, names[1], calling, circuit, remote, call.lac];
+        let numbers = [call.user, login(call.user), calling, remote];
+        let is_whole = texts.iter().any(|text| self.is(text)) || self.is(login(call.user));
+        if let Some(wanted) = &self.net {
+            // 10.0.0.1 is not a part of 10.0.0.15.
+            let overlaps = |net: &IpNet| net.contains(wanted) || wanted.contains(net);
+            return (is_whole || call.networks.iter().flatten().any(overlaps)).then_some(Match::Whole);
+        }
+        match () {
+            () if is_whole => Some(Match::Whole),
+            () if self.has_number(&numbers, is_same_number) => Some(Match::Number),
+            () if texts.iter().any(|text| self.is_part_of(text)) => Some(Match::Part),
+            () => self.has_number(&numbers, contains).then_some(Match::Part),
+        }
+    }
+
+    fn is(&self, text: &[u8]) -> bool {
+        let text = text.trim_ascii();
+        match self.folded.is_ascii() {
+            true => !text.is_empty() && text.eq_ignore_ascii_case(&self.folded),
+            false => fold(text) == self.folded,
+        }
+    }
+
+    fn is_part_of(&self, text: &[u8]) -> bool {
+        match self.folded.is_ascii() {
+            true => contains(text, &self.folded),
+            false => contains(&fold(text), &self.folded),
+        }
+    }
+
+    fn has_number(&self, texts: &[&[u8]], fits: fn(&[u8], &[u8]) -> bool) -> bool {
+        let mut numbers = texts.iter().filter_map(|text| number(text));
+        let wanted = self.number.as_ref();
+        wanted.is_some_and(|wanted| numbers.any(|number| fits(&number, wanted)))
+    }
+}
+
+/// Whether two names are the same user's. Allocates only if the first is not ASCII.
+pub fn is_same_user(one: &[u8], other: &[u8]) -> bool {
+    one.eq_ignore_ascii_case(other) || (!one.is_ascii() && names::folded(one) == names::folded(other))
+}
+
+/// A user name without its realm: `ann` of `ann@isp.example` and of `CORP\ann`.
+fn login(user: &[u8]) -> &[u8] {
+    let end = user.iter().rposition(|byte| *byte == b'@');
+    let user = &user[..end.unwrap_or(user.len())];
+    user.rsplit(|byte| *byte == b'\\').next().unwrap_or(user)
+}
+
+/// Lower case. Bytes that are not UTF-8 stay as they are.
+fn fold(text: &[u8]) -> Vec<u8> {
+    let mut folded = Vec::with_capacity(text.len());
+    for chunk in text.utf8_chunks() {
+        folded.extend_from_slice(chunk.valid().to_lowercase().as_bytes());
+        folded.extend_from_slice(chunk.invalid());
+    }
+    folded
+}
+
+fn contains(text: &[u8], part: &[u8]) -> bool {
+    // Comparing the first byte on its own rules out most places in a fraction of the time.
+    let fits = |there: &[u8]| there[0].eq_ignore_ascii_case(&part[0]) && there.eq_ignore_ascii_case(part);
+    !part.is_empty() && text.windows(part.len()).any(fits)
+}
+
+/// Either may have the country code.
+fn is_same_number(one: &[u8], other: &[u8]) -> bool {
+    one.ends_with(other) || other.ends_with(one)
+}
+
+/// The digits of a telephone number, without punctuation and leading zeros.
 fn number(text: &[u8]) -> Option<Vec<u8>> {
     if !text
         .iter()
-        .all(|octet| octet.is_ascii_digit() || b" +-/()".contains(octet))
+        .all(|byte| byte.is_ascii_digit() || b" +-/()".contains(byte))
     {
         return None;
     }
@@ -79,78 +231,93 @@ fn number(text: &[u8]) -> Option<Vec<u8>> {
     (digits.len() >= DIGITS_MIN).then_some(digits)
 }
 
-impl str::FromStr for Who {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let text = text.trim();
-        let net = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse());
-        match net {
-            Ok(net) => Ok(Self::Net(net)),
-            Err(_) if text.is_empty() => {
-                Err("who? a name, part of one, a calling number, an address or a LAC".to_owned())
-            }
-            Err(_) => Ok(Self::Name(Text::new(text))),
-        }
-    }
-}
-
-impl Who {
-    /// Who is looked for where nobody has that very name.
-    pub fn part(&self) -> Option<Self> {
-        match self {
-            Self::Name(name) => Some(Self::Part(name.clone())),
-            Self::Net(_) | Self::Part(_) => None,
-        }
-    }
-
-    /// Whether one of these texts is it or has it: a user's name, a number or a LAC's name, in whatever letters.
-    pub fn is_in(&self, texts: &[&[u8]]) -> bool {
-        match self {
-            Self::Net(_) => false,
-            Self::Name(name) => texts.iter().any(|text| name.fits(text, true)),
-            Self::Part(part) => texts.iter().any(|text| part.fits(text, false)),
-        }
-    }
-
-    /// Whether it is one of these networks, lies in one or holds one.
-    pub fn is_at(&self, nets: impl IntoIterator<Item = IpNet>) -> bool {
-        let Self::Net(wanted) = self else { return false };
-        nets.into_iter()
-            .any(|net| net.contains(wanted) || wanted.contains(&net))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn matches(who: &str, call: &Identity<'_>) -> Option<Match> {
+        who.parse::<Who>().expect("a search text").matches(call)
+    }
+
+    fn of_user(who: &str, user: &[u8]) -> Option<Match> {
+        matches(
+            who,
+            &Identity {
+                user,
+                ..Identity::default()
+            },
+        )
+    }
+
     #[test]
-    fn a_number_is_found_however_the_caller_says_it() {
-        let is = |who: &str, number: &str| {
-            who.parse::<Who>()
-                .is_ok_and(|who| who.is_in(&[number.as_bytes()]))
+    fn a_name_beats_a_login_and_a_login_beats_a_longer_name() {
+        assert_eq!(of_user("ann", b"ANN"), Some(Match::Name));
+        assert_eq!(of_user("ann", b"ann@isp.example"), Some(Match::Whole));
+        assert_eq!(of_user("ann", br"CORP\ann"), Some(Match::Whole));
+        assert_eq!(of_user("ann", b"joanna@isp.example"), Some(Match::Part));
+        assert_eq!(of_user("ann", b"bob"), None);
+        assert_eq!(of_user("12345", b"12345@isp.example"), Some(Match::Whole));
+        assert_eq!(of_user("12345", b"9912345@isp.example"), Some(Match::Number));
+    }
+
+    #[test]
+    fn a_number_is_found_however_it_is_written() {
+        let of_line = |who: &str, number: &str| {
+            let line = LineIds {
+                calling_number: number.as_bytes(),
+                ..LineIds::default()
+            };
+            matches(
+                who,
+                &Identity {
+                    line,
+                    ..Identity::default()
+                },
+            )
         };
         for who in [
             "03012345",
             "030 12345",
             "030/12345",
-            "030-12345",
             "+49 30 12345",
             "004930 12345",
             "(030) 12345",
         ] {
-            assert!(is(who, "03012345") && is(who, "+493012345"), "{who}");
-            assert!(!is(who, "03012346"), "{who}");
+            assert!(of_line(who, "03012345") >= Some(Match::Number), "{who}");
+            assert!(of_line(who, "+493012345") >= Some(Match::Number), "{who}");
+            assert_eq!(of_line(who, "03012346"), None, "{who}");
         }
-        assert!(!is("2345", "03012345"), "too short to be a whole one");
+        assert_eq!(of_line("2345", "03012345"), Some(Match::Part));
     }
 
     #[test]
-    fn letters_are_the_same_in_any_case_and_language() {
-        let who: Who = "MÜLLER".parse().expect("somebody");
-        assert!(who.is_in(&["müller".as_bytes()]) && !who.is_in(&["Jürgen Müller".as_bytes()]));
-        let part = who.part().expect("a part");
-        assert!(part.is_in(&["Jürgen Müller".as_bytes()]) && !part.is_in(&[b"muller"]));
+    fn a_line_is_found_by_circuit_id_and_remote_id() {
+        let line = LineIds {
+            circuit_id: b"dslam-7 eth 1/1/30",
+            remote_id: b"10.0.0.15",
+            ..LineIds::default()
+        };
+        let call = Identity {
+            line,
+            ..Identity::default()
+        };
+        assert_eq!(matches("DSLAM-7 eth 1/1/30", &call), Some(Match::Whole));
+        assert_eq!(matches("dslam-7 eth 1/1/3", &call), Some(Match::Part));
+        assert_eq!(matches("10.0.0.15", &call), Some(Match::Whole));
+        assert_eq!(matches("10.0.0.1", &call), None);
+    }
+
+    #[test]
+    fn any_name_can_be_typed() {
+        assert_eq!(of_user("MÜLLER", "müller".as_bytes()), Some(Match::Name));
+        assert_eq!(of_user("MÜLLER", "Jürgen Müller".as_bytes()), Some(Match::Part));
+        assert_eq!(of_user("MÜLLER", b"muller"), None);
+        assert_eq!(of_user(r"m\x{fc}ller", b"m\xfcller"), Some(Match::Name));
+        assert_eq!(of_user(r"m\x{fc}ller", b"m\xf6ller"), None);
+        assert_eq!(of_user("ann ", b"ann "), Some(Match::Name));
+        assert_eq!(of_user("ann ", b"ann"), Some(Match::Whole));
+        assert_eq!(of_user("10.0.0.1", b"10.0.0.1"), Some(Match::Name));
+        assert_eq!(of_user(" ", b"ann"), None);
+        assert!("".parse::<Who>().is_err() && "x".repeat(TEXT_BYTES_MAX + 1).parse::<Who>().is_err());
     }
 }

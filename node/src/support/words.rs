@@ -1,17 +1,25 @@
-//! What support reads out: why a call ended, where the fault lies, and what to do.
+//! Why a call ended, where the fault lies and what to do about it, in words that support staff can read out.
 
 use holdfast_cluster::records::Why;
+use holdfast_protocol::CloseReason;
+use holdfast_protocol::avp::ResultCode;
 
-use super::shown;
+use crate::names;
+
+/// How the detail of [`Why::RadiusSilent`] begins if answers came but failed verification. The table's reasons cannot grow without
+/// breaking older nodes, so the detail tells the two cases apart.
+const DISCARDED: &[u8] = b"the answers of RADIUS server ";
+/// How that detail ends if they had no signature at all.
+const UNSIGNED: &[u8] = b"(no Message-Authenticator)";
 
 /// Where to look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// Nothing is wrong.
     Nowhere,
-    /// The subscriber's router, or what he has entered there.
+    /// The subscriber's router, or its settings.
     Router,
-    /// Between his router and the carrier's LAC; from here nobody can tell which.
+    /// Somewhere between the router and the carrier's LAC; the LNS cannot tell where.
     Line,
     /// The carrier.
     Carrier,
@@ -19,9 +27,9 @@ pub enum Side {
     Account,
     /// The provider's own network: RADIUS, pools, this cluster.
     Provider,
-    /// Another LNS, to which he was passed on.
+    /// The LNS to which the session was switched.
     NextLns,
-    /// Whom a line of our own leads to.
+    /// The other end of a `[[site]]`.
     FarEnd,
 }
 
@@ -35,7 +43,7 @@ impl Side {
             Self::Carrier => "the carrier",
             Self::Account => "the subscriber's account",
             Self::Provider => "our own network",
-            Self::NextLns => "the LNS that he was passed on to",
+            Self::NextLns => "the next LNS",
             Self::FarEnd => "the other site",
         }
     }
@@ -55,37 +63,35 @@ impl Side {
     }
 }
 
-/// What there is to say of a reason.
+/// What there is to say about a reason.
 #[derive(Clone, Copy, Debug)]
 pub struct Words {
-    /// What has happened; a detail may follow behind a colon.
+    /// What happened; a detail may follow after a colon.
     pub cause: &'static str,
     pub side: Side,
-    /// Empty where there is nothing to do.
+    /// Empty if there is nothing to do.
     pub remedy: &'static str,
 }
 
-/// Of a reason.
+/// The words for a reason, whatever its detail.
 pub const fn words(why: Why) -> Words {
-    use Side::{Account, Carrier, Line, Nowhere, Provider, Router};
+    use Side::{Account, Carrier, FarEnd, Line, NextLns, Nowhere, Provider, Router};
+    const RESTART: &str = "Restart the router. If no call arrives then, report the line to the carrier.";
+    const CHECK_LOGIN: &str = "Check the account, and the user name and password in the subscriber's router.";
     let (cause, side, remedy) = match why {
-        Why::Unknown => ("ended, nobody said why", Line, ""),
+        Why::Unknown => ("the call ended without a recorded reason", Line, ""),
         Why::HungUp => (
-            "his router hung up",
+            "the router hung up",
             Router,
-            "If he does not come back, restart the router.",
+            "If it does not reconnect, restart the router.",
         ),
-        Why::Silent => (
-            "his router stopped answering",
-            Line,
-            "Restart the router. If no call comes then, report the line to the carrier.",
-        ),
-        Why::SessionTimeout => ("the session had lasted as long as it may", Nowhere, ""),
-        Why::IdleTimeout => ("he sent and received nothing for as long as he may", Nowhere, ""),
+        Why::Silent => ("the router stopped answering", Line, RESTART),
+        Why::SessionTimeout => ("the session timeout expired", Nowhere, ""),
+        Why::IdleTimeout => ("the idle timeout expired", Nowhere, ""),
         Why::NoPpp => (
-            "the call came, and his router did not speak PPP",
+            "the call arrived, but the router did not negotiate PPP",
             Router,
-            "Restart the router, and see that it dials by PPPoE.",
+            "Restart the router, and check that it is set to PPPoE.",
         ),
         Why::Loop => (
             "the line is looped back",
@@ -93,73 +99,69 @@ pub const fn words(why: Why) -> Words {
             "Report the line to the carrier.",
         ),
         Why::NoAuthentication => (
-            "his router gave no name and password",
+            "the router sent no user name and password",
             Router,
             "Enter them in the router.",
         ),
         Why::NoCommonMethod => (
-            "his router takes none of our methods of authentication",
+            "the router accepts none of our authentication methods",
             Router,
-            "Allow CHAP or PAP in the router; ours are in [ppp] auth.",
+            "Allow CHAP or PAP in the router; ours are listed in [ppp] auth.",
         ),
-        Why::Refused => ("he was refused", Account, "Look at his account."),
+        Why::Refused => ("the login was refused", Account, CHECK_LOGIN),
         Why::WrongPassword => (
             "wrong password",
             Account,
-            "Enter the right password in the router, or give him a new one.",
+            "Enter the right password in the subscriber's router, or set a new one in the account.",
         ),
         Why::UnknownUser => (
             "there is no such user",
             Account,
-            "See that the name in the router is right.",
+            "Check the user name in the subscriber's router.",
         ),
         Why::TooManySessions => (
-            "he is online already, as often as he may be",
+            "the user already has the maximum number of sessions",
             Account,
-            "See where he is online, and end the session that is not his.",
+            "Look up the user's sessions, and end the one that should not be there.",
         ),
-        Why::RadiusRefused => ("refused by RADIUS", Account, "Look at his account."),
+        Why::RadiusRefused => ("refused by RADIUS", Account, CHECK_LOGIN),
         Why::RadiusSilent => (
             "no RADIUS server answered",
             Provider,
-            "Look at the RADIUS servers: \"holdfast status\".",
+            "Check that the RADIUS servers are up (\"holdfast status\"), and that they know this node as a client with the same secret.",
         ),
         Why::RadiusUnusable => (
-            "RADIUS let him in with something that cannot be honoured",
+            "RADIUS accepted the login with an attribute that cannot be applied",
             Provider,
-            "Mend his attributes in RADIUS.",
+            "Fix the user's attributes in RADIUS.",
         ),
         Why::NoFreeAddress => (
             "no address was free",
             Provider,
-            "Give the pool another prefix and reload.",
+            "Add a prefix to the pool and reload.",
         ),
         Why::AddressInUse => (
-            "his address is in use",
+            "the address is in use",
             Provider,
-            "See who has it, and which of the two should.",
+            "Check which of the two subscribers should have it.",
         ),
         Why::Misconfigured => (
-            "what he is to get does not exist or does not fit",
+            "the subscriber's settings do not fit the configuration",
             Provider,
-            "Mend the configuration and reload.",
+            "Fix the configuration and reload.",
         ),
         Why::NoAddressesAgreed => (
-            "his router and we did not agree on addresses",
+            "the router and this LNS did not agree on addresses",
             Router,
-            "Have the router take its address from us.",
+            "Set the router to obtain its address automatically.",
         ),
         Why::LacCleared => ("the carrier cleared the call", Carrier, "Ask the carrier."),
-        Why::LineLost => (
-            "the carrier lost the line",
-            Line,
-            "Restart the router. If he does not come back, report the line to the carrier.",
-        ),
+        Why::LineLost => ("the carrier lost the line", Line, RESTART),
         Why::LacClosedTunnel => ("the carrier closed the tunnel", Carrier, "Ask the carrier."),
         Why::LacSilent => (
             "the carrier's LAC stopped answering",
             Carrier,
-            "See whether its address answers from here, and ask the carrier.",
+            "Check that the LAC is reachable from here, and ask the carrier.",
         ),
         Why::LacRestarted => ("the carrier's LAC has restarted", Carrier, ""),
         Why::NotConnected => (
@@ -169,20 +171,20 @@ pub const fn words(why: Why) -> Words {
         ),
         Why::Operator => ("ended by an operator", Nowhere, ""),
         Why::RadiusOrder => (
-            "ended by an order of a RADIUS server",
+            "ended by a RADIUS Disconnect-Request",
             Account,
-            "Look at his account.",
+            "Check the account.",
         ),
-        Why::Replaced => ("he dialled anew, and the new session took over", Nowhere, ""),
+        Why::Replaced => ("a newer login replaced this session", Nowhere, ""),
         Why::Shutdown => (
             "this LNS was shut down with all sessions",
             Provider,
             "Start it again.",
         ),
         Why::Internal => (
-            "ended by a fault of this LNS",
+            "ended by an internal error of this LNS",
             Provider,
-            "Look for it in the log, and report it.",
+            "Find the error in the log, and report it.",
         ),
         Why::LacUnknown => (
             "no [[lac]] section allows this LAC",
@@ -194,58 +196,103 @@ pub const fn words(why: Why) -> Words {
             Provider,
             "Give the LAC and its [[lac]] section the same one.",
         ),
-        Why::OnwardCleared => (
-            "the LNS that he was passed on to ended it",
-            Side::NextLns,
-            "Ask whoever runs it.",
-        ),
+        Why::OnwardCleared => ("the next LNS ended the session", NextLns, "Ask its operator."),
         Why::OnwardSilent => (
-            "no LNS took him that he could be passed on to",
-            Side::Provider,
-            "See that one of the endpoints of his [[forward]] answers, and that both sides have the same secret.",
+            "tunnel switching failed: no LNS accepted the session",
+            Provider,
+            "Check that one of the endpoints (in [[forward]], or from RADIUS) answers, and that both sides have the same secret.",
         ),
         Why::SiteCleared => (
-            "the far end of the line ended it",
-            Side::FarEnd,
-            "Ask whoever runs it. It is dialled again by itself.",
+            "the other site ended the link",
+            FarEnd,
+            "Ask its operator. The link is redialled automatically.",
         ),
         Why::SiteRefused => (
-            "the far end does not let us in",
-            Side::FarEnd,
-            "See that secret, user and password of the [[site]] are those that it knows.",
+            "the other site refuses our login",
+            FarEnd,
+            "Check the secret, user and password of the [[site]] against those of the other site.",
         ),
         Why::SiteSilent => (
-            "the far end of the line is silent",
-            Side::FarEnd,
-            "See that it runs, and that it may be reached by UDP.",
+            "the other site does not answer",
+            FarEnd,
+            "Check that it is up and reachable by UDP.",
         ),
-        Why::SiteSpare => ("another line to the same site does its work", Side::Nowhere, ""),
+        Why::SiteSpare => ("another link to the same site is in use", Nowhere, ""),
         Why::Protocol => (
-            "the carrier's LAC and this LNS did not understand each other",
+            "there was an L2TP protocol error",
             Carrier,
-            "Send the carrier what \"holdfast trace\" shows of the LAC.",
+            "Send the carrier what \"holdfast trace\" shows for the LAC.",
         ),
         Why::CallRefused => (
-            "we could not take the call",
+            "this LNS could not accept the call",
             Provider,
-            "Look at \"holdfast status\".",
+            "See \"holdfast status\".",
         ),
     };
     Words { cause, side, remedy }
 }
 
-/// What has happened, with what somebody said of it, safe to be shown.
+fn is_discarded(why: Why, detail: &[u8]) -> bool {
+    why == Why::RadiusSilent && detail.starts_with(DISCARDED)
+}
+
+/// What happened, with its detail. Safe for a terminal.
 pub fn cause(why: Why, detail: &[u8]) -> String {
     let cause = words(why).cause;
-    match detail.is_empty() {
-        true => cause.to_owned(),
-        false => format!("{cause}: {}", shown(detail)),
+    match () {
+        () if detail.is_empty() => cause.to_owned(),
+        () if is_discarded(why, detail) => names::shown(detail),
+        () => format!("{cause}: {}", names::shown(detail)),
+    }
+}
+
+/// Where to look, for people. A rejected login may be the fault of either end.
+pub fn place(why: Why) -> &'static str {
+    match why {
+        Why::WrongPassword | Why::RadiusRefused | Why::Refused => {
+            "the subscriber's account, or the password in the router"
+        }
+        Why::UnknownUser => "the subscriber's account, or the user name in the router",
+        why => words(why).side.text(),
+    }
+}
+
+/// What to do; may be empty.
+pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
+    match is_discarded(why, detail) {
+        false => words(why).remedy,
+        true if detail.ends_with(UNSIGNED) => {
+            "Make the server add a Message-Authenticator to its answers, or set require_message_authenticator = \"auto\" in its [[radius]] section."
+        }
+        true => "Check that the server and its [[radius]] section have the same secret.",
     }
 }
 
 /// For programs, such as `wrong_password`.
-pub fn key(why: Why) -> String {
-    why.as_str_name().trim_start_matches("WHY_").to_lowercase()
+pub fn key(why: Why, detail: &[u8]) -> String {
+    match is_discarded(why, detail) {
+        true => "radius_discarded".to_owned(),
+        false => why.as_str_name().trim_start_matches("WHY_").to_lowercase(),
+    }
+}
+
+/// Why a tunnel was closed, for the log.
+pub fn tunnel_end(reason: &CloseReason) -> String {
+    match reason {
+        CloseReason::Local(code) => format!("closed by this node ({})", result(code)),
+        CloseReason::Peer(Some(code)) => format!("closed by the peer ({})", result(code)),
+        CloseReason::Peer(None) => "closed by the peer".to_owned(),
+        CloseReason::NoAnswer => "the peer did not answer".to_owned(),
+        CloseReason::TieLost => "the peer opened a tunnel at the same time".to_owned(),
+    }
+}
+
+/// A Result Code AVP, such as `result 2, error 6: no memory`. Safe for a terminal.
+pub fn result(code: &ResultCode) -> String {
+    let error = code.error.filter(|error| *error != 0);
+    let error = error.map_or_else(String::new, |error| format!(", error {error}"));
+    let colon = if code.text.is_empty() { "" } else { ": " };
+    format!("result {}{error}{colon}{}", code.result, names::shown(&code.text))
 }
 
 #[cfg(test)]
@@ -253,12 +300,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_has_words_and_whoever_has_a_fault_to_mend_hears_how() {
+    fn every_reason_has_words_and_every_account_fault_a_remedy() {
         for why in (0..).map_while(|number| Why::try_from(number).ok()) {
             let Words { cause, side, remedy } = words(why);
             assert!(!cause.is_empty() && !cause.ends_with('.'), "{why:?}");
             assert!(side != Side::Account || remedy.ends_with('.'), "{why:?}");
         }
-        assert_eq!(key(Why::WrongPassword), "wrong_password");
+        assert_eq!(key(Why::WrongPassword, b""), "wrong_password");
+    }
+
+    #[test]
+    fn a_rejected_login_points_to_the_password_in_the_router_too() {
+        for why in [Why::WrongPassword, Why::RadiusRefused] {
+            assert!(remedy(why, b"").contains("password in the subscriber's router"));
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_tunnel_is_told_in_words() {
+        let code = ResultCode::with_error(6, 0, "bye\n");
+        assert_eq!(
+            tunnel_end(&CloseReason::Peer(Some(code))),
+            r"closed by the peer (result 6: bye\x{0a})"
+        );
     }
 }

@@ -84,6 +84,9 @@ impl Incoming {
         if let Some(knock) = Knock::decode(order) {
             return self.heard.knocks.heard(from, knock);
         }
+        if let Some(is_taken) = self.heard.inquiries.take(from, order) {
+            return self.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
+        }
         if traces::take(&self.table.published().tracer, from, order) {
             return;
         }

@@ -11,7 +11,7 @@ use holdfast_protocol::{Group, TunnelId};
 use super::accounting_notes::AccountingNotes;
 use super::over::CallsOver;
 use crate::api::TableStatus;
-use crate::support::Tracer;
+use crate::support::{DropTimes, Tracer};
 
 /// See the module.
 #[derive(Debug)]
@@ -42,6 +42,8 @@ pub struct Published {
     pub calls_over: CallsOver,
     /// Whom operators trace.
     pub tracer: Tracer,
+    /// When sessions last dropped packets.
+    pub drop_times: DropTimes,
 }
 
 impl Published {
@@ -70,6 +72,7 @@ impl Published {
             accounting: AccountingNotes::default(),
             calls_over: CallsOver::default(),
             tracer: Tracer::default(),
+            drop_times: DropTimes::default(),
         }
     }
 

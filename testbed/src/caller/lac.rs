@@ -34,6 +34,8 @@ pub struct Lac {
     pub calls: BTreeMap<SessionId, Call>,
     /// Whether it demands numbered data.
     pub sequencing: bool,
+    /// What its next ICRQs say about the access line.
+    pub vendor_avps: Vec<holdfast_protocol::avp::VendorAvp>,
 }
 
 impl Lac {
@@ -43,6 +45,7 @@ impl Lac {
             connection: Connection::initiate(settings, now, local),
             calls: BTreeMap::new(),
             sequencing: false,
+            vendor_avps: Vec::new(),
         }
     }
 
@@ -56,7 +59,7 @@ impl Lac {
             calling_number: Some(format!("030{serial}").into_bytes()),
             called_number: None,
             sub_address: None,
-            vendor_avps: Vec::new(),
+            vendor_avps: self.vendor_avps.clone(),
         };
         let iccn = Iccn {
             tx_speed: 100_000_000,

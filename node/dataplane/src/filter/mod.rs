@@ -80,6 +80,11 @@ impl Filter {
         &self.rules
     }
 
+    /// Whether it redirects the web requests that it denies.
+    pub fn has_portal(&self) -> bool {
+        matches!(self.answer, Answer::Portal(_))
+    }
+
     /// What it has denied.
     pub fn counts(&self) -> &Arc<Counts> {
         &self.counts

@@ -14,6 +14,16 @@ use crate::{Now, rows};
 const SESSION_ID_DRAWS: u32 = 64;
 
 impl Tunnel {
+    /// The Ns of the oldest control message that the peer has not acknowledged, and how many there are. The row cannot tell: an
+    /// acknowledgement is only written with the next change.
+    pub fn unacknowledged(&self) -> (u16, u16) {
+        let progress = self.connection.progress();
+        (
+            progress.acknowledged,
+            progress.queued.wrapping_sub(progress.acknowledged),
+        )
+    }
+
     pub(super) fn on_call_requested(&mut self, now: Now, peer: SessionId, icrq: &Icrq) {
         self.count(Occurrence::CallReceived);
         let full = (self.sessions.len() >= self.max_sessions).then_some(CallRefusal::TunnelSessions);

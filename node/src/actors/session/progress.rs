@@ -1,0 +1,62 @@
+//! What a session's actor tells support staff about a call that is not online yet.
+
+use std::time::Duration;
+
+use actix::{AsyncContext, Context};
+use holdfast_cluster::records::Why;
+
+use super::SessionActor;
+use crate::actors::judgement;
+use crate::lns::reason;
+use crate::lns::session::{Phase, Progress};
+
+/// How often an open RADIUS request is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A call that ends after waiting this long for RADIUS is recorded as a RADIUS failure.
+const OVERDUE: Duration = Duration::from_secs(2);
+
+impl SessionActor {
+    /// `None` while the actor restarts.
+    pub(super) fn progress(&self) -> Option<Progress> {
+        if let Some(switching) = &self.passed_on {
+            return Some(Progress {
+                phase: Phase::Switching,
+                user: switching.user().to_vec(),
+                problem: None,
+            });
+        }
+        let is_at_radius = self.question.as_ref().is_some_and(|question| question.is_sent);
+        Some(self.core.as_ref()?.progress(is_at_radius))
+    }
+
+    /// Watches the RADIUS request with this number until it is answered. It has been open for `waited`.
+    pub(super) fn watch_radius(&mut self, ctx: &mut Context<Self>, number: u64, waited: Duration) {
+        let Some(question) = self
+            .question
+            .as_mut()
+            .filter(|question| question.number == number)
+        else {
+            return;
+        };
+        question.is_sent = true;
+        if !waited.is_zero() {
+            let radius = &self.shard.shared.subscribers.radius;
+            let overdue = match radius.discarded(judgement::token((self.tunnel, self.id))) {
+                Some(discarded) => Some(reason::of(Why::RadiusSilent, discarded.to_string())),
+                None => (waited >= OVERDUE).then(|| reason::of(Why::RadiusSilent, "")),
+            };
+            self.run(ctx, |core, _| core.set_radius_overdue(overdue));
+        }
+        ctx.run_later(CHECK_INTERVAL, move |actor, ctx| {
+            // A session that has ended must not set a timer again.
+            if actor
+                .shard
+                .sessions
+                .borrow()
+                .contains_key(&(actor.tunnel, actor.id))
+            {
+                actor.watch_radius(ctx, number, waited + CHECK_INTERVAL);
+            }
+        });
+    }
+}

@@ -1,0 +1,257 @@
+//! `holdfast session`: all details of one session.
+
+use crate::api::{Diagnosis, Reply, Request, SessionInfo};
+use crate::cli::output::{self, Output};
+use crate::cli::story::{drops, findings};
+use crate::cli::{CliError, NodeArgs, connect, human, query};
+use crate::names;
+
+/// Sessions that an error message lists when several match.
+const LISTED_MAX: usize = 10;
+
+type Lines = Vec<(&'static str, String)>;
+
+/// Of a session that is to be shown.
+pub fn id(text: &str) -> Result<crate::api::Target, String> {
+    text.parse()
+}
+
+/// Shows the session that has these IDs, or the only one that matches.
+pub fn show(node: &NodeArgs, who: impl ToString, json: bool) -> Result<(), CliError> {
+    let info = find(node, &who.to_string())?;
+    if json {
+        return output::print_json(&info);
+    }
+    let mut output = Output::new();
+    for (label, value) in lines(&info).into_iter().filter(|(_, value)| !value.is_empty()) {
+        output.line(format_args!("{label:<15}{}", names::printable(&value)))?;
+    }
+    output.finish()
+}
+
+fn find(node: &NodeArgs, who: &str) -> Result<SessionInfo, CliError> {
+    let (mut found, mut count) = (Vec::new(), 0);
+    let request = Request::Find { who: who.to_owned() };
+    connect::connect(node)?.request::<CliError>(request, |reply| {
+        let Reply::Session(info) = reply else {
+            return Err(query::unexpected());
+        };
+        count += 1;
+        found.extend((found.len() < LISTED_MAX).then_some(*info));
+        Ok(())
+    })?;
+    let text = match count {
+        0 => format!(
+            "there is no session {who}; see \"holdfast sessions\", or \"holdfast why\" for past calls"
+        ),
+        1 => return Ok(found.remove(0)),
+        _ => {
+            let named = |info: &SessionInfo| format!("{}/{} {}", info.tunnel_id, info.session_id, info.user);
+            let listed: Vec<String> = found.iter().map(named).collect();
+            format!(
+                "{count} sessions match \"{who}\"; name one by its IDs, such as: {}",
+                listed.join(", ")
+            )
+        }
+    };
+    Err(CliError::Failure(names::printable(&text)))
+}
+
+/// Such as `950 kbit/s` or `12.3 Mbit/s`.
+pub fn bit_rate(bits_per_second: u64) -> String {
+    const UNITS: [(u64, &str); 3] = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
+    let unit = UNITS.into_iter().find(|(factor, _)| bits_per_second >= *factor);
+    let (factor, prefix) = unit.unwrap_or((1, ""));
+    let value = format!("{:.3}", bits_per_second as f64 / factor as f64);
+    format!(
+        "{} {prefix}bit/s",
+        value.trim_end_matches('0').trim_end_matches('.')
+    )
+}
+
+/// A label and a value for each line; those without a value are not printed.
+fn lines(info: &SessionInfo) -> Lines {
+    let diagnosis = info.diagnosis.clone().unwrap_or_default();
+    [
+        service(info, &diagnosis),
+        traffic(info, &diagnosis),
+        access(info, &diagnosis),
+    ]
+    .concat()
+}
+
+fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
+    let optional = |value: &Option<String>| value.clone().unwrap_or_default();
+    let filters: Vec<&str> = info
+        .filters
+        .iter()
+        .chain(&info.filter_rules)
+        .map(String::as_str)
+        .collect();
+    let dns = match info.dns_servers.join(", ") {
+        none if none.is_empty() && info.state == "open" && info.site.is_empty() => "none".to_owned(),
+        servers => servers,
+    };
+    let phase = Some(&diagnosis.phase).filter(|phase| !phase.is_empty());
+    vec![
+        ("session", format!("{}/{}", info.tunnel_id, info.session_id)),
+        ("user", info.user.clone()),
+        ("site", info.site.clone()),
+        ("state", info.state.clone()),
+        (
+            "phase",
+            phase.map_or("", |phase| findings::phase(phase).0).to_owned(),
+        ),
+        ("problem", diagnosis.problem.clone().unwrap_or_default().cause),
+        (
+            "online for",
+            info.connected_seconds.map_or_else(String::new, human::duration),
+        ),
+        ("authentication", info.auth_method.clone()),
+        ("switched to", info.onward.clone()),
+        ("address", optional(&info.address)),
+        ("link prefix", optional(&info.link_prefix)),
+        ("delegated", optional(&info.delegated_prefix)),
+        ("DNS servers", dns),
+        ("MTU", nonzero(info.mru.into(), |mtu| format!("{mtu} bytes"))),
+        ("policy", info.policy.clone()),
+        ("filters", filters.join(", ")),
+    ]
+}
+
+fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
+    let limit = |limit| {
+        if limit == 0 {
+            "unlimited".to_owned()
+        } else {
+            bit_rate(limit)
+        }
+    };
+    let moved = |bytes, packets| format!("{} ({})", human::octets(bytes), human::count(packets, "packet"));
+    let now = info.tx_rate_bits_per_second.zip(info.rx_rate_bits_per_second);
+    let mut lines = vec![
+        (
+            "rate limit",
+            both([info.rate_down_bits_per_second, info.rate_up_bits_per_second].map(limit)),
+        ),
+        (
+            "current rate",
+            now.map_or_else(String::new, |(down, up)| both([down, up].map(bit_rate))),
+        ),
+        (
+            "traffic",
+            both([
+                moved(info.tx_octets, info.tx_packets),
+                moved(info.rx_octets, info.rx_packets),
+            ]),
+        ),
+        ("dropped", human::count(info.drops, "packet")),
+    ];
+    lines.extend(diagnosis.dropped.iter().map(|count| ("", drops::text(count))));
+    lines.extend(findings::missing_nodes(diagnosis).map(|missing| ("", missing.text)));
+    lines
+}
+
+fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
+    let speed = |speed| {
+        if speed == 0 {
+            "unknown".to_owned()
+        } else {
+            bit_rate(speed)
+        }
+    };
+    let speeds = |down: u64, up: u64| nonzero(down | up, |_| both([down, up].map(speed)));
+    // Without an Rx Connect Speed the line is symmetric (RFC 2661 §4.4.4).
+    let up = Some(info.rx_bits_per_second)
+        .filter(|up| *up > 0)
+        .unwrap_or(info.tx_bits_per_second);
+    vec![
+        ("line speed", speeds(info.tx_bits_per_second, up)),
+        (
+            "sync rate",
+            speeds(info.line_down_bits_per_second, info.line_up_bits_per_second),
+        ),
+        ("circuit ID", info.circuit_id.clone()),
+        ("remote ID", info.remote_id.clone()),
+        ("calling", info.calling_number.clone()),
+        ("called", info.called_number.clone()),
+        ("LAC", format!("{} at {}", info.lac, info.lac_address)),
+        (
+            "",
+            nonzero(diagnosis.unacknowledged.into(), |count| {
+                human::count(count, "unacknowledged control message")
+            }),
+        ),
+        ("owner", format!("node {}", info.owner)),
+        ("accounting ID", info.acct_session_id.clone()),
+    ]
+}
+
+fn both([down, up]: [String; 2]) -> String {
+    format!("{down} down, {up} up")
+}
+
+fn nonzero(value: u64, text: impl FnOnce(u64) -> String) -> String {
+    if value == 0 { String::new() } else { text(value) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::DropCount;
+
+    #[test]
+    fn rates_have_units() {
+        let shown = [0, 100, 512_000, 2_500_000, 100_000_000, 1_000_000_000].map(bit_rate);
+        assert_eq!(
+            shown,
+            [
+                "0 bit/s",
+                "100 bit/s",
+                "512 kbit/s",
+                "2.5 Mbit/s",
+                "100 Mbit/s",
+                "1 Gbit/s"
+            ]
+        );
+    }
+
+    #[test]
+    fn the_line_and_every_drop_counter_are_shown() {
+        let dropped = ["source_address", "rate_up"].map(|reason| DropCount {
+            reason: reason.to_owned(),
+            packets: 2,
+            last_seconds_ago: Some(0),
+        });
+        let info = SessionInfo {
+            circuit_id: "olt-3 1/2".to_owned(),
+            remote_id: "DEU.X.77".to_owned(),
+            tx_bits_per_second: 100_000_000,
+            rate_up_bits_per_second: 512_000,
+            mru: 1_492,
+            diagnosis: Some(Diagnosis {
+                dropped: dropped.into(),
+                ..Diagnosis::default()
+            }),
+            ..SessionInfo::default()
+        };
+        let shown: Vec<String> = lines(&info)
+            .iter()
+            .map(|(label, value)| format!("{label}: {value}"))
+            .collect();
+        for wanted in [
+            "circuit ID: olt-3 1/2",
+            "remote ID: DEU.X.77",
+            "line speed: 100 Mbit/s down, 100 Mbit/s up",
+            "rate limit: unlimited down, 512 kbit/s up",
+            "MTU: 1492 bytes",
+            "2 packets dropped by the source address check",
+            "2 packets dropped by the upstream rate limit",
+        ] {
+            assert!(
+                shown.iter().any(|line| line.contains(wanted)),
+                "{wanted}: {shown:?}"
+            );
+        }
+    }
+}

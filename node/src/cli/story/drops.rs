@@ -1,0 +1,136 @@
+//! A session's dropped packets in words.
+
+use crate::api::DropCount;
+use crate::cli::human;
+use crate::dataplane::DropReason;
+
+/// The nodes sample their counters twice a minute, so a drop that was noticed this recently happened within the last minute.
+const JUST_NOW_S: u64 = 30;
+
+pub const ROUTER: &str = "the subscriber's router";
+pub const ACCOUNT: &str = "the subscriber's account";
+pub const CARRIER: &str = "the carrier";
+pub const PROVIDER: &str = "our own network";
+pub const RATE_LIMIT: &str = "the rate limit";
+pub const AT_RATE_LIMIT: &str = "Check what uses the line, or raise the rate limit in the account.";
+
+/// What a reason means for a subscriber.
+pub struct Meaning {
+    /// Continues "3 packets dropped".
+    pub text: &'static str,
+    /// Where to look; empty if such drops are normal.
+    pub fault: &'static str,
+    pub remedy: &'static str,
+}
+
+/// The reason of a count, if this program knows it.
+pub fn reason(count: &DropCount) -> Option<DropReason> {
+    DropReason::ALL
+        .iter()
+        .copied()
+        .find(|reason| reason.name() == count.reason)
+}
+
+pub fn meaning(reason: Option<DropReason>) -> Meaning {
+    use DropReason as R;
+    const STATUS: &str = "See \"holdfast status --counters\".";
+    let (text, fault, remedy) = match reason {
+        Some(R::SourceAddress) => (
+            "by the source address check",
+            ROUTER,
+            "The router sends from addresses that are not the subscriber's: check its NAT, or add the subscriber's network as a route.",
+        ),
+        Some(R::Filter | R::FilterAnswerRate) => (
+            "by a filter",
+            ACCOUNT,
+            "If that traffic should pass, change the filter or the account.",
+        ),
+        Some(R::Protected) => (
+            "because the destination is protected",
+            PROVIDER,
+            "If subscribers should reach it, add it to [protect] open.",
+        ),
+        Some(R::TooBig) => (
+            "as too big for the MTU",
+            "the MTU",
+            "If large transfers stall, the sender does not get our ICMP errors: check [ppp] mss_clamp, and the MTU in the router.",
+        ),
+        Some(R::RateUp) => ("by the upstream rate limit", RATE_LIMIT, AT_RATE_LIMIT),
+        Some(R::RateDown) => ("by the downstream rate limit", RATE_LIMIT, AT_RATE_LIMIT),
+        Some(R::RateFull) => ("because the node's rate limit queues were full", PROVIDER, STATUS),
+        Some(R::NotOpen) => (
+            "because IPCP or IPV6CP was not open",
+            ROUTER,
+            "Check that the router negotiates each IP version that it uses.",
+        ),
+        Some(R::MalformedIp | R::EmptyPpp) => (
+            "as malformed",
+            ROUTER,
+            "Restart the router, or update its firmware.",
+        ),
+        Some(R::Recursion) => (
+            "as L2TP to this LNS from inside the session",
+            ROUTER,
+            "Check the VPN settings behind the router.",
+        ),
+        Some(R::Guard) => (
+            "as IPv6 router or DHCPv6 server messages",
+            ROUTER,
+            "Turn off router advertisements and the DHCPv6 server on the router's WAN side.",
+        ),
+        Some(R::LinkScope) => (
+            "as link-local, multicast or self-addressed, which is normal",
+            "",
+            "",
+        ),
+        Some(R::SequenceOld) => ("because they arrived out of order", CARRIER, "Ask the carrier."),
+        Some(R::SequenceMissing) => (
+            "for lack of the sequence numbers that the LAC demanded",
+            CARRIER,
+            "Ask the carrier.",
+        ),
+        Some(R::Congestion) => (
+            "because of congestion between the LAC and this LNS",
+            CARRIER,
+            "Check the load of the link to the carrier.",
+        ),
+        Some(R::SequenceExhausted) => ("while the node waited for sequence numbers", PROVIDER, STATUS),
+        Some(R::NoOwner | R::PassFull) => ("between two nodes of the cluster", PROVIDER, STATUS),
+        Some(R::Isolated) => (
+            "by a node that had lost contact with the cluster",
+            PROVIDER,
+            STATUS,
+        ),
+        Some(R::NoTun) => ("because the node has no TUN device", PROVIDER, STATUS),
+        _ => ("for a reason that is no longer known", PROVIDER, STATUS),
+    };
+    Meaning { text, fault, remedy }
+}
+
+/// Such as `3 packets dropped by a filter (filter), most recently within the last minute`.
+pub fn text(count: &DropCount) -> String {
+    let when = match count.last_seconds_ago {
+        None => String::new(),
+        Some(..=JUST_NOW_S) => ", most recently within the last minute".to_owned(),
+        Some(seconds) => format!(", most recently about {} ago", human::duration(seconds)),
+    };
+    let (packets, why) = (human::count(count.packets, "packet"), meaning(reason(count)).text);
+    format!("{packets} dropped {why} ({}){when}", count.reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_reason_that_is_counted_per_session_has_words() {
+        for reason in &DropReason::ALL[..DropReason::OF_SESSIONS] {
+            assert_ne!(
+                meaning(Some(*reason)).text,
+                meaning(None).text,
+                "{}",
+                reason.name()
+            );
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! What is wrong with a session that is there. Pure.
+
+use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
+use crate::api::{Diagnosis, DropCount, SessionInfo};
+use crate::cli::human;
+use crate::cli::sessions::bit_rate;
+
+/// Older drops are listed, but do not explain a current complaint.
+const CURRENT_S: u64 = 600;
+/// Traffic of at least this share of the rate limit is at the limit, in percent.
+const AT_LIMIT_PERCENT: u64 = 90;
+/// The name under which a node reports the rules that RADIUS sent.
+const RADIUS_RULES: &str = "nas-filter-rule";
+
+/// One thing that support staff should know.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// A sentence.
+    pub text: String,
+    /// Where to look; empty if this alone is not a fault.
+    pub fault: String,
+    /// What to do; may be empty.
+    pub remedy: String,
+}
+
+impl Finding {
+    pub fn fault(text: String, fault: &str, remedy: &str) -> Self {
+        Self {
+            text,
+            fault: fault.to_owned(),
+            remedy: remedy.to_owned(),
+        }
+    }
+
+    /// Something that is not a fault, but rules out "nothing is wrong".
+    pub fn caveat(text: String) -> Self {
+        Self::fault(text, "", "")
+    }
+}
+
+/// The findings for a session that is online, the most serious first.
+pub fn of(session: &SessionInfo) -> Vec<Finding> {
+    let diagnosis = session.diagnosis.clone().unwrap_or_default();
+    let mut findings = of_tunnels(session, &diagnosis);
+    findings.extend(of_filters(session, &diagnosis));
+    findings.extend(at_rate_limit(session, &diagnosis));
+    findings.extend(diagnosis.dropped.iter().map(dropped));
+    findings.extend(without_dns(session));
+    if let (Some(1..), Some(0)) = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) {
+        let text = "Packets go out on this session, but none come back. If the line is dead, the session ends when its LCP echoes time out.";
+        findings.push(Finding::caveat(text.to_owned()));
+    }
+    if !session.onward.is_empty() {
+        findings.push(Finding::caveat(format!(
+            "The session is switched to another LNS: {}. Only that LNS knows its address, account, filters and DNS servers.",
+            session.onward
+        )));
+    }
+    match &session.diagnosis {
+        Some(diagnosis) => findings.extend(missing_nodes(diagnosis)),
+        None => findings.push(Finding::caveat(
+            "The node runs an older release, which does not examine sessions.".to_owned(),
+        )),
+    }
+    findings
+}
+
+/// Peers that do not acknowledge control messages.
+pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+    let first = match session.site.is_empty() {
+        true => (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER),
+        false => (
+            format!("The other site ({})", session.lac_address),
+            "the other site",
+        ),
+    };
+    let next = (format!("The next LNS ({})", session.onward), "the next LNS");
+    let peers = [
+        (diagnosis.unacknowledged, first),
+        (diagnosis.unacknowledged_by_next_lns, next),
+    ];
+    let overdue = peers.into_iter().filter(|(count, _)| *count > 0);
+    let finding = |(count, (peer, fault)): (u32, (String, &str))| {
+        let messages = human::count(count.into(), "unacknowledged control message");
+        let text =
+            format!("{peer} is not answering: its tunnel has {messages}, and is closed if that goes on.");
+        Finding::fault(
+            text,
+            fault,
+            "Check that its address is reachable from here, and ask its operator.",
+        )
+    };
+    overdue.map(finding).collect()
+}
+
+pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = Finding> {
+    let text = |node| {
+        format!(
+            "Node {node} did not answer (it is down, busy or of an older release), so its observations are missing."
+        )
+    };
+    diagnosis.missing_nodes.iter().map(text).map(Finding::caveat)
+}
+
+fn of_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+    let policy = match session.policy.as_str() {
+        "" => String::new(),
+        policy => format!(" by the policy {policy}"),
+    };
+    if !diagnosis.unknown_filter.is_empty() {
+        let text = format!(
+            "All traffic is blocked: the configuration has no filter {}.",
+            diagnosis.unknown_filter
+        );
+        return vec![Finding::fault(text, PROVIDER, "Add the [[filter]] and reload.")];
+    }
+    let garden = |filter: &str, does: &str| {
+        let filter = match filter {
+            RADIUS_RULES => "the filter that RADIUS sent".to_owned(),
+            name => format!("the filter {name}"),
+        };
+        let text = format!("The session is in a walled garden{policy}: {filter} {does}.");
+        Finding::fault(
+            text,
+            ACCOUNT,
+            "If the subscriber should have full access, check the account for a block or an unpaid bill.",
+        )
+    };
+    let portals = diagnosis
+        .portals
+        .iter()
+        .map(|name| garden(name, "redirects web requests to a portal"));
+    let closed = diagnosis
+        .denying_by_default
+        .iter()
+        .map(|name| garden(name, "denies everything that it does not permit"));
+    let mut findings: Vec<Finding> = portals.chain(closed).collect();
+    let rules = Some(session.filter_rules.len() as u64).filter(|rules| *rules > 0);
+    let rules = rules.map(|rules| format!("{} from RADIUS", human::count(rules, "rule")));
+    let all: Vec<String> = session.filters.iter().cloned().chain(rules).collect();
+    if all.len() > findings.len() {
+        findings.push(Finding::caveat(format!(
+            "Filters apply{policy}: {}.",
+            all.join(", ")
+        )));
+    }
+    findings
+}
+
+fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+    let has_drops = |reason: &str| {
+        diagnosis
+            .dropped
+            .iter()
+            .any(|count| count.reason == reason && is_current(count))
+    };
+    let down = (session.rate_down_bits_per_second, session.tx_rate_bits_per_second);
+    let up = (session.rate_up_bits_per_second, session.rx_rate_bits_per_second);
+    let directions = [
+        ("downstream", down, diagnosis.is_shaped || has_drops("rate_down")),
+        ("upstream", up, has_drops("rate_up")),
+    ];
+    let finding = |(direction, (limit, now), is_held): (&str, (u64, Option<u64>), bool)| {
+        let is_near =
+            now.is_some_and(|now| now.saturating_mul(100) >= limit.saturating_mul(AT_LIMIT_PERCENT));
+        let text = format!(
+            "The session has reached its {direction} rate limit of {}.",
+            bit_rate(limit)
+        );
+        (limit > 0 && (is_held || is_near)).then(|| Finding::fault(text, RATE_LIMIT, AT_RATE_LIMIT))
+    };
+    directions.into_iter().filter_map(finding).collect()
+}
+
+fn is_current(count: &DropCount) -> bool {
+    count.last_seconds_ago.is_some_and(|seconds| seconds <= CURRENT_S)
+}
+
+fn dropped(count: &DropCount) -> Finding {
+    let (text, meaning) = (
+        format!("{}.", drops::text(count)),
+        drops::meaning(drops::reason(count)),
+    );
+    match is_current(count) {
+        true => Finding::fault(text, meaning.fault, meaning.remedy),
+        false => Finding::caveat(text),
+    }
+}
+
+/// A site has its own DNS servers, and a switched session gets them from the next LNS.
+fn without_dns(session: &SessionInfo) -> Option<Finding> {
+    let is_served_here = session.site.is_empty() && session.onward.is_empty() && session.diagnosis.is_some();
+    (is_served_here && session.dns_servers.is_empty()).then(|| {
+        let text = "The subscriber was given no DNS server, so names resolve only if the router has its own.";
+        Finding::fault(
+            text.to_owned(),
+            PROVIDER,
+            "Set [ppp] dns or send DNS servers from RADIUS, then let the subscriber reconnect.",
+        )
+    })
+}
+
+/// What a call that is not online yet is waiting for, and where to look if it stays there.
+pub fn phase(key: &str) -> (&'static str, &'static str) {
+    match key {
+        "wait_connect" => (
+            "L2TP call setup, waiting for the LAC to connect the call (ICCN)",
+            CARRIER,
+        ),
+        "lcp" => (
+            "LCP, waiting for the router to negotiate the link",
+            "router, line or carrier",
+        ),
+        "authentication" => (
+            "authentication, waiting for the user name and password",
+            drops::ROUTER,
+        ),
+        "held" => (
+            "authentication, delayed because the line redials often or still has a session",
+            drops::ROUTER,
+        ),
+        "radius" => ("authentication, waiting for RADIUS", PROVIDER),
+        "ncp" => (
+            "IPCP or IPV6CP, authenticated and waiting for the router to accept its address",
+            drops::ROUTER,
+        ),
+        "switching" => ("tunnel switching, waiting for the next LNS", "the next LNS"),
+        "terminating" => ("terminating", ""),
+        _ => ("unknown", ""),
+    }
+}

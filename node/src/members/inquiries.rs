@@ -1,0 +1,173 @@
+//! Asks the other members what they observe about some sessions.
+//!
+//! Drop counters are kept by whichever node forwards a packet, and the state of a negotiation by the session's owner; neither is in the
+//! table. A member of an older release ignores the question, and is reported as not having answered.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::records::Reason;
+use prost::Message;
+use tokio::sync::mpsc;
+
+const QUESTION: u8 = 0xe0;
+const ANSWER: u8 = 0xe1;
+
+/// Questions of other members that may wait. More are dropped and counted as `orders_dropped_total`.
+const QUESTIONS_MAX: usize = 64;
+/// Answers to one question that may wait: more than a cluster has members.
+const ANSWERS_MAX: usize = 64;
+
+/// What a member wants to know.
+#[derive(Clone, PartialEq, Message)]
+pub struct Question {
+    /// If not empty: which calls that are not online yet have sent a user name that matches this search text.
+    #[prost(string, tag = "1")]
+    pub who: String,
+    /// The sessions to report on, each as tunnel ID << 16 | session ID.
+    #[prost(uint32, repeated, tag = "2")]
+    pub sessions: Vec<u32>,
+}
+
+/// What one member observes.
+#[derive(Clone, PartialEq, Message)]
+pub struct Answer {
+    #[prost(message, repeated, tag = "1")]
+    pub sessions: Vec<Observation>,
+}
+
+/// What one member observes about one session. See [`crate::api::Diagnosis`].
+#[derive(Clone, PartialEq, Message)]
+pub struct Observation {
+    /// As in the question.
+    #[prost(uint32, tag = "1")]
+    pub session: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub drops: Vec<Drops>,
+    #[prost(bool, tag = "3")]
+    pub is_shaped: bool,
+    /// This field and the following ones come from the owner only.
+    #[prost(string, tag = "4")]
+    pub phase: String,
+    #[prost(bytes = "vec", tag = "5")]
+    pub user: Vec<u8>,
+    #[prost(message, optional, tag = "6")]
+    pub problem: Option<Reason>,
+    #[prost(uint32, tag = "7")]
+    pub unacknowledged: u32,
+    #[prost(uint32, tag = "8")]
+    pub unacknowledged_by_next_lns: u32,
+}
+
+/// The packets that were dropped for one reason.
+#[derive(Clone, PartialEq, Message)]
+pub struct Drops {
+    /// The reason's name, which is stable across releases.
+    #[prost(string, tag = "1")]
+    pub reason: String,
+    #[prost(uint64, tag = "2")]
+    pub packets: u64,
+    #[prost(uint64, tag = "3")]
+    pub last_seconds_ago: u64,
+}
+
+/// A question of another member, with its sender and its number.
+pub type Asked = (NodeId, u64, Question);
+
+/// Our questions that wait for answers, and the others' questions that wait for us.
+#[derive(Debug)]
+pub struct Inquiries {
+    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, Answer)>>>,
+    questions: mpsc::Sender<Asked>,
+    inbox: Mutex<Option<mpsc::Receiver<Asked>>>,
+}
+
+impl Default for Inquiries {
+    fn default() -> Self {
+        let (questions, inbox) = mpsc::channel(QUESTIONS_MAX);
+        Self {
+            open: Mutex::default(),
+            questions,
+            inbox: Mutex::new(Some(inbox)),
+        }
+    }
+}
+
+impl Question {
+    /// As it is sent.
+    pub fn encode_as(&self, number: u64) -> Vec<u8> {
+        [&[QUESTION], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
+    }
+}
+
+impl Answer {
+    /// As it is sent, for the question with this number.
+    pub fn encode_as(&self, number: u64) -> Vec<u8> {
+        [&[ANSWER], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
+    }
+}
+
+impl Inquiries {
+    /// The answers to the question with this number, until the receiver is dropped.
+    pub fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, Answer)> {
+        let (sender, answers) = mpsc::channel(ANSWERS_MAX);
+        let mut open = lock(&self.open);
+        open.retain(|_, sender| !sender.is_closed());
+        open.insert(number, sender);
+        answers
+    }
+
+    /// Takes a message of another member. `None`: it is neither a question nor an answer. `Some(false)`: too many questions wait.
+    pub fn take(&self, from: NodeId, message: &[u8]) -> Option<bool> {
+        let (kind, rest) = message.split_first()?;
+        let (number, body) = rest.split_first_chunk()?;
+        let number = u64::from_be_bytes(*number);
+        match *kind {
+            QUESTION => Some(
+                self.questions
+                    .try_send((from, number, Question::decode(body).ok()?))
+                    .is_ok(),
+            ),
+            ANSWER => {
+                if let Some(waiting) = lock(&self.open).get(&number) {
+                    // The operator may have stopped waiting.
+                    let _ = waiting.try_send((from, Answer::decode(body).ok()?));
+                }
+                Some(true)
+            }
+            _ => None,
+        }
+    }
+
+    /// The others' questions; to be taken once.
+    pub fn inbox(&self) -> Option<mpsc::Receiver<Asked>> {
+        lock(&self.inbox).take()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_reaches_its_question_and_waiting_questions_are_limited() {
+        let (inquiries, node) = (Inquiries::default(), NodeId::new(2));
+        let mut answers = inquiries.expect(7);
+        for number in [8, 7] {
+            assert_eq!(
+                inquiries.take(node, &Answer::default().encode_as(number)),
+                Some(true)
+            );
+        }
+        assert!(answers.try_recv().is_ok() && answers.try_recv().is_err());
+        let question = Question::default().encode_as(1);
+        let taken = (0..100).filter(|_| inquiries.take(node, &question) == Some(true));
+        assert_eq!(taken.count(), QUESTIONS_MAX);
+        assert_eq!(inquiries.take(node, &[0xd9; 12]), None);
+    }
+}
