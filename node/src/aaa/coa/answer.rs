@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::aaa::radius::dictionary::{Code, attribute};
-use crate::aaa::radius::{Builder, Packet, TooLong, WrongValue};
+use crate::aaa::radius::{Builder, Packet, TooLong};
 
 /// Acct-Terminate-Cause: Admin Reset (RFC 2866 §5.10), what a Disconnect-Request ends a session with.
 const ADMIN_RESET: u32 = 6;
@@ -45,11 +45,6 @@ impl Refusal {
     pub fn new(cause: ErrorCause, why: impl Into<String>) -> Self {
         let why = why.into();
         Self { cause, why }
-    }
-
-    /// A value that makes no sense.
-    pub(super) fn value(wrong: WrongValue) -> Self {
-        Self::new(ErrorCause::InvalidAttributeValue, wrong.to_string())
     }
 }
 

@@ -328,7 +328,10 @@ mod tests {
         assert_eq!(coa(|b| _ = b.text(11, "0/999999999")), wrong, "no rate");
         assert_eq!(coa(|b| _ = b.vendor(14122, 7, &[0, 0, 0, 9])), wrong);
         assert_eq!(coa(|b| _ = b.octets(11, b"\xff")), wrong);
-        assert_eq!(coa(|b| (0..17).for_each(|_| _ = b.text(11, "f"))), wrong);
+        assert_eq!(
+            coa(|b| (0..17).for_each(|n| _ = b.text(11, &format!("f{n}")))),
+            wrong
+        );
         assert_eq!(coa(|b| (0..17).for_each(|_| _ = b.text(25, "c"))), wrong);
         assert_eq!(coa(|b| _ = b.u32(6, 17)), Err(ErrorCause::UnsupportedService));
         assert_eq!(coa(|b| _ = b.u32(6, 1)), Err(ErrorCause::UnsupportedService));

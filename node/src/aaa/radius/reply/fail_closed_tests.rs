@@ -17,6 +17,7 @@ name = "p"
 prefixes = ["100.64.0.0/24"]
 [[lac]]
 name = "all"
+host_name = "*"
 secret = "a long random secret"
 [[radius]]
 address = "192.0.2.5"
