@@ -16,10 +16,11 @@
 //!                          +---- refused ---------------------> resting
 //! ```
 
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
@@ -54,11 +55,11 @@ pub struct Pools {
     /// Our own addresses.
     gateways: BTreeSet<Ipv4Addr>,
     /// Addresses kept for users who always have the same one.
-    fixed: HashMap<Ipv4Addr, String>,
-    held: HashMap<Ipv4Addr, Holder>,
+    fixed: BTreeMap<Ipv4Addr, String>,
+    held: BTreeMap<Ipv4Addr, Holder>,
     /// Those of `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv4Addr)>,
-    released: HashMap<Ipv4Addr, Released>,
+    released: BTreeMap<Ipv4Addr, Released>,
     /// What the session table gives to its last user alone.
     resting: Resting<Ipv4Addr>,
     /// The address that each user released last, while it is still in `released`; by [`SameUser::key`].
@@ -187,7 +188,8 @@ impl Pools {
         self.fixed = users.iter().filter_map(fixed).collect();
         self.users = SameUser::new(users);
         let old = std::mem::take(&mut self.pools);
-        let earlier = |name: &str| old.iter().find(|pool| pool.config.name == name);
+        let old: HashMap<&str, &Pool> = old.iter().map(|pool| (pool.config.name.as_str(), pool)).collect();
+        let earlier = |name: &str| old.get(name).copied();
         let pool = |config: &&PoolConfig| Pool {
             config: (*config).clone(),
             stock: self.stock(config),
@@ -200,11 +202,13 @@ impl Pools {
     /// What may be picked from a pool as things are.
     fn stock(&self, config: &PoolConfig) -> Stock {
         let mut stock = Stock::new(config);
-        let kept = self.gateways.iter().chain(self.fixed.keys());
-        for address in kept.chain(self.held.keys()).chain(self.released.keys()) {
+        let kept = self
+            .gateways_in(config)
+            .chain(within(&self.fixed, config).map(|(address, _)| address));
+        let kept = kept.chain(within(&self.held, config).map(|(address, _)| address));
+        kept.for_each(|address| stock.take(*address));
+        for (address, released) in within(&self.released, config) {
             stock.take(*address);
-        }
-        for (address, released) in &self.released {
             if self.is_for_anybody(*address) {
                 stock.put(released.rest, *address);
             }
@@ -492,26 +496,39 @@ impl Pools {
     }
 
     fn size(&self, pool: &PoolConfig) -> u64 {
-        let ours = |gateway: &&Ipv4Addr| contains(pool, **gateway) && !pool.skips(**gateway);
-        pool.hosts() - self.gateways.iter().filter(ours).count() as u64
+        pool.hosts()
+            - self
+                .gateways_in(pool)
+                .filter(|gateway| !pool.skips(**gateway))
+                .count() as u64
+    }
+
+    /// Our own addresses among those that a pool hands out.
+    fn gateways_in<'a>(&'a self, pool: &'a PoolConfig) -> impl Iterator<Item = &'a Ipv4Addr> {
+        pool.prefixes
+            .iter()
+            .flat_map(|prefix| self.gateways.range(hosts(*prefix)))
     }
 
     /// Addresses in use that lie in no pool: fixed for their users, or of a prefix that was removed.
     pub fn outside(&self) -> u64 {
-        self.held
-            .keys()
-            .filter(|address| self.is_outside(**address))
-            .count() as u64
+        let inside = self
+            .pools
+            .iter()
+            .map(|pool| within(&self.held, &pool.config).count());
+        self.held.len().saturating_sub(inside.sum()) as u64
     }
 
     /// Those in use of prefixes that were taken from the pool.
     fn leaving(&self, pool: &Pool) -> u64 {
-        if pool.former.is_empty() {
-            return 0;
-        }
-        let former = |address: &Ipv4Addr| pool.former.iter().any(|prefix| is_host(*prefix, *address));
-        let leaving = |address: &&Ipv4Addr| former(address) && self.is_outside(**address);
-        self.held.keys().filter(leaving).count() as u64
+        let current: BTreeSet<&Ipv4Net> = pool.config.prefixes.iter().collect();
+        let removed = pool.former.iter().filter(|prefix| !current.contains(prefix));
+        let held = removed.flat_map(|prefix| self.held.range(hosts(*prefix)));
+        // Former prefixes may overlap each other.
+        let held: BTreeSet<Ipv4Addr> = held.map(|(address, _)| *address).collect();
+        held.into_iter()
+            .filter(|address| self.is_outside(*address))
+            .count() as u64
     }
 
     fn is_outside(&self, address: Ipv4Addr) -> bool {
@@ -519,21 +536,18 @@ impl Pools {
     }
 
     fn pool_status(&self, pool: &Pool, now: Duration) -> PoolStatus {
-        let within = |address: &&Ipv4Addr| contains(&pool.config, **address);
         PoolStatus {
             name: pool.config.name.clone(),
             prefixes: pool.config.prefixes.iter().map(Ipv4Net::to_string).collect(),
             gateway: pool.config.gateway.to_string(),
             size: self.size(&pool.config),
-            in_use: self.held.keys().filter(within).count() as u64,
+            in_use: within(&self.held, &pool.config).count() as u64,
             leaving: self.leaving(pool),
             draining: pool.config.drain,
-            resting: self
-                .released
-                .iter()
-                .filter(|(address, released)| released.rest.free_at > now && within(address))
+            resting: within(&self.released, &pool.config)
+                .filter(|(_, released)| released.rest.free_at > now)
                 .count() as u64,
-            fixed: self.fixed.keys().filter(within).count() as u64,
+            fixed: within(&self.fixed, &pool.config).count() as u64,
             exhausted: pool.exhausted,
         }
     }
@@ -563,6 +577,20 @@ impl Holder {
             is_pending,
         })
     }
+}
+
+/// The entries for addresses that the pool hands out, without a look at those of other pools.
+fn within<'a, V>(
+    map: &'a BTreeMap<Ipv4Addr, V>,
+    pool: &'a PoolConfig,
+) -> impl Iterator<Item = (&'a Ipv4Addr, &'a V)> {
+    pool.prefixes.iter().flat_map(|prefix| map.range(hosts(*prefix)))
+}
+
+/// The addresses for which [`is_host`] is true.
+fn hosts(prefix: Ipv4Net) -> RangeInclusive<Ipv4Addr> {
+    let ends = u32::from(!is_host(prefix, prefix.network()));
+    (u32::from(prefix.network()) + ends).into()..=(u32::from(prefix.broadcast()) - ends).into()
 }
 
 /// Whether the address is one that the pool hands out.

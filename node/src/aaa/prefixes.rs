@@ -41,12 +41,12 @@ pub type Pair = [Option<Ipv6Net>; 2];
 pub struct Prefixes {
     shelves: Vec<Shelf>,
     /// Kept for users who always have the same ones.
-    fixed: HashMap<Ipv6Net, String>,
+    fixed: BTreeMap<Ipv6Net, String>,
     held: BTreeMap<Ipv6Net, Holder>,
     of_session: HashMap<SessionIds, Pair>,
     /// Those of `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv6Net)>,
-    released: HashMap<Ipv6Net, Released>,
+    released: BTreeMap<Ipv6Net, Released>,
     /// What the session table gives to its last user alone.
     resting: Resting<Ipv6Net>,
     /// The fixed prefixes that a session had reserved, each time the table refused its row.
@@ -146,6 +146,10 @@ impl Prefixes {
         self.fixed = users.iter().flat_map(fixed).collect();
         self.users = SameUser::new(users);
         let old = std::mem::take(&mut self.shelves);
+        let exhausted = old
+            .iter()
+            .map(|shelf| ((&shelf.pool, shelf.purpose), shelf.exhausted));
+        let exhausted: HashMap<_, _> = exhausted.collect();
         for pool in pools {
             for (purpose, prefixes, length) in [
                 (Use::Link, &pool.ipv6.link, LINK_LENGTH),
@@ -154,16 +158,13 @@ impl Prefixes {
                 if prefixes.is_empty() {
                     continue;
                 }
-                let before = old
-                    .iter()
-                    .find(|shelf| shelf.pool == pool.name && shelf.purpose == purpose);
                 self.shelves.push(Shelf {
                     pool: pool.name.clone(),
                     purpose,
                     prefixes: prefixes.clone(),
                     length,
                     stock: self.stock(prefixes, length),
-                    exhausted: before.map_or(0, |shelf| shelf.exhausted),
+                    exhausted: exhausted.get(&(&pool.name, purpose)).copied().unwrap_or(0),
                 });
             }
         }
@@ -172,10 +173,11 @@ impl Prefixes {
     /// What may be picked as things are.
     fn stock(&self, prefixes: &[Ipv6Net], length: u8) -> Stock {
         let mut stock = Stock::new(prefixes, length);
-        let kept = self.fixed.keys().chain(self.held.keys());
-        kept.chain(self.released.keys())
-            .for_each(|prefix| stock.take(*prefix));
-        for (prefix, released) in &self.released {
+        let fixed = within(&self.fixed, prefixes, length).map(|(prefix, _)| prefix);
+        let held = within(&self.held, prefixes, length).map(|(prefix, _)| prefix);
+        fixed.chain(held).for_each(|prefix| stock.take(*prefix));
+        for (prefix, released) in within(&self.released, prefixes, length) {
+            stock.take(*prefix);
             if !self.fixed.contains_key(prefix) {
                 stock.put(released.rest, *prefix);
             }
@@ -339,7 +341,6 @@ impl Prefixes {
     /// For `holdfast status`.
     pub fn status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
         let status = |shelf: &Shelf| {
-            let within = |prefix: &&Ipv6Net| shelf.gives_out(**prefix);
             let resting = |(_, released): &(&Ipv6Net, &Released)| released.rest.free_at > now;
             PrefixPoolStatus {
                 pool: shelf.pool.clone(),
@@ -347,12 +348,9 @@ impl Prefixes {
                 prefixes: shelf.prefixes.iter().map(Ipv6Net::to_string).collect(),
                 length: shelf.length,
                 size: shelf.size(),
-                in_use: self.held.keys().filter(within).count() as u64,
-                resting: self
-                    .released
-                    .iter()
+                in_use: within(&self.held, &shelf.prefixes, shelf.length).count() as u64,
+                resting: within(&self.released, &shelf.prefixes, shelf.length)
                     .filter(resting)
-                    .filter(|(prefix, _)| within(prefix))
                     .count() as u64,
                 exhausted: shelf.exhausted,
             }
@@ -475,6 +473,18 @@ impl Prefixes {
             }
         }
     }
+}
+
+/// The entries for the prefixes of `length` within `pools`, without a look at those of other pools.
+fn within<'a, V>(
+    map: &'a BTreeMap<Ipv6Net, V>,
+    pools: &'a [Ipv6Net],
+    length: u8,
+) -> impl Iterator<Item = (&'a Ipv6Net, &'a V)> {
+    let inside = pools
+        .iter()
+        .flat_map(|pool| map.range(pool.trunc()..=Ipv6Net::from(pool.broadcast())));
+    inside.filter(move |(prefix, _)| prefix.prefix_len() == length)
 }
 
 impl Holder {

@@ -1,5 +1,6 @@
 //! `[[forward]]`: whose sessions are passed on to another LNS, and to which.
 
+use std::collections::HashSet;
 use std::net::IpAddr;
 
 use super::read::{Raw, Reader, Scalar, Section};
@@ -90,9 +91,11 @@ pub(super) fn forward(mut s: Section<'_>) -> ForwardConfig {
 
 /// Notes what single values cannot show.
 pub(super) fn check(config: &Config, reader: &Reader) {
+    let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
+    let listen: HashSet<_> = config.node.listen.iter().collect();
     for (index, forward) in config.forwards.iter().enumerate() {
         for name in &forward.lacs {
-            if !config.lacs.iter().any(|lac| lac.name == *name) {
+            if !lacs.contains(name) {
                 reader.mistake(
                     &format!("forward[{index}].lacs"),
                     format!("there is no [[lac]] with the name \"{name}\""),
@@ -100,7 +103,7 @@ pub(super) fn check(config: &Config, reader: &Reader) {
             }
         }
         let mut addresses = forward.endpoints.iter().filter_map(Endpoint::address);
-        if let Some(own) = addresses.find(|address| config.node.listen.contains(address)) {
+        if let Some(own) = addresses.find(|address| listen.contains(address)) {
             reader.mistake(
                 &format!("forward[{index}].endpoints"),
                 format!("{own} is this node itself: its sessions would go round for ever"),

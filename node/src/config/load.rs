@@ -248,3 +248,6 @@ fn key_of(variable: &str) -> String {
         .to_lowercase()
         .replace("__", ".")
 }
+
+#[cfg(test)]
+mod tests;

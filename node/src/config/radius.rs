@@ -1,5 +1,6 @@
 //! `[aaa]`, `[[radius]]` and `[[realm]]`: who judges subscribers.
 
+use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -140,12 +141,9 @@ pub struct RealmConfig {
 
 /// `[aaa]`
 pub fn aaa(mut s: Section<'_>, servers: &[RadiusConfig], rate_attributes: Vec<Section<'_>>) -> AaaConfig {
-    let mut all: Vec<String> = Vec::new();
-    for server in servers {
-        if !all.contains(&server.group) {
-            all.push(server.group.clone());
-        }
-    }
+    let mut seen = HashSet::new();
+    let groups = servers.iter().map(|server| &server.group);
+    let all: Vec<String> = groups.filter(|group| seen.insert(*group)).cloned().collect();
     let default_use = if servers.is_empty() {
         LocalUse::Only
     } else {
@@ -266,7 +264,7 @@ pub fn realm(mut s: Section<'_>) -> RealmConfig {
 
 /// Notes what single values cannot show.
 pub fn check(config: &Config, reader: &Reader) {
-    let known = |group: &String| config.radius.iter().any(|server| server.group == *group);
+    let known: HashSet<&String> = config.radius.iter().map(|server| &server.group).collect();
     let mut groups = vec![("aaa.radius".to_owned(), &config.aaa.radius)];
     for (index, lac) in config.lacs.iter().enumerate() {
         groups.extend(
@@ -279,16 +277,18 @@ pub fn check(config: &Config, reader: &Reader) {
         groups.push((format!("realm[{index}].radius"), &realm.radius));
     }
     for (key, named) in groups {
-        for (position, group) in named.iter().enumerate().filter(|(_, group)| !known(group)) {
+        for (position, group) in named
+            .iter()
+            .enumerate()
+            .filter(|(_, group)| !known.contains(group))
+        {
             let text = format!("there is no [[radius]] with group = \"{group}\"");
             reader.mistake(&format!("{key}[{position}]"), text);
         }
     }
+    let mut labels = HashSet::new();
     for (index, server) in config.radius.iter().enumerate() {
-        if config.radius[..index]
-            .iter()
-            .any(|earlier| earlier.label == server.label)
-        {
+        if !labels.insert(&server.label) {
             reader.mistake(
                 &format!("radius[{index}].address"),
                 "this server stands in its group already, with the same ports",

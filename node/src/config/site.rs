@@ -1,5 +1,6 @@
 //! `[[site]]`: lines of our own to other sites, dialled from here.
 
+use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -111,26 +112,29 @@ pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
     if config.sites.len() > SITES_MAX {
         reader.mistake("site", format!("more than {SITES_MAX} are not taken"));
     }
+    let forwards: HashSet<&String> = config.forwards.iter().map(|forward| &forward.name).collect();
+    let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
+    let listen: HashSet<_> = config.node.listen.iter().collect();
     for (index, site) in config.sites.iter().enumerate() {
         let mistake = |key: &str, text: String| reader.mistake(&format!("site[{index}].{key}"), text);
-        if config.forwards.iter().any(|forward| forward.name == site.name) {
+        if forwards.contains(&site.name) {
             mistake("name", format!("\"{}\" is taken by a [[forward]]", site.name));
         }
         if super::forward::is_of_radius(&site.name) {
             mistake("name", super::forward::OF_RADIUS.to_owned());
         }
         let addresses = || site.endpoints.iter().filter_map(Endpoint::address);
-        if let Some(own) = addresses().find(|end| config.node.listen.contains(end)) {
+        if let Some(own) = addresses().find(|end| listen.contains(end)) {
             mistake("endpoints", format!("{own} is this node itself"));
         }
         let policy = site.policy.as_ref();
-        if let Some(name) = policy.filter(|name| config.policies.iter().all(|policy| policy.name != **name)) {
+        if let Some(name) = policy.filter(|name| !policies.contains(name)) {
             mistake("policy", format!("there is no [[policy]] \"{name}\""));
         }
         if site.routes.len() > ROUTES_MAX {
             mistake("routes", format!("more than {ROUTES_MAX} are not taken"));
         }
-        for (position, route) in site.routes.iter().enumerate() {
+        for (position, route) in site.routes.iter().enumerate().take(ROUTES_MAX) {
             let key = format!("routes[{position}]");
             let net = route.net;
             if let Some(end) = addresses().find(|end| net.contains(&end.ip())) {

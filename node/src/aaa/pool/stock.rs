@@ -13,6 +13,7 @@ use crate::config::{PoolConfig, is_host, odd_end};
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Stock {
+    /// Sorted; they do not overlap.
     prefixes: Vec<Ipv4Net>,
     bins: Bins<u32>,
     /// Those that end in .0 or .255, for when nothing else is left; `None` if nobody gets them.
@@ -27,6 +28,7 @@ impl Stock {
             bins: Bins::default(),
             odd: (!config.skip_0_and_255).then(Bins::default),
         };
+        this.prefixes.sort_unstable();
         for prefix in &config.prefixes {
             for slice in pool_slices::slices(*prefix) {
                 this.add(*prefix, slice);
@@ -91,7 +93,13 @@ impl Stock {
 
     /// `None` if nobody gets the address from here.
     fn place(&mut self, address: Ipv4Addr) -> Option<(Part, &mut Bins<u32>)> {
-        let prefix = self.prefixes.iter().find(|prefix| is_host(**prefix, address))?;
+        let at = self
+            .prefixes
+            .partition_point(|prefix| prefix.broadcast() < address);
+        let prefix = self
+            .prefixes
+            .get(at)
+            .filter(|prefix| is_host(**prefix, address))?;
         let bins = match odd_end(address) {
             true => self.odd.as_mut()?,
             false => &mut self.bins,

@@ -12,6 +12,7 @@ use crate::aaa::pool_slices::{self, Part};
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Stock {
+    /// Sorted; they do not overlap.
     prefixes: Vec<Ipv6Net>,
     /// Of what is given out.
     length: u8,
@@ -27,6 +28,7 @@ impl Stock {
             length,
             bins: Bins::default(),
         };
+        this.prefixes.sort_unstable();
         for prefix in prefixes {
             for slice in pool_slices::slices_of_units(*prefix, length) {
                 let part = Part::of_unit(*prefix, length, slice.network());
@@ -82,7 +84,10 @@ impl Stock {
     }
 
     fn part_of(&self, prefix: Ipv6Net) -> Option<Part> {
-        let pool = self.prefixes.iter().find(|pool| pool.contains(&prefix))?;
+        let at = self
+            .prefixes
+            .partition_point(|pool| pool.broadcast() < prefix.network());
+        let pool = self.prefixes.get(at).filter(|pool| pool.contains(&prefix))?;
         (prefix.prefix_len() == self.length).then(|| Part::of_unit(*pool, self.length, prefix.network()))
     }
 }
