@@ -36,6 +36,7 @@ pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
         warn(file, &config);
         ways::narrow(&config).iter().for_each(complain);
     }
+    config.no_dns().iter().for_each(complain);
     if json {
         return Ok(());
     }

@@ -38,10 +38,42 @@ impl Config {
         warnings
     }
 
+    /// Who would get no DNS server. It is not among [`Self::warnings`], since a node that leaves DNS to RADIUS would log it at each reload.
+    pub fn no_dns(&self) -> Option<String> {
+        let has_ipv4 =
+            self.ipv4_pools().next().is_some() || self.users.iter().any(|user| user.address.is_some());
+        let has_ipv6_only = !has_ipv4 || self.users.iter().any(|user| !user.ipv4);
+        let (key, who, example) = if has_ipv4 && self.ppp.dns.is_empty() {
+            ("dns", "subscribers get no DNS server for IPv4", "192.0.2.53")
+        } else if has_ipv6_only && self.ppp.dns6.is_empty() {
+            (
+                "dns6",
+                "subscribers without IPv4 get no DNS server",
+                "2001:db8::53",
+            )
+        } else {
+            return None;
+        };
+        let unless = match (self.servers_judge(), !self.users.is_empty() && self.users_count()) {
+            _ if self.is_witness() => return None,
+            (false, false) => return None,
+            (false, true) => "",
+            (true, false) => " unless the RADIUS server sends one",
+            (true, true) => " unless the RADIUS server sends one, and [[user]]s never do",
+        };
+        Some(format!(
+            "[ppp] {key} is not set: {who}{unless}; set it to your resolvers, such as {key} = [\"{example}\"]"
+        ))
+    }
+
+    fn is_witness(&self) -> bool {
+        let mut members = self.members.iter();
+        members.any(|member| member.id == self.node.id && member.witness)
+    }
+
     /// Why no subscriber can come in whatever happens, with the key to look at.
     fn serves_nobody(&self) -> Vec<(&'static str, &'static str)> {
-        let witness = |member: &super::MemberConfig| member.id == self.node.id && member.witness;
-        if self.members.iter().any(witness) {
+        if self.is_witness() {
             return Vec::new();
         }
         let no_lac = match self.lacs.iter().any(|lac| lac.allowed) {
@@ -306,6 +338,25 @@ mod tests {
             [""; 0],
             "the users of that realm"
         );
+    }
+
+    #[test]
+    fn subscribers_without_a_dns_server_are_pointed_out() {
+        let no_dns = |parts: &[&str]| {
+            let config = Config::parse(Path::new("h.toml"), &parts.concat(), []);
+            config.expect("no mistake").no_dns().unwrap_or_default()
+        };
+        let (dns, dns6) = (
+            "[ppp]\ndns = [\"192.0.2.53\"]\n",
+            "[ppp]\ndns6 = [\"2001:db8::53\"]\n",
+        );
+        let pool6 = "[[pool]]\nname = \"p\"\nlink_prefixes = [\"2001:db8:1::/48\"]\n";
+        assert!(no_dns(&[POOL, LAC, USER]).contains("no DNS server for IPv4;"));
+        assert!(no_dns(&[POOL, LAC, RADIUS]).contains("unless the RADIUS server"));
+        assert!(no_dns(&[pool6, LAC, USER, dns]).starts_with("[ppp] dns6"));
+        assert!(no_dns(&[POOL, LAC, USER, "ipv4 = false\n", dns]).starts_with("[ppp] dns6"));
+        assert_eq!(no_dns(&[POOL, LAC, USER, dns]), "");
+        assert_eq!(no_dns(&[pool6, LAC, USER, dns6]), "");
     }
 
     #[test]
