@@ -17,6 +17,7 @@ use super::{CliError, output, password};
 use crate::call::{self, Achievement, Done, ECHOES, Failure, MAX_TARGETS, Plan, Reason, Step};
 use crate::config::duration;
 use crate::logging::Escaped;
+use crate::names;
 
 /// What a call may take at most.
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
@@ -234,7 +235,7 @@ fn milliseconds(time: Duration) -> String {
 
 fn as_json(done: &Done) -> Value {
     let mut step = match &done.what {
-        Achievement::Tunnel { lns } => json!({"step": "tunnel", "lns": Escaped(lns).to_string()}),
+        Achievement::Tunnel { lns } => json!({"step": "tunnel", "lns": names::text(lns)}),
         Achievement::Session { tunnel, session } => {
             json!({"step": "session", "tunnel_id": tunnel.get(), "session_id": session.get()})
         }

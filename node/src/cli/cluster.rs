@@ -15,6 +15,7 @@ use time::OffsetDateTime;
 
 use super::certificate::{self, CertificateArgs};
 use super::kubernetes::{self, LostArgs, SecretsArgs};
+use super::list::Format;
 use super::recover::{self, RecoverArgs};
 use super::{CliError, NodeArgs, cluster_orders, in_turn, output};
 use crate::api::{ClusterOrder, Request};
@@ -35,7 +36,12 @@ pub enum ClusterCommand {
     /// Have the members of lost Kubernetes nodes begin anew on others; for a pod
     Lost(LostArgs),
     /// Show the members, who leads, and who owns how much
-    Status(Asked),
+    Status {
+        #[command(flatten)]
+        node: NodeArgs,
+        #[command(flatten)]
+        format: Format,
+    },
     /// Have the other nodes take over everything that a node owns
     Drain(OfNode),
     /// Give a drained or returned node its share back
@@ -123,7 +129,7 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Recover(args) => return recover::recover(&args),
         ClusterCommand::Turn { patience, node } => return in_turn::wait(&node, patience),
         ClusterCommand::Revoke(args) => return revoke(args),
-        ClusterCommand::Status(asked) => (ClusterOrder::Show, asked),
+        ClusterCommand::Status { node, format } => return cluster_orders::status(&node, format),
         ClusterCommand::Drain(OfNode { id, asked }) => (ClusterOrder::Drain { node: id }, asked),
         ClusterCommand::Undrain(OfNode { id, asked }) => (ClusterOrder::Undrain { node: id }, asked),
         ClusterCommand::Add(OfNode { id, asked }) => (ClusterOrder::Add { node: id }, asked),

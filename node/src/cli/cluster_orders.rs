@@ -1,5 +1,6 @@
 //! `holdfast cluster status`, `drain`, `undrain`, `rebalance`, `add`, `remove`.
 
+use super::list::{Format, List};
 use super::output::{self, Output};
 use super::query::{ask, unexpected};
 use super::table::Align::{Left, Right};
@@ -8,6 +9,18 @@ use super::{CliError, NodeArgs, human};
 use crate::api::{ClusterOrder, ClusterStatus, NodeStatus, Reply, Request};
 use holdfast_cluster::NodeId;
 use time::OffsetDateTime;
+
+/// Prints how the cluster is. CSV has only the members.
+pub fn status(node: &NodeArgs, format: Format) -> Result<(), CliError> {
+    let show = ClusterOrder::Show;
+    if !format.csv {
+        return order(node, show, format.json);
+    }
+    let Reply::Cluster(status) = ask(node, Request::Cluster { order: show })? else {
+        return Err(unexpected());
+    };
+    List::new(format, "member", columns(), row).all(&status.nodes)
+}
 
 /// Orders, and prints how the cluster is then.
 pub fn order(node: &NodeArgs, order: ClusterOrder, json: bool) -> Result<(), CliError> {
@@ -24,7 +37,20 @@ pub fn request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliE
     }
     let mut output = Output::new();
     head(&status, &mut output)?;
-    let mut table = Table::new([
+    let mut table = columns();
+    for node in &status.nodes {
+        table.row(row(node), &mut output)?;
+    }
+    table.finish(&mut output)?;
+    let disagreements = status.nodes.iter().flat_map(|node| &node.disagreements);
+    for warning in status.warnings.iter().chain(disagreements) {
+        output.line(format_args!("WARNING: {warning}"))?;
+    }
+    output.finish()
+}
+
+fn columns() -> Table<11> {
+    Table::new([
         ("NODE", Right),
         ("ADDRESS", Left),
         ("STATE", Left),
@@ -36,16 +62,7 @@ pub fn request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliE
         ("BEHIND", Right),
         ("VERSION", Left),
         ("LAST ERROR", Left),
-    ]);
-    for node in &status.nodes {
-        table.row(row(node), &mut output)?;
-    }
-    table.finish(&mut output)?;
-    let disagreements = status.nodes.iter().flat_map(|node| &node.disagreements);
-    for warning in status.warnings.iter().chain(disagreements) {
-        output.line(format_args!("WARNING: {warning}"))?;
-    }
-    output.finish()
+    ])
 }
 
 fn head(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {

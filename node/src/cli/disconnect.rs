@@ -15,6 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{CliError, NodeArgs, connect, human, output, query};
 use crate::api::{Client, ClientError, ErrorCode, Reply, Request, Target, TunnelInfo};
+use crate::names;
 
 /// One session takes the node about 10 ms.
 const MOST_A_SECOND: u32 = 50;
@@ -275,14 +276,14 @@ fn choose(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, S
     let of_profile = ids(&|tunnel| tunnel.profile == name);
     let kinds = [
         (
-            ids(&|tunnel| tunnel.host_name == name),
+            ids(&|tunnel| names::bytes(&tunnel.host_name) == names::bytes(name)),
             format!("the LAC with the host name \"{name}\""),
         ),
         (ids(&address), format!("the LAC at {name}")),
         (of_profile.clone(), format!("all LACs of the [[lac]] \"{name}\"")),
     ];
     let Some((chosen, what)) = kinds.into_iter().find(|(ids, _)| !ids.is_empty()) else {
-        return Err(CliError::Usage(nobody(name, &tunnels)));
+        return Err(CliError::Usage(names::printable(&nobody(name, &tunnels))));
     };
     let others = of_profile.difference(&chosen).count() as u64;
     let others = match others {
@@ -292,7 +293,7 @@ fn choose(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, S
             human::count(others, "tunnel")
         ),
     };
-    Ok((chosen, what + &others))
+    Ok((chosen, names::printable(&what) + &others))
 }
 
 fn nobody(name: &str, tunnels: &[TunnelInfo]) -> String {

@@ -9,6 +9,7 @@ mod check;
 mod cluster;
 mod cluster_orders;
 mod connect;
+mod csv;
 mod disconnect;
 mod human;
 mod import;
@@ -16,9 +17,11 @@ mod in_turn;
 mod init;
 mod keeper;
 mod kubernetes;
+mod list;
 mod output;
 mod owner;
 mod password;
+mod pools;
 mod query;
 mod radius;
 mod recover;
@@ -31,13 +34,16 @@ mod trace;
 mod ways;
 mod why;
 
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::api::{ClientError, Target};
 use crate::config::{Config, LoadError, STANDARD_FILE};
+use crate::names;
 use crate::peers::credentials;
 
 /// What an error is worth, see [`CliError::exit_code`].
@@ -111,17 +117,22 @@ enum Command {
     Tunnels {
         #[command(flatten)]
         node: NodeArgs,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        format: list::Format,
     },
     /// List lines of our own to other sites
     Sites {
         #[command(flatten)]
         node: NodeArgs,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        format: list::Format,
+    },
+    /// List the pools of addresses and prefixes, and how full they are
+    Pools {
+        #[command(flatten)]
+        node: NodeArgs,
+        #[command(flatten)]
+        format: list::Format,
     },
     /// List sessions
     Sessions {
@@ -129,15 +140,14 @@ enum Command {
         which: sessions::Which,
         #[command(flatten)]
         node: NodeArgs,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        format: list::Format,
     },
     /// Show one session whole
     Session {
-        /// TUNNEL/SESSION, as listed by `sessions`
-        #[arg(value_parser = sessions::id)]
-        id: Target,
+        /// TUNNEL/SESSION, as listed by `sessions`, or anything that `sessions --find` takes and that matches one session
+        #[arg(value_parser = name_argument())]
+        who: String,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -147,6 +157,7 @@ enum Command {
     /// Tell why somebody is offline, or how he is online
     Why {
         /// His name or part of it, his calling number, an address that he has or had, or a LAC
+        #[arg(value_parser = name_argument())]
         who: String,
         #[command(flatten)]
         node: NodeArgs,
@@ -159,6 +170,7 @@ enum Command {
     /// Print all that is kept of a user, as JSON
     Export {
         /// His whole name
+        #[arg(value_parser = name_argument())]
         user: String,
         #[command(flatten)]
         node: NodeArgs,
@@ -166,6 +178,7 @@ enum Command {
     /// Delete what is kept of a user's calls, at all members
     Forget {
         /// His whole name
+        #[arg(value_parser = name_argument())]
         user: String,
         /// Do not ask whether it is meant
         #[arg(long)]
@@ -182,10 +195,10 @@ enum Command {
         /// TUNNEL/SESSION or TUNNEL, as listed by `sessions` and `tunnels`
         id: Option<Target>,
         /// All sessions of a LAC, then its tunnels; by host name, address, or the name of a [[lac]]
-        #[arg(long, value_name = "NAME")]
+        #[arg(long, value_name = "NAME", value_parser = name_argument())]
         lac: Option<String>,
         /// All sessions of this user
-        #[arg(long, value_name = "NAME")]
+        #[arg(long, value_name = "NAME", value_parser = name_argument())]
         user: Option<String>,
         /// How many sessions of the LAC end in which time, such as 20/s or 600/min
         #[arg(long, value_name = "PACE", default_value = "20/s", requires = "lac")]
@@ -349,10 +362,11 @@ pub fn main() -> ExitCode {
         Some(Command::Call(args)) => call::run(args),
         Some(Command::Anycast(AnycastCommand::Watch { config })) => anycast::watch(&config),
         Some(Command::Status { counters, node, json }) => status::status(&node, counters, json),
-        Some(Command::Tunnels { node, json }) => query::tunnels(&node, json),
-        Some(Command::Sites { node, json }) => query::sites(&node, json),
-        Some(Command::Sessions { which, node, json }) => sessions::sessions(&node, which, json),
-        Some(Command::Session { id, node, json }) => sessions::show(&node, id, json),
+        Some(Command::Tunnels { node, format }) => query::tunnels(&node, format),
+        Some(Command::Sites { node, format }) => query::sites(&node, format),
+        Some(Command::Pools { node, format }) => pools::pools(&node, format),
+        Some(Command::Sessions { which, node, format }) => sessions::sessions(&node, which, format),
+        Some(Command::Session { who, node, json }) => sessions::show(&node, &who, json),
         Some(Command::Why { who, node, json }) => why::why(&node, who, json),
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::Export { user, node }) => why::export(&node, user),
@@ -398,6 +412,14 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => report(&error),
     }
+}
+
+/// For arguments that name a subscriber or a LAC, whose names need not be UTF-8.
+fn name_argument() -> impl TypedValueParser<Value = String> {
+    OsStringValueParser::new().map(|name| {
+        name.into_string()
+            .unwrap_or_else(|name| names::text(name.as_bytes()))
+    })
 }
 
 /// Reads a configuration file and those that it names.

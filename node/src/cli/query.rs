@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
+use super::list::{Format, List};
 use super::output::{self, Output};
 use super::table::Align::{Left, Right};
 use super::table::Table;
@@ -14,7 +16,7 @@ use crate::api::{ReloadReport, Reply, Request, SiteInfo, Target, TunnelInfo};
 const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(120);
 
 /// `holdfast tunnels`
-pub fn tunnels(node: &NodeArgs, json: bool) -> Result<(), CliError> {
+pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     let table = Table::new([
         ("TUNNEL", Right),
         ("PEER", Left),
@@ -33,7 +35,12 @@ pub fn tunnels(node: &NodeArgs, json: bool) -> Result<(), CliError> {
         Reply::Tunnel(info) => Some(info),
         _ => None,
     };
-    list(node, Request::Tunnels, json, "tunnel", table, pick, tunnel_row)
+    list(
+        node,
+        Request::Tunnels,
+        List::new(format, "tunnel", table, tunnel_row),
+        pick,
+    )
 }
 
 fn tunnel_row(info: &TunnelInfo) -> [String; 12] {
@@ -54,7 +61,7 @@ fn tunnel_row(info: &TunnelInfo) -> [String; 12] {
 }
 
 /// `holdfast sites`
-pub fn sites(node: &NodeArgs, json: bool) -> Result<(), CliError> {
+pub fn sites(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     let table = Table::new([
         ("SITE", Left),
         ("STATE", Left),
@@ -69,7 +76,12 @@ pub fn sites(node: &NodeArgs, json: bool) -> Result<(), CliError> {
         Reply::Site(info) => Some(*info),
         _ => None,
     };
-    list(node, Request::Sites, json, "site", table, pick, site_row)
+    list(
+        node,
+        Request::Sites,
+        List::new(format, "site", table, site_row),
+        pick,
+    )
 }
 
 fn site_row(info: &SiteInfo) -> [String; 8] {
@@ -95,37 +107,15 @@ fn site_row(info: &SiteInfo) -> [String; 8] {
     ]
 }
 
-/// Streams a list as it comes: as a table with a closing count, or as a JSON array with an element a line.
-pub fn list<T: Serialize, const N: usize>(
+/// Prints the replies to a request as they come.
+pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
     node: &NodeArgs,
     request: Request,
-    json: bool,
-    noun: &str,
-    mut table: Table<N>,
+    mut list: List<T, N>,
     pick: impl Fn(Reply) -> Option<T>,
-    row: impl Fn(&T) -> [String; N],
 ) -> Result<(), CliError> {
-    let mut client = connect::connect(node)?;
-    let mut output = Output::new();
-    let mut count = 0;
-    client.request(request, |reply| {
-        let item = pick(reply)
-            .ok_or_else(|| CliError::Failure(format!("the node sent something else than a {noun}")))?;
-        count += 1;
-        if !json {
-            return table.row(row(&item), &mut output);
-        }
-        let item = serde_json::to_string(&item).map_err(|error| CliError::Failure(error.to_string()))?;
-        output.text(if count == 1 { "[\n" } else { ",\n" })?;
-        output.text(item)
-    })?;
-    if json {
-        output.line(if count == 0 { "[]" } else { "\n]" })?;
-    } else {
-        table.finish(&mut output)?;
-        output.line(human::count(count, noun))?;
-    }
-    output.finish()
+    connect::connect(node)?.request(request, |reply| list.row(&pick(reply).ok_or_else(unexpected)?))?;
+    list.finish()
 }
 
 /// `holdfast disconnect`

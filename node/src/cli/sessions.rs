@@ -5,24 +5,26 @@ use std::cmp::Reverse;
 use clap::{Args, ValueEnum};
 
 use super::human::{dash, or_dash};
-use super::output::{self, Output};
+use super::list::{Format, List};
+use super::output;
 use super::table::Align::{Left, Right};
 use super::table::Table;
-use super::{CliError, NodeArgs, connect, human, query};
+use super::{CliError, NodeArgs, connect, human, name_argument, query};
 use crate::api::{ClientError, ErrorCode, Reply, Request, SessionInfo, Target};
+use crate::names;
 
 mod details;
 
-pub use details::{bit_rate, id, show};
+pub use details::{bit_rate, show};
 
 /// Which sessions, and how many.
 #[derive(Debug, Args)]
 pub struct Which {
     /// Only those of this user
-    #[arg(long, value_name = "NAME", conflicts_with = "find")]
+    #[arg(long, value_name = "NAME", conflicts_with = "find", value_parser = name_argument())]
     user: Option<String>,
     /// Only those that match: a user name or part of one, a calling number, a circuit ID, a remote ID, an address, a network, or a LAC
-    #[arg(long, value_name = "WHO")]
+    #[arg(long, value_name = "WHO", value_parser = name_argument())]
     find: Option<String>,
     /// The most of this first
     #[arg(long, value_enum, value_name = "WHAT")]
@@ -55,19 +57,30 @@ impl Order {
 }
 
 /// Lists them.
-pub fn sessions(node: &NodeArgs, which: Which, json: bool) -> Result<(), CliError> {
+pub fn sessions(node: &NodeArgs, which: Which, format: Format) -> Result<(), CliError> {
     let request = match which.find {
         Some(who) => Request::Find { who },
         None => Request::Sessions { user: which.user },
     };
     match which.sort {
-        None => query::list(node, request, json, "session", columns(), session, row),
-        Some(order) => sorted(node, request, order, which.top.unwrap_or(20), json),
+        None => query::list(
+            node,
+            request,
+            List::new(format, "session", columns(), row),
+            session,
+        ),
+        Some(order) => sorted(node, request, order, which.top.unwrap_or(20), format),
     }
 }
 
 /// Holds no more than twice as many as are wanted.
-fn sorted(node: &NodeArgs, request: Request, order: Order, top: usize, json: bool) -> Result<(), CliError> {
+fn sorted(
+    node: &NodeArgs,
+    request: Request,
+    order: Order,
+    top: usize,
+    format: Format,
+) -> Result<(), CliError> {
     let mut first: Vec<SessionInfo> = Vec::new();
     let keep = |first: &mut Vec<SessionInfo>| {
         first.sort_by_key(|info| Reverse(order.of(info)));
@@ -81,15 +94,7 @@ fn sorted(node: &NodeArgs, request: Request, order: Order, top: usize, json: boo
         Ok(())
     })?;
     keep(&mut first);
-    if json {
-        return output::print_json(&first);
-    }
-    let (mut table, mut output) = (columns(), Output::new());
-    first
-        .iter()
-        .try_for_each(|info| table.row(row(info), &mut output))?;
-    table.finish(&mut output)?;
-    output.finish()
+    List::new(format, "session", columns(), row).all(&first)
 }
 
 /// Ends all sessions of a user.
@@ -115,6 +120,7 @@ pub fn disconnect_user(node: &NodeArgs, user: String, json: bool) -> Result<(), 
             Err(error) => return Err(error),
         }
     }
+    let user = names::printable(&user);
     match (json, ended) {
         (true, _) => output::print_json(&serde_json::json!({ "sessions": ended })),
         (false, 0) => Err(CliError::Failure(format!("{user} is not online"))),

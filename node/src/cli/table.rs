@@ -4,6 +4,7 @@ use unicode_width::UnicodeWidthStr;
 
 use super::CliError;
 use super::output::Output;
+use crate::names;
 
 /// Rows held back to find the widths; later rows that need more push their neighbours aside.
 const MEASURED_ROWS: usize = 500;
@@ -39,6 +40,8 @@ impl<const N: usize> Table<N> {
 
     /// Adds a row.
     pub fn row(&mut self, row: [String; N], output: &mut Output) -> Result<(), CliError> {
+        // A peer chose some of these texts; it does not get to move the cursor.
+        let row = row.map(|cell| names::printable(&cell));
         match &mut self.waiting {
             None => output.line(self.format(&row)),
             Some(rows) => {
@@ -70,14 +73,12 @@ impl<const N: usize> Table<N> {
     fn format(&self, row: &[String; N]) -> String {
         let mut line = String::new();
         for (index, cell) in row.iter().enumerate() {
-            // A peer chose some of these texts; it does not get to move the cursor.
-            let cell = cell.replace(char::is_control, "?");
             let room = " ".repeat(self.widths[index].saturating_sub(cell.width()));
             let (before, behind) = match self.aligns[index] {
                 Align::Left => ("", room.as_str()),
                 Align::Right => (room.as_str(), ""),
             };
-            line.extend([before, &cell, behind, "  "]);
+            line.extend([before, cell, behind, "  "]);
         }
         line.truncate(line.trim_end().len());
         line
@@ -87,6 +88,15 @@ impl<const N: usize> Table<N> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_are_escaped_before_a_cell_is_measured() {
+        let mut table = Table::new([("NAME", Align::Left)]);
+        table
+            .row(["a\x1b[2Jb".to_owned()], &mut Output::new())
+            .expect("held back");
+        assert_eq!(table.waiting.expect("held back")[1], [r"a\x{1b}[2Jb"]);
+    }
 
     #[test]
     fn columns_are_straight_and_lines_end_clean() {
@@ -102,10 +112,6 @@ mod tests {
             "4711          20  lac1"
         );
         assert_eq!(table.format(&row(["4711/23", "1", ""])), "4711/23         1");
-        assert_eq!(
-            table.format(&row(["1", "1", "a\x1b[2Jb"])),
-            "1              1  a?[2Jb"
-        );
         // Each of these takes two columns.
         assert_eq!(table.format(&row(["王小明", "1", ""])), "王小明         1");
     }

@@ -10,14 +10,16 @@ use clap::Args;
 use time::{OffsetDateTime, UtcOffset};
 
 use super::output::{self, Output};
-use super::{CliError, NodeArgs, connect, query};
+use super::{CliError, NodeArgs, connect, name_argument, query};
 use crate::api::{Reply, Request, TraceLine};
 use crate::config::duration;
+use crate::names;
 
 /// Whom, for how long, and where to.
 #[derive(Debug, Args)]
 pub struct TraceArgs {
     /// His name or part of it, his calling number, his address, or a LAC
+    #[arg(value_parser = name_argument())]
     who: String,
     /// End after this time, an hour at most
     #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = time_of)]
@@ -68,7 +70,8 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     let mut client = connect::connect(&node)?;
     if !json {
         output::complain(format_args!(
-            "tracing {who} for {}; let him dial now. Ctrl-C ends it.",
+            "tracing {} for {}; have the subscriber dial now. Ctrl-C ends it.",
+            names::printable(&who),
             duration::format(time)
         ));
     }
@@ -93,8 +96,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
         // Line by line: somebody looks on.
         let mut output = Output::new();
         match json {
-            true => output
-                .line(serde_json::to_string(&line).map_err(|error| CliError::Failure(error.to_string()))?)?,
+            true => output.line(output::json_line(&line)?)?,
             false => output.line(shown(&line, offset))?,
         }
         output.finish()
@@ -124,7 +126,7 @@ fn shown(line: &TraceLine, offset: UtcOffset) -> String {
         time.second(),
         line.at_unix_us / 1_000 % 1_000,
         line.node,
-        line.who,
+        names::printable(&line.who),
         line.text
     )
 }

@@ -85,7 +85,8 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
 pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
     if !yes && io::stdin().is_terminal() {
         output::complain(format_args!(
-            "Delete what is kept of the past calls of {user}, at all nodes? It cannot be undone. [y/N]"
+            "Delete what is kept of the past calls of {}, at all nodes? It cannot be undone. [y/N]",
+            names::printable(&user)
         ));
         let mut answer = String::new();
         let read = io::stdin().read_line(&mut answer);

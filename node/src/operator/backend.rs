@@ -27,9 +27,10 @@ use crate::api::{
 use crate::history::History;
 use crate::io::{Pulses, clock};
 use crate::keeper::Deposit;
-use crate::logging::{Escaped, LogControl};
+use crate::logging::LogControl;
 use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::{Counter, Limit};
+use crate::names;
 use crate::watchers::disk_space::DiskSpace;
 use crate::watchers::serving::Hindrance;
 use crate::watchers::ways::Outlook;
@@ -299,11 +300,18 @@ impl Backend for NodeBackend {
         if after.is_none() {
             self.process.checkpoint.write().await;
         }
-        let user = user.map(|user| user.as_bytes().to_vec());
+        let (user, users) = (user.map(names::bytes), self.shared.subscribers.users.load_full());
+        let is_wanted = move |row: &SessionRow| {
+            let is_of = |user| {
+                row.user()
+                    .is_some_and(|name| users.same_user().matches(name, user))
+            };
+            user.as_ref().is_none_or(is_of)
+        };
         let (rows, now) = self
             .ask(move |table| {
                 let now = (table.now_ms(), table.elapsed_ms());
-                (rows_after(table, user.as_deref(), after, limit), now)
+                (rows_after(table, is_wanted, after, limit), now)
             })
             .await?;
         let last = rows
@@ -499,7 +507,7 @@ fn counts(states: BTreeMap<&'static str, u64>) -> Vec<StateCount> {
 
 fn rows_after(
     table: &Table,
-    user: Option<&[u8]>,
+    is_wanted: impl Fn(&SessionRow) -> bool,
     after: Option<Target>,
     limit: usize,
 ) -> Vec<(TunnelId, SessionId, Arc<SessionRow>)> {
@@ -513,9 +521,7 @@ fn rows_after(
         .flat_map(|(id, entry)| entry.sessions().map(move |(session, row)| (id, session, row)))
         .filter(|(_, _, row)| row.caller.is_none())
         .filter(|(id, session, _)| after.is_none_or(|after| Target::Session(*id, *session) > after))
-        .filter(|(_, _, row)| {
-            user.is_none_or(|user| row.user().is_some_and(|his| his.eq_ignore_ascii_case(user)))
-        })
+        .filter(|(_, _, row)| is_wanted(row))
         .take(limit)
         .map(|(id, session, row)| (id, session, row.clone()))
         .collect()
@@ -543,8 +549,8 @@ fn tunnel_info(id: TunnelId, row: &TunnelRow, sessions: usize, shards: usize, no
         local: shown(row.local.as_ref()),
         profile: row.profile.clone(),
         dialled: row.dialled,
-        host_name: Escaped(&row.host_name).to_string(),
-        vendor_name: Escaped(&row.vendor_name).to_string(),
+        host_name: names::text(&row.host_name),
+        vendor_name: names::text(&row.vendor_name),
         state: tunnel_state(row.state()).into(),
         // Not a matter of the row.
         owner: NodeId::NONE,

@@ -14,6 +14,7 @@ mod drain;
 mod forward;
 mod line;
 mod mistakes;
+mod names;
 mod orders;
 mod privacy;
 #[path = "../process_common/mod.rs"]

@@ -11,14 +11,9 @@ const LISTED_MAX: usize = 10;
 
 type Lines = Vec<(&'static str, String)>;
 
-/// Of a session that is to be shown.
-pub fn id(text: &str) -> Result<crate::api::Target, String> {
-    text.parse()
-}
-
 /// Shows the session that has these IDs, or the only one that matches.
-pub fn show(node: &NodeArgs, who: impl ToString, json: bool) -> Result<(), CliError> {
-    let info = find(node, &who.to_string())?;
+pub fn show(node: &NodeArgs, who: &str, json: bool) -> Result<(), CliError> {
+    let info = find(node, who)?;
     if json {
         return output::print_json(&info);
     }

@@ -1,0 +1,83 @@
+//! `holdfast pools`: how full the pools are, as a list.
+
+use serde::{Deserialize, Serialize};
+
+use super::list::{Format, List};
+use super::table::Align::{Left, Right};
+use super::table::Table;
+use super::{CliError, NodeArgs, query};
+use crate::api::{PoolStatus, PrefixPoolStatus, Reply, Request};
+
+/// What one pool hands out of one kind.
+#[derive(Debug, Serialize, Deserialize)]
+struct Row {
+    pool: String,
+    /// `ipv4`, `link_prefix` or `delegated_prefix`.
+    kind: String,
+    prefixes: Vec<String>,
+    size: u64,
+    in_use: u64,
+    resting: u64,
+    /// Logins for which nothing was free.
+    exhausted: u64,
+}
+
+/// Lists them.
+pub fn pools(node: &NodeArgs, format: Format) -> Result<(), CliError> {
+    let Reply::Status(status) = query::ask(node, Request::Status { counters: false })? else {
+        return Err(query::unexpected());
+    };
+    let ipv6 = status.prefix_pools.into_iter().map(of_prefixes);
+    let rows: Vec<Row> = status.pools.into_iter().map(of_addresses).chain(ipv6).collect();
+    let table = Table::new([
+        ("POOL", Left),
+        ("KIND", Left),
+        ("SIZE", Right),
+        ("IN USE", Right),
+        ("RESTING", Right),
+        ("EXHAUSTED", Right),
+        ("PREFIXES", Left),
+    ]);
+    List::new(format, "pool", table, cells).all(&rows)
+}
+
+fn of_addresses(pool: PoolStatus) -> Row {
+    Row {
+        pool: pool.name,
+        kind: "ipv4".to_owned(),
+        prefixes: pool.prefixes,
+        size: pool.size,
+        in_use: pool.in_use,
+        resting: pool.resting,
+        exhausted: pool.exhausted,
+    }
+}
+
+fn of_prefixes(pool: PrefixPoolStatus) -> Row {
+    let kind = if pool.delegated {
+        "delegated_prefix"
+    } else {
+        "link_prefix"
+    };
+    Row {
+        pool: pool.pool,
+        kind: kind.to_owned(),
+        prefixes: pool.prefixes,
+        size: pool.size,
+        in_use: pool.in_use,
+        resting: pool.resting,
+        exhausted: pool.exhausted,
+    }
+}
+
+fn cells(row: &Row) -> [String; 7] {
+    [
+        row.pool.clone(),
+        row.kind.clone(),
+        row.size.to_string(),
+        row.in_use.to_string(),
+        row.resting.to_string(),
+        row.exhausted.to_string(),
+        row.prefixes.join(", "),
+    ]
+}
