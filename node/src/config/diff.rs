@@ -70,6 +70,13 @@ impl Differences {
         self.shown(key, old, new, ToString::to_string);
     }
 
+    fn optional<T: PartialEq + Display>(&mut self, key: &str, old: &Option<T>, new: &Option<T>) {
+        self.shown(key, old, new, |value| {
+            value.as_ref().map_or_else(|| "not set".to_owned(), T::to_string)
+        });
+    }
+
+    /// Only for lists of addresses and for one-word choices, which then read as they do in the file.
     fn debug<T: PartialEq + Debug>(&mut self, key: &str, old: &T, new: &T) {
         self.shown(key, old, new, |value| format!("{value:?}").to_lowercase());
     }
@@ -370,9 +377,9 @@ fn aaa(d: &mut Differences, old: &Config, new: &Config) {
     d.plain("aaa.tunnel_links", &old.tunnel_links, &new.tunnel_links);
     d.shown("aaa.radius", &old.radius, &new.radius, |groups| groups.join(", "));
     d.debug("aaa.local", &old.local, &new.local);
-    d.debug("aaa.nas_identifier", &old.nas_identifier, &new.nas_identifier);
-    d.debug("aaa.nas_ip_address", &old.nas_ip_address, &new.nas_ip_address);
-    d.debug(
+    d.optional("aaa.nas_identifier", &old.nas_identifier, &new.nas_identifier);
+    d.optional("aaa.nas_ip_address", &old.nas_ip_address, &new.nas_ip_address);
+    d.optional(
         "aaa.nas_ipv6_address",
         &old.nas_ipv6_address,
         &new.nas_ipv6_address,

@@ -30,7 +30,7 @@ pub struct Subject {
     pub site: String,
     pub lac: Vec<u8>,
     pub lac_address: Option<IpAddr>,
-    /// The subscriber's, if he has one.
+    /// The subscriber's, once there is one.
     pub address: Option<IpAddr>,
 }
 

@@ -100,7 +100,7 @@ impl Caller {
         }
     }
 
-    fn now(&self) -> Duration {
+    pub fn now(&self) -> Duration {
         Duration::from_secs(1) + self.started.elapsed()
     }
 

@@ -137,7 +137,7 @@ fn s_211_s_215_one_line_is_enough_and_a_wrong_password_is_said() {
         let row = shown(&site, 1);
         row["last_end"]
             .as_str()
-            .is_some_and(|text| text.contains("does not let us in"))
+            .is_some_and(|text| text.contains("refuses our login"))
     });
     for node in 1..=3 {
         site.edit(node, |text| text.replace("guessed", "pw"));

@@ -2,14 +2,21 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
+use std::net::UdpSocket;
 use std::process::{Output, Stdio};
 use std::sync::mpsc::channel;
+use std::time::Duration;
 
+use holdfast::aaa::radius::dictionary::Code;
+use holdfast::aaa::radius::{Builder, Packet};
 use holdfast_protocol::SessionId;
+use holdfast_protocol::avp::VendorAvp;
+use holdfast_protocol::iana::VENDOR_ADSL_FORUM;
 use nix::sys::signal::Signal;
 
 use crate::caller::Caller;
 use crate::radius::{SECRET as RADIUS_SECRET, Server};
+use crate::simulated_lac::Client;
 use crate::site::{Daemon, POOL, SECRET, Site, text};
 
 /// Lines that are lost together.
@@ -157,7 +164,11 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         online(&mut caller, call);
     }
     desk.hears(2, &(1 << 8 | 1).to_string(), &["is online since", "100.64.0."]);
-    desk.hears(3, "258", &["is online", "by the policy unpaid", "walled-garden"]);
+    desk.hears(
+        3,
+        "258",
+        &["is online", "walled garden by the policy unpaid", "walled-garden"],
+    );
     refused("twin@isp.example", "pw");
     let ask = |command: &[&str]| {
         let output = desk.site.holdfast(&[command, &["--config", "2.toml"]].concat());
@@ -183,7 +194,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         "LCP Configure-Request",
         "user twin@isp.example",
         "RADIUS is asked",
-        "his address is in use",
+        "the address is in use",
     ];
     desk.traces("twin", &[], &wanted, || refused("twin@isp.example", "pw"));
     let with_packets = ["--packets", "ticket 4711"];
@@ -228,7 +239,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         ),
         ("dead.example", &["no RADIUS server answered", "our own network"]),
         ("late", &["no address was free", "the pool \"full\""]),
-        ("twin", &["his address is in use", "100.64.0.77", "\"258\""]),
+        ("twin", &["the address is in use", "100.64.0.77", "\"258\""]),
         ("stranger-9", &["no [[lac]] section allows this LAC", "Add one"]),
         ("bng-2", &["the LAC has another tunnel secret"]),
         (
@@ -241,7 +252,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         ),
         (
             "lac-1",
-            &["6 lines of LAC lac-1 fell in the same minute", "the carrier"],
+            &["6 lines of LAC lac-1 went down in the same minute", "the carrier"],
         ),
         (&(1 << 8 | 100).to_string(), &["did not agree on addresses"]),
     ];
@@ -267,4 +278,122 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         desk.hears(node, "030-ada", &["ada@dead.example"]);
     }
     assert!(desk.site.log(2).contains("an operator had forgotten"));
+}
+
+/// Places a call of this user from a line with a circuit ID and a remote ID.
+fn dial(caller: &mut Caller, call: u16, user: &str) -> SessionId {
+    let avp = |attribute, value: String| VendorAvp {
+        vendor: VENDOR_ADSL_FORUM,
+        attribute,
+        value: value.into_bytes(),
+    };
+    let (id, now) = (SessionId::new(call).expect("not zero"), caller.now());
+    let line = &mut caller.lac.line;
+    line.vendor_avps = vec![
+        avp(1, format!("olt-3 pon 1/{call}")),
+        avp(2, format!("DEU.X.{call}")),
+    ];
+    assert!(line.place_call(now, id, call.into(), Client::new(user, call.into())));
+    caller.turn();
+    id
+}
+
+/// Accepts the next request, but without a Message-Authenticator.
+fn answer_unsigned(server: &UdpSocket) -> bool {
+    let mut buffer = [0; 4096];
+    let Ok((length, from)) = server.recv_from(&mut buffer) else {
+        return false;
+    };
+    let request = Packet::parse(&buffer[..length]).expect("a request");
+    let reply = Builder::new(Code::ACCESS_ACCEPT, request.id())
+        .finish_reply(RADIUS_SECRET.as_bytes(), &request.authenticator());
+    server.send_to(&reply.expect("it fits"), from).is_ok()
+}
+
+/// Node 1 owns the sessions, node 3 drops a packet, and node 2 is asked.
+#[test]
+fn what_only_other_nodes_know_about_a_session_is_told() {
+    let site = Site::new();
+    let server = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
+    server
+        .set_read_timeout(Some(Duration::from_millis(2)))
+        .expect("a timeout");
+    let (address, port) = (site.address(0), server.local_addr().expect("bound").port());
+    let users = ["ann@a", "ann@b", "joanna@a"]
+        .map(|name| format!("[[user]]\nname = \"{name}\"\npassword = \"pw\"\n"));
+    let sections = format!(
+        "[aaa]\nlocal = \"first\"\n[[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{RADIUS_SECRET}\"\n{}",
+        users.concat()
+    );
+    (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, &sections));
+    let _nodes = site.start_three();
+    let desk = Desk { site };
+    let mut caller = Caller::new(&desk.site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let [ann, ..] = [(1, "ann@a"), (2, "ann@b"), (3, "joanna@a")].map(|(call, user)| {
+        let call = dial(&mut caller, call, user);
+        caller.until("it is online", |caller| caller.lac.call(call).client.is_up());
+        call
+    });
+    caller.hang_up(2);
+    desk.hears(
+        2,
+        "ann",
+        &[
+            "2 subscribers match",
+            "ann@a (line 0301) is online",
+            "ann@b (line 0302) is offline",
+        ],
+    );
+    desk.hears(2, "olt-3 pon 1/2", &["ann@b is offline"]);
+    desk.hears(2, "DEU.X.3", &["joanna@a is online", "no DNS server"]);
+
+    let mut forged = vec![0xff, 3, 0, 0x21];
+    let packet = etherparse::PacketBuilder::ipv4([192, 0, 2, 9], [192, 0, 2, 1], 64).udp(1, 1);
+    packet.write(&mut forged, &[]).expect("it fits");
+    desk.hears(3, "ann@a", &["is online"]);
+    caller.send_to(&desk.site.address(3));
+    caller.lac.call(ann).client.out.extend([forged]);
+    caller.turn();
+    caller.send_to(&desk.site.address(1));
+    desk.hears(2, "ann@a", &["1 packet dropped by the source address check"]);
+    let shown = text(
+        &desk
+            .site
+            .holdfast(&["session", "ann@a", "--config", "2.toml"])
+            .stdout,
+    );
+    for wanted in ["olt-3 pon 1/1", "DEU.X.1", "100 Mbit/s down", "(source_address)"] {
+        assert!(shown.contains(wanted), "{shown}");
+    }
+
+    dial(&mut caller, 4, "zoe");
+    caller.until("RADIUS is asked", |_| answer_unsigned(&server));
+    desk.hears(
+        2,
+        "zoe",
+        &[
+            "zoe is not online yet",
+            "waiting for RADIUS",
+            "discarded as unsigned",
+        ],
+    );
+    caller.hang_up(4);
+    desk.hears(
+        2,
+        "zoe",
+        &[
+            "zoe did not get in",
+            "discarded as unsigned",
+            "require_message_authenticator",
+        ],
+    );
+
+    // The LAC sends one more ICRQ, and then nothing.
+    dial(&mut caller, 5, "last");
+    desk.hears(
+        2,
+        "joanna",
+        &["unacknowledged control message", "Where to look: the carrier"],
+    );
 }
