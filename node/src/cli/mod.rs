@@ -143,7 +143,7 @@ enum Command {
         #[command(flatten)]
         format: list::Format,
     },
-    /// Show one session whole
+    /// Show all details of one session
     Session {
         /// TUNNEL/SESSION, as listed by `sessions`, or anything that `sessions --find` takes and that matches one session
         #[arg(value_parser = name_argument())]
@@ -154,9 +154,9 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Tell why somebody is offline, or how he is online
+    /// Explain why a subscriber is offline, or what is wrong with the session
     Why {
-        /// His name or part of it, his calling number, an address that he has or had, or a LAC
+        /// A user name or part of one, a calling number, a circuit ID, a remote ID, a current or past address, a LAC or a site
         #[arg(value_parser = name_argument())]
         who: String,
         #[command(flatten)]

@@ -18,7 +18,7 @@ use crate::names;
 /// Whom, for how long, and where to.
 #[derive(Debug, Args)]
 pub struct TraceArgs {
-    /// His name or part of it, his calling number, his address, or a LAC
+    /// A user name or part of one, a calling number, a circuit ID, a remote ID, an address or a LAC
     #[arg(value_parser = name_argument())]
     who: String,
     /// End after this time, an hour at most
@@ -27,7 +27,7 @@ pub struct TraceArgs {
     /// Write the packets there, too, as a capture that Wireshark opens
     #[arg(long, value_name = "FILE")]
     pcap: Option<PathBuf>,
-    /// Show his own packets, too, if the nodes' configuration lets you; why you have to see them is logged with your name
+    /// Also show the subscriber's own packets, if the nodes' configuration allows it; the reason is logged with your name
     #[arg(long, value_name = "REASON", value_parser = reason_of)]
     packets: Option<String>,
     #[command(flatten)]
