@@ -37,9 +37,12 @@ const NOBODYS: [(&str, &str); 10] = [
     ("fec0::/10", "reserved"),
 ];
 
-/// Our own addresses, and what each is.
+/// How many of our addresses within one network are compared to choose the one that an error names.
+const CANDIDATES_MAX: usize = 64;
+
+/// Our own addresses, each with its rank (the order in which they were added) and what it is.
 #[derive(Clone, Debug, Default)]
-pub struct Own(BTreeMap<IpAddr, String>);
+pub struct Own(BTreeMap<IpAddr, (usize, String)>);
 
 /// Why a subscriber may not have what he was granted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -76,7 +79,8 @@ impl Own {
         let mut own = BTreeMap::new();
         let mut note = |address: IpAddr, what: String| {
             if !address.is_unspecified() {
-                own.entry(address).or_insert(what);
+                let rank = own.len();
+                own.entry(address).or_insert((rank, what));
             }
         };
         for listen in &config.node.listen {
@@ -106,13 +110,15 @@ impl Own {
 
     /// One more, such as the LAC's through which a subscriber comes.
     pub fn and(mut self, address: IpAddr, what: &str) -> Self {
-        self.0.entry(address).or_insert_with(|| what.to_owned());
+        let rank = self.0.len();
+        self.0.entry(address).or_insert_with(|| (rank, what.to_owned()));
         self
     }
 
-    /// The lowest of our addresses within a network, and what it is.
+    /// The first of our addresses within a network, and what it is.
     pub fn within(&self, net: &IpNet) -> Option<(IpAddr, &str)> {
-        let (address, what) = self.0.range(net.network()..=net.broadcast()).next()?;
+        let within = self.0.range(net.network()..=net.broadcast());
+        let (address, (_, what)) = within.take(CANDIDATES_MAX).min_by_key(|(_, (rank, _))| *rank)?;
         Some((*address, what))
     }
 
