@@ -14,6 +14,9 @@ use crate::data::Line;
 use crate::radius::{Heard, SECRET as RADIUS_SECRET, START, STOP, Server};
 use crate::site::{Daemon, POOL, SECRET, Site, stop_all, text};
 
+mod mocks;
+mod peers;
+
 /// Of the other LNS.
 const NEXT_POOL: &str = "100.66.0.0/24";
 const BETWEEN: &str = "between two LNSs";
