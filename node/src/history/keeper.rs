@@ -333,7 +333,7 @@ fn prune(folder: &Path, disk: &mut Option<Disk>, limits: Limits) {
 
 /// Whether another subscriber's record says that `user` had the address or prefix which that subscriber was refused.
 fn names_as_holder(record: &Record, user: &[u8]) -> bool {
-    let is_named = |name: &[u8]| backups::contains(&record.detail, name);
+    let is_named = |name: &[u8]| backups::contains(&record.detail, &[b"\"", name, b"\""].concat());
     record.why() == Why::AddressInUse
         && (is_named(user)
             || is_named(names::shown(user).as_bytes())

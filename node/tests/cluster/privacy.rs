@@ -1,27 +1,33 @@
 //! What the data directories hold about a subscriber: from a new node's first call until `forget`.
 
-use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::site::{POOL, SECRET, Site, text};
+use crate::caller::Caller;
+use crate::site::{POOL, Site, text};
 
 /// Latin-1, so not UTF-8, and how an operator types it.
 const NAME: &[u8] = b"j\xfcrgen@isp.example";
 const TYPED: &str = r"j\x{fc}rgen@isp.example";
 
-/// Places a test call at node 1 and hangs up. Returns whether the user was accepted.
+/// Places a call at node 1, and hangs up if the user gets online. Returns whether that happened.
 fn call(site: &Site, user: &[u8]) -> bool {
-    let mut command = site.command(&["call", &site.address(1), "--timeout", "60s", "--user"]);
-    command
-        .arg(OsStr::from_bytes(user))
-        .env("HOLDFAST_CALL_PASSWORD", "pw")
-        .env("HOLDFAST_CALL_SECRET", SECRET);
-    text(&command.output().expect("the program runs").stdout).contains("100.64.0.")
+    let mut caller = Caller::new(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let id = caller.place_call(1);
+    caller.lac.call(id).client.name = user.to_vec();
+    caller.until("the call is online or over", |caller| {
+        let call = caller.lac.call(id);
+        call.client.is_up() || call.over
+    });
+    let is_online = caller.lac.call(id).client.is_up();
+    if is_online {
+        caller.hang_up(1);
+    }
+    is_online
 }
 
 /// The user's past calls; none while the node does not answer.

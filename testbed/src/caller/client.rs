@@ -69,7 +69,8 @@ pub enum Event {
 /// See the module.
 #[derive(Debug)]
 pub struct Client {
-    name: Vec<u8>,
+    /// The user name that it authenticates with.
+    pub name: Vec<u8>,
     magic: u32,
     lcp: Layer,
     ipcp: Layer,
