@@ -39,7 +39,7 @@ pub fn snapshot(
             firmware: u16::try_from(row.firmware).ok(),
             framing: row.framing,
             bearer: Some(row.bearer),
-            receive_window: low16(row.peer_window),
+            receive_window: row.peer_window as u16,
         },
         state: connection_state(row),
         deadline: (row.deadline_ms > 0).then(|| left(row.deadline_ms)),
@@ -417,6 +417,23 @@ pub fn cdn(cause: Cause) -> (Cdn, u32) {
         _ => terminate_cause::SERVICE_UNAVAILABLE,
     };
     (cdn, terminate_cause)
+}
+
+/// Where the peer of a tunnel is. An LNS that we dialled may answer from another port than the one in `peer` (RFC 2661 §8.1). The table
+/// refuses to change `peer` in such a row, and all releases in a cluster must apply a change alike, so that port is kept in the upper
+/// 16 bits of `peer_window`.
+pub fn peer(row: &TunnelRow) -> Option<std::net::SocketAddr> {
+    let mut peer = row.peer.as_ref()?.to_std()?;
+    let port = (row.peer_window >> u16::BITS) as u16;
+    if row.dialled && port != 0 {
+        peer.set_port(port);
+    }
+    Some(peer)
+}
+
+/// The value of `peer_window` that [`peer`] reads.
+pub(crate) fn window_and_port(window: u16, other_port: Option<u16>) -> u32 {
+    u32::from(other_port.unwrap_or(0)) << u16::BITS | u32::from(window)
 }
 
 const fn low16(value: u32) -> u16 {

@@ -545,7 +545,7 @@ fn tunnel_info(id: TunnelId, row: &TunnelRow, sessions: usize, shards: usize, no
     TunnelInfo {
         tunnel_id: id.get(),
         peer_tunnel_id: row.peer_tunnel_id as u16,
-        peer: shown(row.peer.as_ref()),
+        peer: shown(crate::lns::rows::peer(row).map(Into::into).as_ref()),
         local: shown(row.local.as_ref()),
         profile: row.profile.clone(),
         dialled: row.dialled,

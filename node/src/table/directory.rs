@@ -15,9 +15,9 @@ use crate::aaa::coa::identify::{self, Name};
 use crate::dataplane::path::UNLIMITED;
 use crate::dataplane::{SessionShared, SessionTotals, TunnelShared};
 use crate::lns::endpoint::Endpoint;
-use crate::lns::onward;
 use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
+use crate::lns::{onward, rows};
 use crate::names;
 use crate::table::lines::Lines;
 use crate::table::names::Names;
@@ -471,7 +471,7 @@ impl Directory {
 
     /// A tunnel's row as applied. Gives its state before.
     pub(super) fn put_tunnel(&self, tunnel: TunnelId, row: &TunnelRow) -> Option<TunnelState> {
-        let peer = row.peer.as_ref().and_then(|address| address.to_std())?;
+        let peer = rows::peer(row)?;
         // Who has not answered yet has no id. Nothing is sent to him but by his tunnel's actor, which knows that.
         let unanswered = row.dialled.then_some(tunnel);
         let peer_tunnel = TunnelId::new(u16::try_from(row.peer_tunnel_id).ok()?).or(unanswered)?;

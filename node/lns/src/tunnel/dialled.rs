@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::TunnelUpdate;
 use holdfast_cluster::records::{
-    Caller, Reason, SessionRow, SessionState, Site, SocketAddress, TunnelRow, TunnelState, Why,
+    Caller, Reason, SessionRow, SessionState, Site, TunnelRow, TunnelState, Why,
 };
 use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{CONTROL_HEADER_LEN, ControlHeader};
@@ -49,7 +49,7 @@ pub struct Bring {
 #[derive(Debug)]
 pub(super) struct Dialling {
     peer: Option<SocketAddr>,
-    /// The peer has answered from another port than the one in the row.
+    /// The peer has answered from another port than the one that was dialled.
     has_moved: bool,
     /// The last acknowledged Ns, and when the tunnel stalls if that stays so.
     stalls: Option<(u16, Duration)>,
@@ -57,17 +57,16 @@ pub(super) struct Dialling {
 
 impl Dialling {
     pub(super) fn new(row: &TunnelRow) -> Self {
-        let peer = row.peer.as_ref().filter(|_| row.dialled);
         Self {
-            peer: peer.and_then(SocketAddress::to_std),
-            has_moved: false,
+            peer: rows::peer(row).filter(|_| row.dialled),
+            has_moved: rows::peer(row) != row.peer.as_ref().and_then(|dialled| dialled.to_std()),
             stalls: None,
         }
     }
 }
 
-/// Records in a first row which endpoint is dialled: `peer` tells neither the DNS name nor, once the LNS has answered from another port,
-/// the port. A dialled tunnel has no other use for the field, and members of earlier releases keep it.
+/// Records in a first row which endpoint is dialled, since `peer` does not tell a DNS name. A dialled tunnel has no other use for the
+/// field, and members of earlier releases keep it.
 pub fn note_endpoint(row: &mut TunnelRow, endpoint: &Endpoint) {
     row.sccrq_hash = endpoint.to_string().into_bytes();
 }
@@ -342,16 +341,13 @@ impl Tunnel {
     /// What the peer of a tunnel of ours has told in its SCCRP.
     pub(super) fn answer_of_peer(&self) -> TunnelUpdate {
         let peer = self.connection.peer();
+        let moved = self.dialling.peer.filter(|_| self.dialling.has_moved);
+        let other_port = moved.map(|peer| peer.port());
         match peer.tunnel.filter(|_| self.dialled) {
             Some(id) => TunnelUpdate {
                 peer_tunnel_id: Some(id.get().into()),
                 host_name: Some(peer.host_name.clone()),
-                peer_window: Some(peer.receive_window.into()),
-                peer: self
-                    .dialling
-                    .peer
-                    .filter(|_| self.dialling.has_moved)
-                    .map(Into::into),
+                peer_window: Some(rows::window_and_port(peer.receive_window, other_port)),
                 ..TunnelUpdate::default()
             },
             None => TunnelUpdate::default(),

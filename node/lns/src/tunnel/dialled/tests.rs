@@ -77,8 +77,8 @@ struct Pair {
     sent: Vec<u8>,
     /// The port from which the other LNS answers.
     port: u16,
-    /// The peer addresses that the table was told.
-    moved_to: Vec<SocketAddr>,
+    /// The first row, with the `peer_window` that the table was told since.
+    row: TunnelRow,
 }
 
 impl Pair {
@@ -96,7 +96,7 @@ impl Pair {
             not_brought: Vec::new(),
             sent: Vec::new(),
             port: 1701,
-            moved_to: Vec::new(),
+            row,
         }
     }
 
@@ -112,8 +112,8 @@ impl Pair {
                 match command {
                     Command::Transmit(datagram) => self.hear(&datagram, &mut events),
                     Command::Propose(change) => {
-                        let peer = change.update.as_ref().and_then(|update| update.peer.as_ref());
-                        self.moved_to.extend(peer.and_then(SocketAddress::to_std));
+                        let window = change.update.as_ref().and_then(|update| update.peer_window);
+                        self.row.peer_window = window.unwrap_or(self.row.peer_window);
                         for change in change
                             .sessions
                             .iter()
@@ -201,7 +201,7 @@ fn the_port_of_the_sccrp_is_the_peers_port_from_then_on() {
     pair.port = 40_001;
     pair.ours.bring(NOW, bring(1));
     assert!(pair.talk().iter().any(is_connected));
-    assert_eq!(pair.moved_to, [lns_at(40_001)]);
+    assert_eq!(rows::peer(&pair.row), Some(lns_at(40_001)));
     pair.port = 40_002;
     pair.ours.bring(NOW, bring(2));
     assert!(
@@ -218,7 +218,6 @@ fn the_row_keeps_the_endpoint_that_was_dialled() {
     assert_eq!(dialled_endpoint(&row), Some(Endpoint::Address(lns_at(1701))));
     let name = "lns.example:1701".parse().expect("a name");
     note_endpoint(&mut row, &name);
-    row.peer = Some(lns_at(40_001).into());
     assert_eq!(dialled_endpoint(&row), Some(name));
 }
 
