@@ -180,8 +180,10 @@ impl Kernel {
             slots: descriptor(&ways)?,
         };
         let slots = map_slots(&maps.slots)?;
-        let policed = descriptor(&take("policed"))?;
-        let policed = Mapping::of(&*policed, PAIRS_MAX as usize / LINE_WORDS).map_err(refused)?;
+        // The program refers to the map by this descriptor, which must stay open until the program is loaded.
+        let policed_map = take("policed");
+        let policed =
+            Mapping::of(&*descriptor(&policed_map)?, PAIRS_MAX as usize / LINE_WORDS).map_err(refused)?;
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("the object has it");
             let loaded: &mut Xdp = loaded.try_into().map_err(refused)?;
