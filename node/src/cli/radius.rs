@@ -257,7 +257,7 @@ fn settings(session: &Granted) -> Vec<(&'static str, String)> {
     let rate = |bits| match bits {
         _ if !session.switched_to.is_empty() => String::new(),
         0 => "unlimited".to_owned(),
-        bits => human::rate(bits),
+        bits => super::sessions::bit_rate(bits),
     };
     let timeout = |seconds: u32| {
         if seconds == 0 {
