@@ -12,6 +12,7 @@ pub mod coa;
 pub mod conflict;
 pub mod filters;
 pub mod local;
+pub mod login;
 pub mod policy;
 pub mod pool;
 pub mod pool_slices;

@@ -260,12 +260,18 @@ impl Pools {
     ) -> Result<Ipv4Addr, PickError> {
         self.expire_reservations(now);
         let position = self.position(pool)?;
-        let last = self.last_address(position, user);
-        // Who had an odd end gets a better one if there is any.
-        let picked = last
-            .filter(|last| !odd_end(*last))
-            .or_else(|| self.pools[position].stock.pick(now, self.wait, seat))
-            .or(last);
+        let successor = |at: &usize| self.position(Some(self.pools[*at].config.next.as_deref()?)).ok();
+        // The chain of `next` keys may be a ring.
+        let chain: Vec<usize> = std::iter::successors(Some(position), successor)
+            .take(self.pools.len())
+            .collect();
+        let picked = chain.into_iter().find_map(|at| {
+            let last = self.last_address(at, user);
+            // A user whose last address ended in .0 or .255 gets a better one if there is any.
+            last.filter(|last| !odd_end(*last))
+                .or_else(|| self.pools[at].stock.pick(now, self.wait, seat))
+                .or(last)
+        });
         let Some(address) = picked else {
             self.pools[position].exhausted += 1;
             let waiting = self.pools[position].stock.has_rested(now);
@@ -280,14 +286,18 @@ impl Pools {
         Ok(address)
     }
 
-    /// The pool of this name, or the first that is not being drained.
+    /// The pool of this name, or the first default pool that is not being drained.
     fn position(&self, name: Option<&str>) -> Result<usize, PickError> {
         let Some(name) = name else {
-            let first = self.pools.iter().position(|pool| !pool.config.drain);
+            let first = self
+                .pools
+                .iter()
+                .position(|pool| pool.config.default && !pool.config.drain);
             let all = || {
                 PickError::Draining(
                     self.pools
-                        .first()
+                        .iter()
+                        .find(|pool| pool.config.default)
                         .map_or_else(String::new, |pool| pool.config.name.clone()),
                 )
             };

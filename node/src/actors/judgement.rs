@@ -57,7 +57,11 @@ pub fn begin(
         lac_name: tunnel.as_ref().map_or(&[], |tunnel| &tunnel.host_name),
         own_name: &config.node.host_name,
     };
-    let content = match Content::access(&request, &NasIdentity::of(&config), &facts) {
+    let renamed = AuthRequest {
+        name: config.login.radius_name(&request.name),
+        credential: request.credential.clone(),
+    };
+    let content = match Content::access(&renamed, &NasIdentity::of(&config), &facts) {
         Ok(content) => content,
         Err(unaskable) => return Some(Err(not_asked(shared, unaskable))),
     };

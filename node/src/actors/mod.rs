@@ -18,6 +18,7 @@ pub mod context;
 mod dialler;
 pub mod goodbye;
 mod judgement;
+mod login;
 pub mod prefixes;
 pub mod redial;
 mod relay;

@@ -55,6 +55,7 @@ pub fn grant(
     // The row has the name as it was sent, so the pools must know the subscriber by that spelling too.
     granted.user = names::text(name);
     complete(shared, name, &mut granted, &span)?;
+    let duplicate = super::login::admit(shared, ids, name, &mut granted)?;
     claims::check(shared, ids, &mut granted)?;
     let claim = Claim {
         user: &granted.user,
@@ -96,7 +97,7 @@ pub fn grant(
             .and_then(|address| config.gateway_for(address))
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
         dns,
-        replaces: assigned.displaced.map(Displaced::key),
+        replaces: assigned.displaced.map(Displaced::key).or(duplicate),
         inherits,
         profile: granted,
     })

@@ -67,6 +67,7 @@ pub fn check(config: &Config, reader: &Reader) {
         once_each("http.listen", &http.listen, reader);
     }
     pools(config, reader);
+    super::login::check(config, reader);
     addresses::check_pools(config, reader);
     prefixes::check(config, reader);
     shadowed::check(&config.lacs, reader);

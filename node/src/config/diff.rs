@@ -219,6 +219,9 @@ fn applied(old: &Config, new: &Config) -> Vec<String> {
     d.plain("log.level", &old.log.level, &new.log.level);
     l2tp(&mut d, old, new);
     ppp(&mut d, old, new);
+    if old.login != new.login {
+        d.0.push("login: changed".to_owned());
+    }
     aaa(&mut d, old, new);
     accounting(&mut d, old, new);
     history(&mut d, old, new);
@@ -231,6 +234,8 @@ fn applied(old: &Config, new: &Config) -> Vec<String> {
         changes(&[
             ("prefixes", old.prefixes != new.prefixes),
             ("gateway", old.gateway != new.gateway),
+            ("default", old.default != new.default),
+            ("next", old.next != new.next),
             ("drain", old.drain != new.drain),
             ("skip_0_and_255", old.skip_0_and_255 != new.skip_0_and_255),
             ("link_prefixes", old.ipv6.link != new.ipv6.link),
@@ -452,6 +457,9 @@ fn lac_changes(old: &LacConfig, new: &LacConfig) -> Vec<&'static str> {
         ("auth", old.auth != new.auth),
         ("accept_proxy", old.accept_proxy != new.accept_proxy),
         ("radius", old.radius != new.radius),
+        ("pool", old.pools.ipv4 != new.pools.ipv4),
+        ("link_pool", old.pools.link != new.pools.link),
+        ("delegated_pool", old.pools.delegated != new.pools.delegated),
         ("max_tunnels", old.max_tunnels != new.max_tunnels),
         ("max_sessions", old.max_sessions != new.max_sessions),
         ("path_mtu", old.path_mtu != new.path_mtu),
@@ -461,6 +469,7 @@ fn lac_changes(old: &LacConfig, new: &LacConfig) -> Vec<&'static str> {
 fn forward_changes(old: &ForwardConfig, new: &ForwardConfig) -> Vec<&'static str> {
     changes(&[
         ("realms", old.realms != new.realms),
+        ("users", old.users != new.users),
         ("lacs", old.lacs != new.lacs),
         ("endpoints", old.endpoints != new.endpoints),
         ("secret", old.secret != new.secret),

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::read::{Raw, Reader, Scalar, Section};
 use super::values::Name;
-use super::{Config, Secret};
+use super::{Config, Pattern, Secret};
 use crate::lns::endpoint::{BadEndpoint, Endpoint};
 use crate::lns::passing::Told;
 
@@ -17,8 +17,10 @@ pub(super) const ENDPOINTS_MAX: usize = 16;
 pub struct ForwardConfig {
     /// Unique; tunnels remember by it what they are for.
     pub name: String,
-    /// What stands behind the at sign of a user's name, in small letters; empty: whatever he is called.
+    /// What follows the at sign of a user name, in lower case. If this and `users` are empty, any name fits.
     pub realms: Vec<String>,
+    /// Patterns for whole user names, which fit in addition to `realms`.
+    pub users: Vec<Pattern>,
     /// Names of `[[lac]]`s whose sessions are meant; empty: all.
     pub lacs: Vec<String>,
     /// The LNSs, the first one first.
@@ -64,8 +66,12 @@ pub(super) fn forward(mut s: Section<'_>) -> ForwardConfig {
         s.mistake("realms", "are what follows the @, without it");
     }
     let lacs: Vec<String> = s.list("lacs").unwrap_or_default();
-    if realms.is_empty() && lacs.is_empty() {
-        s.mistake("realms", "is missing, and so is lacs: whose sessions are meant?");
+    let users: Vec<Pattern> = s.list("users").unwrap_or_default();
+    if realms.is_empty() && users.is_empty() && lacs.is_empty() {
+        s.mistake(
+            "realms",
+            "is missing, and so are users and lacs: whose sessions are meant?",
+        );
     }
     let endpoints: Vec<Endpoint> = s.list("endpoints").unwrap_or_default();
     if !(1..=ENDPOINTS_MAX).contains(&endpoints.len()) {
@@ -74,6 +80,7 @@ pub(super) fn forward(mut s: Section<'_>) -> ForwardConfig {
     let config = ForwardConfig {
         name: name.0,
         realms: realms.iter().map(|realm| realm.to_ascii_lowercase()).collect(),
+        users,
         lacs,
         endpoints,
         secret: s.secret("secret", "secret_file"),
@@ -132,10 +139,14 @@ impl Config {
             Some(&name[at + 1..])
         });
         self.forwards.iter().find(|forward| {
-            let is_his =
+            let is_realm =
                 |known: &String| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()));
+            let is_user = |pattern: &Pattern| user.is_some_and(|user| pattern.matches(user));
+            let takes_any_name = forward.realms.is_empty() && forward.users.is_empty();
             (forward.lacs.is_empty() || forward.lacs.iter().any(|name| name == lac))
-                && (forward.realms.is_empty() || forward.realms.iter().any(is_his))
+                && (takes_any_name
+                    || forward.realms.iter().any(is_realm)
+                    || forward.users.iter().any(is_user))
         })
     }
 }

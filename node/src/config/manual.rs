@@ -17,6 +17,7 @@ const SAMPLE: &str = r#"
 [api]
 [l2tp]
 [ppp]
+[login]
 [aaa]
 [accounting]
 [history]
@@ -43,6 +44,8 @@ address = "10.0.0.2:1710"
 [[pool]]
 name = "q"
 prefixes = ["10.8.0.0/24"]
+link_prefixes = ["2001:db8:800::/48"]
+delegated_prefixes = ["2001:db8:900::/40"]
 [[pool]]
 name = "p"
 prefixes = ["100.64.0.0/24"]

@@ -21,6 +21,7 @@ pub mod http;
 pub mod least;
 mod lines;
 mod load;
+mod login;
 #[cfg(test)]
 mod manual;
 mod member_address;
@@ -58,6 +59,7 @@ pub use forward::{BY_RADIUS, ForwardConfig};
 pub use history::HistoryConfig;
 pub use http::HttpConfig;
 pub use load::environment;
+pub use login::{DefaultPools, Duplicate, LoginConfig};
 pub use member_address::MemberAddress;
 pub use mistake::{LoadError, Mistake, Place};
 pub use model::{

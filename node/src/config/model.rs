@@ -17,6 +17,7 @@ use super::filter::FilterConfig;
 use super::forward::ForwardConfig;
 use super::history::HistoryConfig;
 use super::http::HttpConfig;
+use super::login::{DefaultPools, LoginConfig};
 use super::member_address::MemberAddress;
 use super::pattern::Pattern;
 use super::policy::PolicyConfig;
@@ -54,6 +55,8 @@ pub struct Config {
     pub coa: CoaConfig,
     /// Users by the end of their names; names are unique.
     pub realms: Vec<RealmConfig>,
+    /// Rules for every login.
+    pub login: LoginConfig,
     /// Address pools, in the file's order; names and prefixes are unique and do not overlap.
     pub pools: Vec<PoolConfig>,
     /// LAC profiles in the file's order; see [`Config::lac`] for which one applies.
@@ -313,6 +316,10 @@ pub struct PoolConfig {
     pub prefixes: Vec<Ipv4Net>,
     /// Our own address inside these sessions; unspecified in a pool of IPv6 alone.
     pub gateway: Ipv4Addr,
+    /// Whether it may serve subscribers for whom no pool is named.
+    pub default: bool,
+    /// The pool that supplies IPv4 addresses when this one is full.
+    pub next: Option<String>,
     /// Whether nobody gets a new address from it.
     pub drain: bool,
     /// Whether nobody gets an [`odd_end`](super::odd_end); otherwise they go last.
@@ -344,6 +351,8 @@ pub struct LacConfig {
     pub accept_proxy: Option<bool>,
     /// Overrides `[aaa] radius` for sessions of this LAC; none leaves them to the users of the configuration.
     pub radius: Option<Vec<String>>,
+    /// Override the default pools of `[login]` for sessions of this LAC.
+    pub pools: DefaultPools,
     /// Tunnels of this profile at once; `None` is bounded by `[l2tp]` alone.
     pub max_tunnels: Option<usize>,
     /// Sessions of this profile at once; `None` is bounded by `[l2tp]` alone.

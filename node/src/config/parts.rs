@@ -9,11 +9,11 @@ use super::model::{
     AddressConflict, AnycastConfig, ApiConfig, AuthMethod, Config, L2tpConfig, LacConfig, LogConfig,
     NodeConfig, PoolConfig, PppConfig, TunConfig, TunMode, UserConfig,
 };
-use super::prefixes;
 use super::read::Section;
 use super::values::{InterfaceName, LogLevel, Name, SocketMode};
 use super::{Pattern, Secret};
 use super::{accounting, cluster, coa, filter, forward, history, http, policy, protect, radius, site};
+use super::{login, prefixes};
 use crate::logging::LogFormat;
 
 /// The sections that are lists of tables; the environment cannot reach into them.
@@ -32,7 +32,7 @@ pub const LISTS: [&str; 12] = [
     "user",
 ];
 /// The sections that exist once.
-pub const SECTIONS: [&str; 14] = [
+pub const SECTIONS: [&str; 15] = [
     "node",
     "tun",
     "log",
@@ -40,6 +40,7 @@ pub const SECTIONS: [&str; 14] = [
     "cluster",
     "l2tp",
     "ppp",
+    "login",
     "aaa",
     "coa",
     "anycast",
@@ -91,6 +92,7 @@ pub fn read(mut root: Section<'_>) -> Config {
         members: root.sections("member").into_iter().map(cluster::member).collect(),
         l2tp: l2tp(root.section("l2tp")),
         ppp: ppp(root.section("ppp")),
+        login: login::login(root.section("login")),
         pools: root.sections("pool").into_iter().map(pool).collect(),
         lacs: root.sections("lac").into_iter().map(lac).collect(),
         forwards: root
@@ -291,6 +293,8 @@ fn pool(mut s: Section<'_>) -> PoolConfig {
         name: name.0,
         prefixes,
         gateway: gateway.unwrap_or(std::net::Ipv4Addr::UNSPECIFIED),
+        default: s.value("default", true),
+        next: s.optional("next"),
         drain: s.value("drain", false),
         skip_0_and_255: s.value("skip_0_and_255", false),
         ipv6,
@@ -328,6 +332,7 @@ fn lac(mut s: Section<'_>) -> LacConfig {
         auth: auth(&mut s),
         accept_proxy: s.optional("accept_proxy"),
         radius: s.list("radius"),
+        pools: login::default_pools(&mut s),
         max_tunnels: s.number("max_tunnels", 1..=65_535),
         max_sessions: s.number("max_sessions", 1..=10_000_000),
         path_mtu: s.number("path_mtu", 576..=9216),

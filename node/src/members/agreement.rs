@@ -13,7 +13,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use ring::digest::{Context, SHA256};
 
-use crate::config::{Config, LacConfig, PoolConfig, UserConfig, UserPrefixes};
+use crate::config::{Config, DefaultPools, LacConfig, LoginConfig, PoolConfig, UserConfig, UserPrefixes};
 use crate::peers::{Hello, Past};
 
 /// Octets of one digest.
@@ -103,6 +103,24 @@ impl Agreement {
             subscribers.add(&user_text(user));
             subscribers.add_octets(user.password.expose());
         }
+        // Each only where it is set, so that a node of a version without these keys agrees.
+        if config.login != LoginConfig::default() {
+            subscribers.add(&format!("{:?}", config.login));
+        }
+        for lac in config
+            .lacs
+            .iter()
+            .filter(|lac| lac.pools != DefaultPools::default())
+        {
+            subscribers.add(&format!("{:?}", (&lac.name, &lac.pools)));
+        }
+        for pool in config
+            .pools
+            .iter()
+            .filter(|pool| !pool.default || pool.next.is_some())
+        {
+            subscribers.add(&format!("{:?}", (&pool.name, pool.default, &pool.next)));
+        }
         for policy in &config.policies {
             subscribers.add(&format!("{policy:?}"));
         }
@@ -146,6 +164,8 @@ fn pool_text(pool: &PoolConfig) -> String {
         name,
         prefixes,
         gateway,
+        default: _,
+        next: _,
         drain: _,
         skip_0_and_255: _,
         ipv6,
@@ -170,6 +190,7 @@ fn lac_text(lac: &LacConfig) -> String {
         auth,
         accept_proxy,
         radius,
+        pools: _,
         max_tunnels,
         max_sessions,
         path_mtu: _,

@@ -13,6 +13,7 @@ mod data;
 mod drain;
 mod forward;
 mod line;
+mod login;
 mod mistakes;
 mod names;
 mod orders;

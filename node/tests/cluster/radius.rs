@@ -60,6 +60,8 @@ impl Heard {
 #[derive(Debug, Default)]
 struct Shared {
     heard: Mutex<Vec<Heard>>,
+    /// The user names of Access-Requests.
+    asked: Mutex<Vec<Vec<u8>>>,
     /// It hears accounting, and says nothing.
     silent: AtomicBool,
     ends: AtomicBool,
@@ -99,6 +101,13 @@ impl Server {
         self.shared.silent.store(silent, SeqCst);
     }
 
+    /// The user names that it was asked about, without repetitions.
+    pub fn asked(&self) -> Vec<Vec<u8>> {
+        let mut names = self.shared.asked.lock().expect("nothing panics with it").clone();
+        names.dedup();
+        names
+    }
+
     /// What accounting has told of sessions, repetitions included.
     pub fn heard(&self, status: u32) -> Vec<Heard> {
         let heard = self.shared.heard.lock().expect("nothing panics with it");
@@ -135,7 +144,15 @@ fn serve(socket: &UdpSocket, shared: &Shared) {
         };
         let packet = verify_request(&buffer[..length], SECRET.as_bytes()).expect("the secret is right");
         let reply = match packet.code() {
-            Code::ACCESS_REQUEST => judge(&packet),
+            Code::ACCESS_REQUEST => {
+                let name = packet.first(attribute::USER_NAME).expect("always there").value;
+                shared
+                    .asked
+                    .lock()
+                    .expect("nothing panics with it")
+                    .push(name.to_vec());
+                judge(&packet)
+            }
             Code::ACCOUNTING_REQUEST => {
                 let mut heard = shared.heard.lock().expect("nothing panics with it");
                 heard.push(Heard::of(&packet));

@@ -19,6 +19,8 @@ fn pool(name: &str, prefixes: &[&str], gateway: &str) -> PoolConfig {
         name: name.to_owned(),
         prefixes,
         gateway: address(gateway),
+        default: true,
+        next: None,
         drain: false,
         skip_0_and_255: false,
         ipv6: PrefixPoolConfig::default(),

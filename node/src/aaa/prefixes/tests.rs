@@ -16,6 +16,8 @@ fn net(text: &str) -> Ipv6Net {
 
 fn pool(name: &str, link: &[&str], delegated: &[&str]) -> PoolConfig {
     PoolConfig {
+        default: true,
+        next: None,
         drain: false,
         skip_0_and_255: false,
         name: name.to_owned(),

@@ -43,6 +43,8 @@ impl Addresses {
                 .iter()
                 .find_map(|prefix| prefix.hosts().next())
                 .expect("a pool has a prefix"),
+            default: true,
+            next: None,
             drain: false,
             skip_0_and_255: false,
             ipv6: PrefixPoolConfig::default(),

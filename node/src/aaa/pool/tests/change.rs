@@ -170,3 +170,24 @@ fn who_had_an_odd_address_has_it_again_if_it_is_the_only_one() {
     );
     assert_eq!(reserve_from(&mut pools, None, "ada"), Ok(address("10.0.0.0")));
 }
+
+#[test]
+fn a_reserved_pool_is_used_only_by_name_or_when_the_one_before_it_is_full() {
+    let config = |name, prefix, default, next: &str| PoolConfig {
+        default,
+        next: Some(next.to_owned()),
+        ..pool(name, &[prefix], "10.9.0.1")
+    };
+    let configs = [
+        config("spare", "10.1.0.7/32", false, "p"),
+        config("p", "10.2.0.7/32", true, "spare"),
+    ];
+    let mut pools = Pools::new(&configs, &[]);
+    assert_eq!(reserve_from(&mut pools, None, "ada"), Ok(address("10.2.0.7")));
+    assert_eq!(reserve_from(&mut pools, None, "bob"), Ok(address("10.1.0.7")));
+    let full = reserve_from(&mut pools, None, "eve");
+    assert!(
+        matches!(&full, Err(PickError::Exhausted { pool, .. }) if pool == "p"),
+        "{full:?}"
+    );
+}

@@ -1,0 +1,67 @@
+//! `[login]` across members: one session per user, default pools, and the name that RADIUS is asked about.
+
+use holdfast_protocol::SessionId;
+
+use crate::caller::Caller;
+use crate::radius::{SECRET, Server};
+use crate::site::{POOL, Site};
+
+const CALL: SessionId = SessionId::new(1).expect("not zero");
+
+/// Dials as user 257, and returns once the subscriber is online or rejected. `online` keeps answering meanwhile.
+fn dial(site: &Site, node: u8, mut online: Option<&mut Caller>) -> Caller {
+    let mut caller = Caller::new(&site.address(node), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    caller.place_call(CALL.get());
+    caller.until("the login is decided", |caller| {
+        online.iter_mut().for_each(|other| other.turn());
+        is_up(caller) || caller.lac.line.calls[&CALL].over
+    });
+    caller
+}
+
+fn is_up(caller: &Caller) -> bool {
+    let call = &caller.lac.line.calls[&CALL];
+    call.client.is_up() && !call.over
+}
+
+#[test]
+fn a_second_login_at_another_node_is_rejected_or_replaces_the_first() {
+    let site = Site::new();
+    let more = "[login]\nduplicate = \"refuse\"\npool = \"q\"\n\
+                [[pool]]\nname = \"q\"\ndefault = false\nprefixes = [\"10.99.0.0/24\"]\n";
+    for node in 1..=3 {
+        site.configure(node, &[1, 2, 3], POOL, more);
+    }
+    let _daemons = site.start_three();
+    let mut first = dial(&site, 1, None);
+    assert_eq!(
+        first.lac.line.calls[&CALL].client.address().octets()[..2],
+        [10, 99]
+    );
+    assert!(!is_up(&dial(&site, 2, Some(&mut first))));
+    assert!(is_up(&first));
+
+    for node in 1..=3 {
+        site.edit(node, |text| text.replace("\"refuse\"", "\"replace\""));
+    }
+    assert!(is_up(&dial(&site, 3, Some(&mut first))));
+    first.until("the first session ends", |first| !is_up(first));
+}
+
+#[test]
+fn radius_is_asked_about_the_name_with_the_default_realm() {
+    let site = Site::new();
+    let server = Server::start(&site.address(0));
+    let more = format!(
+        "[login]\ndefault_realm = \"isp.example\"\n[[radius]]\naddress = \"{}\"\nauth_port = {}\nacct_port = 0\nsecret = \"{SECRET}\"\n",
+        server.access.ip(),
+        server.access.port(),
+    );
+    for node in 1..=3 {
+        site.configure(node, &[1, 2, 3], POOL, &more);
+    }
+    let _daemons = site.start_three();
+    assert!(is_up(&dial(&site, 1, None)));
+    assert_eq!(server.asked(), [b"257@isp.example"]);
+}
