@@ -7,7 +7,8 @@ use std::path::{Component, Path, PathBuf};
 
 use clap::{Args, Subcommand};
 
-use super::{CliError, human, init, output};
+use super::{CliError, init, output};
+use crate::import::notes::Kind;
 use crate::import::source::Found;
 use crate::import::{Format, Imported, import};
 
@@ -67,13 +68,21 @@ pub fn run(command: ImportCommand) -> Result<(), CliError> {
 }
 
 fn report(imported: &Imported, format: Format) {
-    for line in imported.notes.texts() {
-        output::complain(line);
+    let program = format.program();
+    let differences = format!("read this first; these things differ from {program}");
+    for (kind, heading) in [
+        (Kind::Change, differences.as_str()),
+        (
+            Kind::Unused,
+            "not carried over; the new file lists these lines too",
+        ),
+    ] {
+        let notes = imported.notes.texts(kind);
+        if !notes.is_empty() {
+            output::complain(format_args!("holdfast: {heading}:"));
+            notes.into_iter().for_each(output::complain);
+        }
     }
-    let count = human::count(imported.notes.lines() as u64, "line");
-    output::complain(format_args!(
-        "holdfast: {count} not carried over, or not whole; the new file lists them too"
-    ));
     if !imported.missing.is_empty() {
         output::complain("holdfast: to be filled in before the new file can be used:");
         imported
@@ -82,7 +91,6 @@ fn report(imported: &Imported, format: Format) {
             .for_each(|mistake| output::complain(format_args!("  {mistake}")));
     }
     if !imported.beside.is_empty() {
-        let program = format.program();
         output::complain(format_args!(
             "holdfast: to be changed for as long as {program} runs beside Holdfast:"
         ));
@@ -113,7 +121,7 @@ impl Search {
         let parts = Path::new(named).components();
         let named: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
         if named.file_name().is_none() {
-            return Err(format!("{} is no file", named.display()));
+            return Err(format!("{} is not a file", named.display()));
         }
         let mut other = None;
         for place in self.places(&named).into_iter().filter(|place| place.is_file()) {
@@ -130,7 +138,7 @@ impl Search {
         }
         let named = named.display();
         Err(match other {
-            None => format!("there is no file {named}, nor one of this name beside the other"),
+            None => format!("there is no file {named}, and none of this name next to the configuration"),
             Some(other) => format!(
                 "there is no file {named} but {}, which was read already",
                 other.display()
@@ -159,7 +167,7 @@ fn real(file: &Path) -> PathBuf {
 fn read(file: &Path) -> Result<Vec<u8>, String> {
     fs::read(file).map_err(|error| match error.kind() {
         ErrorKind::NotFound => format!("there is no file {}", file.display()),
-        ErrorKind::IsADirectory => format!("{} is a folder; name the file in it", file.display()),
+        ErrorKind::IsADirectory => format!("{} is a directory; name the file in it", file.display()),
         ErrorKind::PermissionDenied => format!("not allowed to read {}; run this as root", file.display()),
         _ => format!("cannot read {}: {error}", file.display()),
     })

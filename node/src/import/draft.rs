@@ -3,22 +3,25 @@
 
 use toml_edit::Value;
 
-use super::notes::Left;
+use super::notes::{Kind, Left};
 use super::source::Origin;
 
 /// Sections in the order in which they are written; those marked are lists of tables.
-pub const SECTIONS: [(&str, bool); 15] = [
+pub const SECTIONS: [(&str, bool); 18] = [
     ("node", false),
     ("tun", false),
     ("l2tp", false),
     ("ppp", false),
+    ("login", false),
     ("aaa", false),
     ("radius", true),
+    ("rate_attribute", true),
     ("accounting", false),
     ("coa", false),
     ("coa_client", true),
     ("pool", true),
     ("lac", true),
+    ("forward", true),
     ("policy", true),
     ("filter", true),
     ("user", true),
@@ -173,10 +176,16 @@ impl Draft {
         self.tables.iter().filter(move |table| table.section == section)
     }
 
-    /// Notes a line of which nothing, or not all, is in the new file.
+    /// Notes a line that is not carried over, or only in part, where subscribers and billing do not notice.
     pub fn leave(&mut self, origin: Origin, why: impl Into<String>) {
-        let why = why.into();
-        self.left.push(Left { origin, why });
+        let (kind, why) = (Kind::Unused, why.into());
+        self.left.push(Left { kind, origin, why });
+    }
+
+    /// Notes a difference that subscribers, RADIUS servers or billing can notice. These notes are shown first.
+    pub fn warn(&mut self, origin: Origin, why: impl Into<String>) {
+        let (kind, why) = (Kind::Change, why.into());
+        self.left.push(Left { kind, origin, why });
     }
 
     /// What was left out so far.
@@ -204,15 +213,15 @@ impl Draft {
         let texts = [
             (
                 has("node", &["listen"]),
-                "[node] listen: an address of this host, where LACs reach it",
+                "[node] listen: use an address of this host that the LACs can reach",
             ),
             (
                 has("pool", &["prefixes", "link_prefixes", "delegated_prefixes"]),
-                "[[pool]]: prefixes that the old LNS does not hand out",
+                "[[pool]]: use prefixes that the old LNS does not hand out",
             ),
             (
                 has("aaa", &["nas_identifier", "nas_ip_address"]),
-                "[aaa] nas_identifier and nas_ip_address: others than the old LNS's, or the start of one closes the accounting of both",
+                "[aaa] nas_identifier and nas_ip_address: use other values than the old LNS, or an Accounting-On of one closes the open sessions of both",
             ),
         ];
         let wanted = texts.into_iter().filter(|(is_there, _)| *is_there);

@@ -12,14 +12,25 @@ use crate::config::{Config, LoadError, Mistake};
 /// A value that is wrong by itself hides what is wrong of it beside others, so a few rounds are needed; no draft needs so many.
 const ROUNDS: usize = 16;
 /// Without one of these a table of a list says nothing.
-const NEEDED: [&str; 4] = ["name", "password", "secret", "rules"];
+const NEEDED: [&str; 7] = [
+    "name",
+    "password",
+    "secret",
+    "rules",
+    "endpoints",
+    "users",
+    "unit",
+];
 
 /// Keys of accel-ppp's users that may hold a piece of a password (see `accel_ppp::secrets`), with what is said in place of a reason that
 /// shows the value.
 const UNSHOWN: [(&str, &str); 3] = [
-    ("address", "is no address for a subscriber, or another user's"),
-    ("pool", "names a [[pool]] that is not there"),
-    ("policy", "names a [[policy]] that is not there"),
+    (
+        "address",
+        "a subscriber cannot have this address, or another user has it; this user gets one from a pool",
+    ),
+    ("pool", "names a [[pool]] that does not exist"),
+    ("policy", "names a [[policy]] that does not exist"),
 ];
 
 /// What a mistake is about. The order is that of the file.
@@ -118,8 +129,7 @@ fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
         .tables
         .retain(|_| indices.next().is_some_and(|index| !gone.contains(&index)));
     let took = !left.is_empty();
-    left.into_iter()
-        .for_each(|(origin, why)| draft.leave(origin, why));
+    left.into_iter().for_each(|(origin, why)| draft.warn(origin, why));
     took
 }
 

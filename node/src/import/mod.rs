@@ -7,6 +7,7 @@
 
 pub mod accel_ppp;
 mod addresses;
+mod dae;
 mod draft;
 pub mod l2tpns;
 mod mend;
@@ -22,6 +23,13 @@ use crate::config::Mistake;
 use draft::Draft;
 use notes::Notes;
 use source::{Files, Find, Found, SourceError};
+
+/// The note on a secret that Holdfast would send as other bytes than the old program did.
+const NOT_UTF8: &str = "contains non-ASCII characters that are not UTF-8. Holdfast uses their UTF-8 form, which the peer will not accept; \
+                        agree on another secret";
+
+/// Holdfast requires signed replies by default, and neither old program checks the signature.
+const UNSIGNED_REPLIES: &str = "The old LNS did not check the Message-Authenticator of replies. \"yes\" is safer, once your server sends one: docs/radius.md.";
 
 /// Whose configuration it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +55,7 @@ impl Format {
 pub struct Imported {
     /// The new file, which holds the secrets of the old one.
     pub text: String,
-    /// Every line that was not carried over. Never a secret.
+    /// What changes, and every line that was not carried over. Never a secret.
     pub notes: Notes,
     /// What has to be filled in before the file can be used, with its line in `text`.
     pub missing: Vec<Mistake>,

@@ -1,4 +1,4 @@
-//! What was not carried over, line by line.
+//! What changes with the new file, and what was not carried over, line by line.
 
 use super::source::Origin;
 
@@ -7,9 +7,20 @@ const WHAT_MAX: usize = 60;
 /// Names of lines that are left for one reason; their numbers are all there.
 const NAMES_MAX: usize = 6;
 
-/// A line that the new file has nothing of, or not all.
+/// How much a note matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// Subscribers, RADIUS servers or billing can notice a difference.
+    Change,
+    /// The line is not carried over, and the service stays the same.
+    Unused,
+}
+
+/// A note on a line, or on the default of an option that the file does not set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Left {
+    /// How much it matters.
+    pub kind: Kind,
     /// Where.
     pub origin: Origin,
     /// Why, or what there is instead.
@@ -29,27 +40,17 @@ impl Notes {
         Self { names, left }
     }
 
-    /// How many lines.
-    pub fn lines(&self) -> usize {
-        let mut lines: Vec<_> = self
-            .left
-            .iter()
-            .map(|left| (left.origin.file, left.origin.line))
-            .collect();
-        lines.dedup();
-        lines.len()
-    }
-
-    /// One line each, as compilers write them: `FILE:LINE: WHAT: WHY`. Neighbours of one kind share a line.
-    pub fn texts(&self) -> Vec<String> {
-        texts(&self.left, |file| format!("{}:", self.names[file]))
+    /// The notes of one kind as compilers write them: `FILE:LINE: WHAT: WHY`. Neighbours with the same text share a line.
+    pub fn texts(&self, kind: Kind) -> Vec<String> {
+        texts(&self.left, kind, |file| format!("{}:", self.names[file]))
     }
 }
 
-/// As [`Notes::texts`], with what stands before the number of a file's line.
-pub fn texts(left: &[Left], place: impl Fn(usize) -> String) -> Vec<String> {
+/// As [`Notes::texts`]; `place` gives the text before a file's line numbers.
+pub fn texts(left: &[Left], kind: Kind, place: impl Fn(usize) -> String) -> Vec<String> {
+    let left: Vec<&Left> = left.iter().filter(|left| left.kind == kind).collect();
     let groups = left.chunk_by(|a, b| a.origin.file == b.origin.file && a.why == b.why);
-    let text = |group: &[Left]| {
+    let text = |group: &[&Left]| {
         let mut names: Vec<&str> = group.iter().map(|left| left.origin.what.as_str()).collect();
         names.dedup();
         let more = if names.len() > NAMES_MAX { ", ..." } else { "" };
@@ -59,13 +60,12 @@ pub fn texts(left: &[Left], place: impl Fn(usize) -> String) -> Vec<String> {
             .map(|name| plain(name))
             .collect::<Vec<_>>()
             .join(", ");
-        let lines = group.iter().map(|left| left.origin.line);
-        let (place, lines, why) = (
-            place(group[0].origin.file),
-            ranges(lines),
-            plain_line(&group[0].why),
-        );
-        format!("{place}{lines}: {names}{more}: {why}")
+        let why = plain_line(&group[0].why);
+        if group[0].origin.is_default() {
+            return format!("{names}: {why}");
+        }
+        let lines = ranges(group.iter().map(|left| left.origin.line));
+        format!("{}{lines}: {names}{more}: {why}", place(group[0].origin.file))
     };
     groups.map(text).collect()
 }
@@ -108,6 +108,7 @@ mod tests {
             what: what.into(),
         };
         Left {
+            kind: Kind::Unused,
             origin,
             why: why.into(),
         }
@@ -130,7 +131,7 @@ mod tests {
             "old.conf:9: x?[2J: other",
             "old.conf:10,12: c: no",
         ];
-        assert_eq!(notes.texts(), expected);
-        assert_eq!(notes.lines(), 5);
+        assert_eq!(notes.texts(Kind::Unused), expected);
+        assert_eq!(notes.texts(Kind::Change), [""; 0]);
     }
 }

@@ -23,7 +23,7 @@ pub type Find<'a> = dyn FnMut(&str) -> Result<Found, String> + 'a;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
     /// Beyond [`FILE_MAX`].
-    #[error("{0} is larger than {max} MiB and no configuration", max = FILE_MAX >> 20)]
+    #[error("{0} is larger than {max} MiB, the limit for a configuration file", max = FILE_MAX >> 20)]
     TooLarge(String),
     /// More of them than [`FILES_MAX`].
     #[error("{0} and what it includes are more than {FILES_MAX} files; does one include itself?")]
@@ -49,6 +49,22 @@ pub struct Origin {
     pub line: usize,
     /// What stood there, without any value: that may be a secret.
     pub what: String,
+}
+
+impl Origin {
+    /// Names something that the file does not set, so that the old program's default applied. It sorts after all lines.
+    pub fn default_of(what: impl Into<String>) -> Self {
+        Self {
+            file: usize::MAX,
+            line: 0,
+            what: what.into(),
+        }
+    }
+
+    /// Whether it was made by [`Self::default_of`].
+    pub fn is_default(&self) -> bool {
+        self.line == 0
+    }
 }
 
 /// One line without its end.
@@ -141,13 +157,28 @@ impl<'f, 'a> Files<'f, 'a> {
         }
         let file = self.names.len();
         self.names.push(name);
+        let octets = from_utf16(&octets).map_or(octets, String::into_bytes);
         // The mark that Windows editors put in front of UTF-8.
         let octets = octets.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&octets);
-        let lines = octets.split(|octet| *octet == b'\n').enumerate();
+        let line_end = if octets.contains(&b'\n') { b'\n' } else { b'\r' };
+        let lines = octets.split(|octet| *octet == line_end).enumerate();
         Ok(lines
             .map(|(index, octets)| line(file, index + 1, octets))
             .collect())
     }
+}
+
+/// The text of a file with a UTF-16 byte order mark, as PowerShell and Notepad write them.
+fn from_utf16(octets: &[u8]) -> Option<String> {
+    let (mark, units) = octets.as_chunks::<2>().0.split_first()?;
+    let unit: fn([u8; 2]) -> u16 = match mark {
+        [0xff, 0xfe] => u16::from_le_bytes,
+        [0xfe, 0xff] => u16::from_be_bytes,
+        _ => return None,
+    };
+    char::decode_utf16(units.iter().copied().map(unit))
+        .map(Result::ok)
+        .collect()
 }
 
 fn line(file: usize, number: usize, octets: &[u8]) -> Line {
@@ -185,6 +216,14 @@ mod tests {
         let read = lines(b"\xef\xbb\xbfa b\t \r\n\n  gr\xf6\xdfer\r\n\xc3\xb6");
         let expected = [("a b", false), ("", false), ("  größer", true), ("ö", false)];
         assert_eq!(read, expected.map(|(text, latin)| (text.to_owned(), latin)));
+    }
+
+    #[test]
+    fn utf_16_and_carriage_returns_are_read() {
+        let expected = [("a".to_owned(), false), ("ö".to_owned(), false)];
+        assert_eq!(lines(b"\xff\xfea\0\r\0\n\0\xf6\0"), expected);
+        assert_eq!(lines(b"\xfe\xff\0a\0\n\0\xf6"), expected);
+        assert_eq!(lines("a\rö".as_bytes()), expected);
     }
 
     #[test]

@@ -2,11 +2,15 @@
 //!
 //! After a change of what is written, look at the difference and take it over: `HOLDFAST_TEST_WRITE=1 cargo test -p holdfast import`.
 
+mod accel_ppp;
+mod l2tpns;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 
+use super::notes::Kind;
 use super::source::Found;
 use super::{Format, Imported, import};
 use crate::config::{Config, LocalUse, Secret};
@@ -36,6 +40,26 @@ fn config(imported: &Imported) -> Config {
     Config::parse_to_check(Path::new("new.toml"), &imported.text).expect("no mistakes")
 }
 
+/// The notes on lines of the old files, of both kinds. Those on defaults are left out.
+fn notes(imported: &Imported) -> Vec<String> {
+    let all = [Kind::Change, Kind::Unused]
+        .into_iter()
+        .flat_map(|kind| imported.notes.texts(kind));
+    let has_line = |note: &String| {
+        note.split(':')
+            .nth(1)
+            .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+    };
+    all.filter(has_line).collect()
+}
+
+/// Checks that one of the notes at the top contains this.
+#[track_caller]
+fn expect_warning(imported: &Imported, text: &str) {
+    let warnings = imported.notes.texts(Kind::Change).join("\n");
+    assert!(warnings.contains(text), "{text} is not in:\n{warnings}");
+}
+
 /// Compares with the file beside the sample.
 fn expect_written(imported: &Imported, file: &str) {
     let path = samples().join(file);
@@ -57,11 +81,9 @@ fn a_configuration_of_l2tpns() {
         (config.radius[0].auth_port, config.radius[0].acct_port),
         (1645, 1646)
     );
-    let notes = imported.notes.texts();
-    assert_eq!(
-        notes[1],
-        "startup-config:4: set pid_file: the service manager knows the process"
-    );
+    let notes = notes(&imported);
+    let unused = "startup-config:4: set pid_file: is not needed: the service manager tracks the process";
+    assert!(notes.iter().any(|note| note == unused), "{notes:?}");
     assert!(!notes.join("\n").contains("hush"), "no password of theirs");
 }
 
@@ -72,8 +94,8 @@ fn a_configuration_of_accel_ppp() {
     let config = config(&imported);
     assert_eq!(config.lacs[0].secret, Some(Secret::new("c4rrier#\"secret\\")));
     assert_eq!(config.users[0].password, Secret::new("pa ss\"word"));
-    assert_eq!(config.pools[0].name, "homes");
-    assert_eq!(config.aaa.local, LocalUse::First);
+    assert_eq!(config.login.pools.ipv4.as_deref(), Some("homes"));
+    assert_eq!(config.aaa.local, LocalUse::Never);
 }
 
 #[test]
@@ -160,7 +182,8 @@ fn radius_ports_of_l2tpns() {
 #[test]
 fn a_server_that_is_named_twice() {
     let l2tpns = "set radius_secret s\nset primary_radius 10.0.0.3\nset secondary_radius 10.0.0.3\n";
-    let accel_ppp = "[modules]\nl2tp\n[radius]\nserver=10.0.0.3,s\nserver=10.0.0.3,s,auth-port=1812\n";
+    let accel_ppp =
+        "[modules]\nl2tp\nradius\n[radius]\nserver=10.0.0.3,s\nserver=10.0.0.3,s,auth-port=1812\n";
     for (format, text, port) in [
         (Format::L2tpns, l2tpns, "set secondary_radius_port 2000\n"),
         (Format::AccelPpp, accel_ppp, "server=10.0.0.3,s,auth-port=2000\n"),
@@ -189,7 +212,8 @@ fn several_addresses_of_l2tpns() {
 
 /// Of a file with users too.
 fn made_with_users(text: &str, users: &str) -> Imported {
-    let first = format!("[modules]\nl2tp\nchap-secrets\n[ip-pool]\n10.0.0.0/24,name=homes\n{text}");
+    let first =
+        format!("[modules]\nl2tp\nchap-secrets\nshaper\nippool\n[ip-pool]\n10.0.0.0/24,name=homes\n{text}");
     import(
         Format::AccelPpp,
         found("old.conf", &first),
@@ -218,7 +242,7 @@ fn users_of_accel_ppp_keep_their_rates() {
     assert_eq!(rates("b"), Some((10_240_000, 10_240_000)));
     assert_eq!(rates("c"), Some((0, 512_000)));
     assert_eq!(["d", "e", "f"].map(rates), [None; 3]);
-    let notes = imported.notes.texts();
+    let notes = notes(&imported);
     assert_eq!(notes.len(), 1, "{notes:?}");
     assert!(notes[0].starts_with("users:5-6: user e, user f: imported without a rate limit"));
 }
@@ -234,7 +258,7 @@ fn no_piece_of_a_users_line_is_shown() {
         .map(|user| user.name)
         .collect();
     assert_eq!(names, ["joe", "ann", "kim", "lee", "sue", "sam"]);
-    let notes = imported.notes.texts().join("\n");
+    let notes = notes(&imported).join("\n");
     for shown in ["hush", "10.9", "10.0"] {
         assert!(!notes.contains(shown), "{notes}");
     }
@@ -247,14 +271,14 @@ fn no_piece_of_a_users_line_is_shown() {
 
 #[test]
 fn a_gateway_of_accel_ppp_without_a_pool_is_listed() {
-    let old = "[modules]\nl2tp\n[ppp]\nipv6=allow\n[radius]\nserver=10.1.0.1,x\ngw-ip-address=10.255.255.1\n";
+    let old = "[modules]\nradius\nipv6pool\n[ppp]\nipv6=allow\n[radius]\nserver=10.1.0.1,x\ngw-ip-address=10.255.255.1\n";
     let ipv6 = "[ipv6-pool]\n2001:db8::/40,64\n";
     for (text, missing) in [(old.to_owned(), 1), (old.to_owned() + ipv6, 0)] {
         let imported = made(Format::AccelPpp, &text);
         assert_eq!(imported.missing.len(), missing, "{}", imported.text);
-        let notes = imported.notes.texts();
+        let notes = notes(&imported);
         assert!(
-            notes[0].starts_with("old.conf:7: [radius] gw-ip-address: needs a [[pool]]"),
+            notes[0].starts_with("old.conf:8: [radius] gw-ip-address: needs a [[pool]]"),
             "{notes:?}"
         );
     }
@@ -268,30 +292,30 @@ fn a_gateway_of_accel_ppp_without_a_pool_is_listed() {
 }
 
 #[test]
-fn orders_for_accel_ppp() {
+fn senders_of_disconnect_requests_of_accel_ppp() {
     let clients = |lines: &str| {
-        let old = "[modules]\nl2tp\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
+        let old = "[modules]\nl2tp\nradius\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
         let imported = made(Format::AccelPpp, &format!("{old}{lines}\n"));
         let config = config(&imported);
         let clients = config.coa.policy.clients.iter();
         let clients: Vec<String> = clients.map(|client| client.net.to_string()).collect();
-        let notes = imported.notes.texts();
+        let notes = notes(&imported);
         assert!(!notes.join("\n").contains("hush"), "{notes:?}");
         (config.coa.listen[0].to_string(), clients.join(" "), notes.len())
     };
     let expected = |clients: &str, notes| ("10.0.0.9:3799".to_owned(), clients.to_owned(), notes);
     let dae = "dae-server=10.0.0.9,hush";
-    assert_eq!(clients(dae), expected("10.1.0.1/32", 0));
+    assert_eq!(clients(dae), expected("0.0.0.0/0", 1));
     let allowed = |list: &str| clients(&format!("{dae}\ndae-allowed={list}"));
     assert_eq!(
         allowed("10.2.0.1, 10.3.0.5/24,,10.2.0.1/32"),
-        expected("10.2.0.1/32 10.3.0.0/24", 0)
+        expected("10.2.0.1/32 10.3.0.0/24", 1)
     );
     assert_eq!(
         allowed("10.2.0.1-10.2.0.5,billing.isp.example,10.2.0.9"),
-        expected("10.2.0.9/32", 2)
+        expected("10.2.0.9/32", 3)
     );
-    assert_eq!(allowed("10.2.0.1-10.2.0.5,hush"), expected("10.1.0.1/32", 3));
+    assert_eq!(allowed("10.2.0.1-10.2.0.5,hush"), expected("10.1.0.1/32", 4));
     let (listen, ..) = clients("dae-server=10.0.0.9:1700,hush");
     assert_eq!(listen, "10.0.0.9:1700");
 }
@@ -299,43 +323,15 @@ fn orders_for_accel_ppp() {
 #[test]
 fn the_older_name_of_a_servers_rest() {
     let rest = |lines: &str| {
-        let old = "[modules]\nl2tp\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
+        let old = "[modules]\nl2tp\nradius\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
         let imported = made(Format::AccelPpp, &format!("{old}{lines}\n"));
         (
             config(&imported).radius[0].dead_time.as_secs(),
-            imported.notes.lines(),
+            notes(&imported).len(),
         )
     };
     assert_eq!(rest("fail-time=45"), (45, 0));
     assert_eq!(rest("fail-time=45\nfail-timeout=50"), (50, 1));
-}
-
-#[test]
-fn default_pools_of_accel_ppp_stand_before_others() {
-    let order = |options: &str| {
-        let pools = "[ip-pool]\n10.0.0.0/24,name=a\n10.1.0.0/24,name=b\n[ipv6-pool]\n2001:db8:100::/48,64,name=c\n\
-                     2001:db8:200::/48,64,name=b\n2001:db8:300::/48,64,name=d\ndelegate=2001:db8:400::/40,56,name=c\n\
-                     delegate=2001:db8:500::/40,56,name=e\n";
-        let text = format!(
-            "[modules]\nl2tp\n[ppp]\nipv6=allow\n[radius]\nserver=10.9.0.1,x\n{pools}[l2tp]\n{options}"
-        );
-        let imported = made(Format::AccelPpp, &text);
-        let names: Vec<String> = config(&imported)
-            .pools
-            .into_iter()
-            .map(|pool| pool.name)
-            .collect();
-        (names.concat(), imported.notes.lines())
-    };
-    assert_eq!(order(""), ("abcde".into(), 0));
-    assert_eq!(order("ip-pool=b\n"), ("bacde".into(), 0));
-    assert_eq!(order("ipv6-pool=d\nipv6-pool-delegate=e\n"), ("adbec".into(), 0));
-    assert_eq!(order("ip-pool=b\nipv6-pool=d\n"), ("dbace".into(), 0));
-    assert_eq!(order("ipv6-pool=b\n"), ("abcde".into(), 0));
-    assert_eq!(order("ipv6-pool=none\n"), ("abcde".into(), 1));
-    // Only one of the two can stand before the other.
-    let both = "ip-pool=b\nipv6-pool=a\n[ipv6-pool]\n2001:db8:600::/48,64,name=a\n";
-    assert_eq!(order(both), ("bacde".into(), 1));
 }
 
 fn found(name: &str, text: &str) -> Found {
@@ -411,7 +407,7 @@ proptest! {
 
     #[test]
     fn a_secret_stays_what_it_was(secret in "[^\\s\\pC{](\\PC{0,30}[^\\s\\pC{])?") {
-        let text = format!("[modules]\nl2tp\n[l2tp]\nsecret={secret}\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n");
+        let text = format!("[modules]\nl2tp\nradius\n[l2tp]\nsecret={secret}\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n");
         let imported = import(Format::AccelPpp, found("f", &text), &mut |_| Err("none".into()), Path::new("n")).expect("one");
         prop_assume!(!secret.starts_with("${"));
         let config = Config::parse_to_check(Path::new("n"), &imported.text).expect("no mistakes");

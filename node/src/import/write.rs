@@ -4,13 +4,13 @@ use std::fmt::Write;
 
 use super::Format;
 use super::draft::{Draft, Entry, Item, SECTIONS, Setting, Table};
-use super::notes::{self, plain};
+use super::notes::{self, Kind, plain};
 
 /// Values of a list that share a line.
 const SHORT_LIST: usize = 3;
 
 /// What stands above the first table of a section.
-const ABOUT: [(&str, &str); 15] = [
+const ABOUT: [(&str, &str); 17] = [
     ("node", "This node, and where LACs reach it."),
     (
         "tun",
@@ -18,43 +18,53 @@ const ABOUT: [(&str, &str); 15] = [
     ),
     ("l2tp", "Tunnels."),
     ("ppp", "What is negotiated with subscribers."),
-    ("aaa", "Who judges subscribers, and who we are to RADIUS servers."),
-    ("radius", "RADIUS servers."),
-    ("accounting", "Unless a server says otherwise."),
+    ("login", "Rules for every login."),
     (
-        "coa",
-        "Where RADIUS servers send orders for open sessions. One counts only with an Event-Timestamp, so that none can be sent again by others.",
+        "aaa",
+        "How subscribers are authenticated, and how this LNS identifies itself to RADIUS servers.",
     ),
-    ("coa_client", "Who may give such orders."),
+    ("radius", "RADIUS servers."),
+    ("rate_attribute", "RADIUS attributes that carry rate limits."),
+    (
+        "accounting",
+        "Acct-Interim-Interval in an Access-Accept overrides this interval.",
+    ),
+    ("coa", "Where Disconnect-Requests and CoA-Requests are received."),
+    ("coa_client", "Who may send such requests."),
     (
         "pool",
-        "Addresses for subscribers. The first pool is that of whom nobody names one for.",
+        "Addresses for subscribers. A pool with default = false is used only where it is named.",
     ),
     (
         "lac",
-        "Who may open tunnels. Put your LACs' addresses in, and a [[lac]] for each carrier.",
+        "Who may open tunnels. Add your LACs' addresses, and a [[lac]] for each carrier.",
+    ),
+    (
+        "forward",
+        "Tunnel switching: these subscribers are served by another LNS.",
     ),
     (
         "policy",
-        "What sessions are held to; RADIUS names one by Filter-Id.",
+        "Rate limits and timeouts. RADIUS selects a policy by Filter-Id.",
     ),
     (
         "filter",
-        "What sessions may send and receive; RADIUS names one by Filter-Id.",
+        "What sessions may send and receive. RADIUS selects a filter by Filter-Id.",
     ),
     ("user", "Subscribers."),
-    ("anycast", ""),
 ];
 
 /// The whole file. `names` of the old files by their index.
 pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
     let mut text = format!(
-        "# Holdfast, an L2TP Network Server. Made from {} of {}; behind each value stands the line that it comes from.\n\
+        "# Holdfast, an L2TP Network Server. Imported from {} of {}; the comment after a value names its source line.\n\
          # Every key that is not here has its default: docs/configuration.md lists them.\n\
          # This file holds secrets: keep its mode at 0600.\n",
         plain(&names[0]),
         format.program(),
     );
+    let heading = format!("Read this first. These things differ from {}:", format.program());
+    write_notes(&mut text, &heading, Kind::Change, draft, names);
     for (section, is_list) in SECTIONS {
         // Of a list even an empty table says that something is missing.
         let tables = draft
@@ -62,9 +72,7 @@ pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
             .filter(|table| is_list || !table.entries.is_empty());
         for (index, table) in tables.enumerate() {
             text.push('\n');
-            let about = ABOUT
-                .iter()
-                .find(|(name, about)| index == 0 && *name == section && !about.is_empty());
+            let about = ABOUT.iter().find(|(name, _)| index == 0 && *name == section);
             comment(&mut text, about.map(|(_, about)| *about));
             write_table(&mut text, table, is_list, names);
         }
@@ -73,15 +81,22 @@ pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
         text.push('\n');
         comment(&mut text, Some(suggestion));
     }
-    let left = notes::texts(draft.left(), |file| match file {
+    write_notes(&mut text, "Not carried over:", Kind::Unused, draft, names);
+    text
+}
+
+fn write_notes(text: &mut String, heading: &str, kind: Kind, draft: &Draft, names: &[String]) {
+    let notes = notes::texts(draft.left(), kind, |file| match file {
         0 => "line ".to_owned(),
         file => format!("{}:", plain(&names[file])),
     });
-    if !left.is_empty() {
-        text.push_str("\n# Not carried over:\n");
-        left.iter().for_each(|line| comment(&mut text, Some(line)));
+    if !notes.is_empty() {
+        text.push('\n');
+        comment(text, Some(heading));
+        notes
+            .iter()
+            .for_each(|line| comment(text, Some(&format!("* {line}"))));
     }
-    text
 }
 
 fn write_table(text: &mut String, table: &Table, is_list: bool, names: &[String]) {

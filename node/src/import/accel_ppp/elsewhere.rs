@@ -1,292 +1,332 @@
-//! What there is in Holdfast in the place of accel-ppp's options that it has no key for.
+//! The notes on accel-ppp's options and modules that have no counterpart in the new file.
 
-const OTHER_ACCESS: &str = "Holdfast takes L2TP alone; keep accel-ppp for other kinds of access";
-const LOG: &str =
-    "Holdfast logs to standard error; the service manager keeps it, and [log] level sets how much";
-const LOGINS: &str = "how often a user may dial in is said by the RADIUS server (Simultaneous-Use), or by max_sessions of a [[user]]";
-const LASTING: &str =
-    "RADIUS says how long a session may last (Session-Timeout), or session_timeout of a [[policy]]";
-const RATES: &str =
-    "rates are those that RADIUS names (docs/radius.md), or of a [[policy]]; Holdfast shapes by itself";
-const SCRIPTS: &str =
-    "no scripts are run; routes come from RADIUS (Framed-Route) and filters are [[filter]]s";
-const ADMISSION: &str = "[l2tp] half_open, half_open_per_source and sccrq_rate bound new tunnels";
-const DHCP: &str = "Holdfast's own lifetimes and identifiers are used";
-const MPPE: &str = "Holdfast does not speak MPPE";
-const METRICS: &str = "[http] has metrics for Prometheus: docs/monitoring.md";
-const NEGOTIATION: &str = "negotiation ends by [ppp] setup_timeout";
-const KERNEL: &str = "is not needed: sessions have no interfaces of their own";
+use super::file::Setting;
+use crate::import::draft::Draft;
+use crate::import::source::Origin;
 
-/// Sections that have no counterpart at all, or one for all their options.
-const SECTIONS: [(&str, &str); 19] = [
-    (
-        "cli",
-        "\"holdfast status\", sessions and disconnect talk to a socket on the node itself: [api]",
-    ),
-    ("connlimit", ADMISSION),
-    ("core", "packets have threads of their own, one for each core"),
-    ("dhcpv4", OTHER_ACCESS),
-    ("ipoe", OTHER_ACCESS),
-    ("ipv6-dhcp", DHCP),
-    ("ipv6-dns", "no search domains are told"),
-    ("ipv6-nd", DHCP),
-    ("log", LOG),
-    ("log-pgsql", LOG),
-    ("pppd-compat", SCRIPTS),
-    ("pppd_compat", SCRIPTS),
-    ("pppoe", OTHER_ACCESS),
-    ("pptp", OTHER_ACCESS),
-    ("shaper", RATES),
-    ("snmp", METRICS),
-    ("sstp", OTHER_ACCESS),
-    ("wins", "no NBNS servers are told"),
-    ("metrics", METRICS),
-];
+pub(super) const REQUEST_LIMIT: &str =
+    "Holdfast adapts the number of open requests to each server automatically";
+pub(super) const SERVER_FAILURES: &str =
+    "a server is marked dead when it leaves all [[radius]] tries of a request unanswered";
 
-/// By section and option.
-const OPTIONS: [(&str, &str, &str); 79] = [
-    ("auth", "any-login", "everybody has to prove who he is"),
+const OTHER_ACCESS: &str = "Holdfast serves only L2TP; keep accel-ppp for other access methods";
+const LOG: &str = "Holdfast logs to standard error; [log] level sets how much";
+const SCRIPTS: &str = "Holdfast runs no scripts, so the routes, firewall rules and rate limits that they set up are missing; \
+                       use Framed-Route, [[filter]] and [[policy]]";
+const ADMISSION: &str = "[l2tp] half_open, half_open_per_source and sccrq_rate limit new tunnels";
+const IPV6_TIMERS: &str =
+    "Holdfast uses its own flags, lifetimes and identifiers in Router Advertisements and DHCPv6";
+const METRICS: &str = "[http] serves metrics for Prometheus: docs/monitoring.md";
+const NEGOTIATION: &str = "[ppp] setup_timeout limits the negotiation";
+const KERNEL: &str = "is not needed: sessions have no network interfaces of their own";
+const QUEUES: &str = "is not needed: Holdfast shapes downstream traffic with FQ-CoDel and polices upstream traffic, without tc";
+const SESSION_IDS: &str = "Acct-Session-Id is always 24 hexadecimal digits";
+const COMPRESSION: &str = "Holdfast does not compress packets";
+const INTERFACE_ID: &str =
+    "a subscriber chooses its own interface identifier unless RADIUS sends Framed-Interface-Id";
+const NO_AUTHENTICATION: &str = "accel-ppp let subscribers in without checking a password. Holdfast authenticates every login; \
+                                 to accept all, let the RADIUS server do so";
+const BURST: &str = "bursts are 125 ms of the rate; burst_down and burst_up of a [[policy]] set others";
+const POOL_ATTRIBUTE: &str = "Holdfast takes the pool's name from Framed-Pool, Cisco's ip:addr-pool or ERX-Address-Pool-Name. \
+                              A subscriber whose pool is named in another attribute gets the default pool";
+const POOL6_ATTRIBUTE: &str = "Holdfast takes the pool's name from Framed-IPv6-Pool, Stateful-IPv6-Address-Pool and \
+                               Delegated-IPv6-Prefix-Pool. A subscriber whose pool is named in another attribute gets the default pool";
+const WINS: &str = "subscribers get no WINS servers";
+
+/// Options of a section, and the note on them.
+type Row = (&'static str, &'static [&'static str], &'static str);
+
+/// Options whose loss subscribers or billing can notice, unless they are 0.
+const CHANGES: &[Row] = &[
+    ("auth", &["any-login", "noauth"], NO_AUTHENTICATION),
     (
         "auth",
-        "challenge-name",
-        "the name in a CHAP challenge is [node] host_name",
+        &["interval"],
+        "Holdfast authenticates a subscriber once, and does not repeat the CHAP challenge",
     ),
-    ("auth", "interval", "who he is is asked once in a session"),
-    ("auth", "max-failure", "a refused subscriber has to dial anew"),
-    ("auth", "noauth", "everybody has to prove who he is"),
+    ("ip-pool", &["attr", "vendor"], POOL_ATTRIBUTE),
     (
-        "auth",
-        "timeout",
-        "[ppp] setup_timeout and [aaa] patience bound it",
+        "ipv6-dhcp",
+        &["aftr-gw"],
+        "subscribers get no AFTR name by DHCPv6, so DS-Lite is not configured automatically",
     ),
+    ("ipv6-dns", &["dnssl"], "subscribers get no DNS search list"),
     (
-        "chap-secrets",
-        "username-hash",
-        "names are written as subscribers give them",
-    ),
-    (
-        "common",
-        "check-ip",
-        "no two sessions have one address: [ppp] address_conflict",
-    ),
-    ("common", "max-starting", ADMISSION),
-    ("common", "session-timeout", LASTING),
-    ("common", "sid-case", "sessions have numbers of Holdfast's own"),
-    ("common", "sid-source", "sessions have numbers of Holdfast's own"),
-    ("common", "seq-file", "sessions have numbers of Holdfast's own"),
-    ("common", "single-session", LOGINS),
-    ("common", "single-session-ignore-case", LOGINS),
-    ("ip-pool", "attr", "RADIUS names a [[pool]] by Framed-Pool"),
-    ("ip-pool", "vendor", "RADIUS names a [[pool]] by Framed-Pool"),
-    (
-        "ip-pool",
-        "shuffle",
-        "the address that was free for the longest time is next",
-    ),
-    ("ip-pool", "gw", "each [[pool]] has one gateway"),
-    (
-        "ipv6-pool",
-        "attr-address",
-        "RADIUS names a [[pool]] by Framed-IPv6-Pool and Delegated-IPv6-Prefix-Pool",
+        "ipv6-nd",
+        &["AdvManagedFlag"],
+        "subscribers form their address by SLAAC; DHCPv6 only delegates prefixes",
     ),
     (
         "ipv6-pool",
-        "attr-prefix",
-        "RADIUS names a [[pool]] by Framed-IPv6-Pool and Delegated-IPv6-Prefix-Pool",
+        &["attr-address", "attr-prefix", "vendor"],
+        POOL6_ATTRIBUTE,
     ),
     (
         "ipv6-pool",
-        "gw-ip6-address",
-        "our address on a link is link-local",
+        &["gw-ip6-address"],
+        "Holdfast has only a link-local address on a subscriber's link",
     ),
-    (
-        "ipv6-pool",
-        "vendor",
-        "RADIUS names a [[pool]] by Framed-IPv6-Pool and Delegated-IPv6-Prefix-Pool",
-    ),
-    ("l2tp", "dataseq", "packets are numbered where the LAC demands it"),
-    ("l2tp", "dictionary", "is not needed"),
-    ("l2tp", "dir300_quirk", "is not needed with LACs"),
-    ("l2tp", "hide-avps", "hidden AVPs are read, and none is sent"),
-    ("l2tp", "ifname", KERNEL),
-    ("l2tp", "mppe", MPPE),
-    ("l2tp", "reorder-timeout", "packets are forwarded as they come"),
-    ("l2tp", "session-timeout", LASTING),
     (
         "l2tp",
-        "use-ephemeral-ports",
-        "answers leave from the port that the LAC has dialled",
+        &["hide-avps"],
+        "Holdfast reads hidden AVPs, but sends its own to the LAC unhidden",
     ),
-    ("l2tp", "verbose", LOG),
+    ("ppp", &["ipv6-peer-intf-id"], INTERFACE_ID),
     (
-        "ppp",
-        "accomp",
-        "short headers are taken where the LAC sends them",
-    ),
-    ("ppp", "ccp", "packets are not compressed"),
-    (
-        "ppp",
-        "check-ip",
-        "no two sessions have one address: [ppp] address_conflict",
-    ),
-    (
-        "ppp",
-        "ipv4",
-        "who has a [[pool]] with IPv4 gets an address; ipv4 = false of a [[user]] switches it off",
-    ),
-    (
-        "ppp",
-        "ipv6-accept-peer-intf-id",
-        "a subscriber chooses his interface identifier unless RADIUS says one",
-    ),
-    (
-        "ppp",
-        "ipv6-intf-id",
-        "a subscriber chooses his interface identifier unless RADIUS says one",
-    ),
-    (
-        "ppp",
-        "ipv6-peer-intf-id",
-        "a subscriber chooses his interface identifier unless RADIUS says one",
-    ),
-    ("ppp", "min-mtu", "a smaller packet size of a subscriber is taken"),
-    ("ppp", "mppe", MPPE),
-    ("ppp", "pcomp", "short headers are taken where the LAC sends them"),
-    ("ppp", "unit-cache", KERNEL),
-    ("ppp", "unit-preallocate", KERNEL),
-    ("ppp", "verbose", LOG),
-    (
-        "radius",
-        "acct-delay-start",
-        "a Start is sent as soon as the session is open",
-    ),
-    ("radius", "acct-delay-time", "Acct-Delay-Time is always sent"),
-    (
-        "radius",
-        "acct-interim-jitter",
-        "Interim-Updates are spread by themselves",
-    ),
-    ("radius", "acct-on", "Accounting-On is always sent"),
-    (
-        "radius",
-        "acct-server",
-        "write it as server=ADDRESS,SECRET,auth-port=0,acct-port=1813 and import again, or add a [[radius]]",
+        "pppd-compat",
+        &["ip-pre-up", "ip-up", "ip-down", "ip-change", "radattr-prefix"],
+        SCRIPTS,
     ),
     (
         "radius",
-        "acct-timeout",
-        "records are kept until a server has taken them",
-    ),
-    ("radius", "attr-tunnel-type", "Tunnel-Type is sent"),
-    (
-        "radius",
-        "auth-server",
-        "write it as server=ADDRESS,SECRET,auth-port=1812,acct-port=0 and import again, or add a [[radius]]",
-    ),
-    ("radius", "bind", "requests leave by the host's routes"),
-    (
-        "radius",
-        "default-realm",
-        "the RADIUS server is told the name as the subscriber gave it",
-    ),
-    ("radius", "dictionary", "is not needed"),
-    ("radius", "interim-verbose", LOG),
-    ("radius", "nas-port-id-in-req", "NAS-Port-Id is always sent"),
-    (
-        "radius",
-        "require-nas-identification",
-        "an order counts by its secret and its time",
-    ),
-    ("radius", "sid-in-auth", "Acct-Session-Id is always sent"),
-    (
-        "radius",
-        "strip-realm",
-        "the RADIUS server is told the name as the subscriber gave it",
+        &["acct-delay-time", "acct-delay-start"],
+        "Holdfast never sends Acct-Delay-Time; Event-Timestamp says when an event happened",
     ),
     (
         "radius",
-        "vendor",
-        "all vendors' attributes that docs/radius.md names are read",
+        &["acct-timeout"],
+        "sessions stay up while accounting servers do not answer, and Starts and Stops are delivered later",
     ),
-    ("radius", "verbose", LOG),
-    ("common", "netns-run-dir", KERNEL),
-    ("common", "nl-rcv-buffer", KERNEL),
-    ("common", "nl-snd-buffer", KERNEL),
+    (
+        "radius",
+        &["attr-tunnel-type"],
+        "this attribute is not sent; requests carry Tunnel-Type = L2TP",
+    ),
+    (
+        "radius",
+        &["bind"],
+        "requests have the source address of the host's route to the server; make that address a client of the server",
+    ),
+    (
+        "radius",
+        &["require-nas-identification"],
+        "a Disconnect-Request or CoA-Request may omit the NAS attributes; those it has must match",
+    ),
+    (
+        "shaper",
+        &["burst-factor", "down-burst-factor", "up-burst-factor"],
+        BURST,
+    ),
+    (
+        "shaper",
+        &["fwmark"],
+        "traffic with this mark is no longer exempt: a rate limit applies to all packets of a session",
+    ),
+    (
+        "shaper",
+        &["time-range"],
+        "Holdfast has no rates by time of day. Remove values with a range number (\"1,2000/2000\") from RADIUS replies, \
+         and change rates by CoA-Request instead",
+    ),
+    ("wins", &["wins1", "wins2"], WINS),
+];
+
+/// Options that the service does not depend on.
+const UNUSED: &[Row] = &[
+    (
+        "auth",
+        &["challenge-name"],
+        "the name in a CHAP challenge is [node] host_name",
+    ),
+    (
+        "auth",
+        &["max-failure"],
+        "a rejected subscriber has to dial again",
+    ),
+    (
+        "auth",
+        &["timeout"],
+        "[ppp] setup_timeout and [aaa] patience limit authentication",
+    ),
+    ("chap-secrets", &["username-hash"], "user names are not hashed"),
+    ("common", &["max-starting"], ADMISSION),
+    ("common", &["sid-case", "sid-source", "seq-file"], SESSION_IDS),
+    (
+        "common",
+        &["netns-run-dir", "nl-rcv-buffer", "nl-snd-buffer"],
+        KERNEL,
+    ),
     (
         "ip-pool",
-        "reload-orphan",
-        "who has an address keeps it when its [[pool]] changes",
+        &["shuffle"],
+        "the address that has been free the longest is assigned next",
     ),
+    ("ip-pool", &["gw"], "each [[pool]] has one gateway"),
+    (
+        "ip-pool",
+        &["reload-orphan"],
+        "sessions keep their addresses when a [[pool]] changes",
+    ),
+    ("ipv6-dns", &["lifetime"], IPV6_TIMERS),
     (
         "ipv6-pool",
-        "reload-orphan",
-        "who has an address keeps it when its [[pool]] changes",
-    ),
-    ("ppp", "ccp-max-configure", "packets are not compressed"),
-    ("ppp", "max-configure", NEGOTIATION),
-    ("ppp", "max-failure", NEGOTIATION),
-    ("ppp", "max-mtu", "[ppp] mtu is the most"),
-    ("ppp", "max-terminate", NEGOTIATION),
-    ("ppp", "timeout", NEGOTIATION),
-    ("radius", "dm_coa_secret", "has no effect beside dae-server"),
-    (
-        "radius",
-        "framed-route-strict",
-        "a route that makes no sense is passed over, and the log says so",
+        &["reload-orphan"],
+        "sessions keep their prefixes when a [[pool]] changes",
     ),
     (
+        "l2tp",
+        &["dataseq"],
+        "data packets have sequence numbers if the LAC requires them",
+    ),
+    ("l2tp", &["dictionary", "dir300_quirk"], "is not needed"),
+    ("l2tp", &["ifname"], KERNEL),
+    (
+        "l2tp",
+        &["reorder-timeout"],
+        "data packets are forwarded in the order in which they arrive",
+    ),
+    (
+        "l2tp",
+        &["use-ephemeral-ports"],
+        "Holdfast replies from the port that the LAC dialled",
+    ),
+    ("l2tp", &["verbose"], LOG),
+    (
+        "ppp",
+        &["accomp", "pcomp"],
+        "Holdfast accepts compressed PPP headers",
+    ),
+    ("ppp", &["ccp", "ccp-max-configure"], COMPRESSION),
+    ("ppp", &["ipv6-accept-peer-intf-id", "ipv6-intf-id"], INTERFACE_ID),
+    (
+        "ppp",
+        &["max-configure", "max-failure", "max-terminate", "timeout"],
+        NEGOTIATION,
+    ),
+    (
+        "ppp",
+        &["min-mtu"],
+        "Holdfast accepts a smaller MRU from a subscriber",
+    ),
+    ("ppp", &["unit-cache", "unit-preallocate"], KERNEL),
+    ("ppp", &["verbose"], LOG),
+    (
         "radius",
-        "max-fail",
-        "a server is left alone once it has answered none of [[radius]] tries",
+        &["acct-interim-jitter"],
+        "Interim-Updates are spread out automatically",
     ),
     (
         "radius",
-        "req-limit",
-        "how many requests a server bears is found out by itself",
+        &["acct-on"],
+        "Accounting-On is sent once, at the first start with an empty data directory",
+    ),
+    (
+        "radius",
+        &["blast-protection"],
+        "every Access-Request has a Message-Authenticator",
+    ),
+    (
+        "radius",
+        &["dictionary"],
+        "is not needed: docs/radius.md lists the attributes that Holdfast reads",
+    ),
+    ("radius", &["dm_coa_secret"], "is overridden by dae-server"),
+    (
+        "radius",
+        &["framed-route-strict"],
+        "an invalid route is ignored and logged",
+    ),
+    ("radius", &["interim-verbose", "verbose"], LOG),
+    ("radius", &["max-fail"], SERVER_FAILURES),
+    ("radius", &["nas-port-id-in-req"], "NAS-Port-Id is always sent"),
+    ("radius", &["req-limit"], REQUEST_LIMIT),
+    ("radius", &["sid-in-auth"], "Acct-Session-Id is always sent"),
+    (
+        "shaper",
+        &["attr", "attr-down", "attr-up", "vendor"],
+        "was not in use, because [modules] does not load radius",
+    ),
+    (
+        "shaper",
+        &[
+            "cburst",
+            "down-limiter",
+            "ifb",
+            "latency",
+            "leaf-qdisc",
+            "moderate-quantum",
+            "mpu",
+            "mtu",
+            "quantum",
+            "r2q",
+            "up-limiter",
+        ],
+        QUEUES,
+    ),
+    ("shaper", &["verbose"], LOG),
+];
+
+/// Sections with one note for all their other options.
+const SECTIONS: &[(&[&str], &str)] = &[
+    (&["cli"], "the holdfast commands use a local socket: [api]"),
+    (&["connlimit"], ADMISSION),
+    (
+        &["core"],
+        "is not needed: Holdfast runs one packet thread per core, and logs to standard error",
+    ),
+    (&["dhcpv4", "ipoe", "pppoe", "pptp", "sstp"], OTHER_ACCESS),
+    (&["ipv6-dhcp", "ipv6-nd"], IPV6_TIMERS),
+    (&["log", "log-pgsql"], LOG),
+    (&["metrics", "snmp"], METRICS),
+    (&["pppd-compat", "pppd_compat"], "Holdfast runs no scripts"),
+];
+
+/// Modules whose loss subscribers can notice.
+const CHANGED_MODULES: &[(&[&str], &str)] = &[
+    (
+        &["auth_mschap_v1"],
+        "Holdfast does not offer MS-CHAPv1; a client that supports nothing else cannot log in",
+    ),
+    (&["ipoe", "pppoe", "pptp", "sstp"], OTHER_ACCESS),
+    (
+        &["vrf"],
+        "all sessions share one routing table, and a login with a VRF attribute is rejected",
     ),
 ];
 
-const MODULES: [(&str, &str); 20] = [
-    ("auth_mschap_v1", "MS-CHAPv1 is not offered; MS-CHAPv2 is"),
-    ("connlimit", ADMISSION),
-    ("ipoe", OTHER_ACCESS),
-    ("log_file", LOG),
-    ("log_pgsql", LOG),
-    ("log_syslog", LOG),
-    ("log_tcp", LOG),
-    ("logwtmp", "sessions are told by RADIUS accounting"),
-    ("net-snmp", METRICS),
-    ("pppd_compat", SCRIPTS),
-    ("pppoe", OTHER_ACCESS),
-    ("pptp", OTHER_ACCESS),
-    ("radius_dae", "[coa] listens for orders"),
-    ("shaper", RATES),
-    ("sigchld", SCRIPTS),
-    ("sstp", OTHER_ACCESS),
-    ("vlan-mon", OTHER_ACCESS),
-    ("vlan_mon", OTHER_ACCESS),
-    ("vrf", "sessions share one routing table"),
-    ("metrics", METRICS),
+const UNUSED_MODULES: &[(&[&str], &str)] = &[
+    (&["connlimit"], ADMISSION),
+    (&["log_file", "log_pgsql", "log_syslog", "log_tcp"], LOG),
+    (
+        &["logwtmp"],
+        "sessions are recorded by RADIUS accounting and in [history]",
+    ),
+    (&["metrics", "net-snmp"], METRICS),
+    (&["path"], "Holdfast loads no modules"),
+    (&["pppd_compat", "sigchld"], "Holdfast runs no scripts"),
+    (&["vlan-mon", "vlan_mon"], OTHER_ACCESS),
 ];
 
-/// Why an option has no key.
-pub fn why(section: &str, option: &str) -> String {
-    let named = |table: &[(&str, &'static str)], wanted: &str| {
-        let found = table.iter().find(|(name, _)| *name == wanted);
-        found.map(|(_, why)| *why)
+/// Writes the note on an option that no other part of the import has taken.
+pub(super) fn note(section: &str, setting: Setting, draft: &mut Draft) {
+    let find = |rows: &[Row]| {
+        let fits = |(of, names, _): &&Row| *of == section && names.contains(&setting.name.as_str());
+        rows.iter().find(fits).map(|(_, _, why)| *why)
     };
-    let of_option = || {
-        let found = OPTIONS
-            .iter()
-            .find(|(of, name, _)| *of == section && *name == option);
-        found.map(|(_, _, why)| *why)
-    };
-    let known = match section {
-        "modules" => named(&MODULES, option),
-        _ => of_option().or_else(|| named(&SECTIONS, section)),
-    };
-    known.map_or_else(
-        || format!("is nothing that [{section}] of accel-ppp has; is it misspelt?"),
-        str::to_owned,
-    )
+    match (find(CHANGES), find(UNUSED).or_else(|| named(SECTIONS, section))) {
+        (Some(_), _) if setting.text() == "0" => draft.leave(setting.origin, "is switched off"),
+        (Some(why), _) => draft.warn(setting.origin, why),
+        (None, Some(why)) => draft.leave(setting.origin, why),
+        (None, None) => draft.warn(
+            setting.origin,
+            "is left out: the import does not know this option; is it misspelt, or in the wrong section?",
+        ),
+    }
+}
+
+/// Writes the note on a module whose work Holdfast does not do.
+pub(super) fn module(name: &str, origin: Origin, draft: &mut Draft) {
+    match (named(CHANGED_MODULES, name), named(UNUSED_MODULES, name)) {
+        (Some(why), _) => draft.warn(origin, why),
+        (None, Some(why)) => draft.leave(origin, why),
+        (None, None) => draft.warn(
+            origin,
+            "is left out: the import does not know this module; is it misspelt?",
+        ),
+    }
+}
+
+fn named(table: &[(&[&str], &'static str)], name: &str) -> Option<&'static str> {
+    let found = table.iter().find(|(names, _)| names.contains(&name));
+    found.map(|(_, why)| *why)
 }

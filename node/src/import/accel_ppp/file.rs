@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 use crate::import::draft::Draft;
 use crate::import::source::{Files, Line, Origin, SourceError};
 
+const REPEATED: &str = "repeats a section. accel-ppp reads only the first section of a name, but the import has merged them; \
+                        check that you want the options of this one";
+
 /// A line in a section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
@@ -17,6 +20,13 @@ pub struct Setting {
     pub raw: String,
     pub origin: Origin,
     pub is_latin1: bool,
+}
+
+impl Setting {
+    /// Its value; empty if it has none.
+    pub fn text(&self) -> &str {
+        self.value.as_deref().unwrap_or_default()
+    }
 }
 
 /// The sections by name, each in the order of the file.
@@ -41,7 +51,10 @@ impl Settings {
             if let Some(path) = text.strip_prefix("$include") {
                 match files.more(path.trim_ascii())? {
                     Ok(lines) => waiting.extend(lines.into_iter().rev()),
-                    Err(why) => draft.leave(line.origin("$include"), why),
+                    Err(why) => draft.warn(
+                        line.origin("$include"),
+                        format!("its options are missing from the new file: {why}"),
+                    ),
                 }
             } else if !text.is_empty() && !text.starts_with('#') {
                 settings.line(&line, text, draft);
@@ -55,12 +68,6 @@ impl Settings {
         self.sections.contains_key(section)
     }
 
-    /// Whether an option stands there still.
-    pub fn holds(&self, section: &str, name: &str) -> bool {
-        let all = self.sections.get(section);
-        all.is_some_and(|all| all.iter().any(|setting| setting.name == name))
-    }
-
     /// Takes an option. Of several the first one counts.
     pub fn take(&mut self, section: &str, name: &str, draft: &mut Draft) -> Option<Setting> {
         let all = self.sections.get_mut(section)?;
@@ -70,7 +77,7 @@ impl Settings {
                 None => found = Some(setting),
                 Some(first) => {
                     let text = format!(
-                        "line {} sets it already, and the first one counts",
+                        "line {} sets it already, and the first value applies",
                         first.origin.line
                     );
                     draft.leave(setting.origin, text);
@@ -104,19 +111,22 @@ impl Settings {
             self.depth += usize::from(text.ends_with('{'));
             draft.leave(
                 line.origin("{ }"),
-                "belongs to the option above, which has no such parts here",
+                "is a sub-option, and no imported option has any",
             );
             return;
         }
         if let Some(rest) = text.strip_prefix('[') {
             let name = rest.split(']').next().unwrap_or_default();
+            if self.has(name) {
+                draft.warn(line.origin(format!("[{name}]")), REPEATED);
+            }
             self.current = Some(name.to_owned());
             self.sections.entry(name.to_owned()).or_default();
             return;
         }
         match self.current.clone() {
             Some(section) => self.option(section, line, text),
-            None => draft.leave(line.origin("a line"), "stands above all sections"),
+            None => draft.leave(line.origin("a line"), "comes before the first section"),
         }
     }
 

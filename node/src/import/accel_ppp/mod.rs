@@ -1,22 +1,24 @@
 //! `accel-ppp.conf`, with the files that it includes and its `chap-secrets`.
 //!
-//! Of accel-ppp's kinds of access only L2TP has a counterpart. `settings` has tunnels and PPP, `radius` the servers, `pools` the addresses, `secrets`
-//! the users of a file; `elsewhere` says what there is in the place of everything else.
+//! Of accel-ppp's access methods only L2TP has a counterpart. `modules` says what was in use at all, `settings` has tunnels and PPP, `login` the
+//! rules for logins, `radius` the servers, `shaper` the rate limits, `pools` the addresses, `secrets` the local users. `elsewhere` has the notes on
+//! all other options.
 
 mod elsewhere;
 mod file;
+mod login;
+mod modules;
 mod pools;
 mod radius;
 mod secrets;
 mod settings;
+mod shaper;
 
+use super::NOT_UTF8;
 use super::draft::{Draft, Item};
 use super::source::{Files, SourceError};
 use file::{Setting, Settings};
-
-/// Said of a secret that Holdfast would send otherwise than accel-ppp did.
-const OTHER_OCTETS: &str =
-    "holds letters beyond ASCII and no UTF-8; Holdfast sends them as UTF-8, so agree on another secret";
+use modules::Modules;
 
 /// Fills the draft.
 ///
@@ -32,31 +34,39 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
             hint: "name its accel-ppp.conf, which has sections such as [modules] and [l2tp]",
         });
     }
-    let uses_secrets = settings.holds("modules", "chap-secrets");
     let mut reader = Reader {
         settings,
         draft,
-        uses_secrets,
+        modules: Modules::default(),
     };
+    reader.modules();
     reader.tunnels();
     reader.ppp();
+    let families = reader.login();
     reader.radius();
-    reader.pools();
+    let limits = reader.limits();
+    let gateways = reader.pools(families);
     reader.lac();
-    reader.users(files)?;
+    reader.users(files, &limits, gateways)?;
     let Reader { settings, draft, .. } = reader;
     for (section, setting) in settings.into_rest() {
-        draft.leave(setting.origin, elsewhere::why(&section, &setting.name));
+        elsewhere::note(&section, setting, draft);
     }
     Ok(())
 }
 
-/// The options that nobody has asked for yet.
+/// Takes options out of the file, topic by topic, and writes their counterparts into the draft.
 struct Reader<'d> {
     settings: Settings,
     draft: &'d mut Draft,
-    /// The users of a file count.
-    uses_secrets: bool,
+    modules: Modules,
+}
+
+/// Splits a text as C's `atoi` does, with which accel-ppp reads numbers: the leading digits, and the rest.
+fn leading_number(text: &str) -> Option<(u32, &str)> {
+    let text = text.strip_prefix('+').unwrap_or(text);
+    let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    Some((text[..end].parse().ok()?, &text[end..]))
 }
 
 impl Reader<'_> {
@@ -70,28 +80,44 @@ impl Reader<'_> {
         match setting.value.as_deref().and_then(|value| value.parse().ok()) {
             Some(value) => Some((value, setting)),
             None => {
-                self.draft.leave(setting.origin, format!("is no {kind}"));
+                self.draft
+                    .warn(setting.origin, format!("is left out: it is not {kind}"));
                 None
             }
         }
     }
 
-    fn number(&mut self, section: &str, name: &str) -> Option<(i64, Setting)> {
-        self.parse(section, name, "number")
+    fn number(&mut self, section: &str, name: &str) -> Option<(u32, Setting)> {
+        let setting = self.take(section, name)?;
+        let Some((number, rest)) = leading_number(setting.text()) else {
+            self.draft.warn(setting.origin, "is left out: it is not a number");
+            return None;
+        };
+        if !rest.is_empty() {
+            let why = format!(
+                "is read as {number}, as in accel-ppp, which ignores everything after the first digits"
+            );
+            self.draft.warn(setting.origin.clone(), why);
+        }
+        Some((number, setting))
     }
 
-    /// Carries a number over as it is.
+    /// For options where 0 means off, or the default.
+    fn positive(&mut self, section: &str, name: &str) -> Option<(u32, Setting)> {
+        self.number(section, name).filter(|(number, _)| *number > 0)
+    }
+
+    /// Carries a positive number over as it is.
     fn copy_number(&mut self, (section, name): (&str, &str), (ours, key): (&'static str, &'static str)) {
-        if let Some((number, setting)) = self.number(section, name) {
-            self.draft
-                .section(ours)
-                .set(key, Item::new(number, setting.origin));
+        if let Some((number, setting)) = self.positive(section, name) {
+            let number = Item::new(i64::from(number), setting.origin);
+            self.draft.section(ours).set(key, number);
         }
     }
 
-    /// Carries seconds over as a duration.
+    /// Carries a positive number of seconds over as a duration.
     fn copy_seconds(&mut self, (section, name): (&str, &str), (ours, key): (&'static str, &'static str)) {
-        if let Some((seconds, setting)) = self.parse::<u32>(section, name, "number of seconds") {
+        if let Some((seconds, setting)) = self.positive(section, name) {
             let duration = Item::new(format!("{seconds}s"), setting.origin);
             self.draft.section(ours).set(key, duration);
         }
@@ -108,7 +134,7 @@ impl Reader<'_> {
     /// A secret that stands in a line.
     fn secret(&mut self, secret: &str, setting: &Setting) -> Item {
         if setting.is_latin1 && !secret.is_ascii() {
-            self.draft.leave(setting.origin.clone(), OTHER_OCTETS);
+            self.draft.warn(setting.origin.clone(), NOT_UTF8);
         }
         Item::new(secret, setting.origin.clone())
     }

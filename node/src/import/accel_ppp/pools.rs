@@ -6,29 +6,66 @@ use ipnet::Ipv6Net;
 
 use super::Reader;
 use super::file::Setting;
+use super::login::Families;
 use crate::import::addresses::{Range, prefixes, to_last_octet, with_length};
 use crate::import::draft::{Item, Table};
 use crate::import::source::Origin;
 
-/// What the pool without a name is called.
-const UNNAMED: &str = "default";
+/// Where RADIUS assigns every address, accel-ppp needs no pool.
+const ONLY_GATEWAY: &str = "needs a [[pool]] with IPv4 prefixes, even if RADIUS assigns all addresses: set gateway to this address, \
+                            prefixes to a small one such as a /30, and default = false";
+const NO_DEFAULT: &str = "no pool was the default, so a subscriber without an address or a pool name is rejected, as before. \
+                          [login] pool names a default";
+const NO_IPPOOL: &str = "is not loaded, so accel-ppp used no pool of [ip-pool]. The pools have default = false, \
+                         but a subscriber for whom one is named now gets an address from it";
+const NO_RADIUS_GATEWAY: &str = "is not set, so accel-ppp ignored Framed-IP-Address and used a pool. Holdfast assigns the address of the reply; \
+                                 add Framed-IP-Address to [aaa] ignore_attributes to keep ignoring it";
 
-/// Where RADIUS names every address, accel-ppp needs no pool.
-const ONLY_GATEWAY: &str = "needs a [[pool]] with IPv4 prefixes, even where RADIUS gives all addresses: set gateway to it, and prefixes to \
-                            a small one such as a /30, as a /32 leaves nothing for subscribers";
+/// One kind of address that pools hand out.
+struct Kind {
+    /// The option of `[l2tp]` that names the default pool.
+    option: &'static str,
+    /// Its counterpart in `[login]`.
+    key: &'static str,
+    /// The module without which subscribers get none.
+    module: &'static str,
+    has: fn(&Pool) -> bool,
+}
 
-/// Whether a pool has addresses or prefixes of one use.
-type Kind = fn(&Pool) -> bool;
-/// Options of `[l2tp]` that name the pool of whom RADIUS names none for; the earlier ones count for more.
-const DEFAULTS: [(&str, Kind); 3] = [
-    ("ip-pool", |pool| !pool.ranges.is_empty()),
-    ("ipv6-pool", |pool| !pool.link.is_empty()),
-    ("ipv6-pool-delegate", |pool| !pool.delegated.is_empty()),
-];
+const IPV4: Kind = Kind {
+    option: "ip-pool",
+    key: "pool",
+    module: "ippool",
+    has: |pool| !pool.ranges.is_empty(),
+};
+const LINK: Kind = Kind {
+    option: "ipv6-pool",
+    key: "link_pool",
+    module: "ipv6pool",
+    has: |pool| !pool.link.is_empty(),
+};
+const DELEGATED: Kind = Kind {
+    option: "ipv6-pool-delegate",
+    key: "delegated_pool",
+    module: "ipv6_dhcp",
+    has: |pool| !pool.delegated.is_empty(),
+};
+
+/// Which sources of addresses have a `gw-ip-address`. accel-ppp ignores the addresses of a source that has none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Gateways {
+    radius: bool,
+    pub(super) chap_secrets: bool,
+}
 
 #[derive(Debug, Default)]
 struct Pool {
+    /// Empty for the pool without a name.
     name: String,
+    /// Whether it serves subscribers for whom no pool is named.
+    is_default: bool,
+    /// The pool that is used when this one is full.
+    next: Option<Item>,
     ranges: Vec<Range>,
     link: Vec<Item>,
     delegated: Vec<Item>,
@@ -56,8 +93,8 @@ fn part<'l>(line: &'l str, name: &str) -> Option<&'l str> {
 
 impl Reader<'_> {
     /// `[[pool]]`
-    pub(super) fn pools(&mut self) {
-        let gateway = self.gateway();
+    pub(super) fn pools(&mut self, families: Families) -> Gateways {
+        let (gateway, gateways) = self.gateway();
         let mut pools = Vec::new();
         let is_range = |setting: &Setting| {
             setting.name == "tunnel" || setting.name.starts_with(|c: char| c.is_ascii_digit())
@@ -69,52 +106,69 @@ impl Reader<'_> {
         for setting in self.settings.take_all("ipv6-pool", is_prefix) {
             self.prefix(setting, &mut pools);
         }
-        self.drop_unspoken(&mut pools);
-        self.order(&mut pools);
-        if let Some((_, origin)) = &gateway
-            && pools.iter().all(|pool| pool.ranges.is_empty())
-        {
-            self.draft.leave(origin.clone(), ONLY_GATEWAY);
+        self.drop_unused_ipv6(&mut pools, families);
+        let unnamed = unused_name(&pools);
+        let has_default = self.default_pool(&IPV4, &mut pools, &unnamed);
+        if families.ipv6 {
+            self.default_pool(&LINK, &mut pools, &unnamed);
+            self.default_pool(&DELEGATED, &mut pools, &unnamed);
+        }
+        match (pools.iter().any(IPV4.has), &gateway) {
+            (true, _) if !self.modules.has(IPV4.module) => {
+                self.draft.warn(Origin::default_of("[modules] ippool"), NO_IPPOOL)
+            }
+            (true, _) if !has_default => self.draft.warn(Origin::default_of("[ip-pool]"), NO_DEFAULT),
+            (false, Some((_, origin))) => self.draft.warn(origin.clone(), ONLY_GATEWAY),
+            _ => {}
+        }
+        if self.modules.has("radius") && !gateways.radius {
+            self.draft
+                .warn(Origin::default_of("[radius] gw-ip-address"), NO_RADIUS_GATEWAY);
         }
         if pools.is_empty() {
-            named(&mut pools, UNNAMED);
+            named(&mut pools, "");
         }
-        for (index, pool) in pools.into_iter().enumerate() {
+        for (index, mut pool) in pools.into_iter().enumerate() {
+            if pool.name.is_empty() {
+                pool.name.clone_from(&unnamed);
+            }
             // One pool has to be there; a further one goes if none of its prefixes can stay.
-            let origin = pool
-                .ranges
-                .first()
-                .map(|range| range.origin.clone())
-                .filter(|_| index > 0);
+            let origin = pool.ranges.first().map(|range| range.origin.clone());
             let mut table = table(pool, gateway.clone());
-            table.origin = origin;
+            table.origin = origin.filter(|_| index > 0);
             self.draft.add(table);
         }
+        gateways
     }
 
     /// accel-ppp has one for each source of addresses; all of them are its own address in a session.
-    fn gateway(&mut self) -> Option<(Ipv4Addr, Origin)> {
-        let sections = ["ip-pool", "radius", "chap-secrets"];
+    fn gateway(&mut self) -> (Option<(Ipv4Addr, Origin)>, Gateways) {
+        let settings =
+            ["ip-pool", "radius", "chap-secrets"].map(|section| self.take(section, "gw-ip-address"));
+        let gateways = Gateways {
+            radius: settings[1].is_some(),
+            chap_secrets: settings[2].is_some(),
+        };
         let mut found: Option<(Ipv4Addr, Origin)> = None;
-        for section in sections {
-            let Some(setting) = self.take(section, "gw-ip-address") else {
-                continue;
-            };
+        for setting in settings.into_iter().flatten() {
             let address = setting
-                .value
-                .as_deref()
-                .and_then(|value| value.split('/').next()?.parse().ok());
+                .text()
+                .split(['/', ' ', '\t'])
+                .next()
+                .and_then(|address| address.parse().ok());
             match (address, &found) {
-                (None, _) => self.draft.leave(setting.origin, "is no IPv4 address"),
+                (None, _) => self
+                    .draft
+                    .warn(setting.origin, "is left out: it is not an IPv4 address"),
                 (Some(address), None) => found = Some((address, setting.origin)),
                 (Some(address), Some((first, _))) if address == *first => {}
-                (Some(_), Some(_)) => self.draft.leave(
-                    setting.origin,
-                    "differs from the gateway of [ip-pool]; here it belongs to the [[pool]]",
-                ),
+                (Some(_), Some((first, _))) => {
+                    let why = format!("these subscribers now see {first}, the gateway of the [[pool]]s");
+                    self.draft.warn(setting.origin, why);
+                }
             }
         }
-        found
+        (found, gateways)
     }
 
     fn range(&mut self, setting: Setting, pools: &mut Vec<Pool>) {
@@ -124,31 +178,26 @@ impl Reader<'_> {
             .map_or(setting.raw.as_str(), |rest| {
                 rest.trim_start_matches([' ', '\t', '='])
             });
-        let range = line.split(',').next().unwrap_or_default().trim();
+        let range = line.split([',', ' ', '\t']).next().unwrap_or_default();
         let Some((first, last)) = with_length(range).or_else(|| to_last_octet(range)) else {
             self.draft
-                .leave(setting.origin, "is neither a prefix nor a range");
+                .warn(setting.origin, "is left out: it is neither a prefix nor a range");
             return;
         };
-        if part(line, "next").is_some() {
-            self.draft.leave(
-                setting.origin.clone(),
-                "next: a full [[pool]] has no successor; give it more prefixes",
-            );
-        }
         if part(line, "allocator").is_some_and(|kind| kind != "p2p") {
-            self.draft.leave(
+            self.draft.warn(
                 setting.origin.clone(),
-                "allocator: subscribers get single addresses",
+                "allocator: subscribers get single addresses of this range, not a /30 each",
             );
         }
         // The older way to name a pool is a bare word behind the comma.
         let bare = line.split(',').nth(1).filter(|word| !word.contains('='));
-        let name = part(line, "name").or(bare).unwrap_or(UNNAMED).to_owned();
-        let origin = setting.origin;
-        named(pools, name.trim())
-            .ranges
-            .push(Range { first, last, origin });
+        let pool = named(pools, part(line, "name").or(bare).unwrap_or_default().trim());
+        let origin = setting.origin.clone();
+        if let Some(next) = part(line, "next") {
+            pool.next = Some(Item::new(next, origin.clone()));
+        }
+        pool.ranges.push(Range { first, last, origin });
     }
 
     /// `PREFIX,LENGTH`, where each session gets a prefix of that length.
@@ -167,107 +216,127 @@ impl Reader<'_> {
         let origin = setting.origin;
         let (Some(prefix), Some(length)) = (prefix, length) else {
             self.draft
-                .leave(origin, "is not of the form PREFIX/LENGTH,LENGTH");
+                .warn(origin, "is left out: it is not of the form PREFIX/LENGTH,LENGTH");
             return;
         };
         if part(&line, "next").is_some() {
-            self.draft.leave(
+            self.draft.warn(
                 origin.clone(),
-                "next: a full [[pool]] has no successor; give it more prefixes",
+                "next: IPv6 pools do not overflow into another pool; add the other pool's prefixes to this one",
             );
         }
-        let pool = named(pools, part(&line, "name").unwrap_or(UNNAMED));
+        let pool = named(pools, part(&line, "name").unwrap_or_default());
         let item = Item::new(prefix.trunc().to_string(), origin.clone());
         let known = pool.delegated_length.as_ref().map(|(length, _)| *length);
         if is_delegated && known.is_none_or(|known| known == length) {
             pool.delegated.push(item);
             pool.delegated_length = Some((length, origin));
         } else if is_delegated {
-            self.draft.leave(
+            self.draft.warn(
                 origin,
-                "a [[pool]] delegates prefixes of one length; give this one a name of its own",
+                "is left out: a [[pool]] delegates prefixes of one length; put this prefix into a pool of its own",
             );
         } else if length == 64 {
             pool.link.push(item);
         } else {
-            self.draft.leave(origin, "each session's link has a /64 here");
+            self.draft.warn(
+                origin,
+                "is left out: Holdfast gives each link a /64, and no other length",
+            );
         }
     }
 
-    /// The first pool of a kind is that of whom nobody names one for.
-    fn order(&mut self, pools: &mut [Pool]) {
-        let mut settled: Vec<(Kind, Option<String>)> = Vec::new();
-        for (option, kind) in DEFAULTS {
-            let setting = self.take("l2tp", option);
-            let name = setting
-                .as_ref()
-                .map(|setting| setting.value.clone().unwrap_or_default());
-            let name = name.unwrap_or_else(|| UNNAMED.to_owned());
-            let wanted = pools.iter().position(|pool| pool.name == name && kind(pool));
-            let first = pools.iter().position(kind);
-            let mut why = wanted.is_none().then_some("names no pool of this file");
-            if let (Some(first), Some(wanted)) = (first, wanted)
-                && first < wanted
-            {
-                pools[first..=wanted].rotate_right(1);
-                if settled.iter().any(|(kind, name)| first_of(pools, *kind) != *name) {
-                    pools[first..=wanted].rotate_left(1);
-                    why = Some(
-                        "another default pool has such prefixes too and has to come first; let RADIUS name this one",
-                    );
-                }
+    /// Makes the pool that `[l2tp]` names the default, or else the pool without a name. Returns whether there is one.
+    fn default_pool(&mut self, kind: &Kind, pools: &mut [Pool], unnamed: &str) -> bool {
+        let setting = self.take("l2tp", kind.option);
+        let wanted = setting.as_ref().map_or("", Setting::text);
+        let pool = pools
+            .iter_mut()
+            .find(|pool| pool.name == wanted && (kind.has)(pool));
+        let Some(pool) = pool.filter(|_| self.modules.has(kind.module)) else {
+            if let Some(setting) = setting {
+                self.draft.warn(
+                    setting.origin,
+                    "names no pool that was in use, so there is no default pool of this kind",
+                );
             }
-            if let Some((setting, why)) = setting.zip(why) {
-                self.draft.leave(setting.origin, why);
+            return false;
+        };
+        let name = match setting {
+            Some(setting) => Item::new(pool.name.as_str(), setting.origin),
+            None if kind.key == IPV4.key => {
+                pool.is_default = true;
+                return true;
             }
-            settled.push((kind, first_of(pools, kind)));
-        }
+            // A subscriber from RADIUS gets IPv6 only from a pool that is named.
+            None => Item::own(unnamed),
+        };
+        self.draft.section("login").set(kind.key, name);
+        true
     }
 
-    /// IPv6 that accel-ppp does not speak is none.
-    fn drop_unspoken(&mut self, pools: &mut Vec<Pool>) {
-        let speaks = self.take("ppp", "ipv6").is_some_and(|setting| {
-            setting
-                .value
-                .is_some_and(|value| ["allow", "prefer", "require"].contains(&value.as_str()))
-        });
-        if speaks {
-            return;
+    /// Removes the IPv6 prefixes that accel-ppp handed to no subscriber.
+    fn drop_unused_ipv6(&mut self, pools: &mut Vec<Pool>, families: Families) {
+        let mut unused: Vec<(Option<Origin>, &str)> = Vec::new();
+        if !families.ipv6 {
+            let why = "was not in use, because [ppp] ipv6 does not allow IPv6";
+            let options = [LINK, DELEGATED].map(|kind| self.take("l2tp", kind.option));
+            unused.extend(
+                options
+                    .into_iter()
+                    .flatten()
+                    .map(|setting| (Some(setting.origin), why)),
+            );
+            unused.extend(
+                pools
+                    .iter_mut()
+                    .flat_map(|pool| pool.link.drain(..))
+                    .map(|item| (item.origin, why)),
+            );
         }
-        let options = ["ipv6-pool", "ipv6-pool-delegate"].map(|option| self.take("l2tp", option));
-        let mut unused: Vec<Origin> = options
-            .into_iter()
-            .flatten()
-            .map(|setting| setting.origin)
-            .collect();
-        for pool in pools.iter_mut() {
-            pool.delegated_length = None;
-            let items = pool.link.drain(..).chain(pool.delegated.drain(..));
-            unused.extend(items.filter_map(|item| item.origin));
+        if !families.ipv6 || !self.modules.has(DELEGATED.module) {
+            let why = "was not in use: prefix delegation needs [ppp] ipv6, and ipv6_dhcp in [modules]";
+            unused.extend(
+                pools
+                    .iter_mut()
+                    .flat_map(|pool| pool.delegated.drain(..))
+                    .map(|item| (item.origin, why)),
+            );
         }
-        for origin in unused {
-            self.draft
-                .leave(origin, "is not handed out, as [ppp] ipv6 does not allow IPv6");
+        for (origin, why) in unused {
+            origin
+                .into_iter()
+                .for_each(|origin| self.draft.leave(origin, why));
         }
-        pools.retain(|pool| !pool.ranges.is_empty());
+        pools.retain(|pool| [IPV4, LINK, DELEGATED].iter().any(|kind| (kind.has)(pool)));
     }
 }
 
-/// What the first pool of this kind is called.
-fn first_of(pools: &[Pool], kind: Kind) -> Option<String> {
-    let first = pools.iter().find(|pool| kind(pool));
-    first.map(|pool| pool.name.clone())
+/// A name for the pool without one, which no other pool has.
+fn unused_name(pools: &[Pool]) -> String {
+    let mut name = "default".to_owned();
+    while pools.iter().any(|pool| pool.name == name) {
+        name.push('_');
+    }
+    name
 }
 
 fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> Table {
     let mut table = Table::new("pool", None);
     table.set("name", Item::own(pool.name));
+    if !pool.is_default {
+        table.set("default", Item::own(false));
+    }
+    if let Some(next) = pool.next {
+        table.set("next", next);
+    }
+    let delegated_length = pool.delegated_length.filter(|_| !pool.delegated.is_empty());
     let has_ipv6 = !pool.link.is_empty() || !pool.delegated.is_empty();
     let (ipv4, lost) = prefixes(pool.ranges, gateway.as_ref().map(|(gateway, _)| *gateway));
     if !ipv4.is_empty() || !has_ipv6 {
         let entry = table.list("prefixes", ipv4);
         if lost > 0 {
-            entry.remark(format!("The first and the last address of each prefix are nobody's, which takes {lost} from these ranges."));
+            entry.remark(format!("Holdfast does not hand out the first and last address of a prefix, so these ranges lose {lost} addresses."));
         }
         if let Some((gateway, origin)) = gateway {
             table.set("gateway", Item::new(gateway.to_string(), origin));
@@ -281,7 +350,7 @@ fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> Table {
             table.list(key, prefixes);
         }
     }
-    if let Some((length, origin)) = pool.delegated_length {
+    if let Some((length, origin)) = delegated_length {
         table.set("delegated_length", Item::new(length, origin));
     }
     table

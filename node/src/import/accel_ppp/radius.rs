@@ -5,27 +5,33 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use ipnet::IpNet;
 
-use super::Reader;
 use super::file::Setting;
+use super::{Reader, elsewhere};
 use crate::import::draft::{Item, Table};
+use crate::import::source::Origin;
+use crate::import::{UNSIGNED_REPLIES, dae};
 
-const ORDERS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 3799);
-/// Parts of a `server` that are of no use here.
+const DAE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 3799);
+/// Parts of a `server` that have no counterpart.
 const PARTS: [(&str, &str); 4] = [
+    ("req-limit", elsewhere::REQUEST_LIMIT),
+    ("max-fail", elsewhere::SERVER_FAILURES),
     (
-        "req-limit",
-        "how many requests a server bears is found out by itself",
+        "weight",
+        "servers of the same priority get equal shares of the requests",
     ),
-    (
-        "max-fail",
-        "a server is left alone once it has answered none of [[radius]] tries",
-    ),
-    ("weight", "servers of one priority take turns"),
-    ("bind-device", "requests leave by the host's routes"),
+    ("bind-device", "requests follow the host's routing table"),
 ];
 
+const REPLIES: &str = "Holdfast applies attributes that accel-ppp ignored: the rate limits, ACLs, policy names and pools of many vendors, \
+                       Framed-MTU and Framed-IP-Netmask. It rejects a login with a restriction that it cannot apply, such as a VRF or an unknown \
+                       Filter-Id. Try each product with \"holdfast radius test USER\"; see [aaa] ignore_attributes and unknown_policy";
+const REQUESTS: &str = "Acct-Session-Id, NAS-Port and NAS-Port-Id have other formats, and NAS-Identifier is always sent. Where the LAC sends no \
+                        numbers, accel-ppp put its and the LAC's address into Called-Station-Id and Calling-Station-Id; Holdfast sends them \
+                        as Tunnel-Server-Endpoint and Tunnel-Client-Endpoint";
+
 /// A key of `[[radius]]`, and what accel-ppp has for all servers.
-type Timer = (&'static str, Option<(i64, Setting)>);
+type Timer = (&'static str, Option<(u32, Setting)>);
 
 /// `ADDRESS,SECRET[,PART=VALUE]`
 struct Server {
@@ -38,6 +44,11 @@ struct Server {
 impl Server {
     /// The older way has the two ports as second and third part.
     fn read(setting: &Setting) -> Option<Self> {
+        match setting.name.as_str() {
+            "auth-server" => return Self::for_one_use(setting, "auth-port", "acct-port"),
+            "acct-server" => return Self::for_one_use(setting, "acct-port", "auth-port"),
+            _ => {}
+        }
         let mut fields = setting.value.as_deref()?.split(',');
         let address = fields.next()?.trim().parse().ok()?;
         let secret = fields.next()?.to_owned();
@@ -49,12 +60,32 @@ impl Server {
                 None if part.trim().parse::<u16>().is_ok() && index < ports.len() => {
                     (ports[index].to_owned(), part.trim().to_owned())
                 }
+                None if part.is_empty() && index < ports.len() => (ports[index].to_owned(), "0".to_owned()),
                 None => (part.trim().to_owned(), String::new()),
             });
         Some(Self {
             address,
             secret,
             parts: parts.collect(),
+            setting: setting.clone(),
+        })
+    }
+
+    /// `ADDRESS[:PORT],SECRET` of the older options `auth-server` and `acct-server`.
+    fn for_one_use(setting: &Setting, used: &str, unused: &str) -> Option<Self> {
+        let (place, secret) = setting.text().split_once(',')?;
+        let (address, port) = place
+            .split_once(':')
+            .map_or((place, None), |(address, port)| (address, Some(port)));
+        let parts = [Some((unused, "0")), port.map(|port| (used, port))]
+            .into_iter()
+            .flatten();
+        Some(Self {
+            address: address.trim().parse().ok()?,
+            secret: secret.to_owned(),
+            parts: parts
+                .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
+                .collect(),
             setting: setting.clone(),
         })
     }
@@ -75,59 +106,70 @@ impl Server {
 impl Reader<'_> {
     /// `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]`, `[[coa_client]]`
     pub(super) fn radius(&mut self) {
+        if !self.modules.has("radius") {
+            return;
+        }
+        self.draft.warn(Origin::default_of("RADIUS replies"), REPLIES);
+        self.draft.warn(Origin::default_of("RADIUS requests"), REQUESTS);
         self.copy_text(("radius", "nas-identifier"), ("aaa", "nas_identifier"));
         self.copy_text(("radius", "nas-ip-address"), ("aaa", "nas_ip_address"));
-        self.copy_seconds(
-            ("radius", "acct-interim-interval"),
-            ("accounting", "interim_interval"),
+        let interim = self.number("radius", "acct-interim-interval");
+        dae::interim(
+            interim.map(|(seconds, setting)| (seconds.into(), setting.origin)),
+            self.draft,
         );
-        let mut servers: Vec<Server> = Vec::new();
-        for setting in self
-            .settings
-            .take_all("radius", |setting| setting.name == "server")
-        {
-            match Server::read(&setting) {
-                Some(server) if servers.iter().any(|known| known.place() == server.place()) => {
-                    self.draft
-                        .leave(setting.origin, "stands above already, with the same ports");
-                }
-                Some(server) => servers.push(server),
-                None => self
-                    .draft
-                    .leave(setting.origin, "is not of the form ADDRESS,SECRET,..."),
-            }
-        }
+        let servers = self.servers();
         let [rest, older] = ["fail-timeout", "fail-time"].map(|name| self.number("radius", name));
         if let (Some(_), Some((_, older))) = (&rest, &older) {
             self.draft.leave(
                 older.origin.clone(),
-                "has no effect beside fail-timeout, its newer name",
+                "is overridden by fail-timeout, its newer name",
             );
         }
         let timers = [
-            ("timeout", self.number("radius", "timeout")),
-            ("tries", self.number("radius", "max-try")),
-            ("dead_time", rest.or(older)),
+            ("timeout", self.positive("radius", "timeout")),
+            ("tries", self.positive("radius", "max-try")),
+            ("dead_time", rest.or(older).filter(|(seconds, _)| *seconds > 0)),
         ];
-        let signed = self
-            .number("radius", "blast-protection")
-            .filter(|(number, _)| *number > 0);
         for server in &servers {
-            let table = self.server(server, servers.len() > 1, &timers, signed.is_some());
+            let table = self.server(server, servers.len() > 1, &timers);
             self.draft.add(table);
         }
-        let addresses: BTreeSet<IpAddr> = servers.iter().map(|server| server.address).collect();
-        self.orders(addresses);
+        self.dynamic_authorization(servers.iter().map(|server| server.address).collect());
     }
 
-    fn server(&mut self, server: &Server, has_others: bool, timers: &[Timer], signed: bool) -> Table {
+    fn servers(&mut self) -> Vec<Server> {
+        let is_server =
+            |setting: &Setting| ["server", "auth-server", "acct-server"].contains(&setting.name.as_str());
+        let (mut servers, mut places) = (Vec::new(), BTreeSet::new());
+        for setting in self.settings.take_all("radius", is_server) {
+            match Server::read(&setting) {
+                Some(server) if places.insert(server.place()) => servers.push(server),
+                Some(_) => self
+                    .draft
+                    .leave(setting.origin, "repeats an earlier server with the same ports"),
+                None => self.draft.warn(
+                    setting.origin,
+                    "is left out: it is not of the form ADDRESS,SECRET,...",
+                ),
+            }
+        }
+        servers
+    }
+
+    fn server(&mut self, server: &Server, has_others: bool, timers: &[Timer]) -> Table {
         let origin = &server.setting.origin;
         let mut table = Table::new("radius", Some(origin.clone()));
         table.set("address", Item::new(server.address.to_string(), origin.clone()));
         table.set("secret", self.secret(&server.secret, &server.setting));
         for (part, key) in [("auth-port", "auth_port"), ("acct-port", "acct_port")] {
-            if let Some(port) = server.part(part).and_then(|port| port.parse::<i64>().ok()) {
-                table.set(key, Item::new(port, origin.clone()));
+            match server.part(part).map(str::parse::<u16>) {
+                Some(Ok(port)) => drop(table.set(key, Item::new(i64::from(port), origin.clone()))),
+                Some(Err(_)) => self.draft.warn(
+                    origin.clone(),
+                    format!("{part} is not a port; the standard port is used"),
+                ),
+                None => {}
             }
         }
         if has_others {
@@ -135,11 +177,10 @@ impl Reader<'_> {
             table.set("priority", Item::new(priority, origin.clone()));
         }
         set_timers(&mut table, server, timers);
-        if !signed {
-            table
-                .set("require_message_authenticator", Item::own("auto"))
-                .remark("accel-ppp did not look whether answers are signed. \"yes\" is safer, once your server signs them: docs/radius.md.");
-        }
+        // `blast-protection` only signs requests.
+        table
+            .set("require_message_authenticator", Item::own("auto"))
+            .remark(UNSIGNED_REPLIES);
         for (part, why) in PARTS.iter().filter(|(part, _)| server.part(part).is_some()) {
             self.draft.leave(origin.clone(), format!("{part}: {why}"));
         }
@@ -150,22 +191,22 @@ impl Reader<'_> {
     fn dae_server(&mut self) -> Option<(SocketAddr, String, Setting)> {
         let Some(setting) = self.take("radius", "dae-server") else {
             let setting = self.take("radius", "dm_coa_secret")?;
-            return Some((ORDERS, setting.value.clone().unwrap_or_default(), setting));
+            return Some((DAE, setting.value.clone().unwrap_or_default(), setting));
         };
         let value = setting.value.clone().unwrap_or_default();
         let (listen, secret) = value.split_once(',').unwrap_or((&value, ""));
-        let without_port = || Some(SocketAddr::new(listen.trim().parse().ok()?, ORDERS.port()));
+        let without_port = || Some(SocketAddr::new(listen.trim().parse().ok()?, DAE.port()));
         let Some(listen) = listen.trim().parse().ok().or_else(without_port) else {
             self.draft
-                .leave(setting.origin, "is not of the form ADDRESS:PORT,SECRET");
+                .warn(setting.origin, "is left out, so Disconnect-Requests are not received: it is not of the form ADDRESS:PORT,SECRET");
             return None;
         };
         let secret = secret.split(",bind-device=").next().unwrap_or_default();
         Some((listen, secret.to_owned(), setting))
     }
 
-    /// `dae-allowed` says from whom such orders may come; without it they come from the servers.
-    fn orders(&mut self, servers: BTreeSet<IpAddr>) {
+    /// Without `dae-allowed`, accel-ppp accepts requests from any sender that knows the secret.
+    fn dynamic_authorization(&mut self, servers: BTreeSet<IpAddr>) {
         let allowed = self.take("radius", "dae-allowed");
         let Some((listen, secret, setting)) = self.dae_server() else {
             if let Some(allowed) = allowed {
@@ -174,20 +215,23 @@ impl Reader<'_> {
             }
             return;
         };
-        let item = Item::new(listen.to_string(), setting.origin.clone());
-        self.draft.section("coa").list("listen", vec![item]);
+        let allowed = allowed.filter(|allowed| !allowed.text().trim_matches([',', ' ']).is_empty());
+        let senders = allowed.map(|allowed| {
+            let mut senders = self.allowed(&allowed);
+            if senders.is_empty() {
+                let why = "has no valid entry, so only the RADIUS servers may send requests";
+                self.draft.warn(allowed.origin.clone(), why);
+                senders.extend(
+                    servers
+                        .iter()
+                        .map(|server| Item::new(server.to_string(), allowed.origin.clone())),
+                );
+            }
+            senders
+        });
+        let listen = Item::new(listen.to_string(), setting.origin.clone());
         let secret = self.secret(&secret, &setting);
-        let mut clients = allowed.map_or_else(Vec::new, |allowed| self.allowed(&allowed));
-        if clients.is_empty() {
-            let servers = servers.iter();
-            clients.extend(servers.map(|server| Item::new(server.to_string(), setting.origin.clone())));
-        }
-        for address in clients {
-            let mut client = Table::new("coa_client", address.origin.clone());
-            client.set("address", address);
-            client.set("secret", secret.clone());
-            self.draft.add(client);
-        }
+        dae::listen(listen, senders, &secret, setting.origin, self.draft);
     }
 
     /// The addresses and prefixes of `dae-allowed`, each once.
@@ -199,7 +243,7 @@ impl Reader<'_> {
                 Some(net) => drop(nets.insert(net)),
                 None if entry.is_empty() => {}
                 // It is not shown: the secret of dae-server stands in such a place.
-                None => self.draft.leave(
+                None => self.draft.warn(
                     allowed.origin.clone(),
                     format!(
                         "entry {} is left out: it is neither an address nor a prefix",
@@ -207,12 +251,6 @@ impl Reader<'_> {
                     ),
                 ),
             }
-        }
-        if nets.is_empty() {
-            self.draft.leave(
-                allowed.origin.clone(),
-                "allows nobody, so that the RADIUS servers may give orders, as without it",
-            );
         }
         let item = |net: IpNet| match net.prefix_len() == net.max_prefix_len() {
             true => net.addr().to_string(),
@@ -230,7 +268,7 @@ fn set_timers(table: &mut Table, server: &Server, timers: &[Timer]) {
         let Some((number, setting)) = timer else { continue };
         let origin = setting.origin.clone();
         let item = match *key {
-            "tries" => Item::new(*number, origin),
+            "tries" => Item::new(i64::from(*number), origin),
             _ => Item::new(format!("{number}s"), origin),
         };
         table.set(key, item);

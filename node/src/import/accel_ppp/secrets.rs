@@ -5,50 +5,70 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use super::{OTHER_OCTETS, Reader};
+use super::Reader;
+use super::pools::Gateways;
+use super::shaper::{Limits, Rates};
 use crate::config::is_rate;
+use crate::import::NOT_UTF8;
 use crate::import::draft::{Item, Table};
 use crate::import::source::{Files, Line, Origin, SourceError};
 
 /// Unless the configuration names another.
 const FILE: &str = "/etc/ppp/chap-secrets";
 
-const NO_ADDRESS: &str = "imported without an address or a pool: what stands behind the password is neither, or a pool that is not there; \
-                          a password with blanks needs quotes";
-const NO_RATE: &str = "imported without a rate limit: what stands there is no rate, or one that no line has";
+const NO_ADDRESS: &str = "imported without an address or a pool: the field after the password is neither an address nor a known pool; \
+                          a password with spaces needs quotes";
+const NO_POOL: &str = "is left out: the field after the password is neither an address nor a known pool, so accel-ppp gave this user no address; \
+                       a password with spaces needs quotes";
+const NO_RATE: &str =
+    "imported without a rate limit of its own: the last field is not a rate from 1 kbit/s to 400 Gbit/s";
+const NO_SHAPER: &str =
+    "imported without a rate limit: accel-ppp applied none, because [modules] does not load shaper";
+const NO_GATEWAY: &str = "now gets the address or pool of this line. accel-ppp ignored it, because [chap-secrets] gw-ip-address is not set";
+const HASHED: &str = "the users of chap-secrets are left out: their passwords are hashes, and Holdfast needs cleartext; \
+                      a RADIUS server can use the hashes";
+const BESIDE_RADIUS: &str = "with radius loaded, accel-ppp sent every login to RADIUS and never used chap-secrets. The [[user]]s are imported, \
+                             but stay unused unless you set [aaa] local to \"first\" or \"fallback\"";
 
-/// What users may name.
-struct Known {
+/// What the lines of users refer to.
+struct Known<'l> {
     pools: BTreeSet<String>,
-    /// Those that have a policy.
+    /// The rates that have a policy already.
     rates: BTreeSet<String>,
+    limits: &'l Limits,
+    /// Whether accel-ppp used the address field.
+    has_gateway: bool,
 }
 
 impl Reader<'_> {
     /// `[[user]]`, and a `[[policy]]` for each rate that users have.
-    pub(super) fn users(&mut self, files: &mut Files<'_, '_>) -> Result<(), SourceError> {
+    pub(super) fn users(
+        &mut self,
+        files: &mut Files<'_, '_>,
+        limits: &Limits,
+        gateways: Gateways,
+    ) -> Result<(), SourceError> {
+        if !self.modules.has("chap-secrets") {
+            return Ok(());
+        }
         let path = self.take("chap-secrets", "chap-secrets");
-        let encrypted = self
-            .number("chap-secrets", "encrypted")
-            .filter(|(number, _)| *number > 0);
-        if !self.uses_secrets {
-            let unused = [path, encrypted.map(|(_, setting)| setting)];
-            for setting in unused.into_iter().flatten() {
-                self.draft
-                    .leave(setting.origin, "has no effect without chap-secrets in [modules]");
-            }
+        if let Some((_, setting)) = self.positive("chap-secrets", "encrypted") {
+            self.draft.warn(setting.origin, HASHED);
             return Ok(());
         }
-        if let Some((_, setting)) = encrypted {
-            self.draft.leave(setting.origin, "the users of chap-secrets are left out: their passwords are hashes, and Holdfast needs them in the clear; a RADIUS server can use the hashes");
-            return Ok(());
-        }
+        let has_radius = self.modules.has("radius");
         let name = path
             .as_ref()
             .and_then(|setting| setting.value.as_deref())
             .unwrap_or(FILE);
         let lines = match files.more(name)? {
             Ok(lines) => lines,
+            Err(why) if has_radius => {
+                let why = format!("was not in use beside radius, and {why}");
+                self.draft
+                    .leave(Origin::default_of("[modules] chap-secrets"), why);
+                return Ok(());
+            }
             Err(why) => {
                 let mut user = Table::new("user", None);
                 user.remark = Some(format!("Fill in the users of chap-secrets: {why}."));
@@ -62,77 +82,99 @@ impl Reader<'_> {
         let mut known = Known {
             pools: pools.map(str::to_owned).collect(),
             rates: BTreeSet::new(),
+            limits,
+            has_gateway: gateways.chap_secrets,
         };
         for line in &lines {
             self.user(line, &mut known);
         }
-        if self.draft.all("radius").next().is_some() && self.draft.all("user").next().is_some() {
-            let entry = self.draft.section("aaa").set("local", Item::own("first"));
-            entry.remark("The [[user]]s below count before the RADIUS servers, which judge whom this file does not know.");
+        if self.draft.all("radius").next().is_some() {
+            self.draft.section("aaa").set("local", Item::own("never"));
+            self.draft
+                .warn(Origin::default_of("[modules] chap-secrets"), BESIDE_RADIUS);
         }
         Ok(())
     }
 
-    fn user(&mut self, line: &Line, known: &mut Known) {
+    fn user(&mut self, line: &Line, known: &mut Known<'_>) {
         let text = line.text.trim_ascii_start();
         if text.starts_with('#') || text.is_empty() {
             return;
         }
         let fields = fields(text);
-        // Who lacks one could not dial in before, and shall not now.
+        // A user whose line lacks a field could not log in before, and must not now.
         let [name, _, password, address, rest @ ..] = &fields[..] else {
-            let why =
-                "has no name, server, password and address, so accel-ppp passes over it; * is any address";
+            let why = "does not have all of name, server, password and address, so accel-ppp skips it; * means any address";
             self.draft.leave(line.origin("a line"), why);
             return;
         };
         let origin = line.origin(format!("user {name}"));
         if line.is_latin1 && !(name.is_ascii() && password.is_ascii()) {
-            self.draft.leave(origin.clone(), OTHER_OCTETS);
+            self.draft.warn(origin.clone(), NOT_UTF8);
         }
         let item = |text: &str| Item::new(text, origin.clone());
         let mut user = Table::new("user", Some(origin.clone()));
         user.set("name", item(name));
         user.set("password", item(password));
-        match address.as_str() {
-            any if any.starts_with(['*', '-', '!']) => {}
-            address if address.parse::<Ipv4Addr>().is_ok() => drop(user.set("address", item(address))),
-            pool if known.pools.contains(pool) => drop(user.set("pool", item(pool))),
-            _ => self.draft.leave(origin.clone(), NO_ADDRESS),
-        }
-        match rest.first().map(|text| (text, rate(text))) {
-            None | Some((_, Some((0, 0)))) => {}
-            Some((text, Some(rate))) => {
-                user.set("policy", item(text));
-                if known.rates.insert(text.clone()) {
-                    self.draft.add(policy(text, rate, &origin));
-                }
+        let key = match address.as_str() {
+            any if any.starts_with(['*', '-', '!']) => None,
+            address if address.parse::<Ipv4Addr>().is_ok() => Some("address"),
+            pool if known.pools.contains(pool) => Some("pool"),
+            _ if known.has_gateway => return self.draft.warn(origin, NO_POOL),
+            _ => {
+                self.draft.warn(origin.clone(), NO_ADDRESS);
+                None
             }
-            Some((_, None)) => self.draft.leave(origin.clone(), NO_RATE),
+        };
+        if let Some(key) = key {
+            user.set(key, item(address));
+            if !known.has_gateway {
+                self.draft.warn(origin.clone(), NO_GATEWAY);
+            }
+        }
+        if let Some(policy) = rest
+            .first()
+            .and_then(|text| self.policy_for(text, &origin, known))
+        {
+            user.set("policy", policy);
         }
         self.draft.add(user);
     }
-}
 
-/// With the rate's own text as its name. 0 is no limit.
-fn policy(text: &str, (down, up): (u64, u64), origin: &Origin) -> Table {
-    let mut policy = Table::new("policy", Some(origin.clone()));
-    policy.set("name", Item::new(text, origin.clone()));
-    for (key, bits) in [("rate_down", down), ("rate_up", up)] {
-        if bits > 0 {
-            policy.set(key, Item::new(shortest(bits), origin.clone()));
+    /// The name of the policy for a user's rate, which is the rate's own text.
+    fn policy_for(&mut self, text: &str, origin: &Origin, known: &mut Known<'_>) -> Option<Item> {
+        if text.starts_with(['#', '*']) {
+            return None;
         }
+        if !self.modules.has("shaper") {
+            self.draft.warn(origin.clone(), NO_SHAPER);
+            return None;
+        }
+        let Some(rates) = rate(text, known.limits.multiplier) else {
+            self.draft.warn(origin.clone(), NO_RATE);
+            return None;
+        };
+        // 0 is no limit, which needs a policy only to override the default rate.
+        if rates == (0, 0) && !known.limits.has_default_rate {
+            return None;
+        }
+        let name = Item::new(text, origin.clone());
+        if known.rates.insert(text.to_owned()) {
+            let mut policy = known.limits.policy(name.clone(), Some((rates, origin)));
+            policy.origin = Some(origin.clone());
+            self.draft.add(policy);
+        }
+        Some(name)
     }
-    policy
 }
 
-/// Reads `DOWN/UP` or one number for both as bit/s, as accel-ppp does: in kbit/s unless B, K, M or G stands behind it.
-fn rate(text: &str) -> Option<(u64, u64)> {
+/// Reads `DOWN/UP` or one number for both as bit/s, as accel-ppp does: in kbit/s unless B, K, M or G follows, times `[shaper] rate-multiplier`.
+fn rate(text: &str, multiplier: f64) -> Option<Rates> {
     let (down, up) = text.split_once(['/', '\\', ':']).unwrap_or((text, text));
-    Some((amount(down)?, amount(up)?))
+    Some((amount(down, multiplier)?, amount(up, multiplier)?))
 }
 
-fn amount(text: &str) -> Option<u64> {
+fn amount(text: &str, multiplier: f64) -> Option<u64> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = match &text[digits.len()..] {
         "b" | "B" => 1,
@@ -143,18 +185,8 @@ fn amount(text: &str) -> Option<u64> {
     };
     let is_plain = digits.bytes().all(|octet| octet.is_ascii_digit());
     let number: Option<u64> = digits.parse().ok().filter(|_| is_plain);
-    let bits = number?.checked_mul(unit)?;
+    let bits = (number?.checked_mul(unit)? as f64 * multiplier).round() as u64;
     (bits == 0 || is_rate(bits)).then_some(bits)
-}
-
-/// As a configuration has it.
-fn shortest(bits: u64) -> String {
-    let units = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
-    let unit = units.into_iter().find(|(unit, _)| bits.is_multiple_of(*unit));
-    unit.map_or_else(
-        || bits.to_string(),
-        |(unit, name)| format!("{}{name}", bits / unit),
-    )
 }
 
 /// Blanks separate them; in quotes a backslash takes what follows as it is.
@@ -183,7 +215,12 @@ fn fields(line: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{fields, rate, shortest};
+    use super::super::shaper::shortest;
+    use super::fields;
+
+    fn rate(text: &str) -> Option<(u64, u64)> {
+        super::rate(text, 1.0)
+    }
 
     #[test]
     fn rates_and_their_units() {

@@ -1,37 +1,35 @@
-//! `[l2tp]`, `[ppp]`, `[modules]`, `[dns]`, `[ipv6-dns]`, `[client-ip-range]`.
+//! `[l2tp]`, `[ppp]`, `[dns]`, `[ipv6-dns]`, `[client-ip-range]`.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use ipnet::Ipv4Subnets;
+use ipnet::{Ipv4Net, Ipv4Subnets};
 
 use super::Reader;
-use crate::import::addresses::{to_last_octet, with_length};
+use crate::import::addresses::to_last_octet;
 use crate::import::draft::{Item, Table};
+use crate::import::source::Origin;
 
 const L2TP_PORT: u16 = 1701;
+/// The defaults of `[l2tp] ppp-max-mtu` and `[ppp] max-mtu`, in bytes.
+const L2TP_MAX_MTU: u32 = 1420;
+const PPP_MAX_MTU: u32 = 1500;
+/// The most that `[ppp] echo_failures` takes.
+const ECHO_FAILURES_MAX: u32 = 100;
 
-/// What each module of accel-ppp calls a way to authenticate, and what we call it.
-const METHODS: [(&str, &str); 3] = [
-    ("auth_mschap_v2", "ms-chap-v2"),
-    ("auth_chap_md5", "chap-md5"),
-    ("auth_pap", "pap"),
-];
-/// Modules whose work is done here without being asked for.
-const BUILT_IN: [&str; 7] = [
-    "l2tp",
-    "radius",
-    "chap-secrets",
-    "ippool",
-    "ipv6pool",
-    "ipv6_nd",
-    "ipv6_dhcp",
-];
+const NO_RANGE: &str = "allows no address, so accel-ppp rejected every LAC. The [[lac]] has allowed = false; \
+                        give it the addresses of your LACs and remove that line";
+const NO_L2TP: &str = "is not loaded, so accel-ppp accepted no L2TP tunnel, and Holdfast serves nothing else. \
+                       The [[lac]] has allowed = false; remove that line to accept tunnels";
+const MPPE_REQUIRED: &str = "requires MPPE encryption, which Holdfast does not support. The [[lac]] has allowed = false; \
+                             remove that line only if unencrypted sessions are acceptable";
+const MPPE_PREFERRED: &str = "Holdfast does not support MPPE: sessions that were encrypted are now unencrypted, \
+                              and clients that require encryption cannot connect";
 
 impl Reader<'_> {
     /// `[node]`, `[l2tp]`
     pub(super) fn tunnels(&mut self) {
-        let bind = self.parse::<Ipv4Addr>("l2tp", "bind", "IPv4 address");
-        let port = self.parse::<u16>("l2tp", "port", "port");
+        let bind = self.parse::<Ipv4Addr>("l2tp", "bind", "an IPv4 address");
+        let port = self.parse::<u16>("l2tp", "port", "a port");
         let origin = bind
             .as_ref()
             .map(|(_, setting)| &setting.origin)
@@ -42,6 +40,11 @@ impl Reader<'_> {
             let listen = vec![Item::new(format!("{address}:{port}"), origin)];
             self.draft.section("node").list("listen", listen);
         }
+        let host_name = self
+            .draft
+            .section("node")
+            .set("host_name", Item::own("accel-ppp"));
+        host_name.remark("The default of accel-ppp. A LAC may check it.");
         self.copy_text(("l2tp", "host-name"), ("node", "host_name"));
         self.copy_seconds(("l2tp", "hello-interval"), ("l2tp", "hello_interval"));
         self.copy_seconds(("l2tp", "timeout"), ("l2tp", "setup_timeout"));
@@ -49,38 +52,14 @@ impl Reader<'_> {
         self.copy_seconds(("l2tp", "rtimeout-cap"), ("l2tp", "retransmit_cap"));
         self.copy_number(("l2tp", "retransmit"), ("l2tp", "max_retransmits"));
         self.copy_number(("l2tp", "recv-window"), ("l2tp", "window"));
-        match self.number("common", "max-sessions") {
-            Some((0, setting)) => self.draft.leave(
-                setting.origin,
-                "is no limit; Holdfast takes 200000 sessions unless [l2tp] max_sessions says otherwise",
-            ),
-            Some((number, setting)) => drop(
-                self.draft
-                    .section("l2tp")
-                    .set("max_sessions", Item::new(number, setting.origin)),
-            ),
-            None => {}
-        }
+        self.copy_number(("common", "max-sessions"), ("l2tp", "max_sessions"));
     }
 
     /// `[ppp]`
     pub(super) fn ppp(&mut self) {
         self.packet_size();
         self.echoes();
-        let modules = self.settings.take_all("modules", |module| {
-            METHODS.iter().any(|(name, _)| *name == module.name)
-        });
-        let methods = modules.into_iter().filter_map(|module| {
-            let (_, method) = METHODS.iter().find(|(name, _)| *name == module.name)?;
-            Some(Item::new(*method, module.origin))
-        });
-        let methods: Vec<Item> = methods.collect();
-        if !methods.is_empty() {
-            self.draft.section("ppp").list("auth", methods);
-        }
-        self.settings
-            .take_all("modules", |module| BUILT_IN.contains(&module.name.as_str()));
-        let dns = ["dns1", "dns2"].map(|name| self.parse::<Ipv4Addr>("dns", name, "IPv4 address"));
+        let dns = ["dns1", "dns2"].map(|name| self.parse::<Ipv4Addr>("dns", name, "an IPv4 address"));
         let dns = dns
             .into_iter()
             .flatten()
@@ -94,10 +73,9 @@ impl Reader<'_> {
 
     fn dns6(&mut self) {
         let mut servers = Vec::new();
-        for setting in self
-            .settings
-            .take_all("ipv6-dns", |setting| setting.name != "dnssl")
-        {
+        for setting in self.settings.take_all("ipv6-dns", |setting| {
+            setting.name == "dns" || setting.value.is_none()
+        }) {
             match setting
                 .value
                 .as_deref()
@@ -105,7 +83,9 @@ impl Reader<'_> {
                 .parse::<Ipv6Addr>()
             {
                 Ok(address) => servers.push(Item::new(address.to_string(), setting.origin)),
-                Err(_) => self.draft.leave(setting.origin, "is no IPv6 address"),
+                Err(_) => self
+                    .draft
+                    .warn(setting.origin, "is left out: it is not an IPv6 address"),
             }
         }
         if !servers.is_empty() {
@@ -113,51 +93,69 @@ impl Reader<'_> {
         }
     }
 
-    /// accel-ppp holds PPP over L2TP to a size of its own.
+    /// accel-ppp uses the smallest of three limits, two of which have defaults.
     fn packet_size(&mut self) {
-        let most = self.number("l2tp", "ppp-max-mtu");
-        for name in ["mtu", "mru"] {
-            let set = self.number("ppp", name);
-            let less = match (&set, &most) {
-                (Some((size, _)), Some((most, _))) if size <= most => set,
-                (None | Some(_), Some(_)) => most.clone(),
-                (set, None) => set.clone(),
+        let mut limit = |section, name, default| match self.positive(section, name) {
+            Some((size, setting)) => (size, Some(setting.origin)),
+            None => (default, None),
+        };
+        let limits = [
+            limit("l2tp", "ppp-max-mtu", L2TP_MAX_MTU),
+            limit("ppp", "max-mtu", PPP_MAX_MTU),
+        ];
+        for key in ["mtu", "mru"] {
+            let own = self
+                .positive("ppp", key)
+                .map(|(size, setting)| (size, Some(setting.origin)));
+            let smallest = own.iter().chain(&limits).min_by_key(|(size, _)| *size);
+            let (size, origin) = smallest.expect("there are two limits").clone();
+            let is_default = origin.is_none();
+            let item = Item {
+                value: i64::from(size).into(),
+                origin,
             };
-            if let Some((size, setting)) = less {
-                self.draft
-                    .section("ppp")
-                    .set(name_of(name), Item::new(size, setting.origin));
+            let entry = self.draft.section("ppp").set(key, item);
+            if is_default && key == "mtu" {
+                entry.remark("accel-ppp capped MTU and MRU at this size by default ([l2tp] ppp-max-mtu, [ppp] max-mtu).");
             }
         }
     }
 
-    /// With `lcp-echo-timeout` accel-ppp counts seconds of silence instead of unanswered questions.
+    /// With `lcp-echo-timeout` accel-ppp waits for so many seconds of silence before it counts unanswered requests.
     fn echoes(&mut self) {
-        let interval = self.parse::<u32>("ppp", "lcp-echo-interval", "number of seconds");
-        let failures = self.number("ppp", "lcp-echo-failure");
-        let patience = self.parse::<u32>("ppp", "lcp-echo-timeout", "number of seconds");
+        let interval = self.positive("ppp", "lcp-echo-interval");
+        let failures = self.positive("ppp", "lcp-echo-failure");
+        let timeout = self.positive("ppp", "lcp-echo-timeout");
         let Some((seconds, setting)) = interval else {
-            let unused = [
-                failures.map(|(_, setting)| setting),
-                patience.map(|(_, setting)| setting),
-            ];
-            for setting in unused.into_iter().flatten() {
+            for (_, setting) in [failures, timeout].into_iter().flatten() {
                 self.draft
                     .leave(setting.origin, "has no effect without lcp-echo-interval");
             }
+            let entry = self.draft.section("ppp").set("echo_interval", Item::own("0s"));
+            entry.remark("accel-ppp sent no LCP Echo-Requests. Remove this line to detect dead sessions.");
             return;
         };
+        let timeout = timeout.map(|(timeout, setting)| (timeout.div_ceil(seconds), setting));
+        let both = [timeout, failures].into_iter().flatten();
+        let count = both.reduce(|(a, setting), (b, _)| (a.saturating_add(b), setting));
         let ppp = self.draft.section("ppp");
-        ppp.set("echo_interval", Item::new(format!("{seconds}s"), setting.origin));
-        if let Some((patience, setting)) = patience.filter(|(patience, _)| *patience > 0) {
-            let failures_of = i64::from(patience.div_ceil(seconds.max(1)));
-            ppp.set("echo_failures", Item::new(failures_of, setting.origin));
-            if let Some((_, setting)) = failures {
-                self.draft
-                    .leave(setting.origin, "has no effect beside lcp-echo-timeout");
+        ppp.set(
+            "echo_interval",
+            Item::new(format!("{seconds}s"), setting.origin.clone()),
+        );
+        match count {
+            Some((count, setting)) => {
+                let most = i64::from(count.min(ECHO_FAILURES_MAX));
+                ppp.set("echo_failures", Item::new(most, setting.origin.clone()));
+                if count > ECHO_FAILURES_MAX {
+                    let why = format!("a session ends after {ECHO_FAILURES_MAX} unanswered Echo-Requests, Holdfast's maximum");
+                    self.draft.warn(setting.origin, why);
+                }
             }
-        } else if let Some((failures, setting)) = failures {
-            ppp.set("echo_failures", Item::new(failures, setting.origin));
+            None => self.draft.warn(
+                setting.origin,
+                "lcp-echo-failure is not set; Holdfast ends a session after 5 unanswered Echo-Requests ([ppp] echo_failures)",
+            ),
         }
     }
 
@@ -166,14 +164,28 @@ impl Reader<'_> {
         let mut lac = Table::new("lac", None);
         lac.set("name", Item::own("any"));
         lac.set("host_name", Item::own("*"));
-        let ranges = self.client_ranges();
-        if !ranges.is_empty() {
-            lac.list("addresses", ranges);
+        let mut obstacles = Vec::new();
+        match self.client_ranges() {
+            Some(ranges) if ranges.is_empty() => {
+                obstacles.push((Origin::default_of("[client-ip-range]"), NO_RANGE))
+            }
+            Some(ranges) => drop(lac.list("addresses", ranges)),
+            None => {}
         }
-        if let Some(setting) = self.take("l2tp", "secret")
-            && let Some(secret) = setting.value.clone().filter(|secret| !secret.is_empty())
+        if !self.modules.has("l2tp") {
+            obstacles.push((Origin::default_of("[modules] l2tp"), NO_L2TP));
+        }
+        obstacles.extend(self.requires_mppe().map(|origin| (origin, MPPE_REQUIRED)));
+        for (origin, why) in obstacles {
+            lac.set("allowed", Item::own(false))
+                .remark("The notes at the top say why.");
+            self.draft.warn(origin, why);
+        }
+        if let Some(setting) = self
+            .take("l2tp", "secret")
+            .filter(|secret| !secret.text().is_empty())
         {
-            lac.set("secret", self.secret(&secret, &setting));
+            lac.set("secret", self.secret(setting.text(), &setting));
         }
         if let Some((number, setting)) = self.number("l2tp", "avp_permissive") {
             lac.set("permissive", Item::new(number > 0, setting.origin));
@@ -181,32 +193,45 @@ impl Reader<'_> {
         self.draft.add(lac);
     }
 
-    /// Who may send anything at all; `disable` among them stands for everybody.
-    fn client_ranges(&mut self) -> Vec<Item> {
-        let settings = self.settings.take_all("client-ip-range", |_| true);
-        if settings
-            .iter()
-            .any(|setting| matches!(setting.name.as_str(), "disable" | "0.0.0.0/0"))
-        {
-            return Vec::new();
+    /// The line that requires MPPE, if there is one. `[l2tp]` overrides `[ppp]`.
+    fn requires_mppe(&mut self) -> Option<Origin> {
+        let [of_l2tp, of_ppp] = ["l2tp", "ppp"].map(|section| self.take(section, "mppe"));
+        if let (Some(_), Some(overridden)) = (&of_l2tp, &of_ppp) {
+            self.draft
+                .leave(overridden.origin.clone(), "is overridden by [l2tp] mppe");
         }
-        let mut nets = Vec::new();
-        for setting in settings {
-            match with_length(&setting.name).or_else(|| to_last_octet(&setting.name)) {
-                Some((first, last)) => nets.extend(
-                    Ipv4Subnets::new(first, last, 0)
-                        .map(|net| Item::new(net.to_string(), setting.origin.clone())),
-                ),
-                None => self
-                    .draft
-                    .leave(setting.origin, "is neither a prefix nor a range"),
-            }
+        let setting = of_l2tp.or(of_ppp)?;
+        match setting.text() {
+            "require" => return Some(setting.origin),
+            "deny" => {}
+            _ => self.draft.warn(setting.origin, MPPE_PREFERRED),
         }
-        nets
+        None
     }
-}
 
-/// Both programs call them alike.
-fn name_of(name: &str) -> &'static str {
-    if name == "mtu" { "mtu" } else { "mru" }
+    /// Where LACs may be; `None` is anywhere.
+    fn client_ranges(&mut self) -> Option<Vec<Item>> {
+        let mut items = Vec::new();
+        let mut is_disabled = false;
+        for setting in self.settings.take_all("client-ip-range", |_| true) {
+            let nets: Vec<Ipv4Net> = match (setting.name.parse::<Ipv4Net>(), to_last_octet(&setting.name)) {
+                (Ok(net), _) => vec![net.trunc()],
+                (_, Some((first, last))) => Ipv4Subnets::new(first, last, 0).collect(),
+                _ if setting.name == "disable" => vec![Ipv4Net::default()],
+                _ => {
+                    self.draft.warn(
+                        setting.origin,
+                        "is left out, as in accel-ppp: it is neither a prefix nor a range",
+                    );
+                    continue;
+                }
+            };
+            is_disabled |= nets.contains(&Ipv4Net::default());
+            items.extend(
+                nets.iter()
+                    .map(|net| Item::new(net.to_string(), setting.origin.clone())),
+            );
+        }
+        (!is_disabled).then_some(items)
+    }
 }

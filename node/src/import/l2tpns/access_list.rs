@@ -10,8 +10,33 @@ use ipnet::Ipv4Net;
 use crate::import::draft::{Draft, Item, Table};
 use crate::import::source::Origin;
 
-const NO_RULE: &str =
-    "cannot be written as a rule of a [[filter]], and is missing there: look at docs/filters.md";
+const UNREADABLE: &str = "is missing from the [[filter]]: it is not a valid rule";
+const PERMITS_LESS: &str = "is missing from the [[filter]], which now permits less: a rule cannot express these TCP flags or this wildcard mask";
+const DENIES_MORE: &str = "now denies more, because a rule cannot express these TCP flags or this wildcard mask; check the [[filter]]";
+
+/// l2tpns accepts any beginning of these, and tries them in this order.
+const KEYWORDS: [&str; 12] = [
+    "ip",
+    "udp",
+    "tcp",
+    "any",
+    "host",
+    "eq",
+    "neq",
+    "gt",
+    "lt",
+    "range",
+    "established",
+    "fragments",
+];
+
+/// A part of a rule in our syntax.
+#[derive(Debug, PartialEq, Eq)]
+struct Match {
+    text: String,
+    /// With `false` it matches more packets than the original.
+    is_exact: bool,
+}
 
 /// One list with the rules that could be read.
 #[derive(Debug)]
@@ -36,15 +61,23 @@ impl AccessList {
 
     /// Adds a rule, or lists it.
     pub fn rule(&mut self, action: &str, words: &[&str], origin: Origin, draft: &mut Draft) {
-        let rest = if self.is_extended {
-            extended(words)
+        let keyword = |word: &str| KEYWORDS.into_iter().find(|keyword| keyword.starts_with(word));
+        let words: Vec<&str> = words.iter().map(|word| keyword(word).unwrap_or(word)).collect();
+        let found = if self.is_extended {
+            extended(&words)
         } else {
-            standard(words)
+            standard(&words)
         };
-        match rest {
-            Some(rest) => self.rules.push((format!("{action} DIRECTION {rest}"), origin)),
-            None => draft.leave(origin, NO_RULE),
+        let Some(Match { text, is_exact }) = found else {
+            return draft.warn(origin, UNREADABLE);
+        };
+        // A filter must not let more through than the list did.
+        match (is_exact, action) {
+            (true, _) => {}
+            (false, "permit") => return draft.warn(origin, PERMITS_LESS),
+            (false, _) => draft.warn(origin.clone(), DENIES_MORE),
         }
+        self.rules.push((format!("{action} DIRECTION {text}"), origin));
     }
 
     /// Adds both filters.
@@ -69,19 +102,17 @@ impl AccessList {
 }
 
 /// `SOURCE [DESTINATION]`
-fn standard(words: &[&str]) -> Option<String> {
+fn standard(words: &[&str]) -> Option<Match> {
     let (source, rest) = end(words)?;
-    let (destination, rest) = if rest.is_empty() {
-        ("any".to_owned(), rest)
-    } else {
-        end(rest)?
-    };
-    rest.is_empty()
-        .then(|| format!("ip from {source} to {destination}"))
+    let (destination, rest) = end(if rest.is_empty() { &["any"] } else { rest })?;
+    rest.is_empty().then(|| Match {
+        text: format!("ip from {} to {}", source.text, destination.text),
+        is_exact: source.is_exact && destination.is_exact,
+    })
 }
 
 /// `PROTOCOL SOURCE [PORTS] DESTINATION [PORTS] [FLAGS]`
-fn extended(words: &[&str]) -> Option<String> {
+fn extended(words: &[&str]) -> Option<Match> {
     let (protocol, rest) = words.split_first()?;
     if !["ip", "tcp", "udp"].contains(protocol) {
         return None;
@@ -90,29 +121,35 @@ fn extended(words: &[&str]) -> Option<String> {
     let (source_ports, rest) = ports(rest)?;
     let (destination, rest) = end(rest)?;
     let (destination_ports, rest) = ports(rest)?;
-    let flags = match rest {
-        [] => "",
-        ["established"] => " established",
-        ["fragments"] => " frag",
+    let (flags, is_exact) = match rest {
+        [] => ("", true),
+        ["established"] => (" established", true),
+        ["fragments"] => (" frag", true),
+        ["match-all", "+syn", "-ack"] | ["match-all", "-ack", "+syn"] => (" setup", true),
+        ["match-any", "+ack", "+rst"] | ["match-any", "+rst", "+ack"] => (" established", true),
+        ["match-any" | "match-all", _, ..] => ("", false),
         _ => return None,
     };
-    Some(format!(
-        "{protocol} from {source}{source_ports} to {destination}{destination_ports}{flags}"
-    ))
+    let (from, to) = (source.text, destination.text);
+    Some(Match {
+        text: format!("{protocol} from {from}{source_ports} to {to}{destination_ports}{flags}"),
+        is_exact: is_exact && source.is_exact && destination.is_exact,
+    })
 }
 
-/// `any`, `host ADDRESS` or `ADDRESS WILDCARD`, whose bits do not matter.
-fn end<'w>(words: &'w [&'w str]) -> Option<(String, &'w [&'w str])> {
-    match words {
-        ["any", rest @ ..] => Some(("any".to_owned(), rest)),
-        ["host", address, rest @ ..] => Some((address.parse::<Ipv4Addr>().ok()?.to_string(), rest)),
+/// `any`, `host ADDRESS` or `ADDRESS WILDCARD`. A wildcard with gaps becomes the prefix around all that it matches.
+fn end<'w>(words: &'w [&'w str]) -> Option<(Match, &'w [&'w str])> {
+    let (text, is_exact, rest) = match words {
+        ["any", rest @ ..] => ("any".to_owned(), true, rest),
+        ["host", address, rest @ ..] => (address.parse::<Ipv4Addr>().ok()?.to_string(), true, rest),
         [address, wildcard, rest @ ..] => {
             let (address, wildcard): (Ipv4Addr, Ipv4Addr) = (address.parse().ok()?, wildcard.parse().ok()?);
-            let net = Ipv4Net::with_netmask(address, Ipv4Addr::from(!u32::from(wildcard))).ok()?;
-            Some((net.trunc().to_string(), rest))
+            let net = Ipv4Net::new(address, u32::from(wildcard).leading_zeros() as u8).ok()?;
+            (net.trunc().to_string(), net.hostmask() == wildcard, rest)
         }
-        _ => None,
-    }
+        _ => return None,
+    };
+    Some((Match { text, is_exact }, rest))
 }
 
 /// With a blank in front, if there are any.
@@ -125,10 +162,10 @@ fn ports<'w>(words: &'w [&'w str]) -> Option<(String, &'w [&'w str])> {
         ["range", first, last, rest @ ..] => (format!("{}-{}", number(first)?, number(last)?), rest),
         ["neq", port, rest @ ..] => {
             let port = number(port)?;
-            (
-                format!("0-{},{}-65535", port.checked_sub(1)?, port.checked_add(1)?),
-                rest,
-            )
+            let below = port.checked_sub(1).map(|last| format!("0-{last}"));
+            let above = port.checked_add(1).map(|first| format!("{first}-65535"));
+            let ranges: Vec<String> = below.into_iter().chain(above).collect();
+            (ranges.join(","), rest)
         }
         rest => return Some((String::new(), rest)),
     };
@@ -142,7 +179,12 @@ mod tests {
     #[test]
     fn rules_are_translated_or_refused() {
         let words = |text: &'static str| text.split(' ').collect::<Vec<_>>();
+        let exact = |found: Option<Match>| found.filter(|found| found.is_exact).map(|found| found.text);
         for (rule, expected) in [
+            (
+                "tcp any any match-all +syn -ack",
+                Some("tcp from any to any setup"),
+            ),
             ("tcp any any eq 25", Some("tcp from any to any 25")),
             (
                 "tcp any host 192.0.2.1 range 80 443 established",
@@ -158,10 +200,10 @@ mod tests {
             ("gre any any", None),
             ("tcp any", None),
         ] {
-            assert_eq!(extended(&words(rule)).as_deref(), expected, "{rule}");
+            assert_eq!(exact(extended(&words(rule))).as_deref(), expected, "{rule}");
         }
         assert_eq!(
-            standard(&words("host 192.0.2.1")).as_deref(),
+            exact(standard(&words("host 192.0.2.1"))).as_deref(),
             Some("ip from 192.0.2.1 to any")
         );
         assert_eq!(standard(&words("any any any")), None);

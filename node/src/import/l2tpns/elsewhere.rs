@@ -1,144 +1,186 @@
-//! What there is in Holdfast in the place of l2tpns's variables, plugins and commands that it has no key for.
+//! The notes on l2tpns's variables and plugins that have no counterpart in the new file.
 
-pub const BGP: &str =
-    "routes are announced by BIRD 2 beside the node; the commented [anycast] below has these numbers";
-pub const FORWARD: &str = "Holdfast hands no sessions on to other LNSs; keep l2tpns for these users";
-const PPPOE: &str = "Holdfast takes L2TP alone; keep l2tpns, or another server, for PPPoE";
-const CLUSTER: &str = "members are named in the configuration: \"holdfast cluster init\", docs/cluster.md";
-const DHCP: &str = "Holdfast's own lifetimes and identifier are used";
-const COST: &str = "is not needed: packets have threads of their own, one for each core";
-const LOG: &str =
-    "Holdfast logs to standard error; the service manager keeps it, and [log] level sets how much";
-const TRAFFIC: &str = "traffic is told by RADIUS accounting, \"holdfast sessions --json\" and [http] metrics";
+use super::Variable;
+use crate::import::draft::Draft;
+use crate::import::source::Origin;
 
-/// By the variable's name.
-const VARIABLES: [(&str, &str); 52] = [
-    ("account_all_origin", TRAFFIC),
-    ("accounting_dir", TRAFFIC),
+pub const BGP: &str = "routes are announced by BIRD 2, which runs next to Holdfast; the commented [anycast] section has these settings";
+const PPPOE: &str = "Holdfast serves only L2TP; keep l2tpns, or another server, for PPPoE";
+const LOG: &str = "Holdfast logs to standard error; [log] level sets how much";
+const SNOOP: &str = "Holdfast does not copy subscribers' packets, so interception (Cisco-AVPair intercept=, nsctl snoop) stops";
+
+/// Names, and the note on them.
+type Row = (&'static [&'static str], &'static str);
+
+/// Variables whose loss subscribers or billing can notice, unless they are switched off.
+const CHANGES: &[Row] = &[
     (
-        "allow_duplicate_users",
-        "how often a user may dial in is said by the RADIUS server (Simultaneous-Use), or by max_sessions of a [[user]]",
+        &["accounting_dir", "account_all_origin"],
+        "Holdfast writes no usage files; bill from RADIUS accounting, or read \"holdfast sessions --json\"",
     ),
     (
-        "auth_tunnel_change_addr_src",
-        "a LAC's tunnel stays with the address that opened it",
+        &["auth_tunnel_change_addr_src"],
+        "a tunnel stays with the LAC address that opened it",
     ),
-    ("bind_address_remotelns", FORWARD),
-    ("bind_portremotelns", FORWARD),
     (
-        "cli_bind_address",
-        "the commands talk to a socket on the node itself: [api] socket",
+        &["bind_portremotelns"],
+        "tunnels to other LNSs start from the port of [node] listen; check the firewalls on the way",
     ),
-    ("cluster_address", CLUSTER),
-    ("cluster_hb_interval", CLUSTER),
-    ("cluster_hb_timeout", CLUSTER),
-    ("cluster_interface", CLUSTER),
-    ("cluster_master_min_adv", CLUSTER),
-    ("cluster_mcast_ttl", CLUSTER),
-    ("cluster_port", CLUSTER),
-    ("debug", LOG),
-    ("default_ipv6_domain_list", "no search domains are told"),
-    ("dhcp6_preferred_lifetime", DHCP),
-    ("dhcp6_server_duid", DHCP),
-    ("dhcp6_valid_lifetime", DHCP),
-    ("disable_lac_func", FORWARD),
     (
-        "disable_no_spoof",
-        "subscribers send from their own addresses alone; a network behind one is a route of his (Framed-Route)",
+        &["default_ipv6_domain_list"],
+        "subscribers get no DNS search list",
     ),
-    ("dns6_lifetime", DHCP),
-    ("dump_speed", TRAFFIC),
     (
-        "guest_account",
-        "how often a user may dial in is said by the RADIUS server (Simultaneous-Use), or by max_sessions of a [[user]]",
+        &["disable_no_spoof"],
+        "Holdfast always drops packets with a foreign source address; a network behind a subscriber needs a Framed-Route",
     ),
-    ("icmp_rate", "is bounded by itself"),
     (
-        "iftun_address",
+        &["no_throttle_local_IP"],
+        "traffic between subscribers is no longer exempt: a rate limit applies to all packets of a session",
+    ),
+    (
+        &["packet_limit"],
+        "there is no limit on packets per second; a [[policy]] limits the rate in bit/s",
+    ),
+    (&["pppoe_if_to_bind"], PPPOE),
+    (
+        &["radius_bind_min", "radius_bind_max"],
+        "the system picks the source port of RADIUS requests; check the firewalls on the way",
+    ),
+];
+
+/// Variables that the service does not depend on.
+const UNUSED: &[Row] = &[
+    (
+        &["cli_bind_address"],
+        "the holdfast commands use a local socket: [api]",
+    ),
+    (
+        &[
+            "cluster_address",
+            "cluster_hb_interval",
+            "cluster_hb_timeout",
+            "cluster_interface",
+            "cluster_master_min_adv",
+            "cluster_mcast_ttl",
+            "cluster_port",
+        ],
+        "set up a cluster with \"holdfast cluster init\": docs/cluster.md",
+    ),
+    (&["debug", "log_file"], LOG),
+    (
+        &[
+            "dhcp6_preferred_lifetime",
+            "dhcp6_server_duid",
+            "dhcp6_valid_lifetime",
+            "dns6_lifetime",
+        ],
+        "Holdfast uses its own lifetimes and DUID",
+    ),
+    (
+        &["dump_speed"],
+        "[http] serves traffic metrics: docs/monitoring.md",
+    ),
+    (&["icmp_rate"], "ICMP errors are rate-limited automatically"),
+    (
+        &["iftun_address"],
         "the interface needs no address; subscribers see the gateway of their [[pool]]",
     ),
-    ("lock_pages", COST),
-    ("log_file", LOG),
-    ("multi_hostname", "there is one [node] host_name"),
-    ("multi_read_count", COST),
-    ("nexthop6_address", BGP),
-    ("nexthop_address", BGP),
-    ("nexthop", BGP),
-    ("nexthop6", BGP),
     (
-        "no_throttle_local_IP",
-        "a rate counts for all packets of a session",
-    ),
-    ("packet_limit", "a [[policy]] limits the rate in bit/s"),
-    ("pid_file", "the service manager knows the process"),
-    (
-        "ppp_keepalive",
-        "an Echo-Request is sent at each [ppp] echo_interval",
-    ),
-    ("ppp_max_configure", "negotiation ends by [ppp] setup_timeout"),
-    ("ppp_max_failure", "negotiation ends by [ppp] setup_timeout"),
-    (
-        "ppp_restart_time",
-        "requests are repeated by timers of Holdfast's own",
-    ),
-    ("pppoe_ac_name", PPPOE),
-    ("pppoe_if_to_bind", PPPOE),
-    ("pppoe_only_equal_svc_name", PPPOE),
-    ("pppoe_service_name", PPPOE),
-    (
-        "radius_bind_max",
-        "the system picks the port; let a firewall pass answers of the servers",
+        &["lock_pages", "multi_read_count", "scheduler_fifo"],
+        "is not needed: Holdfast runs one packet thread per core",
     ),
     (
-        "radius_bind_min",
-        "the system picks the port; let a firewall pass answers of the servers",
+        &["nexthop", "nexthop6", "nexthop_address", "nexthop6_address"],
+        BGP,
     ),
-    ("random_device", "random numbers are the system's"),
-    ("scheduler_fifo", COST),
-    ("send_garp", "addresses are announced by routing: docs/routers.md"),
-    ("throttle_buckets", "is not needed: each session has its own"),
-    ("udp_port", "set [node] listen"),
+    (
+        &["pid_file"],
+        "is not needed: the service manager tracks the process",
+    ),
+    (
+        &["ppp_keepalive"],
+        "[ppp] echo_interval controls LCP Echo-Requests",
+    ),
+    (
+        &["ppp_max_configure", "ppp_max_failure", "ppp_restart_time"],
+        "[ppp] setup_timeout limits the negotiation",
+    ),
+    (
+        &["pppoe_ac_name", "pppoe_only_equal_svc_name", "pppoe_service_name"],
+        PPPOE,
+    ),
+    (&["random_device"], "Holdfast uses the system's random numbers"),
+    (
+        &["send_garp"],
+        "addresses are announced by routing: docs/routers.md",
+    ),
+    (
+        &["throttle_buckets"],
+        "is not needed: each session has its own token bucket",
+    ),
+    (&["udp_port"], "set [node] listen"),
 ];
 
-const PLUGINS: [(&str, &str); 8] = [
-    ("autosnoop", "Holdfast copies no user's packets"),
+/// Plugins whose loss subscribers or billing can notice.
+const CHANGED_PLUGINS: &[Row] = &[
+    (&["autosnoop", "snoopctl"], SNOOP),
     (
-        "autothrottle",
-        "RADIUS says rates by Filter-Id = \"DOWN/UP\" in kbit/s; the numbers of \"service-policy input 512\" would have to be names of a [[policy]]",
+        &["garden"],
+        "l2tpns put subscribers whom RADIUS rejected into the walled garden; Holdfast disconnects them. Let RADIUS accept them with a \
+         Filter-Id that names a [[filter]] with a portal: docs/filters.md",
     ),
     (
-        "garden",
-        "a [[filter]] with a portal is the walled garden; RADIUS names it by Filter-Id: docs/filters.md",
-    ),
-    ("sessionctl", "\"holdfast disconnect\" ends sessions"),
-    ("setrxspeed", "speeds are passed on as the LAC sends them"),
-    ("snoopctl", "Holdfast copies no user's packets"),
-    (
-        "stripdomain",
-        "the RADIUS server is told the whole name and can take the domain off it",
+        &["stripdomain"],
+        "becomes [login] strip_realm, which applies to Access-Requests. Accounting carries the whole name, unless the Access-Accept has a User-Name",
     ),
     (
-        "throttlectl",
-        "a CoA-Request changes the rate of an open session: docs/radius.md",
+        &["throttlectl"],
+        "nsctl cannot throttle a session any more; send a CoA-Request with a rate instead: docs/radius.md",
     ),
 ];
 
-/// Why a variable has no key.
-pub fn variable(name: &str) -> String {
-    let known = VARIABLES.iter().find(|(known, _)| *known == name);
-    known.map_or_else(
-        || "is no variable of l2tpns; is it misspelt?".to_owned(),
-        |(_, why)| (*why).to_owned(),
-    )
+const UNUSED_PLUGINS: &[Row] = &[
+    (
+        &["autothrottle"],
+        "is not needed: Holdfast applies the rates of Cisco-AVPair throttle= and service-policy itself",
+    ),
+    (&["sessionctl"], "\"holdfast disconnect\" ends sessions"),
+    (
+        &["setrxspeed"],
+        "connect speeds are reported as the LAC sends them",
+    ),
+];
+
+/// Writes the note on a variable that no other part of the import has taken.
+pub(super) fn variable(name: &str, variable: Variable, draft: &mut Draft) {
+    let is_off = ["", "0", "no", "false"]
+        .iter()
+        .any(|off| variable.value.eq_ignore_ascii_case(off));
+    match (named(CHANGES, name), named(UNUSED, name)) {
+        (Some(_), _) if is_off => draft.leave(variable.origin, "is switched off"),
+        (Some(why), _) => draft.warn(variable.origin, why),
+        (None, Some(why)) => draft.leave(variable.origin, why),
+        (None, None) => draft.warn(
+            variable.origin,
+            "is left out: l2tpns has no such variable; is it misspelt?",
+        ),
+    }
 }
 
-/// What there is in the place of a plugin.
-pub fn plugin(name: &str) -> String {
-    let known = PLUGINS
-        .iter()
-        .find(|(known, _)| *known == name.trim_end_matches(".so"));
-    known.map_or_else(
-        || "Holdfast takes no plugins".to_owned(),
-        |(_, why)| (*why).to_owned(),
-    )
+/// Writes the note on a plugin.
+pub(super) fn plugin(name: &str, origin: Origin, draft: &mut Draft) {
+    match (named(CHANGED_PLUGINS, name), named(UNUSED_PLUGINS, name)) {
+        (Some(why), _) => draft.warn(origin, why),
+        (None, Some(why)) => draft.leave(origin, why),
+        (None, None) => draft.warn(
+            origin,
+            "Holdfast loads no plugins, so whatever this one did is missing",
+        ),
+    }
+}
+
+fn named(table: &[Row], name: &str) -> Option<&'static str> {
+    let found = table.iter().find(|(names, _)| names.contains(&name));
+    found.map(|(_, why)| *why)
 }

@@ -1,19 +1,22 @@
 //! `startup-config` of l2tpns, with `ip_pool` and `users` beside it.
 //!
-//! The file is a list of commands for l2tpns's command line. `settings` turns the variables into keys of ours, `access_list` the lists of what
-//! subscribers may send; `elsewhere` says what there is in the place of everything else.
+//! The file is a list of commands for l2tpns's command line. `settings` and `login` turn the variables into our keys, `forward` has tunnel
+//! switching and `access_list` the filters. `elsewhere` has the notes on everything else.
 
 mod access_list;
 mod elsewhere;
+mod forward;
+mod login;
 mod pool;
 mod settings;
 mod words;
 
 use std::collections::BTreeMap;
 
-use super::draft::Draft;
+use super::draft::{Draft, Item};
 use super::source::{Files, Line, Origin, SourceError};
 use access_list::AccessList;
+use forward::Forward;
 
 /// Where l2tpns has its other files.
 const POOL_FILE: &str = "/etc/l2tpns/ip_pool";
@@ -31,7 +34,12 @@ struct Variable {
 #[derive(Debug, Default)]
 struct Commands {
     variables: BTreeMap<String, Variable>,
-    lists: Vec<AccessList>,
+    lists: BTreeMap<String, AccessList>,
+    /// The name of the list that rules are added to.
+    current_list: String,
+    forwards: Vec<Forward>,
+    /// Whether the plugin `autothrottle` is loaded.
+    throttles: bool,
     bgp: Bgp,
 }
 
@@ -66,13 +74,16 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
     let Commands {
         variables,
         lists,
+        forwards,
+        throttles,
         bgp,
+        ..
     } = commands;
     let ranges = files
         .more(POOL_FILE)?
         .map(|lines| pool::ranges(&lines, &variables, draft));
-    settings::carry_over(variables, ranges, draft);
-    lists.into_iter().for_each(|list| list.carry_over(draft));
+    settings::carry_over(variables, ranges, forwards, throttles, draft);
+    lists.into_values().for_each(|list| list.carry_over(draft));
     draft.suggestions.extend(bgp.suggestion());
     if let Ok(lines) = files.more(USERS_FILE)? {
         accounts(&lines, draft);
@@ -80,7 +91,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
     Ok(())
 }
 
-/// The addresses of `bind_multi_address`, with commas, blanks or both between them.
+/// The entries of a list such as `bind_multi_address`, with commas, blanks or both between them.
 fn listed(addresses: &str) -> impl Iterator<Item = &str> {
     addresses
         .split([',', ' ', '\t'])
@@ -101,30 +112,37 @@ fn command(line: &Line, words: &[&str], commands: &mut Commands, draft: &mut Dra
                 is_latin1,
             };
             if let Some(old) = commands.variables.insert((*name).to_owned(), new) {
-                let text = format!("line {} sets it again, and the last one counts", line.number);
+                let text = format!("line {} sets it again, and the last value applies", line.number);
                 draft.leave(old.origin, text);
             }
         }
         ["set", name, ..] => {
-            draft.leave(
+            draft.warn(
                 origin(&format!("set {name}")),
-                "has no value, or several: l2tpns passes it over; put quotes around one with blanks",
+                "is left out, as in l2tpns: it has no value, or several; a value with spaces needs quotes",
             );
         }
-        ["load", "plugin", name] => {
-            draft.leave(origin(&format!("load plugin {name}")), elsewhere::plugin(name))
-        }
+        ["load", "plugin", name] => commands.plugin(name, origin(&format!("load plugin {name}")), draft),
         ["ip", "access-list", kind @ ("standard" | "extended"), name] => {
-            commands.lists.push(AccessList::new(
-                name,
-                *kind == "extended",
-                origin(&format!("ip access-list {name}")),
-            ));
+            // A list that is opened again gets more rules.
+            let new = || {
+                AccessList::new(
+                    name,
+                    *kind == "extended",
+                    origin(&format!("ip access-list {name}")),
+                )
+            };
+            commands.lists.entry((*name).to_owned()).or_insert_with(new);
+            (*name).clone_into(&mut commands.current_list);
         }
-        [action @ ("permit" | "deny"), rule @ ..] => match commands.lists.last_mut() {
+        [action @ ("permit" | "deny"), rule @ ..] => match commands.lists.get_mut(&commands.current_list) {
             Some(list) => list.rule(action, rule, origin(action), draft),
-            None => draft.leave(origin(action), "stands under no ip access-list"),
+            None => draft.warn(
+                origin(action),
+                "is left out: it does not follow an ip access-list",
+            ),
         },
+        ["exit" | "end"] => {}
         ["router", "bgp", number] => {
             commands.bgp.local_as = Some((*number).to_owned());
             draft.leave(origin("router bgp"), elsewhere::BGP);
@@ -136,13 +154,46 @@ fn command(line: &Line, words: &[&str], commands: &mut Commands, draft: &mut Dra
             }
             draft.leave(origin("neighbour"), elsewhere::BGP);
         }
-        ["setforward", ..] => draft.leave(origin("setforward"), elsewhere::FORWARD),
+        ["setforward", rest @ ..] => commands.forward(line, rest, draft),
         [first, ..] => {
-            draft.leave(origin(first), "is no command that l2tpns's startup-config has");
+            draft.warn(
+                origin(first),
+                "is left out: the import does not know this command; is it misspelt or abbreviated?",
+            );
             return false;
         }
     }
     true
+}
+
+impl Commands {
+    fn plugin(&mut self, name: &str, origin: Origin, draft: &mut Draft) {
+        let name = name.trim_end_matches(".so");
+        self.throttles |= name == "autothrottle";
+        if name == "stripdomain" {
+            draft
+                .section("login")
+                .set("strip_realm", Item::new(true, origin.clone()));
+        }
+        elsewhere::plugin(name, origin, draft);
+    }
+
+    /// A later command for the same mask replaces the earlier one.
+    fn forward(&mut self, line: &Line, words: &[&str], draft: &mut Draft) {
+        let Some(new) = Forward::read(line, words, draft) else {
+            return;
+        };
+        match self.forwards.iter_mut().find(|old| old.mask == new.mask) {
+            Some(old) => {
+                let why = format!(
+                    "line {} sets this mask again, and the last one applies",
+                    line.number
+                );
+                draft.leave(std::mem::replace(old, new).origin, why);
+            }
+            None => self.forwards.push(new),
+        }
+    }
 }
 
 /// Who may use l2tpns's command line.
@@ -154,7 +205,7 @@ fn accounts(lines: &[Line], draft: &mut Draft) {
         let name = line.text.split(':').next().unwrap_or_default();
         draft.leave(
             line.origin(name),
-            "may use l2tpns's command line; holdfast's commands are for root and the members of [api] group",
+            "is an account for l2tpns's command line; the holdfast commands are open to root and the members of [api] group",
         );
     }
 }

@@ -20,13 +20,15 @@ pub fn ranges(lines: &[Line], variables: &BTreeMap<String, Variable>, draft: &mu
     };
     let used = lines
         .iter()
-        .filter(|line| !line.text.is_empty() && !line.text.starts_with('#'));
+        .filter(|line| !line.text.is_empty() && !line.text.trim_start().starts_with('#'));
     let mut ranges = Vec::new();
     for line in used {
-        let origin = line.origin(line.text.as_str());
-        let (server, addresses) = match line.text.split_once(':') {
+        // l2tpns ignores what follows the prefix length.
+        let text = line.text.split('#').next().unwrap_or_default().trim();
+        let origin = line.origin(text);
+        let (server, addresses) = match text.split_once(':') {
             Some((server, addresses)) => (Some(server.trim()), addresses),
-            None => (None, line.text.as_str()),
+            None => (None, text),
         };
         if server.is_some() && server != own {
             draft.leave(origin, "is for a server with another bind_address");
@@ -35,7 +37,7 @@ pub fn ranges(lines: &[Line], variables: &BTreeMap<String, Variable>, draft: &mu
         let single = |text: &str| text.parse::<Ipv4Addr>().ok().map(|address| (address, address));
         match whole(addresses.trim()).or_else(|| single(addresses.trim())) {
             Some((first, last)) => ranges.push(Range { first, last, origin }),
-            None => draft.leave(origin, "is neither a prefix nor an address"),
+            None => draft.warn(origin, "is left out: it is neither a prefix nor an address"),
         }
     }
     ranges

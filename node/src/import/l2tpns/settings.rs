@@ -3,53 +3,67 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use super::forward::Forward;
 use super::{Variable, elsewhere};
 use crate::import::addresses::{Range, prefixes};
 use crate::import::draft::{Draft, Item, Table};
 use crate::import::source::Origin;
+use crate::import::{NOT_UTF8, UNSIGNED_REPLIES, dae};
 
 /// Unless set (seconds).
 const ECHO_INTERVAL: u64 = 10;
-const ECHO_PATIENCE: u64 = 240;
+const ECHO_TIMEOUT: u64 = 240;
 /// Unless set, in Debian's package; the older sources have 1645.
 const RADIUS_PORT: u16 = 1812;
-const ORDER_PORT: u16 = 3799;
+const DAE_PORT: u16 = 3799;
 const L2TP_PORT: u16 = 1701;
 
-/// Said of a secret that Holdfast would send otherwise than l2tpns did.
-const OTHER_OCTETS: &str =
-    "holds letters beyond ASCII and no UTF-8; Holdfast sends them as UTF-8, so agree on another secret";
+/// The most that `[ppp] echo_failures` takes.
+const ECHO_FAILURES_MAX: u64 = 100;
 
-/// The variables that nobody has asked for yet.
-struct Variables<'d> {
+const REPLIES: &str = "Holdfast applies attributes that l2tpns ignored: the rate limits, ACLs, policy names and pools of many vendors, Framed-Pool, \
+                       Framed-MTU, Framed-IP-Netmask and Acct-Interim-Interval. It rejects a login with a restriction that it cannot apply, such as \
+                       a VRF or an unknown Filter-Id. Try each product with \"holdfast radius test USER\"; see [aaa] ignore_attributes and \
+                       unknown_policy";
+const REQUESTS: &str = "Acct-Session-Id and NAS-Port have other formats, and NAS-Identifier is always sent";
+const MULTILINK: &str = "Holdfast does not support Multilink PPP, which l2tpns offered: the lines of a bundle become separate logins of one user";
+const HOST_NAME: &str = "is not set, so l2tpns gave LACs the name of its host. If a LAC checks that name, set [node] host_name to it";
+
+/// The variables that no topic has taken yet.
+pub(super) struct Variables<'d> {
     left: BTreeMap<String, Variable>,
-    draft: &'d mut Draft,
+    pub(super) draft: &'d mut Draft,
 }
 
-/// Fills the draft; `ranges` of the file with the pool, or why there is none.
+/// Fills the draft. `ranges` are those of the pool file, or why there is none; `throttles` is whether `autothrottle` is loaded.
 pub(super) fn carry_over(
     variables: BTreeMap<String, Variable>,
     ranges: Result<Vec<Range>, String>,
+    forwards: Vec<Forward>,
+    throttles: bool,
     draft: &mut Draft,
 ) {
+    draft.warn(Origin::default_of("multilink"), MULTILINK);
     let mut variables = Variables {
         left: variables,
         draft,
     };
     let listen = variables.node();
     variables.ppp();
+    variables.login();
     variables.radius(&listen);
+    variables.switching(forwards);
     variables.pool(ranges, &listen);
     variables.lac();
-    variables.throttle();
+    variables.throttle(throttles);
     let Variables { left, draft } = variables;
     for (name, variable) in left {
-        draft.leave(variable.origin, elsewhere::variable(&name));
+        elsewhere::variable(&name, variable, draft);
     }
 }
 
 impl Variables<'_> {
-    fn take(&mut self, name: &str) -> Option<Variable> {
+    pub(super) fn take(&mut self, name: &str) -> Option<Variable> {
         self.left.remove(name)
     }
 
@@ -59,28 +73,29 @@ impl Variables<'_> {
         match read(&variable.value) {
             Some(value) => Some((value, variable.origin)),
             None => {
-                self.draft.leave(variable.origin, format!("is no {kind}"));
+                self.draft
+                    .warn(variable.origin, format!("is left out: it is not {kind}"));
                 None
             }
         }
     }
 
     /// An address; 0.0.0.0 stands for none.
-    fn address(&mut self, name: &str) -> Option<(Ipv4Addr, Origin)> {
-        let (address, origin) = self.read(name, |text| text.parse::<Ipv4Addr>().ok(), "IPv4 address")?;
+    pub(super) fn address(&mut self, name: &str) -> Option<(Ipv4Addr, Origin)> {
+        let (address, origin) = self.read(name, |text| text.parse::<Ipv4Addr>().ok(), "an IPv4 address")?;
         if address.is_unspecified() {
-            self.draft.leave(origin, "says that there is none, as without it");
+            self.draft.leave(origin, "is 0.0.0.0, which means not set");
             return None;
         }
         Some((address, origin))
     }
 
-    fn number(&mut self, name: &str) -> Option<(u64, Origin)> {
-        self.read(name, |text| text.parse().ok(), "number")
+    pub(super) fn number(&mut self, name: &str) -> Option<(u64, Origin)> {
+        self.read(name, |text| text.parse().ok(), "a number")
     }
 
     /// As l2tpns reads one: whatever is not yes is no.
-    fn yes(&mut self, name: &str) -> Option<(bool, Origin)> {
+    pub(super) fn yes(&mut self, name: &str) -> Option<(bool, Origin)> {
         let variable = self.take(name)?;
         let yes = ["yes", "true", "1"]
             .iter()
@@ -95,17 +110,14 @@ impl Variables<'_> {
             is_latin1,
         } = self.take(name)?;
         if is_latin1 && !value.is_ascii() {
-            self.draft.leave(origin.clone(), OTHER_OCTETS);
+            self.draft.warn(origin.clone(), NOT_UTF8);
         }
         Some(Item::new(value, origin))
     }
 
     /// `[node]`, `[tun]`, `[l2tp]`; the addresses at which LACs reach l2tpns.
     fn node(&mut self) -> Vec<(Ipv4Addr, Origin)> {
-        if let Some(Variable { value, origin, .. }) = self.take("hostname") {
-            let node = self.draft.section("node");
-            node.set("name", Item::new(value.as_str(), origin));
-        }
+        self.host_name();
         let listen = self.listen();
         if !listen.is_empty() {
             let items = listen
@@ -125,13 +137,39 @@ impl Variables<'_> {
         listen
     }
 
+    /// The first name of `multi_hostname` overrides `hostname`.
+    fn host_name(&mut self) {
+        let (single, several) = (self.take("hostname"), self.take("multi_hostname"));
+        if single.is_none() && several.is_none() {
+            self.draft.warn(Origin::default_of("hostname"), HOST_NAME);
+        }
+        if let Some(Variable { value, origin, .. }) = single {
+            self.draft.section("node").set("name", Item::new(value, origin));
+        }
+        let Some(Variable { value, origin, .. }) = several else {
+            return;
+        };
+        let mut names = super::listed(&value);
+        if let Some(first) = names.next() {
+            self.draft
+                .section("node")
+                .set("host_name", Item::new(first, origin.clone()));
+        }
+        if names.next().is_some() {
+            self.draft.warn(
+                origin,
+                "all LACs now see the first of these names, because there is one [node] host_name",
+            );
+        }
+    }
+
     fn listen(&mut self) -> Vec<(Ipv4Addr, Origin)> {
         let Some(Variable { value, origin, .. }) = self.take("bind_multi_address") else {
             return self.address("bind_address").into_iter().collect();
         };
         if let Some(single) = self.take("bind_address") {
             self.draft
-                .leave(single.origin, "counts for nothing beside bind_multi_address");
+                .leave(single.origin, "is overridden by bind_multi_address");
         }
         let mut listen = Vec::new();
         for text in super::listed(&value) {
@@ -139,7 +177,7 @@ impl Variables<'_> {
                 Ok(address) => listen.push((address, origin.clone())),
                 Err(_) => self
                     .draft
-                    .leave(origin.clone(), "names something that is no IPv4 address"),
+                    .warn(origin.clone(), "an entry is left out: it is not an IPv4 address"),
             }
         }
         listen
@@ -153,7 +191,7 @@ impl Variables<'_> {
         self.name_servers("dns", dns);
         let ipv6 = |text: &str| text.parse::<Ipv6Addr>().ok();
         let dns =
-            ["primary_ipv6_dns", "secondary_ipv6_dns"].map(|name| self.read(name, ipv6, "IPv6 address"));
+            ["primary_ipv6_dns", "secondary_ipv6_dns"].map(|name| self.read(name, ipv6, "an IPv6 address"));
         self.name_servers("dns6", dns);
     }
 
@@ -176,11 +214,11 @@ impl Variables<'_> {
         let mut items: Vec<Item> = Vec::new();
         for word in value.split([',', ' ', '\t']).filter(|word| !word.is_empty()) {
             let method = match word.to_ascii_lowercase().as_str() {
-                "pap" => "pap",
-                "chap" => "chap-md5",
+                word if "pap".starts_with(word) => "pap",
+                word if "chap".starts_with(word) => "chap-md5",
                 _ => {
                     self.draft
-                        .leave(origin.clone(), "names something else than pap and chap");
+                        .warn(origin.clone(), "an entry is left out: it is neither pap nor chap");
                     continue;
                 }
             };
@@ -194,31 +232,33 @@ impl Variables<'_> {
         self.draft.section("ppp").list("auth", items);
     }
 
-    /// l2tpns counts seconds of silence, Holdfast unanswered questions.
+    /// l2tpns counts seconds of silence, Holdfast unanswered Echo-Requests.
     fn echoes(&mut self) {
-        let (interval, patience) = (self.number("echo_timeout"), self.number("idle_echo_timeout"));
-        let kill = self.yes("kill_timedout_sessions");
-        let ppp = self.draft.section("ppp");
-        if let Some((false, origin)) = kill {
-            ppp.set("echo_interval", Item::new("0s", origin));
-            for (_, origin) in [interval, patience].into_iter().flatten() {
-                self.draft
-                    .leave(origin, "has no effect without kill_timedout_sessions");
-            }
-            return;
-        }
-        let Some(origin) = interval
-            .as_ref()
-            .or(patience.as_ref())
-            .map(|(_, origin)| origin.clone())
-        else {
-            return;
+        let mut read = |name, default| match self.number(name) {
+            Some((seconds, origin)) => (seconds, Some(origin)),
+            None => (default, None),
         };
-        let seconds = interval.map_or(ECHO_INTERVAL, |(seconds, _)| seconds).max(1);
-        ppp.set("echo_interval", Item::new(format!("{seconds}s"), origin.clone()));
-        let (patience, origin) = patience.unwrap_or((ECHO_PATIENCE, origin));
-        let failures = i64::try_from(patience.div_ceil(seconds).max(1)).unwrap_or(i64::MAX);
-        ppp.set("echo_failures", Item::new(failures, origin));
+        let (interval, interval_origin) = read("echo_timeout", ECHO_INTERVAL);
+        let (timeout, timeout_origin) = read("idle_echo_timeout", ECHO_TIMEOUT);
+        // A long timeout is kept by asking less often.
+        let interval = interval.max(timeout.div_ceil(ECHO_FAILURES_MAX)).max(1);
+        let failures = i64::try_from(timeout.div_ceil(interval).max(1)).unwrap_or(i64::MAX);
+        let ppp = self.draft.section("ppp");
+        let origin = interval_origin.or_else(|| timeout_origin.clone());
+        ppp.set(
+            "echo_interval",
+            Item {
+                value: format!("{interval}s").into(),
+                origin,
+            },
+        );
+        ppp.set(
+            "echo_failures",
+            Item {
+                value: failures.into(),
+                origin: timeout_origin,
+            },
+        );
     }
 
     /// `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]`, `[[coa_client]]`
@@ -233,7 +273,7 @@ impl Variables<'_> {
             let Some((address, origin)) = server else { continue };
             let place = (address, port.as_ref().map_or(RADIUS_PORT, |(port, _)| *port));
             if known.contains(&place) {
-                self.draft.leave(origin, "is the primary server once more");
+                self.draft.leave(origin, "repeats the primary server");
                 continue;
             }
             known.push(place);
@@ -244,14 +284,17 @@ impl Variables<'_> {
                 let address = Item::new(address.to_string(), origin.clone());
                 self.draft.section("aaa").set("nas_ip_address", address);
             }
-            self.orders();
+            self.draft.warn(Origin::default_of("RADIUS replies"), REPLIES);
+            self.draft.warn(Origin::default_of("RADIUS requests"), REQUESTS);
+            dae::interim(self.number("radius_interim"), self.draft);
+            self.dynamic_authorization(&secret.unwrap_or_else(|| Item::own("")));
             return;
         }
         let unused =
             ["radius_dae_port", "radius_interim"].map(|name| self.take(name).map(|unused| unused.origin));
         let secret = secret.and_then(|secret| secret.origin);
         for origin in unused.into_iter().chain([secret]).flatten() {
-            self.draft.leave(origin, "is of no use without primary_radius");
+            self.draft.leave(origin, "has no effect without primary_radius");
         }
     }
 
@@ -259,7 +302,7 @@ impl Variables<'_> {
     fn radius_ports(&mut self, is_asked: [bool; 2]) -> [Option<(u16, Origin)>; 2] {
         let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port < u16::MAX);
         let ports = ["primary_radius_port", "secondary_radius_port"];
-        let [first, second] = ports.map(|name| self.read(name, port, "port"));
+        let [first, second] = ports.map(|name| self.read(name, port, "a port"));
         let is_used = [is_asked[0] || is_asked[1] && second.is_none(), is_asked[1]];
         for (port, _) in [&first, &second]
             .into_iter()
@@ -277,19 +320,15 @@ impl Variables<'_> {
         [first, second]
     }
 
-    /// `[accounting]`, `[coa]`
-    fn orders(&mut self) {
-        if let Some((seconds, origin)) = self.number("radius_interim") {
-            let interval = Item::new(format!("{seconds}s"), origin);
-            self.draft.section("accounting").set("interim_interval", interval);
-        }
-        let port = self.read("radius_dae_port", |text| text.parse::<u16>().ok(), "port");
+    /// l2tpns always listens, and accepts requests from any sender that knows the RADIUS secret.
+    fn dynamic_authorization(&mut self, secret: &Item) {
+        let port = self.read("radius_dae_port", |text| text.parse::<u16>().ok(), "a port");
         let at = |port: u16| format!("0.0.0.0:{port}");
-        let item = match port {
-            Some((port, origin)) => Item::new(at(port), origin),
-            None => Item::own(at(ORDER_PORT)),
+        let (address, origin) = match port.filter(|(port, _)| *port > 0) {
+            Some((port, origin)) => (Item::new(at(port), origin.clone()), origin),
+            None => (Item::own(at(DAE_PORT)), Origin::default_of("radius_dae_port")),
         };
-        self.draft.section("coa").list("listen", vec![item]);
+        dae::listen(address, None, secret, origin, self.draft);
     }
 
     fn server(
@@ -302,9 +341,6 @@ impl Variables<'_> {
         // A server without a secret is one that was never asked: the user has to know.
         let secret = secret.cloned().unwrap_or_else(|| Item::own(""));
         let address = Item::new(address.to_string(), origin);
-        let mut client = Table::new("coa_client", None);
-        client.set("address", address.clone());
-        client.set("secret", secret.clone());
         let mut server = Table::new("radius", None);
         server.set("address", address);
         server.set("secret", secret);
@@ -320,13 +356,8 @@ impl Variables<'_> {
         server.set("acct_port", Item::own(i64::from(acct_port)));
         server
             .set("require_message_authenticator", Item::own("auto"))
-            .remark("l2tpns did not look whether answers are signed. \"yes\" is safer, once your server signs them: docs/radius.md.");
+            .remark(UNSIGNED_REPLIES);
         self.draft.add(server);
-        // One host may have a server at each of two ports.
-        let is_same = |known: &Table| known.text("address") == client.text("address");
-        if !self.draft.all("coa_client").any(is_same) {
-            self.draft.add(client);
-        }
     }
 
     /// `[[pool]]`
@@ -338,23 +369,23 @@ impl Variables<'_> {
             pool.remark = Some(format!("Fill in the addresses of ip_pool: {why}."));
             Vec::new()
         });
-        let (prefixes, _) = prefixes(ranges, gateway.as_ref().map(|(gateway, _)| *gateway));
-        pool.list("prefixes", prefixes);
+        let (prefixes, lost) = prefixes(ranges, gateway.as_ref().map(|(gateway, _)| *gateway));
+        let entry = pool.list("prefixes", prefixes);
+        if lost > 0 {
+            entry.remark(format!("Holdfast does not hand out the first and last address of a prefix, so this pool loses {lost} addresses."));
+        }
         match gateway {
             Some((gateway, origin)) if listen.iter().any(|(address, _)| *address == gateway) => {
-                self.draft.leave(origin, "is where LACs reach the server, which subscribers may not see; they get the first address of the pool as their gateway");
+                self.draft.warn(origin, "is the address that LACs dial, which subscribers must not reach; their gateway is now the first address of the pool");
             }
             Some((gateway, origin)) => drop(pool.set("gateway", Item::new(gateway.to_string(), origin))),
-            None => {}
+            None => self.draft.warn(
+                Origin::default_of("peer_address"),
+                "is not set; the subscribers' gateway is now the first address of the pool, not the address of the LNS",
+            ),
         }
         pool.set("skip_0_and_255", Item::own(true))
-            .remark("l2tpns gives none of these either.");
-        if let Some(prefix) = self.take("ipv6_prefix") {
-            self.draft.leave(
-                prefix.origin,
-                "is one /64 for all sessions, and Holdfast gives each a /64 of its own: set link_prefixes of the [[pool]] to a shorter prefix, such as a /48",
-            );
-        }
+            .remark("l2tpns does not hand out these addresses either.");
         self.draft.add(pool);
     }
 
@@ -363,7 +394,10 @@ impl Variables<'_> {
         let mut lac = Table::new("lac", None);
         lac.set("name", Item::own("any"));
         lac.set("host_name", Item::own("*"));
-        if let Some(secret) = self.secret("l2tp_secret") {
+        if let Some(secret) = self
+            .secret("l2tp_secret")
+            .filter(|secret| secret.value.as_str() != Some(""))
+        {
             lac.set("secret", secret);
             lac.set("require_challenge", Item::own(false)).remark(
                 "l2tpns proves that it knows the secret and does not ask LACs to. Remove this line once each LAC has it.",
@@ -376,22 +410,5 @@ impl Variables<'_> {
             );
         }
         self.draft.add(lac);
-    }
-
-    /// `[[policy]]`
-    fn throttle(&mut self) {
-        match self.number("throttle_speed") {
-            Some((0, origin)) => self.draft.leave(origin, "is no limit, as without it"),
-            Some((speed, origin)) => {
-                let mut policy = Table::new("policy", None);
-                policy.remark = Some("For whom RADIUS says Filter-Id = \"throttled\".".to_owned());
-                policy.set("name", Item::own("throttled"));
-                for key in ["rate_up", "rate_down"] {
-                    policy.set(key, Item::new(format!("{speed}k"), origin.clone()));
-                }
-                self.draft.add(policy);
-            }
-            None => {}
-        }
     }
 }

@@ -1,0 +1,86 @@
+//! `[modules]`: accel-ppp ignores the section of a module that is not loaded, and offers authentication methods in the order of their modules.
+
+use std::collections::BTreeSet;
+
+use super::{Reader, elsewhere};
+use crate::import::draft::Item;
+use crate::import::source::Origin;
+
+/// The modules for authentication methods, with our names for them.
+const METHODS: [(&str, &str); 3] = [
+    ("auth_mschap_v2", "ms-chap-v2"),
+    ("auth_chap_md5", "chap-md5"),
+    ("auth_pap", "pap"),
+];
+/// Modules whose work Holdfast does.
+const BUILT_IN: [&str; 8] = [
+    "l2tp",
+    "radius",
+    "chap-secrets",
+    "shaper",
+    "ippool",
+    "ipv6pool",
+    "ipv6_nd",
+    "ipv6_dhcp",
+];
+/// Sections that are not imported unless their module is loaded.
+const SECTIONS: [(&str, &str); 5] = [
+    ("radius", "radius"),
+    ("chap-secrets", "chap-secrets"),
+    ("shaper", "shaper"),
+    ("ipv6-pool", "ipv6pool"),
+    ("pppd-compat", "pppd_compat"),
+];
+
+const NO_METHOD: &str = "loads none of auth_pap, auth_chap_md5 and auth_mschap_v2. Holdfast offers all three ([ppp] auth), \
+                         and every subscriber must authenticate";
+
+/// The names of the loaded modules.
+#[derive(Debug, Default)]
+pub(super) struct Modules(BTreeSet<String>);
+
+impl Modules {
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.contains(name)
+    }
+}
+
+impl Reader<'_> {
+    /// Reads the list, writes `[ppp] auth`, and sets aside the sections that were not in use.
+    pub(super) fn modules(&mut self) {
+        let mut methods = Vec::new();
+        for setting in self.settings.take_all("modules", |_| true) {
+            let name = module_name(&setting.name);
+            if !self.modules.0.insert(name.to_owned()) || BUILT_IN.contains(&name) {
+                continue;
+            }
+            match METHODS.iter().find(|(module, _)| *module == name) {
+                Some((_, method)) => methods.push(Item::new(*method, setting.origin)),
+                None => elsewhere::module(name, setting.origin.clone(), self.draft),
+            }
+        }
+        if methods.is_empty() {
+            self.draft.warn(Origin::default_of("[modules]"), NO_METHOD);
+        } else {
+            self.draft.section("ppp").list("auth", methods);
+        }
+        for (section, module) in SECTIONS
+            .into_iter()
+            .filter(|(_, module)| !self.modules.has(module))
+        {
+            for setting in self.settings.take_all(section, |_| true) {
+                self.draft.leave(
+                    setting.origin,
+                    format!("was not in use, because [modules] does not load {module}"),
+                );
+            }
+        }
+    }
+}
+
+/// A module may also be named by its library, such as `/usr/lib/accel-ppp/libradius.so`.
+fn module_name(line: &str) -> &str {
+    let file = line.rsplit('/').next().unwrap_or(line);
+    let library = file.strip_prefix("lib").and_then(|rest| rest.strip_suffix(".so"));
+    library.unwrap_or(file)
+}

@@ -1,0 +1,53 @@
+//! Dynamic authorization (RFC 5176) and Interim-Updates, for which accel-ppp and l2tpns have the same defaults.
+
+use super::draft::{Draft, Item, Table};
+use super::source::Origin;
+
+/// What `[accounting] interim_interval` takes besides 0, in seconds.
+const INTERIM_MIN_S: u64 = 60;
+const INTERIM_MAX_S: u64 = 24 * 3600;
+
+const ANY_SENDER: &str = "0.0.0.0/0";
+
+/// Writes `[coa]`, and a `[[coa_client]]` for each of `senders`; `None` is any sender that knows the secret.
+pub fn listen(address: Item, senders: Option<Vec<Item>>, secret: &Item, origin: Origin, draft: &mut Draft) {
+    let coa = draft.section("coa");
+    coa.list("listen", vec![address]);
+    coa.set("require_event_timestamp", Item::own(false))
+        .remark("The old LNS required none. Without it a recorded request can be replayed; remove this line once all senders add one.");
+    let from = match senders {
+        Some(_) => "",
+        None => " and from any address (narrow the [[coa_client]] to your senders)",
+    };
+    let note = format!(
+        "as before, Disconnect-Requests and CoA-Requests are accepted without an Event-Timestamp ([coa] require_event_timestamp){from}. \
+         A request with an attribute that Holdfast cannot apply now gets a NAK"
+    );
+    draft.warn(origin, note);
+    for address in senders.unwrap_or_else(|| vec![Item::own(ANY_SENDER)]) {
+        let mut client = Table::new("coa_client", address.origin.clone());
+        client.set("address", address);
+        client.set("secret", secret.clone());
+        draft.add(client);
+    }
+}
+
+/// Writes `[accounting] interim_interval`. Unless an interval is set, the old programs send no Interim-Updates.
+pub fn interim(seconds: Option<(u64, Origin)>, draft: &mut Draft) {
+    let Some((seconds, origin)) = seconds.filter(|(seconds, _)| *seconds > 0) else {
+        let entry = draft
+            .section("accounting")
+            .set("interim_interval", Item::own("0s"));
+        entry.remark("The old LNS had no interval for Interim-Updates.");
+        return;
+    };
+    let nearest = seconds.clamp(INTERIM_MIN_S, INTERIM_MAX_S);
+    if nearest != seconds {
+        let note = format!(
+            "Interim-Updates are sent every {nearest} s, the nearest interval that Holdfast supports"
+        );
+        draft.warn(origin.clone(), note);
+    }
+    let interval = Item::new(format!("{nearest}s"), origin);
+    draft.section("accounting").set("interim_interval", interval);
+}
