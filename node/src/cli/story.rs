@@ -378,7 +378,7 @@ fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
     let is_explained = is_recent && matches!(newest.side.as_str(), "provider" | "carrier");
     let headline = if let Some(outage) = outage(newest, report, clock) {
         findings.push(Finding::fault(String::new(), &outage.fault, &outage.remedy));
-        outage.text
+        format!("{who} is offline: {}", outage.text)
     } else if newest.online_seconds.is_none() {
         let is_same = |call: &&PastCall| call.why == newest.why && call.online_seconds.is_none();
         let again = match report.past.iter().take_while(is_same).count() {

@@ -282,7 +282,7 @@ mod tests {
         let response = [&[2, 2, 0, 25, 16][..], &[7; 16], b"ada\x1b"].concat();
         assert_eq!(
             said(protocol::CHAP, &response),
-            "CHAP Response 2: user ada\\u{1b}"
+            "CHAP Response 2: user ada\\x{1b}"
         );
     }
 

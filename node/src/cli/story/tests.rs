@@ -264,7 +264,9 @@ fn an_outage_of_a_lac_is_not_blamed_on_one_line() {
         report.together = 212;
     });
     assert!(
-        story.headline.starts_with("212 lines of LAC bng-7 went down"),
+        story
+            .headline
+            .starts_with("ada is offline: 212 lines of LAC bng-7 went down"),
         "{story:?}"
     );
     assert_eq!(story.fault, "the carrier");
