@@ -9,6 +9,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
+/// What `check` says about a file without `[ppp] dns`. `init` cannot know the operator's resolvers.
+const NO_DNS: &str = "holdfast: [ppp] dns is not set: subscribers get no DNS server for IPv4; set it to your resolvers, such as \
+                      dns = [\"192.0.2.53\"]";
+
 struct Outcome {
     code: Option<i32>,
     out: String,
@@ -92,7 +96,7 @@ fn init_writes_a_file_that_is_right_and_never_overwrites() {
     let text = fs::read_to_string(&file).unwrap();
     assert!(!text.contains('@'), "placeholders are filled in");
     let check = holdfast(folder.path(), ["check", "--config", "h.toml"]);
-    assert_eq!((check.code, complaints(&check)), (Some(0), vec![]));
+    assert_eq!((check.code, complaints(&check)), (Some(0), vec![NO_DNS]));
     assert!(check.out.contains("no mistakes"));
 
     let again = holdfast(folder.path(), ["init", "h.toml"]);
@@ -169,7 +173,9 @@ fn cluster_init_makes_what_check_accepts_and_never_overwrites() {
     };
     for node in 1..=3 {
         let outcome = config(node, node);
-        assert_eq!((outcome.code, complaints(&outcome)), (Some(0), vec![]));
+        // The witness serves no subscribers.
+        let expected = if node == 3 { vec![] } else { vec![NO_DNS] };
+        assert_eq!((outcome.code, complaints(&outcome)), (Some(0), expected));
         assert!(outcome.out.contains("3 members"), "{}", outcome.out);
     }
     let outcome = config(2, 1);

@@ -371,7 +371,7 @@ mod tests {
         };
         assert_eq!(
             stop.to_string(),
-            "the LNS ended the tunnel: not authorized (result 4) \"\\r\""
+            "the LNS ended the tunnel: not authorized (result 4) \"\\x{0d}\""
         );
     }
 

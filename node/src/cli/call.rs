@@ -308,10 +308,13 @@ mod tests {
             },
             took: Duration::from_micros(1500),
         };
-        assert_eq!(as_line(&done), r#"tunnel          up with "a\n\x1b[2J" (1.5 ms)"#);
+        assert_eq!(
+            as_line(&done),
+            r#"tunnel          up with "a\x{0a}\x{1b}[2J" (1.5 ms)"#
+        );
         assert_eq!(
             as_json(&done),
-            json!({"step": "tunnel", "lns": r"a\n\x1b[2J", "seconds": 0.0015})
+            json!({"step": "tunnel", "lns": "a\n\x1b[2J", "seconds": 0.0015})
         );
     }
 }

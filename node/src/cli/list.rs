@@ -24,7 +24,7 @@ pub struct Format {
 pub struct List<T, const N: usize> {
     format: Format,
     /// What a row is, for the count below a table.
-    noun: &'static str,
+    noun: Option<&'static str>,
     table: Table<N>,
     cells: fn(&T) -> [String; N],
     count: u64,
@@ -36,12 +36,17 @@ impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
     pub fn new(format: Format, noun: &'static str, table: Table<N>, cells: fn(&T) -> [String; N]) -> Self {
         Self {
             format,
-            noun,
+            noun: Some(noun),
             table,
             cells,
             count: 0,
             output: Output::new(),
         }
+    }
+
+    /// For a selection, whose count would be taken for the total.
+    pub fn without_count(self) -> Self {
+        Self { noun: None, ..self }
     }
 
     /// Adds a row. JSON has one on each line.
@@ -73,7 +78,9 @@ impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
             self.output.line(if self.count == 0 { "[]" } else { "\n]" })?;
         } else if !self.format.csv {
             self.table.finish(&mut self.output)?;
-            self.output.line(human::count(self.count, self.noun))?;
+            if let Some(noun) = self.noun {
+                self.output.line(human::count(self.count, noun))?;
+            }
         } else if self.count == 0 {
             self.output.text(Csv::of::<T>().header())?;
         }

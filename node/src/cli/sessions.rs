@@ -94,7 +94,9 @@ fn sorted(
         Ok(())
     })?;
     keep(&mut first);
-    List::new(format, "session", columns(), row).all(&first)
+    List::new(format, "session", columns(), row)
+        .without_count()
+        .all(&first)
 }
 
 /// Ends all sessions of a user.
