@@ -106,6 +106,8 @@ pub struct SessionActor {
     begins_anew: bool,
     /// Its panics do not end: it waits for its tunnel to clear it.
     given_up: bool,
+    /// Its tunnel was told that it is stuck in IPCP or IPV6CP.
+    is_stuck_in_ncp: bool,
     /// Another LNS serves it, or is looked for.
     passed_on: Option<Box<Onwards>>,
 }
@@ -235,6 +237,7 @@ impl SessionActor {
             traced: Traced::default(),
             begins_anew: false,
             given_up: false,
+            is_stuck_in_ncp: false,
             passed_on: None,
         }
     }
@@ -357,6 +360,9 @@ impl SessionActor {
             Command::StillThere => redial::tell_all(&self.shard.shared, (self.tunnel, self.id)),
             Command::Request(request) => self.tell_tunnel(tunnel::Ask(self.id, request)),
             Command::Online => {
+                if std::mem::take(&mut self.is_stuck_in_ncp) {
+                    self.tell_tunnel(tunnel::Ask(self.id, SessionRequest::Refused(None)));
+                }
                 self.shard.shared.metrics.count(Counter::SessionsOpened);
                 self.trace(|| Said::Words("the session is online".to_owned()));
                 if let Some(core) = &self.core {
@@ -418,6 +424,9 @@ impl SessionActor {
             return self.clear_for_want_of_tun();
         }
         self.trace(|| Said::decided(&decision));
+        if decision.is_ok() {
+            Self::watch_ncp(ctx);
+        }
         self.run(ctx, |core, now| match decision {
             Ok(grant) => core.handle_grant(now, serial, grant),
             Err(denial) => core.handle_refusal(now, serial, denial),

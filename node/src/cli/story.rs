@@ -330,10 +330,12 @@ fn site_down(site: &SiteInfo, report: &WhyReport) -> Story {
         _ => format!("Site {name} is not up yet: {} is being dialled.", site.endpoint),
     };
     let mut findings: Vec<Finding> = hindrances(report).collect();
-    let connecting = report
-        .sessions
-        .first()
-        .map(|session| format!("Phase: {}.", phase(session).0));
+    let connecting = report.sessions.first().map(|session| {
+        format!(
+            "Phase: {}.",
+            phase(session).0.replace("the router", "the other site")
+        )
+    });
     findings.extend(connecting.map(Finding::caveat));
     if !site.last_end.is_empty() {
         let text = format!("The last failure: {}.", site.last_end);

@@ -389,6 +389,19 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
         ],
     );
 
+    // This router authenticates, and then says nothing for longer than the node waits before it calls that stuck.
+    let stuck = dial(&mut caller, 6, "ann@b");
+    caller.until("it authenticates", |caller| {
+        caller.lac.call(stuck).client.pap_requests > 0
+    });
+    caller.silent = Some(stuck);
+    desk.hears(2, "ann@b", &["phase: IPCP"]);
+    let since = std::time::Instant::now();
+    caller.until("it is stuck", |_| since.elapsed() > Duration::from_secs(3));
+    desk.hears(2, "ann@b", &["phase: IPCP"]);
+    caller.hang_up(6);
+    desk.hears(2, "ann@b", &["ann@b did not get in", "ended during IPCP"]);
+
     // The LAC sends one more ICRQ, and then nothing.
     dial(&mut caller, 5, "last");
     desk.hears(

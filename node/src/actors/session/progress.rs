@@ -6,13 +6,14 @@ use actix::{AsyncContext, Context};
 use holdfast_cluster::records::Why;
 
 use super::SessionActor;
-use crate::actors::judgement;
+use crate::actors::{judgement, tunnel};
 use crate::lns::reason;
 use crate::lns::session::{Phase, Progress};
+use crate::lns::tunnel::SessionRequest;
 
 /// How often an open RADIUS request is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A call that ends after waiting this long for RADIUS is recorded as a RADIUS failure.
+/// A call that ends after waiting this long for RADIUS, or for IPCP, is recorded as having failed there.
 const OVERDUE: Duration = Duration::from_secs(2);
 
 impl SessionActor {
@@ -27,6 +28,31 @@ impl SessionActor {
         }
         let is_at_radius = self.question.as_ref().is_some_and(|question| question.is_sent);
         Some(self.core.as_ref()?.progress(is_at_radius))
+    }
+
+    /// The row has no user name before the session is online. If an authenticated call gets stuck and the LAC clears it, the history
+    /// must still have the name, so the tunnel is told in advance.
+    pub(super) fn watch_ncp(ctx: &mut Context<Self>) {
+        ctx.run_later(OVERDUE, |actor, _| {
+            let is_there = actor
+                .shard
+                .sessions
+                .borrow()
+                .contains_key(&(actor.tunnel, actor.id));
+            let core = actor
+                .core
+                .as_ref()
+                .filter(|core| is_there && !core.row().is_open());
+            let Some(core) = core.filter(|core| core.row().site.is_none()) else {
+                return;
+            };
+            if core.progress(false).phase == Phase::Ncp {
+                let stuck = reason::of(Why::NoAddressesAgreed, "the call ended during IPCP or IPV6CP");
+                let request = SessionRequest::Refused(Some(reason::of_user(stuck, core.name())));
+                actor.is_stuck_in_ncp = true;
+                actor.tell_tunnel(tunnel::Ask(actor.id, request));
+            }
+        });
     }
 
     /// Watches the RADIUS request with this number until it is answered. It has been open for `waited`.

@@ -87,6 +87,8 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
         none if none.is_empty() && info.state == "open" && info.site.is_empty() => "none".to_owned(),
         servers => servers,
     };
+    // The next LNS negotiates the MTU of a switched session.
+    let mtu = if info.onward.is_empty() { info.mru } else { 0 };
     let phase = Some(&diagnosis.phase).filter(|phase| !phase.is_empty());
     vec![
         ("session", format!("{}/{}", info.tunnel_id, info.session_id)),
@@ -108,7 +110,7 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
         ("link prefix", optional(&info.link_prefix)),
         ("delegated", optional(&info.delegated_prefix)),
         ("DNS servers", dns),
-        ("MTU", nonzero(info.mru.into(), |mtu| format!("{mtu} bytes"))),
+        ("MTU", nonzero(mtu.into(), |mtu| format!("{mtu} bytes"))),
         ("policy", info.policy.clone()),
         ("filters", filters.join(", ")),
     ]
