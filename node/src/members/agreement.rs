@@ -618,6 +618,7 @@ mod tests {
         assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
         assert_eq!(Agreement::of(&plain), Agreement::of(&narrow));
         let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
+        let said_before = said_before.replace(&format!(", pools: {:?}", DefaultPools::default()), "");
         assert_eq!(lac_text(&plain.lacs[0]), said_before);
     }
 

@@ -16,11 +16,11 @@ const PPP_MAX_MTU: u32 = 1500;
 /// The most that `[ppp] echo_failures` takes.
 const ECHO_FAILURES_MAX: u32 = 100;
 
-const NO_RANGE: &str = "allows no address, so accel-ppp rejected every LAC. The [[lac]] has allowed = false; \
+const NO_RANGE: &str = "allows no address, so accel-ppp rejected every LAC. The [[lac]] \"any\" has allowed = false; \
                         give it the addresses of your LACs and remove that line";
 const NO_L2TP: &str = "is not loaded, so accel-ppp accepted no L2TP tunnel, and Holdfast serves nothing else. \
-                       The [[lac]] has allowed = false; remove that line to accept tunnels";
-const MPPE_REQUIRED: &str = "requires MPPE encryption, which Holdfast does not support. The [[lac]] has allowed = false; \
+                       The [[lac]] \"any\" has allowed = false; remove that line to accept tunnels";
+const MPPE_REQUIRED: &str = "requires MPPE encryption, which Holdfast does not support. The [[lac]] \"any\" has allowed = false; \
                              remove that line only if unencrypted sessions are acceptable";
 const MPPE_PREFERRED: &str = "Holdfast does not support MPPE: sessions that were encrypted are now unencrypted, \
                               and clients that require encryption cannot connect";
@@ -190,6 +190,9 @@ impl Reader<'_> {
         if let Some((number, setting)) = self.number("l2tp", "avp_permissive") {
             lac.set("permissive", Item::new(number > 0, setting.origin));
         }
+        if lac.get("allowed").is_some() {
+            self.draft.add(loopback_only(&lac));
+        }
         self.draft.add(lac);
     }
 
@@ -234,4 +237,14 @@ impl Reader<'_> {
         }
         (!is_disabled).then_some(items)
     }
+}
+
+/// A configuration must allow some LAC. This profile has the secret of `closed`, and lets the operator make test calls from the host itself.
+fn loopback_only(closed: &Table) -> Table {
+    let mut lac = Table::new("lac", None);
+    lac.remark = Some("Only for test calls from this host.".to_owned());
+    lac.set("name", Item::own("loopback"));
+    lac.list("addresses", vec![Item::own("127.0.0.1/32")]);
+    lac.entries.extend(closed.get("secret").cloned());
+    lac
 }

@@ -80,7 +80,13 @@ fn no_tunnel_is_accepted_where_accel_ppp_accepted_none_or_required_encryption() 
         ),
         (with("[ppp]\nmppe=require"), "requires MPPE"),
     ] {
-        assert!(!config(&imported).lacs[0].allowed, "{cause}");
+        let lacs = config(&imported).lacs;
+        let allowed: Vec<_> = lacs
+            .iter()
+            .filter(|lac| lac.allowed)
+            .map(|lac| format!("{:?}", lac.addresses))
+            .collect();
+        assert_eq!(allowed, ["[127.0.0.1/32]"], "{cause}");
         expect_warning(&imported, cause);
     }
     assert!(config(&with("[ppp]\nmppe=require\n[l2tp]\nmppe=deny")).lacs[0].allowed);
