@@ -46,6 +46,14 @@ pub enum MessageType {
     Sli = 16,
 }
 
+/// The abbreviation of RFC 2661 §3.2, such as `ICRQ`.
+impl std::fmt::Display for MessageType {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The variants are named after these abbreviations.
+        f.write_str(&format!("{self:?}").to_uppercase())
+    }
+}
+
 impl MessageType {
     /// The message type of a wire value; `None` for one that RFC 2661 does not define.
     pub const fn from_wire(value: u16) -> Option<Self> {

@@ -139,7 +139,10 @@ fn s_76_a_second_iccn_clears_the_call() {
         disconnected(&lns.send(Some(0x4004), &iccn())),
         (0x3003, 2, Some(0))
     );
-    assert_eq!(closed_locally(&lns.events(), 0x4004).text, b"Iccn in Established");
+    assert_eq!(
+        closed_locally(&lns.events(), 0x4004).text,
+        b"unexpected ICCN in state established"
+    );
     assert_eq!(lns.connection.call_count(), 0);
 }
 

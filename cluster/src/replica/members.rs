@@ -88,7 +88,7 @@ pub enum MemberChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     /// Only the leader changes members.
-    #[error("this node does not lead the group; the leader is {leader:?}")]
+    #[error("this node does not lead the group; the leader is {}", named(.leader))]
     NotLeader {
         /// Who does, as far as is known here.
         leader: Option<NodeId>,
@@ -160,7 +160,7 @@ pub(super) fn plan(
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// Only the leader can.
-    #[error("this node does not lead the group; the leader is {leader:?}")]
+    #[error("this node does not lead the group; the leader is {}", named(.leader))]
     NotLeader {
         /// Who does, as far as is known here.
         leader: Option<NodeId>,
@@ -181,6 +181,10 @@ pub struct Progress {
     pub recently_active: bool,
     /// It is being sent the whole table.
     pub snapshotting: bool,
+}
+
+fn named(leader: &Option<NodeId>) -> String {
+    leader.map_or_else(|| "not known".to_owned(), |node| format!("node {node}"))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::ids::{SessionId, TunnelId};
 
 /// A body that cannot be accepted. The message has still taken its Ns and is acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{message:?}: {kind}")]
+#[error("{}: {kind}", .message.map_or_else(|| "message".to_owned(), |message| message.to_string()))]
 pub struct Fault {
     /// The type of the message, as far as it was readable.
     pub message: Option<MessageType>,

@@ -350,8 +350,17 @@ impl Connection {
 
     /// A state machine error, should the machine find one.
     fn misplaced(&self, local: SessionId, message: MessageType) -> CallEnd {
-        let state = self.calls.get(local).map_or(CallState::Idle, |call| call.state);
-        CallEnd::Local(general(error_code::NONE, &format!("{message:?} in {state:?}")))
+        let state = match self.calls.get(local).map_or(CallState::Idle, |call| call.state) {
+            CallState::Idle => "idle",
+            CallState::WaitTunnel => "wait-tunnel",
+            CallState::WaitReply => "wait-reply",
+            CallState::WaitConnect => "wait-connect",
+            CallState::Established => "established",
+        };
+        CallEnd::Local(general(
+            error_code::NONE,
+            &format!("unexpected {message} in state {state}"),
+        ))
     }
 }
 

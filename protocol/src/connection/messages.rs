@@ -163,9 +163,17 @@ impl Connection {
 
     /// A state machine error, should the machine find one.
     fn out_of_place(&self, message: Option<MessageType>) -> CloseReason {
+        let state = match self.state {
+            State::Idle => "idle",
+            State::WaitCtlReply => "wait-ctl-reply",
+            State::WaitCtlConn => "wait-ctl-conn",
+            State::Established => "established",
+            State::Closing => "closing",
+            State::Closed => "closed",
+        };
         let text = match message {
-            Some(message) => format!("{message:?} in {:?}", self.state),
-            None => format!("message in {:?}", self.state),
+            Some(message) => format!("unexpected {message} in state {state}"),
+            None => format!("unexpected message in state {state}"),
         };
         CloseReason::Local(ResultCode::with_error(
             stop_result::STATE_MACHINE_ERROR,
