@@ -241,11 +241,15 @@ fn start_lookup(shared: &Arc<Shared>, host: &Arc<str>) {
 }
 
 fn finish_lookup(shared: &Shared, host: &str, result: Result<Vec<IpAddr>, String>) {
+    let now = shared.now().monotonic;
     if let Err(error) = &result {
         shared.metrics.count(Counter::LnsLookupsFailed);
-        throttled!(warn, host, %error, "the DNS name of another LNS cannot be resolved: check the name and this host's DNS servers");
+        // A site that is down asks every few seconds.
+        let is_new = endpoints(shared).names.answer(now, host).error.as_ref() != Some(error);
+        if is_new {
+            throttled!(warn, host, %error, "the DNS name of another LNS cannot be resolved: check the name and this host's DNS servers");
+        }
     }
-    let now = shared.now().monotonic;
     endpoints(shared).names.handle_result(now, host, result);
 }
 

@@ -24,6 +24,7 @@ use super::relay;
 use super::session;
 use super::sites;
 use super::tunnel::{self, TunnelActor};
+use crate::io::inbound::is_terminate_request;
 use crate::io::{Inbound, Pulse, clock};
 use crate::members::relayed;
 use crate::messages::{Image, Inbox, SessionOrder, ShardInput, TunnelOrder};
@@ -237,7 +238,11 @@ impl ShardActor {
         let facts = self.context.shared.directory.session(tunnel, session);
         // What another LNS says before the packet threads know to whom.
         if let Some(caller) = facts.as_ref().and_then(|facts| facts.row.caller()) {
-            return session::send(&self.context, caller, frame);
+            // Only a copy, which the subscriber must not get twice.
+            if !is_terminate_request(&frame) {
+                session::send(&self.context, caller, frame);
+            }
+            return;
         }
         let (now, is_known) = (self.context.now().monotonic, facts.is_some());
         let mut early = self.context.early.borrow_mut();

@@ -62,6 +62,13 @@ pub enum Inbound {
     },
 }
 
+/// Whether a PPP frame is an LCP Terminate-Request. Of a switched session, the packet thread sends such a frame on and gives the control
+/// side a copy, which tells it that the subscriber is hanging up.
+pub fn is_terminate_request(frame: &[u8]) -> bool {
+    let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
+    frame.starts_with(&[0xc0, 0x21, 5])
+}
+
 /// One bounded channel a shard.
 pub fn channels(shards: usize) -> (Vec<mpsc::Sender<Inbound>>, Vec<mpsc::Receiver<Inbound>>) {
     (0..shards).map(|_| mpsc::channel(INBOUND_CAPACITY)).unzip()

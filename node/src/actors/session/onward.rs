@@ -20,6 +20,7 @@ use crate::actors::dialler::Target;
 use crate::actors::traced::Said;
 use crate::actors::{goodbye, tunnel};
 use crate::config::Config;
+use crate::io::inbound::is_terminate_request;
 use crate::lns::change::Change;
 use crate::lns::onward::{self, PassedOn};
 use crate::lns::passing::{self, Moved, Terms};
@@ -57,6 +58,8 @@ pub(super) struct Onwards {
     timeouts: Timeouts,
     /// When the idle timeout last looked.
     moved: Moved,
+    /// The subscriber has sent an LCP Terminate-Request.
+    has_hung_up: bool,
 }
 
 impl Onwards {
@@ -68,6 +71,7 @@ impl Onwards {
             search: search.map(Box::new),
             timeouts: Timeouts::default(),
             moved: Moved::default(),
+            has_hung_up: false,
         })
     }
 
@@ -278,6 +282,12 @@ impl SessionActor {
                 let Some(passed) = self.passed_on.take() else {
                     return;
                 };
+                if passed.has_hung_up
+                    && passing::end(&reason).terminate_cause == terminate_cause::LOST_SERVICE
+                {
+                    let end = terminate_cause::USER_REQUEST.into();
+                    return self.clear_call(passing::cdn(&reason), end, passed.user());
+                }
                 let failure = passed.search.map(|search| search.into_failure());
                 self.clear_passed(failure.as_ref().unwrap_or(&reason), &passed.whose.user);
             }
@@ -490,9 +500,16 @@ impl SessionActor {
         self.tell_tunnel(tunnel::Ask(self.id, SessionRequest::End { cdn, end }));
     }
 
-    /// A frame that the packet thread did not pass on.
+    /// A frame that the packet thread did not pass on, or its copy of a Terminate-Request.
     pub(super) fn keep_onward(&mut self, frame: Vec<u8>) {
-        self.follow(|core, _| core.handle_frame(frame));
+        match &mut self.passed_on {
+            Some(passed) if passed.search.is_none() && is_terminate_request(&frame) => {
+                passed.has_hung_up = true;
+                let ending = SessionRequest::Ending(terminate_cause::USER_REQUEST.into());
+                self.tell_tunnel(tunnel::Ask(self.id, ending));
+            }
+            _ => self.follow(|core, _| core.handle_frame(frame)),
+        }
     }
 
     fn wake_at(&self, at: Option<Duration>) {

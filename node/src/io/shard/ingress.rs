@@ -12,7 +12,7 @@ use crate::dataplane::ecn::{self, ECN};
 use crate::dataplane::uplink::{self, Uplink};
 use crate::io::MAX_DATAGRAM;
 use crate::io::batch::{ReceiveBatch, Segments};
-use crate::io::inbound::Inbound;
+use crate::io::inbound::{Inbound, is_terminate_request};
 use crate::io::tun::{LEAST_WRITES, Written};
 
 /// PPP frames of unknown sessions that a shard shows to the control side in one second at most; more are dropped and counted as
@@ -211,11 +211,26 @@ impl Worker {
                 }
             }
             Uplink::LcpEcho { session, packet } => self.answer_lcp_echo(session, &octets[packet]),
-            Uplink::Onward { session, to, frame } => self.pass_onward(session, to, &octets[frame], tos),
+            Uplink::Onward { session, to, frame } => {
+                self.tell_hang_up(session, &octets[frame.clone()]);
+                self.pass_onward(session, to, &octets[frame], tos);
+            }
             Uplink::Foreign { shard } => self.keep_for(shard, origin, octets),
             Uplink::Drop(reason) => self.shard.counters.count_drop(reason),
         }
         None
+    }
+
+    /// See [`is_terminate_request`]. A lost copy costs only the exact terminate cause.
+    fn tell_hang_up(&self, session: u32, frame: &[u8]) {
+        if is_terminate_request(frame) {
+            let entry = self.table.session(session);
+            self.tell(Inbound::Ppp {
+                tunnel: self.table.tunnel_of(entry).id,
+                session: entry.id,
+                frame: frame.to_vec(),
+            });
+        }
     }
 
     /// In a cluster the node that owns the tunnel may know the session. A node alone knows all.

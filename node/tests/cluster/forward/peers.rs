@@ -281,3 +281,26 @@ fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
     });
     node.daemon.stop(Signal::SIGTERM);
 }
+
+#[test]
+fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
+    let site = Site::new();
+    let lns = Lns::start(&site.address(1), false);
+    let node = Ordered::start(&site, lns.address.to_string(), |_| {});
+    let mut caller = lac(&site);
+    let call = caller.place_call(1);
+    caller.until("the Start is sent", |_| !node.accounting.heard(START).is_empty());
+    let before = site.counter(4, "control_received_total");
+    let terminate_request = vec![0xff, 0x03, 0xc0, 0x21, 5, 1, 0, 4];
+    let subscriber = caller.lac.line.calls.get_mut(&call).expect("it was placed");
+    subscriber.client.out.extend([terminate_request]);
+    caller.until("the node has handled a later message", |_| {
+        site.counter(4, "control_received_total") > before + 1
+    });
+    caller.hang_up(1);
+    assert_eq!(
+        node.terminate_cause(&mut caller),
+        Some(terminate_cause::USER_REQUEST)
+    );
+    node.daemon.stop(Signal::SIGTERM);
+}
