@@ -112,7 +112,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
         },
     };
     let packet = Packet::parse(&bytes).expect("the client has parsed it");
-    let report = dry_run::report(&packet, &asked, &config);
+    let report = dry_run::report(&packet, &asked, &config, test.lac.as_deref().unwrap_or_default());
     match test.json {
         true => output::print_json(&WithServer {
             server: &server,
@@ -205,7 +205,12 @@ fn content(config: &Config, test: &TestArgs, request: &AuthRequest) -> Result<Co
         lac_name: &[],
         own_name: &config.node.host_name,
     };
-    Content::access(request, &NasIdentity::of(config), &facts).map_err(|why| CliError::Usage(why.to_string()))
+    let renamed = AuthRequest {
+        name: config.login.radius_name(&request.name),
+        credential: request.credential.clone(),
+    };
+    Content::access(&renamed, &NasIdentity::of(config), &facts)
+        .map_err(|why| CliError::Usage(why.to_string()))
 }
 
 fn ask(config: &Config, groups: &[String], content: Content) -> Result<Answer, CliError> {

@@ -8,6 +8,7 @@ use super::findings::{Finding, Outcome};
 use super::items::{Item, items};
 use super::packet::Packet;
 use super::reply::{self, Asked, Decision};
+use crate::aaa::login;
 use crate::attributes::{Action, Network, Service};
 use crate::config::Config;
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile};
@@ -82,7 +83,7 @@ pub struct Granted {
 }
 
 /// Reads a verified reply as a login would.
-pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config) -> Report {
+pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config, lac: &str) -> Report {
     let reading = reply::read(packet, asked);
     let fallback = config.aaa.unknown_policy.as_deref();
     let (reply, attributes) = match packet.code() {
@@ -98,7 +99,7 @@ pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config) -> Report
         _ => ("Access-Reject", of_refusal(packet)),
     };
     let granted = match reading.decision {
-        Decision::Accept(profile) => granted(*profile, asked, config),
+        Decision::Accept(profile) => granted(*profile, asked, config, lac),
         Decision::Refuse(refusal) => Err(refusal
             .why
             .unwrap_or("the server rejected the user name or the password")
@@ -151,7 +152,7 @@ fn of_refusal(packet: &Packet<'_>) -> Vec<Line> {
     items(packet).into_iter().map(finding).collect()
 }
 
-fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config) -> Result<Granted, String> {
+fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) -> Result<Granted, String> {
     let is_local = profile.next.is_empty();
     if is_local {
         asked
@@ -159,6 +160,7 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config) -> Result<G
             .policies
             .complete_login(&mut profile)
             .map_err(|unknown| unknown.to_string())?;
+        login::complete(config, lac, &mut profile).map_err(|error| error.to_string())?;
     }
     let pool = |name: &Option<String>| {
         name.as_ref()
