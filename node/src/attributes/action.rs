@@ -90,6 +90,8 @@ pub enum Service {
     ServicePolicy,
     /// An integer, and the bit/s that 1 stands for.
     Rate(Direction, u64),
+    /// A rate in bit/s that applies if no other attribute limits the direction.
+    PeakRate(Direction),
     /// Ascend-Data-Rate, whose direction depends on the attributes beside it.
     AscendDataRate,
     /// `UP/DOWN`.

@@ -173,6 +173,8 @@ pub static TABLE: &[Row] = rows! {
     Action::Service(S::Rate(Down, KBIT)), "download rate limit in kbit/s":
         vsa(ROARING_PENGUIN, 2, "RP-Downstream-Speed-Limit"), vsa(CHILLISPOT, 5, "ChilliSpot-Bandwidth-Max-Down"),
         unassigned(231, "PPPD-Downstream-Speed-Limit");
+    Action::Service(S::PeakRate(Up)), "upload rate limit in bit/s, if nothing else sets that": vsa(HUAWEI, 3, "Huawei-Input-Peak-Rate");
+    Action::Service(S::PeakRate(Down)), "download rate limit in bit/s, if nothing else sets that": vsa(HUAWEI, 6, "Huawei-Output-Peak-Rate");
     Action::Service(S::AscendDataRate), "upload rate limit in bit/s; also the download's if nothing else sets that":
         vsa(ASCEND, 197, "Ascend-Data-Rate"), unassigned(197, "X-Ascend-Data-Rate");
     Action::Service(S::MikrotikRate), "rate limits as UP/DOWN in bit/s": vsa(MIKROTIK, 8, "Mikrotik-Rate-Limit");
@@ -228,7 +230,7 @@ pub static TABLE: &[Row] = rows! {
     Action::Ignore, "has no effect":
         vsa(MICROSOFT, 8, "MS-MPPE-Encryption-Types"), vsa(MICROSOFT, 12, "MS-CHAP-MPPE-Keys"), vsa(MICROSOFT, 16, "MS-MPPE-Send-Key"),
         vsa(MICROSOFT, 17, "MS-MPPE-Recv-Key"), vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"), vsa(MICROSOFT, 31, "MS-Secondary-NBNS-Server"),
-        vsa(HUAWEI, 3, "Huawei-Input-Peak-Rate"), vsa(HUAWEI, 6, "Huawei-Output-Peak-Rate"), vsa(WISPR, 5, "WISPr-Bandwidth-Min-Up"),
+        vsa(WISPR, 5, "WISPr-Bandwidth-Min-Up"),
         vsa(WISPR, 6, "WISPr-Bandwidth-Min-Down"), vsa(MIKROTIK, 11, "Mikrotik-Mark-Id"), pair("ip:ip-unnumbered"), command!("ip unnumbered");
 };
 

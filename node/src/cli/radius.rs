@@ -17,14 +17,14 @@ use md5::{Digest, Md5};
 use super::output::{self, Output};
 use super::table::{Align::Left, Table};
 use super::{CliError, human, password};
-use crate::aaa::Policies;
 use crate::aaa::radius::Packet;
 use crate::aaa::radius::client::{Ask, Purpose, Settings};
 use crate::aaa::radius::dry_run::{self, Granted, Report, Verdict};
 use crate::aaa::radius::reply::Asked;
 use crate::aaa::radius::request::{Content, NasIdentity, SessionFacts};
 use crate::aaa::radius::service::Context;
-use crate::config::{Config, STANDARD_FILE};
+use crate::aaa::{LocalUsers, Policies};
+use crate::config::{Config, LocalUse, STANDARD_FILE};
 use crate::io::radius::{Answer, Radius};
 use crate::names;
 
@@ -85,6 +85,11 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let config = super::load(&args.config)?;
     let name = names::bytes(&test.user);
     let groups = groups(&config, test, &name)?;
+    if let Some(section) = decides_first(&config, test, &name) {
+        output::complain(format!(
+            "a real login of this user does not reach RADIUS, because {section} decides first"
+        ));
+    }
     let request = AuthRequest {
         credential: credential(test, &name)?,
         name,
@@ -153,6 +158,15 @@ fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [S
         )),
         groups => Ok(groups),
     }
+}
+
+/// The section of the configuration that takes this login before any server is asked.
+fn decides_first(config: &Config, test: &TestArgs, name: &[u8]) -> Option<String> {
+    if let Some(forward) = config.forward(test.lac.as_deref().unwrap_or_default(), Some(name)) {
+        return Some(format!("[[forward]] {:?}", forward.name));
+    }
+    let is_local = config.aaa.local == LocalUse::First && LocalUsers::new(&config.users).knows(name);
+    is_local.then(|| "its [[user]]".to_owned())
 }
 
 fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {

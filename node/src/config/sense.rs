@@ -11,6 +11,8 @@ use super::model::Config;
 use super::radius::LocalUse;
 use super::read::Reader;
 use super::secret::Secret;
+use crate::attributes::AttributeName;
+use crate::attributes::dictionary::attribute::TUNNEL_SERVER_ENDPOINT;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Variables of our prefix that are no keys.
@@ -35,6 +37,7 @@ impl Config {
         warnings.extend(self.hasty());
         warnings.extend(self.unheard_orders());
         warnings.extend(self.changed_secrets());
+        warnings.extend(self.ignored_endpoints());
         warnings
     }
 
@@ -63,6 +66,20 @@ impl Config {
         };
         Some(format!(
             "[ppp] {key} is not set: {who}{unless}; set it to your resolvers, such as {key} = [\"{example}\"]"
+        ))
+    }
+
+    /// A wide entry such as Cisco-AVPair can hide a request for tunnel switching, and the server may not have checked that user's password.
+    fn ignored_endpoints(&self) -> Option<String> {
+        let endpoints = [
+            AttributeName::new(None, TUNNEL_SERVER_ENDPOINT),
+            AttributeName::of_pair("vpdn:ip-addresses"),
+        ];
+        let is_ignored = |name: &AttributeName| self.aaa.forward && self.aaa.attributes.ignores(name);
+        let name = endpoints.into_iter().find(is_ignored)?;
+        Some(format!(
+            "[aaa] ignore_attributes covers {name}: a subscriber whom RADIUS sends to another LNS with it may be served locally, \
+             whatever the password; list only the attributes or pairs that are in the way"
         ))
     }
 
@@ -296,6 +313,12 @@ mod tests {
         ] {
             assert_eq!(warnings(right), [""; 0], "{right:?}");
         }
+        let ignores = "[aaa]\nforward = true\nignore_attributes = [\"Cisco-AVPair\"]\n";
+        warns(&[LAC, RADIUS, ignores], "covers Cisco-AVPair vpdn:ip-addresses");
+        assert_eq!(
+            warnings(&[LAC, RADIUS, &ignores.replace("true", "false")]),
+            [""; 0]
+        );
         warns(&[USER], "lac: is missing");
         warns(&[LAC, "allowed = false\n", USER], "lac: has no profile");
         warns(&[LAC], "user: is missing");

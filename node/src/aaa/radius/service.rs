@@ -118,7 +118,7 @@ impl<'c> Draft<'c> {
             Some(Kind::RateLimit | Kind::TrafficShape | Kind::QosClass(_) | Kind::AccountInfo) => {
                 return None;
             }
-            Some(Kind::Rate(..) | Kind::AscendDataRate) => None,
+            Some(Kind::Rate(..) | Kind::PeakRate(_) | Kind::AscendDataRate) => None,
             Some(_) if text.is_some_and(|text| self.context.policies.knows(text)) => return None,
             Some(Kind::FilterId) if !text.is_some_and(rate::is_rate_like) => return None,
             Some(_) => text,
@@ -146,6 +146,7 @@ impl<'c> Draft<'c> {
         let policies = self.context.policies;
         match kind {
             Kind::Rate(direction, unit) => self.rates.set(direction, Limit::new(integer(item)?, unit)?),
+            Kind::PeakRate(direction) => self.rates.add_fallback(direction, Limit::new(integer(item)?, 1)?),
             Kind::AscendDataRate => self.rates.add_ascend(Limit::new(integer(item)?, 1)?),
             Kind::FilterId => match text(item)? {
                 rate if rate::is_rate_like(rate) && !policies.knows(rate) => {

@@ -318,7 +318,8 @@ fn rate_limits_of_every_vendor() {
         [MEGA, 2 * MEGA, 1_000, 2_000, 0].map(|rate| (rate as u32).to_be_bytes());
     let lines =
         "lcp:interface-config=rate-limit input 1000000 8000 8000\\nrate-limit output 2000000 8000 8000";
-    let cases: [&[Sent<'_>]; 12] = [
+    let cases: [&[Sent<'_>]; 13] = [
+        &[(2011, 2, &one), (2011, 3, &two), (2011, 6, &two)],
         &[(529, 197, &one), (529, 255, &two)],
         &[(0, 255, &two), (0, 197, &one)],
         &[(529, 197, &two), (529, 197, &one)],
@@ -348,6 +349,10 @@ fn rate_limits_of_every_vendor() {
         assert_eq!(login("", sent).rates(), (2_000, 1_000), "{sent:?}");
     }
     assert_eq!(login("", &[(529, 197, &one)]).rates(), (1_000, 1_000));
+    assert_eq!(
+        login("", &[(529, 197, &one), (529, 255, &zero)]).rates(),
+        (0, 1_000)
+    );
     assert_eq!(login("", &[pair("throttle=512")]).rates(), (512, 512));
     let group = pair("lcp:interface-config=rate-limit output access-group 101 1000000 8000 8000");
     let alone = login("", &[group]);

@@ -16,6 +16,9 @@ pub struct Rates {
     cisco: [Limit; 2],
     /// Cisco's limits for a part of the traffic, with their places among the findings.
     partial: Vec<(usize, CiscoLimit)>,
+    /// Limits that apply if nothing else limits their direction.
+    fallbacks: Vec<(Direction, Limit)>,
+    /// The instances of Ascend-Data-Rate.
     ascend: Vec<Limit>,
 }
 
@@ -44,6 +47,10 @@ impl Rates {
         self.set(line.direction, lowest);
     }
 
+    pub fn add_fallback(&mut self, direction: Direction, limit: Limit) {
+        self.fallbacks.push((direction, limit));
+    }
+
     pub fn add_ascend(&mut self, limit: Limit) {
         self.ascend.push(limit);
     }
@@ -52,11 +59,13 @@ impl Rates {
     pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> [Option<Limit>; 2] {
         // As RouterOS reads Ascend-Data-Rate: one instance is for both directions, and of two the first is for the download.
         if let (Some(&first), Some(&last)) = (self.ascend.first(), self.ascend.last()) {
-            for (direction, limit) in [(Down, first), (Up, last)] {
-                self.limits[direction as usize].get_or_insert(limit);
-            }
-            if self.rate(Up).is_none() {
-                self.set(Up, last);
+            // An Ascend-Xmit-Rate of 0 beside it asks for an unlimited download.
+            self.limits[Down as usize].get_or_insert(first);
+            self.add_fallback(Up, last);
+        }
+        for (direction, limit) in std::mem::take(&mut self.fallbacks) {
+            if self.rate(direction).is_none() {
+                self.set(direction, limit);
             }
         }
         let mut partial = std::mem::take(&mut self.partial);
