@@ -57,9 +57,10 @@ pub fn earlier(shared: &Shared, ids: SessionIds, row: &SessionRow, name: &[u8]) 
         true => is_only_one,
         false => theirs.calling_number == *line,
     };
-    let mut his = shared.directory.latest_of_user(name, ids);
+    let mut sessions = shared.directory.latest_of_user(name, ids);
     // A switched session has its PPP at another LNS, so it cannot be probed here.
-    let (earlier, facts) = his.find(|(_, facts)| facts.row.onward.is_none() && is_same_line(&facts.row))?;
+    let (earlier, facts) =
+        sessions.find(|(_, facts)| facts.row.onward.is_none() && is_same_line(&facts.row))?;
     Some(Earlier {
         ids: earlier,
         row: facts.row,

@@ -14,17 +14,18 @@ use tokio::sync::mpsc::Receiver;
 
 use super::compaction::Compaction;
 use super::disk::{Disk, Limits};
-use super::search::{Found, his, search, together};
+use super::search::{Found, of_user, search, together};
 use super::{Record, backups, disk, lines};
 use crate::accounting::Checkpoint;
 use crate::config::Config;
 use crate::io::clock;
 use crate::members::history;
 use crate::metrics::Counter;
+use crate::names;
 use crate::support::Who;
 use crate::table::Common;
 use crate::table::over::{Event, Over, TurnedAway};
-use crate::{names, throttled};
+use crate::throttled;
 
 /// Events that are written in one piece.
 const BATCH: usize = 1_024;
@@ -106,11 +107,11 @@ impl History {
     /// All calls of a user, the newest first. Blocks.
     pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
         let _searching = self.searching.lock().expect("nothing panics with it locked");
-        let is_his = his(&self.folder, user)?;
+        let is_of_user = of_user(&self.folder, user)?;
         let expired_before = limits(&self.common.config.load()).expired_before(now_ms());
         let mut records = Vec::new();
         disk::newest_first(&self.folder, |record| {
-            if record.over_ms >= expired_before && is_his(record) {
+            if record.over_ms >= expired_before && is_of_user(record) {
                 records.push(record.clone());
             }
             true
@@ -240,7 +241,7 @@ impl Keeper {
         }
     }
 
-    /// Deletes a user's calls (see [`his`]) and starts to erase the name from the session table's files. Returns the number of calls.
+    /// Deletes a user's calls (see [`of_user`]) and starts to erase the name from the session table's files. Returns the number of calls.
     fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
         let data_dir = self.common.config.load().node.data_dir.clone();
         let scheduled = self.compaction.forget(user);
@@ -264,9 +265,9 @@ impl Keeper {
     }
 
     fn delete_calls(&mut self, user: &[u8]) -> io::Result<u64> {
-        let is_his = his(&self.folder, user)?;
+        let is_of_user = of_user(&self.folder, user)?;
         self.disk()?.retain(|record| {
-            let keeps = !is_his(record);
+            let keeps = !is_of_user(record);
             if keeps && names_as_holder(record, user) {
                 record.detail.clear();
             }

@@ -111,7 +111,7 @@ pub fn search(folder: &Path, who: &Who, limit: usize, oldest: Duration, now: Dur
 }
 
 /// Recognises the calls of a user: those with the user's name, and those without a name from the user's lines.
-pub fn his(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> bool + use<>> {
+pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> bool + use<>> {
     let user = user.to_vec();
     let (mut numbers, mut lines) = (BTreeSet::new(), BTreeSet::new());
     disk::newest_first(folder, |record| {
