@@ -29,8 +29,8 @@ impl Scope {
     };
 
     const SUFFIXES: [(&str, Self); 6] = [
-        (".in", Self::of(Direction::Up, Family::V4).for_both_families()),
-        (".out", Self::of(Direction::Down, Family::V4).for_both_families()),
+        (".in", Self::both_families(Direction::Up)),
+        (".out", Self::both_families(Direction::Down)),
         (".in4", Self::of(Direction::Up, Family::V4)),
         (".out4", Self::of(Direction::Down, Family::V4)),
         (".in6", Self::of(Direction::Up, Family::V6)),
@@ -43,6 +43,34 @@ impl Scope {
             direction: Some(direction),
             family: Some(family),
         }
+    }
+
+    /// One direction of both address families.
+    pub const fn both_families(direction: Direction) -> Self {
+        Self::of(direction, Family::V4).for_both_families()
+    }
+
+    /// What is left of this scope without the `others`.
+    pub fn without(self, others: &[Self]) -> Vec<Self> {
+        let includes = |scope: &Self, direction, family| {
+            scope.direction.is_none_or(|own| own == direction) && scope.family.is_none_or(|own| own == family)
+        };
+        let left = |direction| {
+            let is_left = |family| {
+                includes(&self, direction, family)
+                    && !others.iter().any(|other| includes(other, direction, family))
+            };
+            match [Family::V4, Family::V6].map(is_left) {
+                [true, true] => Some(Self::both_families(direction)),
+                [true, false] => Some(Self::of(direction, Family::V4)),
+                [false, true] => Some(Self::of(direction, Family::V6)),
+                [false, false] => None,
+            }
+        };
+        [Direction::Up, Direction::Down]
+            .into_iter()
+            .filter_map(left)
+            .collect()
     }
 
     /// The same direction of both address families.

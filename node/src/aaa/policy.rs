@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::filters::Scope;
-use crate::attributes::{Direction, Family};
+use crate::attributes::Direction;
 use crate::config::{Config, FilterConfig, PolicyConfig};
 use crate::lns::change::Change;
 use crate::lns::profile::{Profile, Service};
@@ -25,6 +25,13 @@ pub struct Policies {
     "there is no [[policy]] or [[filter]] {0:?} in the configuration; write one, or name a policy for such subscribers: [aaa] unknown_policy"
 )]
 pub struct UnknownPolicy(pub String);
+
+struct Completed {
+    /// The names that the fallback stands for.
+    unknown: Vec<String>,
+    /// Whether a policy is named for the upload, and for the download.
+    has_policy: [bool; 2],
+}
 
 impl Policies {
     /// Of the configuration; a reload makes new ones. `fallback` names the policy of those for whom an unknown one is named.
@@ -57,22 +64,27 @@ impl Policies {
         self.fallback.is_some()
     }
 
-    fn resolve<'n>(&self, name: &'n str) -> Option<(&'n str, Scope)> {
+    /// The policy or filter that a name stands for, and the traffic that it is named for.
+    pub fn resolve<'n>(&self, name: &'n str) -> Option<(&'n str, Scope)> {
         Scope::resolve(name, |name| {
             self.by_name.contains_key(name) || self.filters.contains(name)
         })
     }
 
-    /// [`Self::complete`] for a subscriber, who gets `[aaa] default_policy` if no policy is named.
+    /// [`Self::complete`] for a subscriber, who gets `[aaa] default_policy` for each direction that no policy is named for.
     pub fn complete_login(&self, profile: &mut Profile) -> Result<Vec<String>, UnknownPolicy> {
-        let unknown = self.complete(profile)?;
-        if let Some(default) = self
-            .default
-            .as_ref()
-            .filter(|_| profile.service.policy.is_empty())
-        {
-            profile.service.policy.clone_from(default);
-            self.complete(profile)?;
+        let Completed { unknown, has_policy } = self.apply(profile)?;
+        let scope = match has_policy {
+            [true, true] => return Ok(unknown),
+            [true, false] => Scope::both_families(Direction::Down),
+            [false, true] => Scope::both_families(Direction::Up),
+            [false, false] => Scope::ALL,
+        };
+        if let Some(default) = self.default.as_ref().and_then(|name| self.by_name.get(name)) {
+            fill(profile, default, scope.direction);
+            for filter in &default.filters {
+                self.add_filter(&mut profile.service.filters, scope.name(filter));
+            }
         }
         Ok(unknown)
     }
@@ -83,6 +95,10 @@ impl Policies {
     ///
     /// Returns the names that are not known, where the fallback stands for them.
     pub fn complete(&self, profile: &mut Profile) -> Result<Vec<String>, UnknownPolicy> {
+        self.apply(profile).map(|completed| completed.unknown)
+    }
+
+    fn apply(&self, profile: &mut Profile) -> Result<Completed, UnknownPolicy> {
         let service = &mut profile.service;
         let up = std::mem::take(&mut service.policy);
         let down = std::mem::take(&mut service.policy_down);
@@ -97,6 +113,7 @@ impl Policies {
             .into_iter()
             .chain(by_filter_id.into_iter().map(|name| (name, None)));
         let (mut filters, mut unknown) = (Vec::new(), Vec::new());
+        let mut has_policy = [false; 2];
         for (name, direction) in named {
             let (name, scope) = match (self.resolve(&name), &self.fallback) {
                 (Some(known), _) => known,
@@ -108,7 +125,10 @@ impl Policies {
             };
             let brought = match self.by_name.get(name) {
                 Some(policy) => {
-                    fill(profile, policy, direction.or(scope.direction));
+                    let direction = direction.or(scope.direction);
+                    fill(profile, policy, direction);
+                    has_policy[Direction::Up as usize] |= direction != Some(Direction::Down);
+                    has_policy[Direction::Down as usize] |= direction != Some(Direction::Up);
                     policy.filters.iter().map(|filter| scope.name(filter)).collect()
                 }
                 None => vec![scope.name(name)],
@@ -118,14 +138,13 @@ impl Policies {
             }
         }
         profile.service.filters = filters;
-        Ok(unknown)
+        Ok(Completed { unknown, has_policy })
     }
 
     /// Lists a filter once. A filter that is named for each direction is listed without a suffix, which every release understands.
-    fn add_filter(&self, filters: &mut Vec<String>, name: String) {
+    pub fn add_filter(&self, filters: &mut Vec<String>, name: String) {
         let (plain, scope) = self.resolve(&name).unwrap_or((&name, Scope::ALL));
-        let halves = [Direction::Up, Direction::Down]
-            .map(|direction| Scope::of(direction, Family::V4).for_both_families());
+        let halves = [Direction::Up, Direction::Down].map(Scope::both_families);
         let is_other_half = |listed: &String| {
             let is_half =
                 |(own, other): (&str, Scope)| own == plain && other != scope && halves.contains(&other);
@@ -160,7 +179,11 @@ impl Policies {
             service,
             ..Profile::default()
         };
-        if let Some(name) = self.complete(&mut profile)?.pop() {
+        let Completed {
+            mut unknown,
+            has_policy: [up, down],
+        } = self.apply(&mut profile)?;
+        if let Some(name) = unknown.pop() {
             return Err(UnknownPolicy(name));
         }
         let service = profile.service;
@@ -169,8 +192,12 @@ impl Policies {
             return Ok(());
         }
         change.policy = Some(service.policy);
-        (change.rate_up, change.burst_up) = (Some(service.rate_up), Some(service.burst_up));
-        (change.rate_down, change.burst_down) = (Some(service.rate_down), Some(service.burst_down));
+        if up {
+            (change.rate_up, change.burst_up) = (Some(service.rate_up), Some(service.burst_up));
+        }
+        if down {
+            (change.rate_down, change.burst_down) = (Some(service.rate_down), Some(service.burst_down));
+        }
         let set = |seconds: u32| Some(seconds).filter(|seconds| *seconds > 0);
         change.session_timeout_s = change.session_timeout_s.or(set(profile.session_timeout_s));
         change.idle_timeout_s = change.idle_timeout_s.or(set(profile.idle_timeout_s));
@@ -304,6 +331,9 @@ mod tests {
             (change.policy.as_deref(), change.filters),
             (Some("basic"), Some(vec!["no-mail".to_owned()]))
         );
+        let mut download = named(&["basic.out"]);
+        policies().complete_change(&mut download).expect("it is there");
+        assert_eq!((download.rate_up, download.rate_down), (None, Some(10_000_000)));
         let mut garden = named(&["garden"]);
         policies().complete_change(&mut garden).expect("it is there");
         assert_eq!(

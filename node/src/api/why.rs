@@ -82,6 +82,8 @@ pub struct Diagnosis {
     pub unacknowledged: u32,
     /// The same for the next LNS of a switched session.
     pub unacknowledged_by_next_lns: u32,
+    /// Whether the session is online with IPv6 only, although it has an IPv4 address.
+    pub is_ipcp_down: bool,
     /// The filters that have a portal.
     pub portals: Vec<String>,
     /// The filters that deny everything they do not explicitly permit.

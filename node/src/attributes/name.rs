@@ -220,6 +220,10 @@ enum Protocol {
 
 fn split_key(key: &str) -> (Protocol, &str) {
     let (protocol, name) = key.split_once(':').unwrap_or(("", key));
+    let name = name
+        .strip_prefix("ipv4_")
+        .or(name.strip_prefix("ipv4-"))
+        .unwrap_or(name);
     match (
         protocol,
         name.strip_prefix("ipv6_").or(name.strip_prefix("ipv6-")),

@@ -148,12 +148,12 @@ pub static TABLE: &[Row] = rows! {
         vsa(MIKROTIK, 19, "Mikrotik-Address-List"), vsa(MIKROTIK, 3, "Mikrotik-Group"), vsa(NOKIA, 12, "Alc-Subsc-Prof-Str");
     Action::Service(S::Acl(Up, V4)), "access list for traffic from the subscriber": pair("ip:inacl");
     Action::Service(S::Acl(Down, V4)), "access list for traffic to the subscriber": pair("ip:outacl");
-    Action::Service(S::AccessGroup(V4)), "access list for one direction": command!("ip access-group");
+    Action::Service(S::AccessGroup(V4)), "access list for one direction": command!("ip access-group"), command!("ipv4 access-group");
     Action::Service(S::Acl(Up, V6)), "access list for IPv6 from the subscriber":
         pair("ipv6:inacl"), vsa(CISCO, 61, "Cisco-IPv6-In-ACL");
     Action::Service(S::Acl(Down, V6)), "access list for IPv6 to the subscriber":
         pair("ipv6:outacl"), vsa(CISCO, 62, "Cisco-IPv6-Out-ACL");
-    Action::Service(S::AccessGroup(V6)), "IPv6 access list for one direction": command!("ipv6 traffic-filter");
+    Action::Service(S::AccessGroup(V6)), "IPv6 access list for one direction": command!("ipv6 traffic-filter"), command!("ipv6 access-group");
     Action::Service(S::Policy(Up)), "name of a policy; for the upload only if the download has its own":
         vsa(CISCO, 37, "Cisco-Policy-Up"), vsa(CISCO, 55, "Cisco-Sub-QoS-Pol-In"), pair("ip:sub-qos-policy-in"),
         vsa(ERX, 26, "ERX-Qos-Profile-Name"), vsa(NOKIA, 13, "Alc-SLA-Prof-Str"), vsa(HUAWEI, 31, "Huawei-Qos-Profile-Name"),
@@ -197,7 +197,7 @@ pub static TABLE: &[Row] = rows! {
         vsa(REDBACK, 15, "Tunnel-Domain"), vsa(REDBACK, 29, "Tunnel-Group");
 
     Action::Unsupported(U::Vrf), "Holdfast has no VRFs":
-        pair("ip:vrf-id"), pair("ip:vrf"), command!("ip vrf"), command!("vrf"),
+        pair("ip:vrf-id"), pair("ip:vrf"), pair("ip:vpn-id"), command!("ip vrf"), command!("vrf"),
         vsa(ERX, 1, "ERX-Virtual-Router-Name"), vsa(ERX, 25, "ERX-Redirect-VR-Name"), vsa(ERX, 45, "ERX-IpV6-Virtual-Router"),
         vsa(HUAWEI, 94, "Huawei-VPN-Instance"), vsa(NOKIA, 17, "Alc-Retail-Serv-Id"), vsa(NOKIA, 100, "Alc-Serv-Id"),
         vsa(ASCEND, 102, "Ascend-VRouter-Name"), vsa(REDBACK, 4, "Context-Name"), vsa(ACCEL_PPP, 1, "Accel-VRF-Name");

@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::at_owner;
+use crate::aaa::coa::remainder::Replaced;
 use crate::aaa::coa::{
     Arrival, Dropped, ErrorCause, Refusal, Request, Server, Wanted, change, identify, server,
 };
@@ -29,6 +30,7 @@ use crate::config::duration;
 use crate::io::clock;
 use crate::io::coa::{CoaSocket, Datagram};
 use crate::lns::change::Change;
+use crate::lns::granted;
 use crate::lns::ordered::ORDERS_REMEMBERED;
 use crate::lns::passing;
 use crate::logging::Escaped;
@@ -229,7 +231,7 @@ impl Listener {
 type Found = (SessionIds, Arc<SessionRow>);
 
 /// What the request wants changed, with the policies that it names resolved.
-fn wanted_change(shared: &Shared, request: &Request) -> Result<Change, Refusal> {
+fn wanted_change(shared: &Shared, request: &Request) -> Result<(Change, Replaced), Refusal> {
     let packet = request.packet();
     let (config, policies) = (shared.config.load(), shared.subscribers.policies.load());
     let context = Context {
@@ -247,13 +249,13 @@ fn wanted_change(shared: &Shared, request: &Request) -> Result<Change, Refusal> 
         attributes::count_unknown_name(shared, &unknown.0);
         Refusal::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
     })?;
-    Ok(change)
+    Ok((change, reading.replaced))
 }
 
 async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -> Result<(), Refusal> {
     let packet = request.packet();
     let end = request.is_disconnect();
-    let mut change = wanted_change(shared, request)?;
+    let (mut change, replaced) = wanted_change(shared, request)?;
     let nas = NasIdentity::of(&shared.config.load());
     let wanted = identify::wanted(&packet, &nas, addressed)?;
     let exact = wanted.is_exact();
@@ -292,6 +294,12 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
         shared.metrics.count(Counter::CoaRepeated);
         return Ok(());
     }
+    let current = found[0].1.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
+    replaced.keep_rest(
+        &mut change,
+        &granted::service(current),
+        &shared.subscribers.policies.load(),
+    )?;
     have_done(shared, &found, &change, end).await
 }
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
+use holdfast_ppp::Ncp;
+use holdfast_protocol::{SessionId, TunnelId};
 use ipnet::IpNet;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,6 +18,7 @@ use super::observer;
 use crate::actors::context::Shared;
 use crate::api::{Diagnosis, DropCount, Problem, SessionInfo};
 use crate::dataplane::filter::FilterSet;
+use crate::lns::rows;
 use crate::members::inquiries::{Observation, Question};
 use crate::names;
 use crate::support::restriction::denies_by_default;
@@ -90,6 +93,10 @@ pub(super) async fn add(shared: &Arc<Shared>, process: &Process, sessions: &mut 
             .collect();
         diagnosis.missing_nodes = missing.into_iter().collect();
         examine_filters(process, info, &mut diagnosis);
+        let own = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id));
+        let facts = own.and_then(|(tunnel, session)| shared.directory.session(tunnel, session));
+        diagnosis.is_ipcp_down =
+            info.address.is_some() && facts.is_some_and(|facts| !rows::has_open(&facts.row, Ncp::Ipcp));
         info.drops = diagnosis.dropped.iter().map(|count| count.packets).sum();
         info.diagnosis = Some(diagnosis);
     }

@@ -22,8 +22,10 @@ pub const SECRET: &str = "hunter2";
 /// Calls of each of the LACs' tunnels 1 and 2 that may be placed.
 pub const CALLS: u16 = 120;
 
-/// Addresses of one site: a LAC's and four nodes'. Fifty sites fit into one process.
+/// Addresses of one site: a LAC's and four nodes'.
 const ADDRESSES: u8 = 5;
+/// Sites in one /24. A process has two such networks.
+const SITES_PER_NETWORK: u8 = 50;
 
 /// A folder with certificates for four nodes, and an address for each.
 pub struct Site {
@@ -36,11 +38,13 @@ impl Site {
     pub fn new() -> Self {
         static SITES: AtomicU8 = AtomicU8::new(0);
         let [_, _, high, low] = std::process::id().to_be_bytes();
+        let number = SITES.fetch_add(1, Ordering::Relaxed);
+        let network = [0, 0x40][usize::from(number / SITES_PER_NETWORK)];
         let site = Self {
             folder: tempfile::tempdir().expect("a temporary folder"),
             addresses: (
-                [127, high | 0x80, low],
-                ADDRESSES * SITES.fetch_add(1, Ordering::Relaxed),
+                [127, (high | 0x80) ^ network, low],
+                ADDRESSES * (number % SITES_PER_NETWORK),
             ),
         };
         let folder = site.path("pki").display().to_string();

@@ -5,13 +5,14 @@
 
 use super::answer::{ErrorCause, Refusal};
 use super::identify::identifies;
+use super::remainder::Replaced;
 use crate::aaa::radius::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
 use crate::aaa::radius::findings::{Finding, Outcome};
 use crate::aaa::radius::items::{Item, items};
 use crate::aaa::radius::reply::{interim_interval, shorten};
 use crate::aaa::radius::service::{self, Context, Wanted};
 use crate::aaa::radius::{Attribute, Packet, WrongValue};
-use crate::attributes::{Action, Session};
+use crate::attributes::{Action, Service, Session};
 use crate::lns::change::Change;
 
 /// Class attributes that a session may have; a request with more is refused.
@@ -25,6 +26,8 @@ const OTHER_SERVICE: &str = "must be Framed-User";
 pub struct Reading<'a> {
     /// What is to change.
     pub change: Result<Change, Refusal>,
+    /// The traffic that its access lists are for.
+    pub replaced: Replaced,
     /// What became of each attribute that does not just name the session.
     pub findings: Vec<Finding<'a>>,
 }
@@ -35,6 +38,7 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
     let mut findings = findings(packet, context, |place, item| {
         match (service.take(place, item), item.action) {
             // The server is told that nothing has changed, which it would not be after an ACK.
+            (Some(Outcome::Ignored(why)), Action::Service(Service::OptionalFilter)) => Outcome::Rejected(why),
             (Some(Outcome::Ignored(_)), _) => Outcome::Rejected(UNCHANGEABLE),
             (Some(outcome), _) => outcome,
             (None, Action::Session(kind)) => {
@@ -43,7 +47,9 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
             (None, _) => Outcome::Rejected(UNCHANGEABLE),
         }
     });
-    let change = with_service(change, service.finish(&mut findings));
+    let wanted = service.finish(&mut findings);
+    let replaced = replaced(&wanted, context);
+    let change = with_service(change, wanted);
     let change = match refusal(&findings) {
         Some(refusal) => Err(refusal),
         None if change.is_empty() => Err(Refusal::new(
@@ -52,7 +58,11 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
         )),
         None => Ok(change),
     };
-    Reading { change, findings }
+    Reading {
+        change,
+        replaced,
+        findings,
+    }
 }
 
 /// What a Disconnect-Request wants changed before the end: the classes that the Stop is to bear, if it names any.
@@ -68,7 +78,11 @@ pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'
         }
     });
     let change = refusal(&findings).map_or(Ok(change), Err);
-    Reading { change, findings }
+    Reading {
+        change,
+        replaced: Replaced::default(),
+        findings,
+    }
 }
 
 /// Has `take` decide on each item that asks for a change.
@@ -82,7 +96,8 @@ fn findings<'a>(
             item.action,
             Action::Session(Session::Envelope | Session::State | Session::ReplyMessage)
         );
-        is_of_the_packet || (item.whole.vendor.is_none() && identifies(item.whole.kind))
+        let is_standard = item.whole.vendor.is_none();
+        is_of_the_packet || (is_standard && (identifies(item.whole.kind) || item.whole.value.is_empty()))
     };
     let finding = |(place, item): (usize, Item<'a>)| Finding {
         outcome: match context.settings.ignores(&item.name) {
@@ -128,7 +143,24 @@ fn take(change: &mut Change, a: &Attribute<'_>, kind: Session) -> Result<Outcome
     Ok(Outcome::Applied)
 }
 
-fn with_service(change: Change, Wanted { service, up, down }: Wanted) -> Change {
+fn replaced(Wanted { service, lists, .. }: &Wanted, context: Context<'_>) -> Replaced {
+    // A QoS attribute replaces all filters with those of its policy.
+    let names_policy = !service.policy.is_empty() || !service.policy_down.is_empty();
+    let named = service.filters.iter().filter(|_| !names_policy);
+    Replaced {
+        filters: named
+            .filter_map(|name| Some(context.policies.resolve(name)?.1))
+            .collect(),
+        rules: lists.clone(),
+    }
+}
+
+fn with_service(
+    change: Change,
+    Wanted {
+        service, up, down, ..
+    }: Wanted,
+) -> Change {
     let named = |policy: String| Some(policy).filter(|policy| !policy.is_empty());
     let listed = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
     Change {
@@ -256,7 +288,10 @@ mod tests {
         assert_eq!(coa(|b| _ = b.octets(200, b"x").u32(27, 60)), unknown);
         assert_eq!(coa(|b| _ = b.u32(27, 60).vendor(99_999, 1, b"x")), unknown);
         assert_eq!(coa(|b| _ = b.u32(27, 60).vendor(9, 1, b"ip:vrf-id=a")), unknown);
-        assert_eq!(coa(|b| _ = b.u32(27, 60).vendor(14988, 19, b"nowhere")), unknown);
+        assert_eq!(
+            coa(|b| _ = b.u32(27, 60).vendor(14988, 19, b"nowhere")),
+            Err(ErrorCause::InvalidAttributeValue)
+        );
         assert_eq!(
             coa(|b| _ = b.u32(27, 60).octets(26, &[0, 0, 1, 55, 1, 0])),
             unknown,

@@ -9,6 +9,7 @@
 pub mod answer;
 pub mod change;
 pub mod identify;
+pub mod remainder;
 pub mod server;
 
 pub use answer::{ErrorCause, Refusal};

@@ -21,7 +21,7 @@ pub struct Attribute<'a> {
     pub vendor: Option<u32>,
     /// Its number.
     pub kind: u8,
-    /// Never empty in what a packet yields.
+    /// Not empty, except in what [`super::Packet::with_empty`] yields.
     pub value: &'a [u8],
 }
 

@@ -11,6 +11,7 @@ use super::reply::{self, Asked, Decision};
 use crate::aaa::login;
 use crate::attributes::{Action, Network, Service};
 use crate::config::Config;
+use crate::config::networks::{self, Own};
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile};
 use crate::names;
 
@@ -161,6 +162,7 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) 
             .complete_login(&mut profile)
             .map_err(|unknown| unknown.to_string())?;
         login::complete(config, lac, &mut profile).map_err(|error| error.to_string())?;
+        networks::check(&profile, &Own::of(config)).map_err(|misfit| misfit.to_string())?;
     }
     let pool = |name: &Option<String>| {
         name.as_ref()
@@ -173,7 +175,9 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) 
     };
     let ipv4 = match profile.ipv4.as_ref().filter(|_| is_local) {
         Some(Assignment::Pool(Some(name))) if !config.pools.iter().any(|pool| pool.name == *name) => {
-            return Err(format!("there is no [[pool]] {name:?} in the configuration"));
+            return Err(format!(
+                "the reply names the pool {name:?}, which the configuration does not have"
+            ));
         }
         Some(Assignment::Pool(name)) => pool(name),
         Some(Assignment::Fixed(address)) => address.to_string(),

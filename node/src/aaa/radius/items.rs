@@ -11,6 +11,13 @@ use crate::attributes::table::{self, INTERFACE_CONFIG};
 use crate::attributes::{Action, AttributeName, Unsupported};
 
 const UNKNOWN: &str = "Holdfast does not use this attribute";
+const UNKNOWN_RESTRICTION: &str =
+    "this looks like an access list, VRF or redirect, in a form that Holdfast does not know";
+/// Cisco's platforms spell pairs in many ways and accept abbreviated commands. One that the table lacks must not pass for harmless if its
+/// name has one of these parts.
+const RESTRICTING_PARTS: [&str; 5] = ["acl", "access-g", "traffic-f", "vrf", "redirect"];
+/// The same for pairs that ask for a tunnel.
+const TUNNEL_PARTS: [&str; 4] = ["tunnel-", "l2tp-", "ip-addresses", "vpdn"];
 const MALFORMED: &str = "the content of this Vendor-Specific attribute is malformed";
 
 /// One attribute, Cisco pair or interface command.
@@ -33,7 +40,7 @@ pub struct Item<'a> {
 /// All items, in the packet's order.
 pub fn items<'a>(packet: &Packet<'a>) -> Vec<Item<'a>> {
     let mut items = Vec::new();
-    for a in packet.attributes() {
+    for a in packet.with_empty() {
         match a.value.split_first_chunk() {
             Some((vendor, content)) if a.kind == attribute::VENDOR_SPECIFIC => {
                 vendor_specific(a, u32::from_be_bytes(*vendor), content, &mut items);
@@ -46,11 +53,26 @@ pub fn items<'a>(packet: &Packet<'a>) -> Vec<Item<'a>> {
 
 impl<'a> Item<'a> {
     fn new(name: AttributeName, whole: Attribute<'a>, value: &'a [u8]) -> Self {
-        let row = name.row();
+        let has = |parts: &[&str]| parts.iter().any(|part| name.key().contains(part));
+        let (action, effect) = match name.row() {
+            Some(row) => (row.action, row.effect),
+            None if has(&RESTRICTING_PARTS) => {
+                (Action::Unsupported(Unsupported::Filter), UNKNOWN_RESTRICTION)
+            }
+            None if has(&TUNNEL_PARTS) => (Action::Tunnel { is_read: false }, UNKNOWN),
+            None => (Action::Ignore, UNKNOWN),
+        };
+        // An attribute without a value sets nothing, but it still shows that the server means the user for another LNS.
+        let is_void = whole.value.is_empty() && !matches!(action, Action::Tunnel { .. });
+        let (action, effect) = if is_void {
+            (Action::Ignore, "it has no value")
+        } else {
+            (action, effect)
+        };
         Self {
             name,
-            action: row.map_or(Action::Ignore, |row| row.action),
-            effect: row.map_or(UNKNOWN, |row| row.effect),
+            action,
+            effect,
             whole,
             value: Attribute { value, ..whole },
             sequence: None,
@@ -70,15 +92,9 @@ fn vendor_specific<'a>(outer: Attribute<'a>, vendor: u32, mut rest: &'a [u8], it
             kind,
             value,
         };
-        let item = || Item::new(AttributeName::new(Some(vendor), kind), inner, value);
         match (vendor, kind, value) {
-            (.., []) => items.push(Item {
-                action: Action::Ignore,
-                effect: "it has no value",
-                ..item()
-            }),
-            (CISCO, cisco::AV_PAIR, _) => cisco_pair(inner, items),
-            _ => items.push(item()),
+            (CISCO, cisco::AV_PAIR, [_, ..]) => cisco_pair(inner, items),
+            _ => items.push(Item::new(AttributeName::new(Some(vendor), kind), inner, value)),
         }
     }
     if !rest.is_empty() {
@@ -116,7 +132,7 @@ fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
     }
 }
 
-/// Commands are separated by a line break, or by a backslash and `n` where the server did not translate them.
+/// Commands are separated by a line break or a semicolon, or by a backslash and `n` where the server did not translate them.
 fn lines(mut rest: &[u8]) -> Vec<&[u8]> {
     let mut lines = Vec::new();
     while let Some(at) = rest.windows(2).position(|two| two == b"\\n") {
@@ -126,7 +142,7 @@ fn lines(mut rest: &[u8]) -> Vec<&[u8]> {
     lines.push(rest);
     let lines = lines
         .into_iter()
-        .flat_map(|line| line.split(|byte| b"\n\r\0".contains(byte)));
+        .flat_map(|line| line.split(|byte| b"\n\r\0;".contains(byte)));
     lines
         .map(<[u8]>::trim_ascii)
         .filter(|line| !line.is_empty())

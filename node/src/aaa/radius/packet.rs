@@ -84,6 +84,15 @@ impl<'a> Packet<'a> {
 
     /// Each with the offset of its value in the packet.
     pub fn with_offsets(&self) -> impl Iterator<Item = (usize, Attribute<'a>)> + use<'a> {
+        self.walk().filter(|(_, attribute)| !attribute.value.is_empty())
+    }
+
+    /// In the packet's order, also those without a value.
+    pub fn with_empty(&self) -> impl Iterator<Item = Attribute<'a>> + use<'a> {
+        self.walk().map(|(_, attribute)| attribute)
+    }
+
+    fn walk(&self) -> impl Iterator<Item = (usize, Attribute<'a>)> + use<'a> {
         let octets = self.octets;
         let mut at = HEADER;
         let next = move || {
@@ -95,7 +104,7 @@ impl<'a> Packet<'a> {
             let offset = std::mem::replace(&mut at, end) + ATTRIBUTE_HEADER;
             Some((offset, Attribute::new(*kind, value)))
         };
-        std::iter::from_fn(next).filter(|(_, attribute)| !attribute.value.is_empty())
+        std::iter::from_fn(next)
     }
 
     /// The first of this type.

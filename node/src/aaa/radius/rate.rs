@@ -88,8 +88,8 @@ pub fn pair(text: &str, unit: u64) -> Parsed<[Limit; 2]> {
 /// `input` or `output`, as a router's interface sees the subscriber's traffic.
 pub fn cisco_direction(word: &str) -> Option<Direction> {
     match word.to_ascii_lowercase().as_str() {
-        "in" | "input" => Some(Direction::Up),
-        "out" | "output" => Some(Direction::Down),
+        "in" | "input" | "ingress" => Some(Direction::Up),
+        "out" | "output" | "egress" => Some(Direction::Down),
         _ => None,
     }
 }

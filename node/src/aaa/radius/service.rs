@@ -6,7 +6,7 @@ mod rates;
 use std::sync::LazyLock;
 
 use self::access::Access;
-use self::rates::Rates;
+use self::rates::{Rates, Source};
 use super::findings::{Finding, Outcome};
 use super::items::Item;
 use super::rate::{self, KILO, Limit};
@@ -58,6 +58,8 @@ pub struct Wanted {
     pub up: Option<Limit>,
     /// The rate limit for the download, if the packet sets one.
     pub down: Option<Limit>,
+    /// The traffic that the rules are for, if they come from Cisco access lists.
+    pub lists: Vec<Scope>,
 }
 
 type Taken = Result<Outcome, &'static str>;
@@ -75,6 +77,10 @@ impl<'c> Draft<'c> {
 
     /// Reads an item if it is about the service, by the table or by a `[[rate_attribute]]`. `place` is its index among the findings.
     pub fn take(&mut self, place: usize, item: &Item<'_>) -> Option<Outcome> {
+        self.rates.source = Source {
+            place,
+            is_configured: false,
+        };
         let taken = match (self.take_configured_rate(item), item.action) {
             (Some(taken), _) => taken,
             (None, Action::Service(kind)) => self.take_known(place, item, kind),
@@ -85,8 +91,13 @@ impl<'c> Draft<'c> {
 
     /// Settles what depends on several attributes, and corrects their findings.
     pub fn finish(self, findings: &mut [Finding<'_>]) -> Wanted {
-        let mut correct = |place: usize, outcome| findings[place].outcome = outcome;
+        let mut correct = |place: usize, outcome| {
+            if !matches!(findings[place].outcome, Outcome::Rejected(_)) {
+                findings[place].outcome = outcome;
+            }
+        };
         let [up, down] = self.rates.finish(&mut correct);
+        let lists = self.access.lists();
         let (filters, rules) = self.access.finish(&mut correct);
         let [policy, policy_down] = self.policies;
         let (up_limit, down_limit) = (up.unwrap_or_default(), down.unwrap_or_default());
@@ -101,14 +112,19 @@ impl<'c> Draft<'c> {
             rules,
             mtu: 0,
         };
-        Wanted { service, up, down }
+        Wanted {
+            service,
+            up,
+            down,
+            lists,
+        }
     }
 
     /// `[[rate_attribute]]` replaces the table's reading, except for names and for Cisco's formats, which say their own direction.
     fn take_configured_rate(&mut self, item: &Item<'_>) -> Option<Taken> {
         let settings = self.context.settings.rates.iter();
         let mut configured = settings.filter(|rate| rate.name == item.name).peekable();
-        configured.peek()?;
+        configured.peek().filter(|_| !item.whole.value.is_empty())?;
         let text = item.value.text().ok();
         let kind = match item.action {
             Action::Service(kind) => Some(kind),
@@ -122,9 +138,14 @@ impl<'c> Draft<'c> {
             Some(_) if text.is_some_and(|text| self.context.policies.knows(text)) => return None,
             Some(Kind::FilterId) if !text.is_some_and(rate::is_rate_like) => return None,
             Some(_) => text,
+            // Such as Class, of which a reply may have several.
+            None if matches!(item.action, Action::Session(_)) => {
+                Some(text.filter(|text| rate::is_rate_like(text))?)
+            }
             // Four bytes of an unknown attribute are an integer, unless they spell a rate.
             None => text.filter(|text| item.value.u32().is_err() || rate::is_rate_like(text)),
         };
+        self.rates.source.is_configured = true;
         let taken = configured.try_for_each(|rate| {
             let [down, up] = match text {
                 Some(text) if kind == Some(Kind::MikrotikRate) => {
@@ -156,6 +177,12 @@ impl<'c> Draft<'c> {
                             .zip(rate::pair(rate, KILO)?),
                     );
                 }
+                // accel-ppp reads Cisco's commands in any attribute.
+                commands if commands.contains("rate-limit ") && !policies.knows(commands) => {
+                    for arguments in commands.split("rate-limit ").skip(1) {
+                        self.rates.add_cisco(rate::rate_limit(arguments)?);
+                    }
+                }
                 name => return self.filter(name, Scope::ALL),
             },
             Kind::MikrotikRate => match text(item)? {
@@ -175,9 +202,9 @@ impl<'c> Draft<'c> {
                         .zip(rate::pair(rate, KILO)?),
                 ),
             },
-            Kind::RateLimit => self.rates.add_cisco(place, rate::rate_limit(text(item)?)?),
-            Kind::TrafficShape => self.rates.add_cisco(place, rate::traffic_shape(text(item)?)?),
-            Kind::QosClass(direction) => return self.qos_class(place, item, direction),
+            Kind::RateLimit => self.rates.add_cisco(rate::rate_limit(text(item)?)?),
+            Kind::TrafficShape => self.rates.add_cisco(rate::traffic_shape(text(item)?)?),
+            Kind::QosClass(direction) => return self.qos_class(item, direction),
             Kind::AccountInfo => match text(item)?.split_at_checked(1) {
                 Some(("Q", rates)) => self.rates.set_all(rate::account_info(rates)?),
                 // A user name and a password may follow the name of the service.
@@ -186,7 +213,7 @@ impl<'c> Draft<'c> {
                 }
                 _ => return Ok(Outcome::Ignored("only the codes Q and A have an effect")),
             },
-            Kind::Policy(direction) => return Ok(self.policy(text(item)?, direction)),
+            Kind::Policy(direction) => return self.policy(text(item)?, direction),
             Kind::ServicePolicy => return self.service_policy(text(item)?),
             Kind::Filter => return self.filter(text(item)?, Scope::ALL),
             Kind::OptionalFilter => return self.optional_filters(item),
@@ -229,9 +256,14 @@ impl<'c> Draft<'c> {
         Ok(outcome)
     }
 
-    fn policy(&mut self, name: &str, direction: Direction) -> Outcome {
-        name.clone_into(&mut self.policies[direction as usize]);
-        self.outcome_of(name)
+    /// A further policy for the same direction adds its filters, and fills what the first one leaves open.
+    fn policy(&mut self, name: &str, direction: Direction) -> Taken {
+        let first = &mut self.policies[direction as usize];
+        if !first.is_empty() && first != name {
+            return self.filter(name, Scope::ALL);
+        }
+        name.clone_into(first);
+        Ok(self.outcome_of(name))
     }
 
     /// `input|output NAME`. l2tpns reads a number in place of the name as kbit/s.
@@ -246,15 +278,15 @@ impl<'c> Draft<'c> {
                 self.rates.set(direction, Limit::new(kilobits, KILO)?);
                 Ok(Outcome::Applied)
             }
-            _ => Ok(self.policy(name, direction)),
+            _ => self.policy(name, direction),
         }
     }
 
     /// IOS counts in bit/s and IOS XR in kbit/s, so a `[[rate_attribute]]` may give the unit.
-    fn qos_class(&mut self, place: usize, item: &Item<'_>, direction: Direction) -> Taken {
+    fn qos_class(&mut self, item: &Item<'_>, direction: Direction) -> Taken {
         let text = text(item)?;
         if !text.contains('(') {
-            return Ok(self.policy(text, direction));
+            return self.policy(text, direction);
         }
         let configured = self
             .context
@@ -265,7 +297,7 @@ impl<'c> Draft<'c> {
         let Some(limit) = rate::qos_class(text, direction, configured.map_or(1, |rate| rate.unit))? else {
             return Ok(Outcome::Ignored("only shape() and police() have an effect"));
         };
-        self.rates.add_cisco(place, limit);
+        self.rates.add_cisco(limit);
         Ok(Outcome::Applied)
     }
 

@@ -26,15 +26,23 @@ pub fn show(node: &NodeArgs, who: &str, json: bool) -> Result<(), CliError> {
 
 fn find(node: &NodeArgs, who: &str) -> Result<SessionInfo, CliError> {
     let (mut found, mut count) = (Vec::new(), 0);
+    // User names match in any letter case, but one that is spelled as it was asked for wins.
+    let (mut exact, mut exact_count) = (None, 0);
     let request = Request::Find { who: who.to_owned() };
     connect::connect(node)?.request::<CliError>(request, |reply| {
         let Reply::Session(info) = reply else {
             return Err(query::unexpected());
         };
         count += 1;
+        if info.user == who {
+            (exact, exact_count) = (Some((info.tunnel_id, info.session_id)), exact_count + 1);
+        }
         found.extend((found.len() < LISTED_MAX).then_some(*info));
         Ok(())
     })?;
+    if let (2.., 1, Some((tunnel, session))) = (count, exact_count, exact) {
+        return find(node, &format!("{tunnel}/{session}"));
+    }
     let text = match count {
         0 => format!(
             "there is no session {who}; see \"holdfast sessions\", or \"holdfast why\" for past calls"

@@ -45,7 +45,14 @@ pub fn of(session: &SessionInfo) -> Vec<Finding> {
     findings.extend(of_filters(session, &diagnosis));
     findings.extend(at_rate_limit(session, &diagnosis));
     findings.extend(diagnosis.dropped.iter().map(dropped));
-    findings.extend(without_dns(session));
+    findings.extend(match diagnosis.is_ipcp_down {
+        true => Some(Finding::fault(
+            "IPCP is not open, so the subscriber has IPv6 only and does not use the IPv4 address.".to_owned(),
+            drops::ROUTER,
+            "Check that IPv4 is enabled in the router; \"holdfast trace\" shows the negotiation.",
+        )),
+        false => without_dns(session),
+    });
     if let (Some(1..), Some(0)) = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) {
         let text = "Packets go out on this session, but none come back. If the line is dead, the session ends when its LCP echoes time out.";
         findings.push(Finding::caveat(text.to_owned()));

@@ -95,6 +95,8 @@ fn nothing_is_wrong_only_with_a_healthy_session() {
     assert_says(&story, "router", "7 packets dropped by the source address check");
     let story = of_changed(|session, _| session.dns_servers.clear());
     assert_says(&story, "our own network", "no DNS server");
+    let story = of_changed(|_, found| found.is_ipcp_down = true);
+    assert_says(&story, "router", "IPCP is not open");
     let story = of_changed(|_, found| found.unacknowledged = 2);
     assert_says(&story, "the carrier", "2 unacknowledged control messages");
     let story = of_changed(|session, _| {

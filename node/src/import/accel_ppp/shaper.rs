@@ -167,8 +167,8 @@ impl Reader<'_> {
         };
         for (name, direction) in uses {
             let Some(name) = name else { continue };
-            let is = |known: &str| name.value.as_str() == Some(known);
-            if is(CISCO_AVPAIR) || (is(FILTER_ID) && direction == "both" && unit.is_none()) {
+            // Filter-Id is written too, so that it takes precedence over rate attributes that accel-ppp did not read.
+            if name.value.as_str() == Some(CISCO_AVPAIR) {
                 continue;
             }
             let origin = name.origin.clone().or_else(|| unit.as_ref()?.origin.clone());

@@ -124,8 +124,8 @@ fn rate_attributes_keep_their_unit_and_direction() {
         values.collect::<Vec<_>>().join(" ").replace('"', "")
     };
     for (options, expected) in [
-        ("", ""),
-        ("attr=Filter-Id", ""),
+        ("", "Filter-Id both 1000"),
+        ("attr=Filter-Id", "Filter-Id both 1000"),
         ("vendor=Cisco\nattr=Cisco-AVPair", ""),
         ("rate-multiplier=1000", "Filter-Id both 1000000"),
         (

@@ -167,6 +167,10 @@ fn a_named_access_list_applies_in_its_direction() {
             )],
             (true, false),
         ),
+        (
+            &[pair("lcp:interface-config=ipv4 access-group garden ingress")],
+            (false, true),
+        ),
         (&[(0, 11, b"garden.in")], (false, true)),
         (&[(0, 11, b"garden.out")], (true, false)),
         (&[(0, 11, b"garden.in"), pair("ip:outacl=garden")], (false, false)),
@@ -254,6 +258,12 @@ fn a_restriction_that_cannot_be_applied_rejects_the_login_by_name() {
         (
             pair("ip:qos-policy-out=add-class(sub,(class-default,p2p),shape(64000))"),
             "Cisco-AVPair ip:qos-policy-out",
+        ),
+        (pair("ipv4:vrf-name=a"), "Cisco-AVPair ipv4:vrf-name"),
+        (pair("ipv4:ipv4-inacl=nowhere"), "Cisco-AVPair ip:inacl"),
+        (
+            pair("lcp:interface-config=mtu 1492; ip access-g garden in"),
+            "Cisco-AVPair lcp:interface-config=ip access-g",
         ),
         ((0, 11, b"nowhere.in"), "Filter-Id"),
         ((0, 88, b"\xff"), "Framed-Pool"),
@@ -361,6 +371,26 @@ fn rate_limits_of_every_vendor() {
 }
 
 #[test]
+fn no_attribute_is_lost_to_another_without_a_report() {
+    let rates = [(0, 11, &b"10000/2000"[..]), (14988, 8, b"1M/1M")];
+    let last = login("", &rates);
+    assert_eq!(
+        (last.rates(), last.reported),
+        ((1_000, 1_000), vec!["Filter-Id".to_owned()])
+    );
+    let configured = login("[[rate_attribute]]\nname = \"Filter-Id\"", &rates);
+    assert_eq!(
+        (configured.rates(), configured.reported),
+        ((10_000, 2_000), vec!["Mikrotik-Rate-Limit".to_owned()])
+    );
+    let policies = login("", &[(9, 37, b"100M"), pair("ip:sub-qos-policy-in=garden")]);
+    assert_eq!(
+        (policies.rates(), policies.passes(INTERNET)),
+        ((100_000, 40_000), (false, false))
+    );
+}
+
+#[test]
 fn a_configured_name_wins_over_a_number() {
     let filter = login("", &[(0, 11, b"101")]);
     assert_eq!(
@@ -405,6 +435,16 @@ fn a_rate_attribute_replaces_the_usual_reading() {
         ),
         ("name = \"26.9999.7\"", (9999, 7, b"20/5"), (20, 5)),
         ("name = \"Class\"", (0, 25, b"20/5"), (20, 5)),
+        ("name = \"Class\"", (0, 25, b"a session"), (0, 0)),
+        (
+            "name = \"Filter-Id\"",
+            (
+                0,
+                11,
+                b"lcp:interface-config#1=rate-limit output 2000000 8000 8000",
+            ),
+            (2_000, 0),
+        ),
         (
             "name = \"ip:qos-policy-out\"",
             pair("qos-policy-out=add-class(sub,(class-default),shape(2000))"),
@@ -429,6 +469,7 @@ fn the_default_policy_is_for_subscribers_without_one() {
         (9_000, 1_000)
     );
     assert_eq!(login(more, &[(0, 11, b"100M")]).rates(), (100_000, 40_000));
+    assert_eq!(login(more, &[(0, 11, b"100M.out")]).rates(), (100_000, 1_000));
     let garden = login(more, &[(0, 11, b"garden")]);
     assert_eq!(
         (garden.rates(), garden.passes(INTERNET)),
@@ -454,6 +495,8 @@ fn a_request_for_tunnelling_is_never_served_locally() {
             login.profile
         );
     }
+    login(FORWARD, &[pair("ip-addresses=192.0.2.1")]).is_rejected_for("Cisco-AVPair ip-addresses");
+    login(FORWARD, &[(0, 26, b"\0\0\x13\x0a\x40\x02")]).is_rejected_for("ERX-Tunnel-Group");
     let endpoint = (0, 67, &b"192.0.2.1"[..]);
     login(FORWARD, &[endpoint, (0, 64, &[0, 0, 0, 1])]).is_rejected_for("Tunnel-Type");
     login(FORWARD, &[pair("vpdn:tunnel-id=a"), pair("vpdn:ip-addresses=?")])

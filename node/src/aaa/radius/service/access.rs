@@ -104,6 +104,15 @@ impl Access {
         (names, rules)
     }
 
+    /// The traffic that the entries of Cisco access lists decide on.
+    pub fn lists(&self) -> Vec<Scope> {
+        let scope = |&(direction, family): &List| match self.has_ipv6_list(direction) {
+            true => Scope::of(direction, family),
+            false => Scope::both_families(direction),
+        };
+        self.lists.keys().map(scope).collect()
+    }
+
     fn has_ipv6_list(&self, direction: Direction) -> bool {
         let scope = Scope::of(direction, Family::V6);
         self.lists.contains_key(&(direction, Family::V6)) || self.names.iter().any(|(_, own)| *own == scope)

@@ -8,10 +8,26 @@ const WIDENED: &str = "Holdfast has no rate limits per access group, so this one
 const NOT_BINDING: &str = "a rate limit for a part of the traffic has no effect above that of the whole line";
 const FOR_A_PART: &str = "Holdfast cannot limit the rate of a part of a subscriber's traffic";
 
+const OVERRIDDEN: &str = "another attribute of the packet sets this rate limit";
+
+/// The attribute that a limit comes from.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Source {
+    /// Its index among the findings.
+    pub place: usize,
+    /// Whether a `[[rate_attribute]]` names it.
+    pub is_configured: bool,
+}
+
 /// The arrays are indexed by [`Direction`].
 #[derive(Debug, Default)]
 pub struct Rates {
+    /// The attribute that is being read.
+    pub source: Source,
     limits: [Option<Limit>; 2],
+    sources: [Source; 2],
+    /// The places of the attributes whose limits do not apply.
+    overridden: Vec<usize>,
     /// The lowest of Cisco's limits for the whole line.
     cisco: [Limit; 2],
     /// Cisco's limits for a part of the traffic, with their places among the findings.
@@ -23,13 +39,23 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// The last attribute decides. But a server that serves several makes of router often fills unused attributes with 0, and that must not
-    /// lift a limit.
+    /// A `[[rate_attribute]]` decides, and otherwise the last attribute. But a server that serves several makes of router often fills unused
+    /// attributes with 0, and that must not lift a limit.
     pub fn set(&mut self, direction: Direction, limit: Limit) {
-        let own = &mut self.limits[direction as usize];
-        if limit.rate != 0 || own.is_none() {
-            *own = Some(limit);
+        let at = direction as usize;
+        let (old, new) = (
+            (self.limits[at].unwrap_or_default(), self.sources[at]),
+            (limit, self.source),
+        );
+        let replaces = match old.1.is_configured == new.1.is_configured {
+            true => limit.rate != 0 || self.limits[at].is_none(),
+            false => new.1.is_configured,
+        };
+        let (winner, loser) = if replaces { (new, old) } else { (old, new) };
+        if loser.0.rate != 0 && loser.0.rate != winner.0.rate {
+            self.overridden.push(loser.1.place);
         }
+        (self.limits[at], self.sources[at]) = (Some(winner.0), winner.1);
     }
 
     pub fn set_all(&mut self, limits: impl IntoIterator<Item = (Direction, Limit)>) {
@@ -38,11 +64,14 @@ impl Rates {
         }
     }
 
-    pub fn add_cisco(&mut self, place: usize, line: CiscoLimit) {
+    pub fn add_cisco(&mut self, line: CiscoLimit) {
         if line.traffic != Traffic::All {
-            return self.partial.push((place, line));
+            return self.partial.push((self.source.place, line));
         }
         let lowest = rate::lower(self.cisco[line.direction as usize], line.limit);
+        if lowest != line.limit {
+            return self.overridden.push(self.source.place);
+        }
         self.cisco[line.direction as usize] = lowest;
         self.set(line.direction, lowest);
     }
@@ -64,16 +93,19 @@ impl Rates {
             self.add_fallback(Up, last);
         }
         for (direction, limit) in std::mem::take(&mut self.fallbacks) {
-            if self.rate(direction).is_none() {
-                self.set(direction, limit);
+            if self.rate(direction).is_none() && !self.sources[direction as usize].is_configured {
+                self.limits[direction as usize] = Some(limit);
             }
+        }
+        for place in &self.overridden {
+            correct(*place, Outcome::Ignored(OVERRIDDEN));
         }
         let mut partial = std::mem::take(&mut self.partial);
         partial.sort_by_key(|(_, line)| line.limit.rate);
         for (place, line) in partial {
             let outcome = match self.rate(line.direction) {
                 None if line.traffic == Traffic::AccessGroup => {
-                    self.set(line.direction, line.limit);
+                    self.limits[line.direction as usize] = Some(line.limit);
                     Outcome::Ignored(WIDENED)
                 }
                 Some(whole) if whole <= line.limit.rate => Outcome::Ignored(NOT_BINDING),
