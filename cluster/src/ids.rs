@@ -206,6 +206,8 @@ impl PppRow {
     /// How long it has been open, at this elapsed time of the table.
     pub fn lasted(&self, elapsed_ms: u64) -> Duration {
         let opened_ms = match self.opened_elapsed_ms {
+            // A session that opened at table time 0 has 1 there, since 0 means "never".
+            0 if self.opened_ms == 1 => 0,
             0 => self.opened_ms,
             opened_ms => opened_ms,
         };
