@@ -64,7 +64,7 @@ impl Variables<'_> {
             return;
         }
         let entry = self.draft.section("aaa").set("forward", Item::own(true));
-        entry.remark("l2tpns follows the tunnel attributes of an Access-Accept unless disable_lac_func is set: docs/forwarding.md.");
+        entry.remark("l2tpns follows the tunnel attributes of an Access-Accept unless disable_lac_func is set: docs/tunnel-switching.md.");
         for (index, forward) in forwards.into_iter().enumerate() {
             self.draft.add(forward.table(index + 1, source.as_ref()));
         }

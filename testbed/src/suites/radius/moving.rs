@@ -297,9 +297,9 @@ impl Site {
     }
 }
 
-/// The fragment of docs/moving.md that holds this.
+/// The fragment of docs/migration.md that holds this.
 fn of_manual(text: &str) -> Result<String> {
-    let path = toolchain::workspace().join("docs/moving.md");
+    let path = toolchain::workspace().join("docs/migration.md");
     let page = fs::read_to_string(&path).map_err(|source| LabError::io(&path, source))?;
     let mut fragments = page.split("```").skip(1).step_by(2);
     let fragment = fragments.find(|fragment| fragment.contains(text));
