@@ -83,7 +83,10 @@ pub struct Changed {
 #[derive(Debug, thiserror::Error)]
 pub enum AnnounceError {
     /// A route was refused.
-    #[error("{failed} of the routes by which BIRD is told what to announce: {to} in table {table}: {source}")]
+    #[error(
+        "cannot update {failed} of the kernel routes that BIRD announces; the first is {to} in table \
+         {table}: {source}"
+    )]
     Route {
         /// The first of them.
         to: IpNet,

@@ -31,8 +31,8 @@ const NO_INTERFACE: u32 = i32::MAX as u32;
 pub enum WatchError {
     /// Root or this user runs a watch for the device already.
     #[error(
-        "TUN device {device} has a watch already: another process of this network namespace listens as @{}. One is enough; \
-         \"ss -xlp\" shows which it is, to be ended first if this one is to take its place",
+        "TUN device {device} already has a watch process, which listens on @{} in this network namespace. \
+         Only one is needed; to replace it, find it with \"ss -xlp\" and stop it first",
         line::name(device)
     )]
     Taken {
@@ -41,11 +41,12 @@ pub enum WatchError {
     },
     /// It could not do the one thing that it is for.
     #[error(
-        "not permitted to set a link down: CAP_NET_ADMIN is needed, in the network namespace of the server"
+        "no permission to set a link down: the watch process needs CAP_NET_ADMIN in the daemon's network \
+         namespace"
     )]
     NotPermitted,
     /// Anything else that a healthy host does not refuse.
-    #[error("the watch beside BIRD: {step}: {source}")]
+    #[error("the watch process failed: {step}: {source}")]
     Io {
         /// What was tried.
         step: &'static str,
@@ -87,7 +88,7 @@ pub fn run(device: &str) -> Result<(), WatchError> {
             device: device.to_owned(),
         },
         _ => WatchError::Io {
-            step: "listening for the server",
+            step: "listening for the daemon",
             source,
         },
     })?;
@@ -106,7 +107,7 @@ pub fn run(device: &str) -> Result<(), WatchError> {
         heard: now,
     };
     say(format_args!(
-        "watching over the server with TUN device {device}, as soon as one beats in this network namespace"
+        "waiting for heartbeats from the daemon with TUN device {device} in this network namespace"
     ));
     beside.serve(&signals)
 }
@@ -170,8 +171,8 @@ impl Beside {
             Some(Err(uid)) if !self.refused => {
                 self.refused = true;
                 say(format_args!(
-                    "a process of user {uid} is not heard, as it is neither root's nor our own user's: if it is the \
-                     server, run this watch as that user"
+                    "ignoring a process of user {uid}, which is neither root nor the user of this watch \
+                     process; if that process is the daemon, run the watch process as the same user"
                 ));
             }
             Some(Err(_)) | None => {}
@@ -218,7 +219,7 @@ impl Beside {
         if let Some(since) = self.silent_since.take() {
             let seconds = (self.heard - since).as_secs_f64();
             say(format_args!(
-                "the server beats again after {seconds:.1} s, and sets its link up itself"
+                "heartbeats resumed after {seconds:.1} s; the daemon will set its link up again"
             ));
         }
         let Some(server) = self.server.as_ref().filter(|_| !self.greeted) else {
@@ -228,9 +229,11 @@ impl Beside {
         let device = &self.device;
         match server.pid {
             // Of another PID namespace.
-            0 => say(format_args!("hearing the server with TUN device {device}")),
+            0 => say(format_args!(
+                "receiving heartbeats from the daemon with TUN device {device}"
+            )),
             pid => say(format_args!(
-                "hearing the server with TUN device {device}, process {pid}"
+                "receiving heartbeats from the daemon with TUN device {device}, process {pid}"
             )),
         }
     }
@@ -246,11 +249,12 @@ impl Beside {
         let device = &self.device;
         match outcome {
             Ok(()) => say(format_args!(
-                "the server has been silent for {silence} ms: the link of {device} is set down, so that the \
-                 routers send its traffic elsewhere"
+                "the server has been silent for {silence} ms (no heartbeat from the daemon): link {device} \
+                 was set down, so the routers send its traffic to other nodes"
             )),
             Err(error) => say(format_args!(
-                "the server has been silent for {silence} ms and the link of {device} could not be set down: {error}"
+                "the server has been silent for {silence} ms (no heartbeat from the daemon), but link \
+                 {device} could not be set down: {error}"
             )),
         }
     }

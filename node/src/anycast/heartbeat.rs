@@ -96,7 +96,7 @@ impl Beating {
                 tracing::error!(
                     thread,
                     silent_ms = silent.as_millis() as u64,
-                    "hangs; no beat for the parent process"
+                    "hangs; no beat for the parent process (heartbeats stop until this thread runs again)"
                 );
             }
             self.late = true;
@@ -115,10 +115,12 @@ impl Beating {
             Ok(()) => {
                 self.down = false;
                 self.restored.fetch_add(1, Ordering::Release);
-                tracing::warn!("we were held up, and the link was set down meanwhile; it is up again");
+                tracing::warn!(
+                    "the TUN link was set down while the daemon was stalled; the link is up again"
+                );
             }
             Err(error) => {
-                tracing::error!("the link that was set down while we were held up stays down: {error}")
+                tracing::error!("cannot set the TUN link up again after the daemon was stalled: {error}")
             }
         }
     }

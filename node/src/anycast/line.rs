@@ -135,7 +135,8 @@ impl ToWatch {
                 self.refused = true;
                 tracing::warn!(
                     uid,
-                    "a process of another user listens under the watch's name and is ignored: if it is the watch, run it as the server's user"
+                    "ignoring a process of another user that listens on the watch socket; if it is \
+                     \"holdfast anycast watch\", run it as the daemon's user"
                 );
             }
             (Some(_), _) => self.refused = false,

@@ -49,10 +49,10 @@ const BY_SIGNAL: i32 = 128;
 #[derive(Debug, thiserror::Error)]
 pub enum ParentError {
     /// The child could not be started.
-    #[error("cannot start the server's process: {0}")]
+    #[error("cannot start the daemon process: {0}")]
     Spawn(io::Error),
     /// Anything else that a healthy host does not refuse.
-    #[error("the parent process of the server: {step}: {source}")]
+    #[error("the parent process (watchdog) failed: {step}: {source}")]
     Io {
         /// What was tried.
         step: &'static str,
@@ -60,7 +60,7 @@ pub enum ParentError {
         source: io::Error,
     },
     /// The parent had ended before its child could ask to end with it.
-    #[error("the parent process ended while its server was being started")]
+    #[error("the parent process exited while the daemon was starting")]
     Orphan,
 }
 
@@ -96,7 +96,7 @@ impl Leash {
     /// Over a socket of one's own.
     pub(super) fn over(socket: UnixDatagram) -> Result<Self, ParentError> {
         socket.set_nonblocking(true).map_err(|source| ParentError::Io {
-            step: "the line between the processes",
+            step: "heartbeat socket",
             source,
         })?;
         Ok(Self { socket })
@@ -143,9 +143,8 @@ pub fn run() -> Result<ExitCode, ParentError> {
     let signals = helper::signals(&of_interest()).map_err(failed("signalfd"))?;
     let io = |step| move |source| ParentError::Io { step, source };
     let netlink = Netlink::open().map_err(io("netlink"))?;
-    let (line, childs) = UnixDatagram::pair().map_err(io("the line between the processes"))?;
-    line.set_nonblocking(true)
-        .map_err(io("the line between the processes"))?;
+    let (line, childs) = UnixDatagram::pair().map_err(io("heartbeat socket"))?;
+    line.set_nonblocking(true).map_err(io("heartbeat socket"))?;
     let child = Command::new("/proc/self/exe")
         .args(std::env::args_os().skip(1))
         .arg(CHILD_OPTION)
@@ -195,7 +194,7 @@ impl Parent {
             }
             if let Some(status) = self.child.try_wait().map_err(ParentError::Spawn)? {
                 if let Some(signal) = status.signal() {
-                    eprintln!("holdfast: the server's process was ended by signal {signal}");
+                    eprintln!("holdfast: the daemon was terminated by signal {signal}");
                 }
                 return Ok(status);
             }
@@ -203,7 +202,10 @@ impl Parent {
             match self.watch.poll_output() {
                 Some(Action::LinkDown) => self.set_link_down(),
                 Some(Action::Kill) => {
-                    eprintln!("holdfast: the server has been silent for a minute: killing it");
+                    eprintln!(
+                        "holdfast: the server has been silent for a minute (no heartbeat): killing the \
+                         daemon"
+                    );
                     // It is ours and not yet waited for, so the number is still its own.
                     let _ = self.child.kill();
                 }
@@ -247,11 +249,12 @@ impl Parent {
         let silence = Patience::PARENT.silence.as_millis();
         match self.netlink.set_link(self.interface, false) {
             Ok(()) => eprintln!(
-                "holdfast: the server has been silent for {silence} ms: its link is set down, so that the routers send \
-                 its traffic elsewhere"
+                "holdfast: the server has been silent for {silence} ms (no heartbeat from the daemon): the \
+                 TUN link was set down, so the routers send its traffic to other nodes"
             ),
             Err(error) => eprintln!(
-                "holdfast: the server has been silent for {silence} ms and its link could not be set down: {error}"
+                "holdfast: the server has been silent for {silence} ms (no heartbeat from the daemon), but \
+                 the TUN link could not be set down: {error}"
             ),
         }
         // One that is full holds this very message already.

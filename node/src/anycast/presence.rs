@@ -109,7 +109,7 @@ impl Presence {
                 Standing::LastResort => "last resort",
                 Standing::Ready => "ready",
             };
-            tracing::info!(standing = name, "announcing to the routers");
+            tracing::info!(standing = name, "route announcement state changed");
             wish.announcement.standing = standing;
             wish.revision += 1;
             self.wishes.changed.notify_all();
@@ -156,7 +156,9 @@ impl Presence {
             .unwrap_or_else(PoisonError::into_inner);
         drop(wish);
         if timeout.timed_out() {
-            tracing::warn!("not everything could be withdrawn; it goes with the process");
+            tracing::warn!(
+                "timed out withdrawing routes; the remaining routes are withdrawn when the process exits"
+            );
         }
     }
 }
@@ -199,7 +201,7 @@ fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) 
                 wishes.changed.notify_all();
             }
             // While the link is down this is so ten times a second.
-            Err(error) if !failing => tracing::warn!("{error}; trying again"),
+            Err(error) if !failing => tracing::warn!("{error}; retrying"),
             Err(_) => {}
         }
         failing = outcome.is_err();

@@ -84,7 +84,7 @@ fn read_answer(stream: &mut UnixStream) -> io::Result<String> {
         }
         answer.extend_from_slice(&part[..length]);
         if answer.len() > ANSWER_MAX {
-            return Err(io::Error::other("the answer is too long"));
+            return Err(io::Error::other("BIRD's reply is too long"));
         }
     }
     Ok(String::from_utf8_lossy(&answer).into_owned())

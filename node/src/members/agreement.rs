@@ -280,8 +280,8 @@ impl Difference {
                 theirs,
                 ours,
             } => format!(
-                "node {node} (version {program}) knows records of versions {} to {}, this node (version {}) of {} to {}: \
-                 they cannot work together; upgrade the older one",
+                "node {node} (version {program}) supports session table versions {} to {}, but this node \
+                 (version {}) supports {} to {}: the two nodes are incompatible; upgrade the older one",
                 theirs.0,
                 theirs.1,
                 env!("CARGO_PKG_VERSION"),
@@ -289,21 +289,24 @@ impl Difference {
                 ours.1
             ),
             Self::Pools => format!(
-                "node {node} has other pools: make [[pool]] name, prefixes and gateway alike in the files of all members, \
-                 then \"holdfast reload\" on those that run and start the others"
+                "node {node} has different pools: use the same [[pool]] name, prefixes and gateway in the \
+                 configuration of all members, then run \"holdfast reload\" on the running members and start \
+                 the others"
             ),
             Self::Members => format!(
-                "node {node} has other members or another isolation limit: make [[member]] and [cluster] isolation_limit \
-                 alike in the files of all members, then \"holdfast reload\" on each; the isolation limit, and what a node is itself, \
-                 need its restart"
+                "node {node} has a different member list or isolation limit: use the same [[member]] \
+                 sections and [cluster] isolation_limit on all members, then run \"holdfast reload\" on \
+                 each; a change to the isolation limit or to a node's own [[member]] needs a restart of that \
+                 node"
             ),
             Self::Subscribers => format!(
-                "node {node} has other LACs, policies, filters, users or secrets: make [[lac]], [[policy]], [[filter]] and [[user]] alike in the files of all \
-                 members, then \"holdfast reload\" on each"
+                "node {node} has different LACs, policies, filters, users or secrets: use the same [[lac]], \
+                 [[policy]], [[filter]] and [[user]] sections on all members, then run \"holdfast reload\" \
+                 on each"
             ),
             Self::Clock(ahead) => format!(
-                "the clock of node {node} is {} {} this node's: set both by NTP; no session depends on them, but certificates are \
-                 judged and events dated by them",
+                "the clock of node {node} is {} {} this node's clock; synchronize both with NTP. Sessions \
+                 are not affected, but certificate validation and event timestamps depend on the clocks",
                 span(ahead.unsigned_abs()),
                 if *ahead > 0 { "ahead of" } else { "behind" }
             ),
@@ -479,7 +482,10 @@ impl State {
             }
         }
         if found.is_empty() && !heard.logged.is_empty() {
-            tracing::info!(node = node.get(), "a member agrees with this one again");
+            tracing::info!(
+                node = node.get(),
+                "a member's configuration and clock match this node's again"
+            );
         }
         heard.logged = found;
     }
@@ -551,7 +557,7 @@ mod tests {
         let text = heard(&[(2, other), (3, other)])
             .refusal(NodeId::new(3))
             .expect("refused");
-        assert!(text.contains("node 3 has other pools"), "{text}");
+        assert!(text.contains("node 3 has different pools"), "{text}");
     }
 
     #[test]
@@ -601,7 +607,7 @@ mod tests {
         agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (4, 5), Vec::new()));
         let text = agreements.refusal(NodeId::new(2)).expect("refused");
         assert!(
-            text.contains("node 2 (version 9.9) knows records of versions 4 to 5"),
+            text.contains("node 2 (version 9.9) supports session table versions 4 to 5"),
             "{text}"
         );
     }

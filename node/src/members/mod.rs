@@ -359,8 +359,8 @@ impl Members {
             () if behind > BEHIND_MAX => Some("has not caught up yet"),
             () if is_witness => None,
             () if self.is_full(node) && !self.is_full(other) => Some("has a full disk"),
-            () if beside.lacs.is_sure() && !ways.lacs.is_sure() => Some("has no way to the LACs"),
-            () if beside.core.is_sure() && !ways.core.is_sure() => Some("has no way to the core"),
+            () if beside.lacs.is_sure() && !ways.lacs.is_sure() => Some("has no route to the LACs"),
+            () if beside.core.is_sure() && !ways.core.is_sure() => Some("has no route to the core"),
             () => None,
         };
         Voter {

@@ -32,7 +32,7 @@ impl ProbeWays {
         };
         ways.datagram = now;
         if std::mem::take(&mut ways.is_missed) {
-            tracing::info!(node = from.get(), "UDP from a member arrives again");
+            tracing::info!(node = from.get(), "receiving UDP from a member again");
         }
     }
 
@@ -69,8 +69,8 @@ impl ProbeWays {
 
 fn text(node: NodeId) -> String {
     format!(
-        "no UDP arrives from node {node}, only TCP: the failure of either node may be seen late; let UDP pass between the members, on the port \
-         of [cluster] listen"
+        "no UDP arrives from node {node}, only TCP, so a failure of either node may be detected late; allow \
+         UDP between the members on the [cluster] listen port"
     )
 }
 

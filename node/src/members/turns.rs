@@ -59,13 +59,15 @@ impl Turns {
             .map_or(now, |(_, since)| since);
         self.term = Some((term, since));
         if now < since + SETTLE {
-            return Err("the members have a new leader, which looks around for two seconds".into());
+            return Err(
+                "the cluster has a new leader, which waits two seconds before it allows a restart".into(),
+            );
         }
         self.look_who_stops(voters, now);
         self.take_back(voters, now);
         if let Some(given) = self.given.filter(|given| given.node != node) {
             return Err(format!(
-                "node {} is being restarted; if it does not come back, see its log",
+                "node {} is being restarted; if it does not come back, check its log",
                 given.node
             ));
         }
@@ -77,7 +79,7 @@ impl Turns {
             .find(|(other, _)| **other != node)
         {
             return Err(format!(
-                "node {other} is being stopped, or has been and is not back"
+                "node {other} is being stopped, or was stopped and has not come back yet"
             ));
         }
         can_go(node, voters)?;
@@ -131,9 +133,9 @@ fn can_go(node: NodeId, voters: &[Voter]) -> Result<(), String> {
     }
     let unwell = others().filter_map(|voter| Some(format!("node {} {}", voter.node, voter.lacks?)));
     match unwell.collect::<Vec<_>>() {
-        none if none.is_empty() => Err("no other node could serve meanwhile".into()),
+        none if none.is_empty() => Err("no other node could serve subscribers during the restart".into()),
         unwell => Err(format!(
-            "the others cannot do without this node: {}",
+            "the cluster cannot operate without this node: {}",
             unwell.join(", ")
         )),
     }

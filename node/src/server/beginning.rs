@@ -129,13 +129,15 @@ impl Finding {
         match self {
             Self::Founds | Self::Joins => None,
             Self::HasLost => Some(format!(
-                "its data folder is empty, but node {me} has run before: its disk was lost. The others take it out and in again by themselves, \
-                 if a majority of them runs"
+                "its data directory is empty, but node {me} has run before, so its disk was lost. The other \
+                 members remove this node and add it again automatically, provided that a majority of the \
+                 members is running"
             )),
             Self::Waits(missing) => {
                 let missing: Vec<String> = missing.iter().map(NodeId::to_string).collect();
                 Some(format!(
-                    "waiting to found the cluster, for which all members have to be there once: node {} is missing",
+                    "waiting to bootstrap the cluster, which requires all members to be running: node {} is \
+                     missing",
                     missing.join(", node ")
                 ))
             }

@@ -36,8 +36,9 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
             return Ok(());
         }
         return Err(format!(
-            "the data folder {folder} holds the table of a cluster of {}, and the configuration has no [cluster] section: put \
-             that and its [[member]]s back, or name another folder ([node] data_dir)",
+            "the data directory {folder} holds the session table of a cluster of {}, but the configuration \
+             has no [cluster] section; restore the [cluster] and [[member]] sections, or set [node] data_dir \
+             to another directory",
             nodes(&past.group)
         ));
     };
@@ -45,8 +46,8 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
     match fs::read_to_string(&file) {
         Ok(found) if found.trim() == cluster.id => Ok(()),
         Ok(found) => Err(format!(
-            "the data folder {folder} belongs to the cluster \"{}\" and the configuration to \"{}\" ([cluster] id): name the \
-             right folder ([node] data_dir)",
+            "the data directory {folder} belongs to the cluster \"{}\", but [cluster] id is \"{}\"; set \
+             [node] data_dir to the correct directory",
             found.trim().escape_debug(),
             cluster.id
         )),
@@ -60,7 +61,7 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
 /// On a disk that is full it is noted next time.
 fn note_cluster(file: &Path, id: &str) {
     if let Err(error) = fs::write(file, format!("{id}\n")) {
-        tracing::debug!(file = %file.display(), "cannot note whose data folder this is: {error}");
+        tracing::debug!(file = %file.display(), "cannot write the cluster ID to the data directory: {error}");
     }
 }
 
@@ -89,7 +90,8 @@ pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> 
             said = Instant::now();
             tracing::warn!(
                 waited_seconds = started.elapsed().as_secs(),
-                "waiting for a quorum of the cluster: start the other members, or see why they cannot be reached"
+                "waiting for a quorum of the cluster: start the other members, or check why they are \
+                 unreachable"
             );
         }
         sleep(LOOK).await;
@@ -123,14 +125,17 @@ fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>
         Memory::None | Memory::Joins => theirs
             .iter()
             // Who was removed may join again.
-            .find(|(_, past)| past.known.contains(&me) && (memory == Memory::None || past.group.contains(&me)))
+            .find(|(_, past)| {
+                past.known.contains(&me) && (memory == Memory::None || past.group.contains(&me))
+            })
             .map(|(node, _)| {
                 format!(
-                    "the data folder is empty, but node {node} knows that node {me} has run before: its disk was lost. What it \
-                     had acknowledged is gone, so it cannot go on under this id. Remedy: at another member \"holdfast cluster \
-                     remove {me}\"; in [[member]] of all files, and in [node] and the certificate of this one, another id in \
-                     place of {me}; here [cluster] join = true, and start; then at that member \"holdfast cluster add ID\" and \
-                     \"holdfast cluster undrain ID\""
+                    "the data directory is empty, but node {node} reports that node {me} has run before, so \
+                     its disk was lost. The log entries that it acknowledged are gone, and it cannot rejoin \
+                     under this ID. Remedy: (1) run \"holdfast cluster remove {me}\" on another member; (2) \
+                     replace ID {me} with a new ID in [[member]] on all members, and in this node's [node] \
+                     section and certificate; (3) set [cluster] join = true and start this node; (4) run \
+                     \"holdfast cluster add ID\" and \"holdfast cluster undrain ID\" on the other member"
                 )
             }),
         Memory::Of(Past { group, known, .. }) => theirs
@@ -143,10 +148,12 @@ fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>
             })
             .map(|(node, past)| {
                 format!(
-                    "the data folder holds the table of a cluster of {}, but node {node} runs in one of {}: together they would \
-                     give the same addresses to different subscribers. Remedy: name the folder that node {me} has in that \
-                     cluster ([node] data_dir). To make a cluster of a node that was alone, the others start with empty data \
-                     folders and [cluster] join = true instead, and \"holdfast cluster add ID\" here takes them in",
+                    "the data directory holds the session table of a cluster of {}, but node {node} runs in \
+                     a cluster of {}: the two clusters would assign the same addresses to different \
+                     subscribers. Remedy: set [node] data_dir to the directory that node {me} uses in that \
+                     cluster. To grow a standalone node into a cluster instead, start the other nodes with \
+                     empty data directories and [cluster] join = true, then run \"holdfast cluster add ID\" \
+                     on this node",
                     nodes(group),
                     nodes(&past.group)
                 )
@@ -156,11 +163,11 @@ fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>
 
 fn nodes(ids: &[NodeId]) -> String {
     match ids {
-        [] => "nobody".to_owned(),
-        [one] => format!("node {one} alone"),
+        [] => "no nodes".to_owned(),
+        [one] => format!("only node {one}"),
         several => {
             let several: Vec<String> = several.iter().map(NodeId::to_string).collect();
-            format!("the nodes {}", several.join(", "))
+            format!("nodes {}", several.join(", "))
         }
     }
 }
@@ -189,7 +196,10 @@ mod tests {
         assert_eq!(contradiction(NodeId::new(3), Memory::None, &first_start), None);
         let later = heard(&[(1, &[1, 2, 3], &[]), (2, &[1, 2, 3], &[1, 2, 3])]);
         let text = contradiction(NodeId::new(3), Memory::None, &later).expect("lost");
-        assert!(text.contains("node 2 knows that node 3 has run before"), "{text}");
+        assert!(
+            text.contains("node 2 reports that node 3 has run before"),
+            "{text}"
+        );
         let behind = remembers(&[1, 2, 3], &[1, 2]);
         assert_eq!(contradiction(NodeId::new(3), Memory::Of(&behind), &later), None);
     }
@@ -210,7 +220,7 @@ mod tests {
         let alone = remembers(&[3], &[3]);
         let text = contradiction(NodeId::new(3), Memory::Of(&alone), &theirs).expect("two clusters");
         assert!(
-            text.contains("node 3 alone") && text.contains("nodes 1, 2, 3"),
+            text.contains("only node 3") && text.contains("nodes 1, 2, 3"),
             "{text}"
         );
         // Node 4 was added, or this node removed, while it was away.

@@ -23,7 +23,7 @@ pub fn open_tun(
     left: Option<LeftTun>,
 ) -> Result<Result<Tun, String>, StartError> {
     if config.tun.enabled == TunMode::Never {
-        return Ok(Err("switched off in the configuration".into()));
+        return Ok(Err("the TUN interface is disabled in the configuration".into()));
     }
     let wanted = TunConfig {
         name: config.tun.name.clone(),
@@ -49,12 +49,13 @@ pub fn open_tun(
         Ok(tun) => {
             if !host::forwards_ipv4() {
                 tracing::warn!(
-                    "the kernel does not forward IPv4, so subscribers reach this host alone: sysctl net.ipv4.ip_forward=1"
+                    "IPv4 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
+                     sysctl net.ipv4.ip_forward=1"
                 );
             }
             if config.prefix_units().next().is_some() && !host::forwards_ipv6() {
                 tracing::warn!(
-                    "the kernel does not forward IPv6, so subscribers reach this host alone: \
+                    "IPv6 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
                      sysctl net.ipv6.conf.all.forwarding=1"
                 );
             }
@@ -63,12 +64,13 @@ pub fn open_tun(
         Err(error) if config.tun.enabled == TunMode::Always => Err(StartError::Tun(error)),
         Err(error) if config.tun.enabled == TunMode::Optional => {
             tracing::warn!(
-                "no user data is forwarded: {error}; control runs, and pings to the node's own address are answered"
+                "subscriber traffic is not forwarded: {error}; L2TP and PPP still work, and the node answers \
+                 pings to its own address"
             );
             Ok(Err(error.to_string()))
         }
         Err(error) => {
-            tracing::error!("this node takes no calls, for subscribers would get nowhere: {error}");
+            tracing::error!("this node refuses calls because it cannot forward subscriber traffic: {error}");
             Ok(Err(error.to_string()))
         }
     }
@@ -94,7 +96,7 @@ pub fn start_presence(
 ) -> Result<Option<Arc<Presence>>, StartError> {
     let Some(tun) = tun else {
         if config.anycast.is_some() {
-            tracing::warn!("without the TUN interface the anycast address is not announced");
+            tracing::warn!("the anycast address is not announced because there is no TUN interface");
         }
         return Ok(None);
     };
@@ -116,8 +118,8 @@ pub fn start_routes(
 pub fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
     match tun {
         Ok(_) => format!("{} is up, MTU {}", config.tun.name, config.tun.mtu),
-        Err(why) if config.tun.enabled == TunMode::Auto => format!("no calls are taken: {why}"),
-        Err(why) => format!("no user data is forwarded: {why}"),
+        Err(why) if config.tun.enabled == TunMode::Auto => format!("calls are refused: {why}"),
+        Err(why) => format!("subscriber traffic is not forwarded: {why}"),
     }
 }
 
@@ -132,7 +134,8 @@ pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
     let made = Untracked::make(&config.tun.name, &ports);
     made.inspect_err(|error| {
         tracing::error!(
-            "the kernel's connection tracking sees subscribers' packets ([tun] conntrack), and a firewall may drop them: nf_tables: {error}"
+            "cannot exempt subscriber packets from connection tracking ([tun] conntrack), so a firewall may \
+             drop them: nf_tables: {error}"
         );
     })
     .ok()

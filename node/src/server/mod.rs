@@ -72,7 +72,8 @@ pub fn run(
             node = Node::start(config, stop.clone(), leash) => node?,
             () = signals.stop() => return Ok(ExitCode::SUCCESS),
             () = changed => {
-                tracing::warn!("the configuration has changed while the node was starting: it ends, to be started anew with that");
+                tracing::warn!("the configuration changed while the node was starting; exiting so that the \
+                                node can be restarted with the new configuration");
                 return Ok(ExitCode::FAILURE);
             }
             never = waiting::hold_up_nobody(is_member) => match never {},

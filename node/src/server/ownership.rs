@@ -42,7 +42,9 @@ pub async fn take(table: &TableHandle, config: &Config, members: Option<&Members
     loop {
         if table.published().stopped() {
             let why = table.published().failure();
-            return Err(TakeError::NotReady(why.unwrap_or("its thread has ended").into()));
+            return Err(TakeError::NotReady(
+                why.unwrap_or("the session table thread has exited").into(),
+            ));
         }
         if !in_cluster && started.elapsed() > PATIENCE {
             let text = format!("no answer within {} s", PATIENCE.as_secs());

@@ -78,7 +78,7 @@ async fn watch(
         shared.metrics.count(Counter::ArbiterRestarts);
         tracing::error!(
             shard = index,
-            "the shard's control thread died; its tunnels are born again from their rows"
+            "the shard's control thread died; actor restarted, restoring its tunnels from the session table"
         );
         arbiter.stop();
         // Its actors must be gone before their successors are born.

@@ -65,7 +65,7 @@ pub enum StartError {
     #[error(transparent)]
     Socket(#[from] SocketError),
     /// The interface towards the core, where the configuration insists on it.
-    #[error("{0} ([tun] enabled is \"always\"; with \"auto\" the node would run and take no calls)")]
+    #[error("{0} ([tun] enabled is \"always\"; with \"auto\" the node would start but refuse calls)")]
     Tun(TunError),
     /// The connections to the other members.
     #[error(transparent)]
@@ -80,7 +80,7 @@ pub enum StartError {
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
     /// No descriptors or no memory for what is to outlive the process.
-    #[error("cannot prepare for the keeper: {0} (with [tun] linger = 0 the node does without)")]
+    #[error("cannot set up the keeper: {0}; set [tun] linger = 0 to run without the keeper")]
     Keeper(std::io::Error),
     /// What this node has otherwise than the cluster.
     #[error("this node must not join the others: {0}")]
@@ -270,8 +270,10 @@ fn what_to_leave(
 ) -> Option<Own> {
     let own = tun.filter(|_| device::lingers(config)).and_then(|tun| {
         let own = Own::new(config, sockets, tun);
-        own.inspect_err(|error| tracing::warn!("keeper: the fast path ends with this process: {error}"))
-            .ok()
+        own.inspect_err(|error| {
+            tracing::warn!("keeper: the fast path will stop when this process exits: {error}")
+        })
+        .ok()
     });
     if own.is_none() {
         std::mem::take(claim).give_up();
@@ -427,7 +429,8 @@ fn open_table(
             path = %cut.path.display(),
             offset = cut.offset,
             octets = cut.octets,
-            "the log's last write was torn before it was synced: cut off; nothing that was promised to a peer is lost"
+            "discarded an incomplete, unsynced write at the end of the Raft log; no acknowledged change was \
+             lost"
         );
     }
     tracing::info!(
@@ -462,7 +465,7 @@ fn watch_table(
             let why = match thread.join() {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => "the session table's thread panicked".to_owned(),
+                Err(_) => "the session table thread panicked".to_owned(),
             };
             // A node that is already stopping needs no second reason.
             let _ = stop.blocking_send(Stop::Broken(why));

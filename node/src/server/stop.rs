@@ -60,7 +60,8 @@ impl Node {
             }
             Stop::Broken(why) => {
                 tracing::error!(
-                    "the session table cannot go on: {why}; the sessions are kept as last written, start the node again"
+                    "the session table cannot go on: {why}; the node is exiting, and sessions are kept as \
+                     last written to disk; fix the cause and restart the node"
                 );
                 ExitCode::FAILURE
             }
@@ -70,7 +71,7 @@ impl Node {
         if self.shared.members.is_some() {
             // So that no election is needed.
             if let Some(leader) = membership::hand_over(&self.shared).await {
-                tracing::info!(leader = leader.get(), "passed the lead on");
+                tracing::info!(leader = leader.get(), "transferred leadership");
             }
         }
         self.shared.table.stop();
@@ -91,7 +92,7 @@ impl Node {
     /// StopCCN on every tunnel of this node, which clears its sessions, then waits until the LACs have acknowledged or were given up.
     async fn disconnect_all(&self) {
         let sessions = self.own_sessions();
-        tracing::info!(sessions, "ending all sessions of this node");
+        tracing::info!(sessions, "disconnecting all sessions of this node");
         let deadline = Instant::now() + DISCONNECT_PATIENCE;
         let mut close = Instant::now();
         while Instant::now() < deadline {
@@ -104,7 +105,7 @@ impl Node {
                 return;
             }
         }
-        tracing::warn!("some LACs did not acknowledge the end of their tunnels");
+        tracing::warn!("some LACs did not acknowledge the StopCCN for their tunnels");
     }
 
     /// StopCCN for those that have none yet.

@@ -71,7 +71,7 @@ pub async fn answer(listener: &Listener, waits: Arc<Waits>, metrics: Arc<Metrics
     let ended = api::serve(listener, backend, metrics).await;
     tracing::warn!(
         error = ended.err().map(|error| error.to_string()),
-        "the operator's socket does not answer before the node is ready"
+        "the control socket is unavailable until the node is ready"
     );
     pending().await
 }
@@ -83,7 +83,7 @@ pub async fn hold_up_nobody(is_member: bool) -> Infallible {
     }
     sleep(START_PATIENCE).await;
     service_manager::started();
-    service_manager::status("starting: reads its session table, or waits for the other members");
+    service_manager::status("starting: loading the session table or waiting for the other members");
     loop {
         service_manager::alive();
         sleep(START_PATIENCE).await;
@@ -94,16 +94,18 @@ pub async fn hold_up_nobody(is_member: bool) -> Infallible {
 pub fn waits_for(node: NodeId, members: Option<&Members>) -> String {
     match members {
         Some(members) if members.is_removed(node) && members.group().contains(node) => format!(
-            "waiting to be added: this node was removed from the cluster while it did not run; \"holdfast cluster add {node}\" at \
-             another node, or stop it and take it out of the configuration of all members"
+            "waiting to be added: this node was removed from the cluster while it was down; run \"holdfast \
+             cluster add {node}\" on another node, or stop this node and delete its [[member]] from the \
+             configuration of all members"
         ),
         Some(members) if !members.group().contains(node) => {
             format!(
-                "waiting to be added to the cluster: \"holdfast cluster add {node}\" at one of its members"
+                "waiting to be added to the cluster: run \"holdfast cluster add {node}\" on an existing \
+                 member"
             )
         }
         _ => {
-            "waiting for a quorum of the cluster: start the other members, or see why they cannot be reached"
+            "waiting for a quorum of the cluster: start the other members, or check why they are unreachable"
                 .to_owned()
         }
     }

@@ -64,7 +64,10 @@ impl DiskSpace {
                 metrics.hit(Limit::FreeSpace);
                 tracing::warn!("{warning}");
             }
-            (true, None) => tracing::info!(free_mib, "the volume of the data folder has space again"),
+            (true, None) => tracing::info!(
+                free_mib,
+                "the volume of the data directory has enough free space again"
+            ),
             (true, Some(_)) | (false, None) => {}
         }
     }
@@ -77,8 +80,9 @@ impl DiskSpace {
     pub fn warning(&self) -> Option<String> {
         self.is_low().then(|| {
             format!(
-                "the volume of this node's data folder has {} MiB left, less than {FREE_SPACE_MIN_MIB} MiB: free some space there; once \
-                 it is full this node refuses new calls, and in a cluster steps aside",
+                "the volume of this node's data directory has {} MiB left, less than {FREE_SPACE_MIN_MIB} \
+                 MiB; free some space. When the volume is full, this node refuses new calls and, in a \
+                 cluster, its tunnel groups move to other nodes",
                 self.free_mib.load(Relaxed)
             )
         })

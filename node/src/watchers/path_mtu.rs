@@ -73,8 +73,9 @@ fn say(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
     tracing::info!(
         lac = %tunnel.peer.ip(),
         path_mtu = mtu,
-        "the way to this LAC carries packets of {room} octets to subscribers, less than [ppp] mtu = {wanted}: larger ones are cut, or their \
-         senders told; with an MTU of {} all the way they would fit",
+        "the path to this LAC limits subscriber packets to {room} bytes, less than [ppp] mtu = {wanted}: \
+         larger packets are fragmented, or their sender gets an ICMP error; a path MTU of {} would avoid \
+         this",
         u32::from(wanted) + u32::from(overhead)
     );
 }

@@ -151,7 +151,8 @@ fn note_failure(looked: &io::Result<Host>, is_failing: &mut bool, metrics: &Metr
             metrics.count(Counter::HostLooksFailed);
             if !std::mem::replace(is_failing, true) {
                 tracing::warn!(
-                    "the kernel does not say which addresses this host has: a new one is open to subscribers until it does: {error}"
+                    "cannot read this host's addresses from the kernel, so newly added addresses are not \
+                     protected from subscribers: {error}"
                 );
             }
         }
@@ -204,7 +205,8 @@ fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
         tracing::info!(
             added,
             removed,
-            "what no subscriber reaches has changed; [protect] adds to it and opens exceptions"
+            "the set of addresses protected from subscribers has changed; use [protect] to add addresses or \
+             exceptions"
         );
     }
 }

@@ -54,7 +54,8 @@ fn tell_strangers(members: &Members) {
 /// What has happened to a node that was removed, and what to do.
 pub fn removed_text(node: NodeId) -> String {
     format!(
-        "this node was removed from the cluster: it owns nothing, announces nothing and decides nothing. Stop it and take it out \
-         of the configuration of all members; or \"holdfast cluster add {node}\" at another node makes it a member again"
+        "this node was removed from the cluster: it owns no tunnels, announces no routes and does not vote. \
+         Stop it and delete its [[member]] from the configuration of all members, or run \"holdfast cluster \
+         add {node}\" on another node to add it again"
     )
 }

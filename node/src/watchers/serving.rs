@@ -23,8 +23,9 @@ const PATIENCE_LOOKS: u32 = 10;
 const REMINDER_LOOKS: u32 = 600;
 
 /// What is said where this process does not hear from BIRD which routers are up.
-pub const FORBIDDEN: &str = "this process may not open BIRD's socket, so it does not hear which routers are up: add SupplementaryGroups=bird to its \
-                             unit; where the socket is elsewhere, [anycast] bird_socket says so";
+pub const FORBIDDEN: &str = "no permission to open BIRD's control socket, so this node cannot tell which \
+                             routers are up; add SupplementaryGroups=bird to the systemd unit, or set \
+                             [anycast] bird_socket if the socket has a different path";
 
 /// What counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -158,20 +159,27 @@ impl Hindrance {
     /// What it is, what it costs, and what to do.
     pub fn text(&self) -> String {
         match self {
-            Self::Isolated => "this node does not follow the cluster, so it forwards nothing and announces nothing; it goes on by itself \
-                               once it hears a quorum: see to the network between the members, TCP and UDP on the port of [cluster] listen"
+            Self::Isolated => "this node is isolated (not in sync with the leader), so it forwards no \
+                               traffic and announces no routes; it resumes automatically when it reaches a \
+                               quorum. Check that TCP and UDP pass between the members on the [cluster] \
+                               listen port"
                 .into(),
-            Self::NoQuorum => "this node hears no quorum of the cluster: the others may be going on without it, so ask one of them. Here open \
-                               sessions go on, no call comes up, and LACs give up after about 30 s the tunnels that nobody else has taken. \
-                               See to the network between the members, TCP and UDP on the port of [cluster] listen"
+            Self::NoQuorum => "this node cannot reach a quorum of the cluster; the other members may still \
+                               have one, so check their status too. On this node, established sessions \
+                               continue but new calls fail, and after about 31 seconds LACs give up the \
+                               tunnels that no other node has taken over. Check that TCP and UDP pass \
+                               between the members on the [cluster] listen port"
                 .into(),
-            Self::NoWayToLacs => "this node has no way to the LACs: its tunnels and new calls are for others that have one; see which routes it \
-                                  has (ip route get LAC from ADDRESS) and whether BIRD hears the routers (birdc show protocols)"
+            Self::NoWayToLacs => "this node has no route to the LACs, so its tunnels and new calls go to \
+                                  nodes that have one; check its routes (ip route get LAC from ADDRESS) and \
+                                  its BGP sessions (birdc show protocols)"
                 .into(),
-            Self::NoWayToCore => "this node has no way to the core: packets of subscribers that come here end here; see which routes it has (ip \
-                                  route), whether net.ipv4.ip_forward is 1 and its interface is up, and whether BIRD hears the routers (birdc \
-                                  show protocols)"
-                .into(),
+            Self::NoWayToCore => {
+                "this node has no route to the core, so subscriber packets that arrive here are dropped; \
+                 check its routes (ip route), its BGP sessions (birdc show protocols), that \
+                 net.ipv4.ip_forward is 1 and that its interface is up"
+                    .into()
+            }
             Self::NotAnnounced(silence) => silence.text(),
         }
     }
@@ -181,15 +189,15 @@ impl Silence {
     fn text(&self) -> String {
         match self {
             Self::Dead(error) => format!(
-                "no BIRD answers ({error}), so nothing leads to this node: start it; or let this process open its socket, whose path stands \
-                 in [anycast] bird_socket"
+                "BIRD does not answer ({error}), so the routers have no route to this node; start BIRD, or \
+                 give this process access to BIRD's control socket ([anycast] bird_socket)"
             ),
             Self::Unknown => FORBIDDEN.into(),
-            Self::Unconfigured => "BIRD runs and announces nothing of this node: put into its configuration what \"holdfast anycast bird-config\" \
-                                   prints"
+            Self::Unconfigured => "BIRD is running but announces no routes for this node; add the output of \
+                                   \"holdfast anycast bird-config\" to BIRD's configuration"
                 .into(),
-            Self::Unheard => "BIRD has no BGP session with any of [anycast] neighbours, so nothing leads to this node: see \"birdc show protocols \
-                              all\""
+            Self::Unheard => "BIRD has no BGP session with any router in [anycast] neighbours, so the \
+                              routers have no route to this node; check \"birdc show protocols all\""
                 .into(),
         }
     }

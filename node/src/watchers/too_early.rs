@@ -28,8 +28,10 @@ pub fn warn(common: &Common, config: &Config) {
         tracing::warn!(
             version,
             sections = sections.join(", "),
-            "not all members run a program that knows these sections: one that does not drops what they bring whenever it writes a \
-             session's row, and nobody is passed on or dialled; take them out until `holdfast cluster status` shows version {until}"
+            "some members run a version that does not support these configuration sections: such a member \
+             discards their settings whenever it updates a session, and tunnel switching and site-to-site \
+             tunnels stay disabled; remove the sections until `holdfast cluster status` shows version \
+             {until}"
         );
     }
 }

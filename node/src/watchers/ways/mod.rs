@@ -179,7 +179,7 @@ impl Watch {
         match look {
             Ok(look) => {
                 if self.lacs.is_unknown() {
-                    tracing::info!("the kernel says again which routes it has");
+                    tracing::info!("the kernel answers route lookups again");
                 }
                 self.judge(look, others_have_core);
             }
@@ -189,8 +189,8 @@ impl Watch {
                 if self.lacs.handle_failure() {
                     tracing::warn!(
                         looks = WAY_FAILED_LOOKS,
-                        "the kernel does not say which routes it has, so it is not noticed when the way to the LACs or to the core is lost \
-                         or comes back: {error}"
+                        "route lookups in the kernel fail, so this node cannot detect the loss or return of \
+                         its route to the LACs or to the core: {error}"
                     );
                 }
             }
@@ -249,11 +249,12 @@ fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
     let (gives, takes) = groups(member);
     if lost {
         tracing::error!(
-            "this node has lost its way to the LACs{gives}; see which routes it has (\"ip route get {lac} from\" the address that they \
-             dial) and whether BIRD hears the routers (\"birdc show protocols\")"
+            "this node has lost its way to the LACs (no usable route){gives}; check its routes (\"ip route \
+             get {lac} from ADDRESS\", with the address that the LACs dial) and its BGP sessions (\"birdc \
+             show protocols\")"
         );
     } else {
-        tracing::info!("this node has a way to the LACs again{takes}");
+        tracing::info!("this node has a route to the LACs again{takes}");
     }
 }
 
@@ -261,11 +262,12 @@ fn log_core(lost: bool, member: bool) {
     let (gives, takes) = groups(member);
     if lost {
         tracing::error!(
-            "this node has lost its way to the core{gives}, and packets of subscribers that come here end here; see which routes it has \
-             (\"ip route\") and whether BIRD hears the routers (\"birdc show protocols\")"
+            "this node has lost its way to the core (no usable route){gives}; subscriber packets that arrive \
+             here are dropped; check its routes (\"ip route\") and its BGP sessions (\"birdc show \
+             protocols\")"
         );
     } else {
-        tracing::info!("this node has a way to the core again{takes}");
+        tracing::info!("this node has a route to the core again{takes}");
     }
 }
 
@@ -273,8 +275,8 @@ fn log_core(lost: bool, member: bool) {
 fn groups(member: bool) -> (&'static str, &'static str) {
     match member {
         true => (
-            ": its groups go to others that have both ways",
-            " and may own groups: \"holdfast cluster undrain\" gives it its share",
+            ": its tunnel groups move to nodes that reach both the LACs and the core",
+            " and can own tunnel groups; run \"holdfast cluster undrain\" to give it its share",
         ),
         false => ("", ""),
     }
