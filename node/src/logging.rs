@@ -200,7 +200,7 @@ macro_rules! throttled {
 
 /// What logging counts about itself.
 pub fn counters() -> Vec<CounterRow> {
-    let help = "Log lines about hostile or broken input held back by the rate limit.";
+    let help = "Log lines suppressed by the log rate limit.";
     vec![CounterRow::new(
         "log_suppressed_total",
         &[],

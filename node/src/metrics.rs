@@ -34,160 +34,289 @@ macro_rules! counters {
 }
 
 counters! {
-    SccrqReceived => "sccrq_received_total", "SCCRQs that arrived, repeats included.";
-    SccrqWaited => "sccrq_waited_total", "SCCRQs, repeats included, that had to wait for a place among the half-open tunnels.";
-    SccrqRateDropped => "sccrq_rate_dropped_total", "SCCRQs dropped by the rate limit of their source.";
-    SccrqHalfOpenDropped => "sccrq_half_open_dropped_total", "SCCRQs dropped for too many half-open tunnels.";
-    LacRefused => "lac_refused_total", "Tunnels refused because no profile allows the LAC.";
-    TunnelSecretWrong => "tunnel_secret_wrong_total", "Tunnels refused for a wrong or missing challenge response.";
-    TunnelsOpened => "tunnels_opened_total", "Tunnels that became established.";
-    TunnelsClosed => "tunnels_closed_total", "Tunnels that ended, for whatever reason.";
-    TunnelsNoAnswer => "tunnels_no_answer_total", "Tunnels given up because the peer no longer answered.";
+    SccrqReceived => "sccrq_received_total", "SCCRQs received, including retransmissions.";
+    SccrqWaited => "sccrq_waited_total",
+        "SCCRQs, including retransmissions, that were queued until another half-open tunnel was allowed.";
+    SccrqRateDropped => "sccrq_rate_dropped_total", "SCCRQs dropped by the per-source rate limit.";
+    SccrqHalfOpenDropped => "sccrq_half_open_dropped_total",
+        "SCCRQs dropped because too many tunnels were half-open.";
+    LacRefused => "lac_refused_total", "Tunnels refused because no [[lac]] section allows the LAC.";
+    TunnelSecretWrong => "tunnel_secret_wrong_total",
+        "Tunnels refused for a wrong or missing challenge response.";
+    TunnelsOpened => "tunnels_opened_total", "Tunnels established.";
+    TunnelsClosed => "tunnels_closed_total", "Tunnels closed for any reason.";
+    TunnelsNoAnswer => "tunnels_no_answer_total", "Tunnels closed because the peer stopped responding.";
     TunnelsReplaced => "tunnels_replaced_total", "Stale tunnels replaced by a restarted LAC.";
     ControlReceived => "control_received_total", "Control messages received.";
-    ControlSent => "control_sent_total", "Control datagrams sent, acknowledgements and repetitions included.";
-    ControlRetransmitted => "control_retransmitted_total", "Control messages sent again.";
-    ControlDuplicate => "control_duplicate_total", "Control messages received again and acknowledged only.";
+    ControlSent => "control_sent_total",
+        "Control datagrams sent, including acknowledgements and retransmissions.";
+    ControlRetransmitted => "control_retransmitted_total", "Control messages retransmitted.";
+    ControlDuplicate => "control_duplicate_total",
+        "Duplicate control messages, which were only acknowledged.";
     ControlMalformed => "control_malformed_total", "Control messages that could not be decoded.";
-    ControlUnknownTunnel => "control_unknown_tunnel_total", "StopCCNs without our tunnel id for which no half-open tunnel was found.";
-    ControlDropped => "control_dropped_total", "Control messages with a bad header, out of window, or for a tunnel that has ended.";
-    PppEarly => "ppp_early_total", "PPP control frames that came before their session was born and were kept for it.";
-    PppUnknownSession => "ppp_unknown_session_total", "PPP control frames dropped because nobody has their session, or too many others waited for theirs to be born.";
-    CallsReceived => "calls_received_total", "ICRQs that arrived.";
-    CallsRefused => "calls_refused_total", "Calls refused: a limit reached, no resources, shutting down.";
-    CallsHeld => "calls_held_total", "Calls that were kept waiting for at most a second, because their group was about to go to another node.";
+    ControlUnknownTunnel => "control_unknown_tunnel_total",
+        "StopCCNs with tunnel ID 0 that matched no half-open tunnel.";
+    ControlDropped => "control_dropped_total",
+        "Control messages dropped: invalid header, outside the receive window, or for a closed tunnel.";
+    PppEarly => "ppp_early_total",
+        "PPP control frames buffered because they arrived before their session was created.";
+    PppUnknownSession => "ppp_unknown_session_total",
+        "PPP control frames dropped because their session is unknown or the buffer for early frames was \
+         full.";
+    CallsReceived => "calls_received_total", "ICRQs received.";
+    CallsRefused => "calls_refused_total",
+        "Calls refused because a limit was reached, resources were lacking or the node was shutting down.";
+    CallsHeld => "calls_held_total",
+        "Calls delayed by up to one second because their tunnel group was being handed over.";
     CallsAbandoned => "calls_abandoned_total", "Calls that ended before their ICCN.";
-    SessionsOpened => "sessions_opened_total", "Sessions that entered PPP open.";
-    SessionsClosed => "sessions_closed_total", "Sessions that ended, open or not.";
-    SessionsReplaced => "sessions_replaced_total", "Stale sessions replaced by a redial of the same user.";
-    SessionsRefused => "sessions_refused_total", "Sessions for which the session table refused what was wanted, such as an address in use; they began PPP anew, went on without it, or were cleared.";
-    SessionsSetupTimeout => "sessions_setup_timeout_total", "Sessions given up because PPP did not open in time.";
-    SessionsEchoTimeout => "sessions_echo_timeout_total", "Sessions ended because Echo-Requests went unanswered.";
-    SessionsTimedOut => "sessions_timed_out_total", "Sessions ended because they lasted as long as they may (Session-Timeout).";
-    SessionsIdle => "sessions_idle_total", "Sessions ended because they had no user data for as long as they may idle (Idle-Timeout).";
-    Renegotiations => "ppp_renegotiations_total", "Open links on which LCP began anew.";
-    PppMalformedFrame => "ppp_malformed_frame_total", "PPP frames without a protocol or without information.";
-    PppMalformedPacket => "ppp_malformed_packet_total", "PPP control packets or options that do not parse.";
-    PppWrongPhase => "ppp_wrong_phase_total", "PPP frames of a protocol outside its phase.";
-    PppDiscarded => "ppp_discarded_total", "PPP answers to something that was not said.";
-    PppUnknownProtocol => "ppp_unknown_protocol_total", "PPP frames of a protocol that is not spoken here.";
+    SessionsOpened => "sessions_opened_total", "Sessions that completed PPP negotiation.";
+    SessionsClosed => "sessions_closed_total",
+        "Sessions closed, including those that never completed PPP negotiation.";
+    SessionsReplaced => "sessions_replaced_total", "Stale sessions replaced by a new login of the same user.";
+    SessionsRefused => "sessions_refused_total",
+        "Session changes rejected by the session table, for example for an address in use; the session \
+         restarted PPP, continued without the change or was cleared.";
+    SessionsSetupTimeout => "sessions_setup_timeout_total",
+        "Sessions closed because PPP negotiation timed out.";
+    SessionsEchoTimeout => "sessions_echo_timeout_total",
+        "Sessions closed because LCP Echo-Requests went unanswered.";
+    SessionsTimedOut => "sessions_timed_out_total", "Sessions closed because their Session-Timeout expired.";
+    SessionsIdle => "sessions_idle_total", "Sessions closed because their Idle-Timeout expired.";
+    Renegotiations => "ppp_renegotiations_total", "LCP renegotiations on open links.";
+    PppMalformedFrame => "ppp_malformed_frame_total",
+        "PPP frames without a Protocol field or an Information field.";
+    PppMalformedPacket => "ppp_malformed_packet_total", "Malformed PPP control packets or options.";
+    PppWrongPhase => "ppp_wrong_phase_total",
+        "PPP frames whose protocol is not allowed in the current PPP phase.";
+    PppDiscarded => "ppp_discarded_total", "PPP replies discarded because they matched no request.";
+    PppUnknownProtocol => "ppp_unknown_protocol_total", "PPP frames of an unsupported protocol.";
     PppProtocolRejected => "ppp_protocol_rejected_total", "Protocol-Rejects received.";
-    PppLoopedEcho => "ppp_looped_echo_total", "LCP echoes with our own magic number.";
+    PppLoopedEcho => "ppp_looped_echo_total",
+        "LCP echo packets with the local magic number, which indicates a looped-back line.";
     PppForeignMagic => "ppp_foreign_magic_total", "LCP echoes with a magic number that is not the peer's.";
-    PppInformation => "ppp_information_total", "LCP Identification and Time-Remaining received.";
+    PppInformation => "ppp_information_total", "LCP Identification and Time-Remaining packets received.";
     PppAuthRepeated => "ppp_auth_repeated_total", "Repeated authentication requests.";
-    PppWithheldDropped => "ppp_withheld_dropped_total", "Configure-Requests withheld for a commit for too long.";
-    PppRequestRepeated => "ppp_request_repeated_total", "Repeats of the request that opened a protocol, acknowledged again.";
-    ProxyLcpRefused => "ppp_proxy_lcp_refused_total", "Proxy LCP offered by a LAC and not used.";
-    ProxyAuthRefused => "ppp_proxy_auth_refused_total", "Proxy authentication offered by a LAC and not used.";
-    AuthAccepted => "auth_accepted_total", "Authentications accepted.";
-    AuthRejected => "auth_rejected_total", "Authentications rejected: unknown user or wrong password.";
-    AuthSessionLimit => "auth_session_limit_total", "Authentications rejected at the user's max_sessions.";
-    AddressTaken => "auth_address_taken_total", "Authentications rejected because the fixed address is in use by a session that is not replaced.";
-    AddressResting => "auth_address_resting_total", "Authentications rejected because the fixed address was another user's until a moment ago and a member may still forward for him.";
-    GrantMisfit => "auth_grant_misfit_total", "Authentications rejected because what was granted cannot be: an address or a route of ours or of nobody, or too many of them.";
-    AddressRefused => "auth_address_refused_total", "Sessions that began PPP anew because the session table knew their address to be in use or to rest.";
-    PoolExhausted => "pool_exhausted_total", "Authentications rejected because the pool had no free address.";
-    PoolWaiting => "pool_waiting_total", "Authentications rejected because a member may still forward for the last users of what the pool has left.";
-    AccountingDelivered => "accounting_delivered_total", "Accounting Starts and Stops that a server has confirmed to this node.";
-    AccountingInterims => "accounting_interims_total", "Interim-Updates that a server has confirmed to this node.";
-    AccountingInterimsDropped => "accounting_interims_dropped_total", "Interim-Updates that were not sent, or not again: no server of their group answered, or the next one was due.";
-    AccountingUnanswered => "accounting_unanswered_total", "Accounting requests that no server of their group confirmed, as often as they were sent; Starts and Stops are kept and tried again.";
-    AccountingGivenUp => "accounting_given_up_total", "Accounting records given up after 24 hours in which servers answered others and never these.";
-    AccountingImpossible => "accounting_impossible_total", "Accounting records passed over because they do not fit a packet.";
-    AccountingDropped => "accounting_dropped_total", "Accounting records lost, as this node saw it, because more were owed than are kept.";
-    HistoryDropped => "history_dropped_total", "Calls that are missing in the history: they came too fast, or the disk took them not.";
-    AuthUnavailable => "auth_unavailable_total", "Authentications that nobody could judge: no RADIUS server answered, or too many were asked.";
-    RadiusUnanswered => "radius_unanswered_total", "RADIUS requests that no server answered before their patience ended.";
-    RadiusUnusable => "radius_unusable_total", "Access-Accepts with a limit that makes no sense; the subscriber was refused.";
-    RadiusPassedOver => "radius_passed_over_total", "Access-Accepts with an attribute that makes no sense and was passed over.";
-    RadiusDropped => "radius_dropped_total", "RADIUS replies dropped: a wrong authenticator, no Message-Authenticator, Proxy-State, an unexpected code, malformed.";
-    RadiusServerLost => "radius_server_lost_total", "Times that a RADIUS server became suspect, dead or on trial.";
-    RedialsSettled => "redials_settled_total", "Sessions that ended because their subscribers dialled anew and gave no sign of life on the earlier call.";
-    RadiusNotSent => "radius_not_sent_total", "RADIUS packets that no socket took; they are sent again.";
-    PolicyUnknown => "policy_unknown_total", "Logins and changes by RADIUS that name a policy or a filter which the configuration does not have; see [aaa] unknown_policy.";
-    PrefixExhausted => "prefix_pool_exhausted_total", "Sessions that got no IPv6 prefix: none was free, the pool is not there, or the fixed one is another user's or nobody's to have.";
+    PppWithheldDropped => "ppp_withheld_dropped_total",
+        "Configure-Requests dropped because they waited too long for a session table commit.";
+    PppRequestRepeated => "ppp_request_repeated_total",
+        "Duplicates of the Configure-Request that opened a protocol, which were acknowledged again.";
+    ProxyLcpRefused => "ppp_proxy_lcp_refused_total", "Calls whose proxy LCP data from the LAC was not used.";
+    ProxyAuthRefused => "ppp_proxy_auth_refused_total",
+        "Calls whose proxy authentication data from the LAC was not used.";
+    AuthAccepted => "auth_accepted_total", "Logins accepted.";
+    AuthRejected => "auth_rejected_total", "Logins rejected for an unknown user name or a wrong password.";
+    AuthSessionLimit => "auth_session_limit_total",
+        "Logins rejected because the user had reached max_sessions.";
+    AddressTaken => "auth_address_taken_total",
+        "Logins rejected because the fixed address is in use by a session that the login does not replace.";
+    AddressResting => "auth_address_resting_total",
+        "Logins rejected because the fixed address is in hold-down: a member may still forward packets for \
+         its previous user.";
+    GrantMisfit => "auth_grant_misfit_total",
+        "Logins rejected because an assigned address or route is reserved or invalid, or because there are \
+         too many of them.";
+    AddressRefused => "auth_address_refused_total",
+        "Sessions that restarted PPP because the session table found their address in use or in hold-down.";
+    PoolExhausted => "pool_exhausted_total", "Logins rejected because the pool had no free address.";
+    PoolWaiting => "pool_waiting_total",
+        "Logins rejected because the pool's remaining addresses are in hold-down: a member may still forward \
+         packets for their previous users.";
+    AccountingDelivered => "accounting_delivered_total",
+        "Accounting Start and Stop records from this node that a RADIUS server acknowledged.";
+    AccountingInterims => "accounting_interims_total",
+        "Interim-Updates from this node that a RADIUS server acknowledged.";
+    AccountingInterimsDropped => "accounting_interims_dropped_total",
+        "Interim-Updates dropped because no server in their group responded or the next update was due.";
+    AccountingUnanswered => "accounting_unanswered_total",
+        "Accounting requests that no server in their group acknowledged, counted per attempt; Start and Stop \
+         records are kept and retried.";
+    AccountingGivenUp => "accounting_given_up_total",
+        "Accounting records discarded after going unacknowledged for 24 hours while the servers acknowledged \
+         other records.";
+    AccountingImpossible => "accounting_impossible_total",
+        "Accounting records skipped because they do not fit in a RADIUS packet.";
+    AccountingDropped => "accounting_dropped_total",
+        "Accounting records lost because the queue of pending records was full, as seen by this node.";
+    HistoryDropped => "history_dropped_total",
+        "Calls missing from the call history because they ended faster than they could be recorded or the \
+         disk write failed.";
+    AuthUnavailable => "auth_unavailable_total",
+        "Logins that could not be authenticated because no RADIUS server responded or too many requests were \
+         pending.";
+    RadiusUnanswered => "radius_unanswered_total",
+        "RADIUS requests that timed out without a reply from any server.";
+    RadiusUnusable => "radius_unusable_total",
+        "Logins rejected because the Access-Accept contained a restriction that cannot be applied.";
+    RadiusPassedOver => "radius_passed_over_total",
+        "Access-Accepts with an invalid attribute that was ignored.";
+    RadiusDropped => "radius_dropped_total",
+        "RADIUS replies dropped: wrong authenticator, missing Message-Authenticator, unexpected Proxy-State \
+         or code, or malformed.";
+    RadiusServerLost => "radius_server_lost_total",
+        "Times that a RADIUS server became suspect, dead or on trial.";
+    RedialsSettled => "redials_settled_total",
+        "Sessions closed because the subscriber dialled again and the earlier session did not respond.";
+    RadiusNotSent => "radius_not_sent_total",
+        "RADIUS packets that could not be written to a socket; they are retransmitted.";
+    PolicyUnknown => "policy_unknown_total",
+        "Logins and CoA-Requests that name a policy or filter that is not configured; see [aaa] \
+         unknown_policy.";
+    PrefixExhausted => "prefix_pool_exhausted_total",
+        "Sessions that got no IPv6 prefix: the pool is exhausted or missing, or the fixed prefix is in use \
+         or not assignable.";
     RouterAdvertisements => "router_advertisements_total", "Router Advertisements sent.";
-    Ipv6TooNarrow => "link_too_narrow_total", "Subscribers without IPv6, for their link carries less than 1280 octets.";
+    Ipv6TooNarrow => "link_too_narrow_total", "Sessions without IPv6 because their MTU is below 1280 bytes.";
     RouterSolicitations => "router_solicitations_total", "Router Solicitations received.";
     Dhcp6Answered => "dhcp_answered_total", "DHCPv6 messages answered.";
-    Dhcp6Malformed => "dhcp_malformed_total", "DHCPv6 messages that do not parse.";
-    Dhcp6Ignored => "dhcp_ignored_total", "DHCPv6 messages for another server, of a server, or that ask for nothing that is answered.";
-    Ipv6Malformed => "link_packets_malformed_total", "IPv6 packets for the LNS that are neither Router Solicitations nor DHCPv6 as they must be.";
+    Dhcp6Malformed => "dhcp_malformed_total", "Malformed DHCPv6 messages.";
+    Dhcp6Ignored => "dhcp_ignored_total",
+        "DHCPv6 messages ignored: addressed to another server, sent by a server, or requesting nothing that \
+         Holdfast provides.";
+    Ipv6Malformed => "link_packets_malformed_total",
+        "IPv6 packets for the LNS that are neither valid Router Solicitations nor valid DHCPv6 messages.";
     Proposals => "table_proposals_total", "Changes proposed to the session table.";
-    ProposalsRefused => "table_proposals_refused_total", "Changes that the session table refused.";
-    ProposalsDropped => "table_proposals_dropped_total", "Changes dropped because too many were waiting; their owners send them again.";
-    ProposalsRepeated => "table_proposals_repeated_total", "Changes proposed again by their owners while the first copy still waited; they cost nothing more.";
-    TunnelRebirths => "tunnel_rebirths_total", "Tunnels born again from their row because another actor or owner was in charge, or a change of the tunnel itself was refused.";
-    Takeovers => "takeovers_total", "Proposals of this node, as the leader, to give the groups of a node that is down, or has lost its way to the LACs, to others.";
-    WaysLost => "lac_ways_lost_total", "Times that this node lost its way to the LACs.";
-    CoreWaysLost => "core_ways_lost_total", "Times that this node lost its way to the core.";
-    WayLooksFailed => "lac_way_looks_failed_total", "Looks at the routes to the LACs to which the kernel gave no answer; what was known of the way stays.";
-    RenewalsHeld => "sessions_renegotiations_held_total", "Configure-Requests on open links that were passed over: their subscribers had negotiated anew too often.";
-    RedialsHeld => "redials_held_total", "Calls whose subscribers were judged some seconds later, because their line dials without end.";
-    HalfOpenGaveWay => "half_open_gave_way_total", "Half-open tunnels that were closed because their LACs had not answered for 2 s and others waited.";
-    HostLooksFailed => "host_looks_failed_total", "Looks at the addresses of this host to which the kernel gave no answer; what was known of them stays protected.";
-    RaftForged => "raft_messages_forged_total", "Raft messages that were dropped: they say another sender than the certificate of the member that sent them.";
-    ProbesMalformed => "probes_malformed_total", "Probes of other members that were dropped: malformed, or from a node that is no member here.";
-    RelaysSent => "relays_sent_total", "Control messages and PPP control frames sent to the node that owns their tunnel.";
-    RelaysReceived => "relays_received_total", "Control messages and PPP control frames that another node relayed here.";
-    RelaysHeld => "relays_held_total", "Control messages and PPP control frames held because their tunnel's owner was dead, not known or about to change.";
-    RelaysReplayed => "relays_replayed_total", "Held messages handled here once this node owned their tunnel.";
-    RelaysExpired => "relays_expired_total", "Held messages dropped after a second.";
-    RelaysDropped => "relays_dropped_total", "Messages for another node's tunnel dropped: no connection, too many held, or the owner changed again.";
-    GroupsHandedOver => "groups_handed_over_total", "Groups of tunnels that this node handed over to another one on purpose.";
-    GroupsCut => "groups_cut_total", "Groups handed over although calls or PPP were under way, because that did not finish within three seconds.";
-    GroupsKept => "groups_kept_total", "Groups that were to be handed over and stayed, because nobody took them in time.";
-    PassedDropped => "passed_dropped_total", "Packets of sequenced sessions that another node passed here, dropped: the packet thread had too many waiting, or was not there yet.";
-    OrdersDropped => "orders_dropped_total", "Orders of other nodes' operators dropped: too many waited.";
-    OrdersLate => "orders_late_total", "Orders of other nodes' operators dropped: whoever gave them waited no longer when their turn came.";
-    ReportsRefused => "reports_refused_total", "Sessions in other nodes' traffic reports that were passed over: an accounting id that can be none, or more sessions than a table has.";
-    ReportsUnknown => "reports_unknown_total", "Sessions in other nodes' traffic reports that are forgotten because this node's table never had them.";
-    LedgerFull => "ledger_full_total", "Sessions whose counters had no room in the memory that the keeper has: a kill costs them what was counted since the last checkpoint.";
-    GroupsTaken => "groups_taken_total", "Groups of tunnels that this node became the owner of while it ran.";
+    ProposalsRefused => "table_proposals_refused_total", "Changes that the session table rejected.";
+    ProposalsDropped => "table_proposals_dropped_total",
+        "Changes dropped because the session table's queue was full; they are proposed again.";
+    ProposalsRepeated => "table_proposals_repeated_total",
+        "Changes proposed again while the first copy was still queued; the duplicates add no load.";
+    TunnelRebirths => "tunnel_rebirths_total",
+        "Tunnels restored from the session table because another actor or node had taken them over, or a \
+         change to the tunnel was rejected.";
+    Takeovers => "takeovers_total",
+        "Failovers that this node proposed as the leader, for a node that is down or has lost its route to \
+         the LACs.";
+    WaysLost => "lac_ways_lost_total", "Times that this node lost its route to the LACs.";
+    CoreWaysLost => "core_ways_lost_total", "Times that this node lost its route to the core.";
+    WayLooksFailed => "lac_way_looks_failed_total",
+        "Failed kernel queries for the routes to the LACs; the previous result stays in effect.";
+    RenewalsHeld => "sessions_renegotiations_held_total",
+        "Configure-Requests on open links that were ignored because the subscriber renegotiated too often.";
+    RedialsHeld => "redials_held_total",
+        "Calls whose authentication was delayed by a few seconds because their line redials too often.";
+    HalfOpenGaveWay => "half_open_gave_way_total",
+        "Half-open tunnels closed to make room for queued SCCRQs, after their LAC had not responded for 2 s.";
+    HostLooksFailed => "host_looks_failed_total",
+        "Failed kernel queries for this host's addresses; the previously known addresses stay protected.";
+    RaftForged => "raft_messages_forged_total",
+        "Raft messages dropped because their sender ID does not match the certificate of the sending member.";
+    ProbesMalformed => "probes_malformed_total",
+        "Cluster probes dropped because they were malformed or came from a node that is not a member.";
+    RelaysSent => "relays_sent_total",
+        "Control messages and PPP control frames relayed to the node that owns their tunnel.";
+    RelaysReceived => "relays_received_total",
+        "Control messages and PPP control frames that another node relayed to this node.";
+    RelaysHeld => "relays_held_total",
+        "Control messages and PPP control frames buffered because their tunnel's owner was down, unknown or \
+         about to change.";
+    RelaysReplayed => "relays_replayed_total",
+        "Buffered messages processed after this node became the owner of their tunnel.";
+    RelaysExpired => "relays_expired_total",
+        "Buffered messages dropped after waiting one second for their tunnel's owner.";
+    RelaysDropped => "relays_dropped_total",
+        "Messages for another node's tunnel that were dropped: no connection, buffer full, or the owner \
+         changed again.";
+    GroupsHandedOver => "groups_handed_over_total",
+        "Tunnel groups that this node passed to another node in a planned handover.";
+    GroupsCut => "groups_cut_total",
+        "Tunnel groups handed over while call setup or PPP negotiation was still in progress after three \
+         seconds.";
+    GroupsKept => "groups_kept_total",
+        "Tunnel groups whose handover failed because no other node took them over in time.";
+    PassedDropped => "passed_dropped_total",
+        "Packets of sequenced sessions from another node that were dropped because the packet thread's queue \
+         was full or the thread had not started.";
+    OrdersDropped => "orders_dropped_total", "Commands from other nodes dropped because the queue was full.";
+    OrdersLate => "orders_late_total",
+        "Commands from other nodes dropped because they timed out in the queue.";
+    ReportsRefused => "reports_refused_total",
+        "Entries in other nodes' traffic reports that were ignored: invalid accounting session ID, or more \
+         sessions than the session table can hold.";
+    ReportsUnknown => "reports_unknown_total",
+        "Entries in other nodes' traffic reports that were discarded because this node's session table never \
+         had the session.";
+    LedgerFull => "ledger_full_total",
+        "Sessions whose traffic counters did not fit in the keeper's shared memory; if the daemon is killed, \
+         their counts since the last checkpoint are lost.";
+    GroupsTaken => "groups_taken_total", "Tunnel groups that this node took over while running.";
     Snapshots => "table_snapshots_total", "Snapshots of the session table written.";
-    DiskFull => "disk_full_total", "Times that the disk became full and the reserve had to be used.";
-    SessionActorRestarts => "session_actor_restarts_total", "Session actors born again after a panic.";
-    TunnelsNotBorn => "tunnels_not_born_total", "New tunnels that the table refused, since somebody else had the id or the key: the LAC asks again.";
-    TunnelActorRestarts => "tunnel_actor_restarts_total", "Tunnel actors born again after a panic.";
-    ArbiterRestarts => "arbiter_restarts_total", "Control threads born again after a panic.";
+    DiskFull => "disk_full_total",
+        "Times that the disk became full and the node had to use its reserved space.";
+    SessionActorRestarts => "session_actor_restarts_total", "Session actors restarted after a panic.";
+    TunnelsNotBorn => "tunnels_not_born_total",
+        "New tunnels that the session table rejected because the tunnel ID was taken or the tunnel already \
+         existed; the LAC retries.";
+    TunnelActorRestarts => "tunnel_actor_restarts_total", "Tunnel actors restarted after a panic.";
+    ArbiterRestarts => "arbiter_restarts_total", "Control threads restarted after a panic.";
     PanicLoops => "panic_loops_total", "Sessions and tunnels closed because their actor kept panicking.";
-    PeersConnected => "peers_connected_total", "Streams to other members that became ready, each reconnection counted.";
-    PeersLost => "peers_lost_total", "Ready streams to other members that ended.";
-    PeersDialFailed => "peers_dial_failed_total", "Attempts to reach another member that failed.";
-    PeersAccepted => "peers_accepted_total", "Streams from other members that became ready.";
-    PeersRefusedCertificate => "peers_refused_certificate_total", "Streams refused for a certificate that is missing, expired, of another CA or without a node's name.";
-    PeersRefusedCluster => "peers_refused_cluster_total", "Streams refused because the other side belongs to another cluster.";
-    PeersRefusedNode => "peers_refused_node_total", "Streams refused because the other side is no member, not the member that was dialled, or says that it is us.";
-    PeersRefusedProtocol => "peers_refused_protocol_total", "Streams ended for octets that are no TLS, a missing Hello, or a frame that does not parse or is too long.";
-    PeersRefusedBusy => "peers_refused_busy_total", "Streams closed at once because too many others were still being set up.";
-    PeersReplaced => "peers_replaced_total", "Streams that another process of the same member, at the same address, took over: it restarted in a hurry.";
-    PeersFramesSent => "peers_frames_sent_total", "Frames handed to the streams of other members.";
+    PeersConnected => "peers_connected_total",
+        "Outgoing connections established to other members, including reconnections.";
+    PeersLost => "peers_lost_total", "Established connections to other members that ended.";
+    PeersDialFailed => "peers_dial_failed_total", "Failed attempts to connect to another member.";
+    PeersAccepted => "peers_accepted_total", "Incoming connections established by other members.";
+    PeersRefusedCertificate => "peers_refused_certificate_total",
+        "Cluster connections refused because the certificate is missing, expired, signed by another CA or \
+         has no node name.";
+    PeersRefusedCluster => "peers_refused_cluster_total",
+        "Cluster connections refused because the peer belongs to another cluster.";
+    PeersRefusedNode => "peers_refused_node_total",
+        "Cluster connections refused because the peer is not a member, is not the expected member, or claims \
+         this node's ID.";
+    PeersRefusedProtocol => "peers_refused_protocol_total",
+        "Cluster connections closed for a protocol error: not TLS, missing Hello, or a malformed or \
+         oversized frame.";
+    PeersRefusedBusy => "peers_refused_busy_total",
+        "Cluster connections closed immediately because too many handshakes were in progress.";
+    PeersReplaced => "peers_replaced_total",
+        "Cluster connections replaced by a new process of the same member at the same address, after a quick \
+         restart.";
+    PeersFramesSent => "peers_frames_sent_total", "Frames queued for sending to other members.";
     PeersFramesReceived => "peers_frames_received_total", "Frames received from other members.";
-    PeersFramesUnreachable => "peers_frames_unreachable_total", "Frames not sent because the member was not connected.";
-    PeersFramesDropped => "peers_frames_dropped_total", "Frames not sent because the member's queue was full or the frame was too long.";
-    PeersDatagramsSent => "peers_datagrams_sent_total", "Sealed datagrams sent to other members.";
-    PeersDatagramsReceived => "peers_datagrams_received_total", "Sealed datagrams received from other members.";
-    PeersDatagramsDropped => "peers_datagrams_dropped_total", "Datagrams not sent: too long, no key yet, or the socket was full.";
-    PeersDatagramsRefused => "peers_datagrams_refused_total", "Datagrams received that no connected member has sealed.";
-    PeersDatagramsReplayed => "peers_datagrams_replayed_total", "Datagrams received a second time, or too late.";
-    CoaReceived => "coa_received_total", "Datagrams that arrived at the CoA socket.";
-    CoaDone => "coa_done_total", "CoA and Disconnect requests that were carried out.";
+    PeersFramesUnreachable => "peers_frames_unreachable_total",
+        "Frames not sent because the member was not connected.";
+    PeersFramesDropped => "peers_frames_dropped_total",
+        "Frames not sent because the member's queue was full or the frame was too long.";
+    PeersDatagramsSent => "peers_datagrams_sent_total", "Encrypted datagrams sent to other members.";
+    PeersDatagramsReceived => "peers_datagrams_received_total",
+        "Encrypted datagrams received from other members.";
+    PeersDatagramsDropped => "peers_datagrams_dropped_total",
+        "Datagrams to other members that were not sent: too long, no key yet, or socket buffer full.";
+    PeersDatagramsRefused => "peers_datagrams_refused_total",
+        "Cluster datagrams dropped because they could not be authenticated as coming from a connected \
+         member.";
+    PeersDatagramsReplayed => "peers_datagrams_replayed_total",
+        "Cluster datagrams dropped as duplicates or as too old.";
+    CoaReceived => "coa_received_total", "Datagrams received on the CoA socket.";
+    CoaDone => "coa_done_total", "CoA and Disconnect requests applied.";
     CoaRefused => "coa_refused_total", "CoA and Disconnect requests answered with a NAK.";
-    CoaRepeated => "coa_repeated_total", "CoA and Disconnect requests that came again: answered as before, or their first copy is being carried out.";
-    CoaReplayed => "coa_replayed_total", "CoA and Disconnect requests refused as made before the session began or before what it has followed since: recorded and sent again, or clocks that differ.";
-    CoaUnknownClient => "coa_unknown_client_total", "Datagrams at the CoA socket from who is no [[coa_client]], dropped.";
-    CoaMalformed => "coa_malformed_total", "Datagrams at the CoA socket that are no CoA or Disconnect request, dropped.";
-    CoaUnverified => "coa_unverified_total", "CoA and Disconnect requests dropped for a wrong authenticator, or without a Message-Authenticator where one is required.";
-    CoaOutOfWindow => "coa_out_of_window_total", "CoA and Disconnect requests dropped because their Event-Timestamp is missing or too far from now.";
-    Reloads => "reloads_total", "Configurations reloaded.";
-    SitesDialled => "sites_dialled_total", "Attempts to reach a site by a line of our own.";
-    LnsHeldDown => "lns_held_down_total", "Times that an LNS was not dialled for a session because it had just refused a tunnel.";
-    LnsLookupsFailed => "lns_lookups_failed_total", "DNS lookups of the name of another LNS that failed.";
-    LnsLookupsDeferred => "lns_lookups_deferred_total", "Times that a DNS lookup of the name of another LNS had to wait because 32 were running.";
-    SessionsPassedOn => "sessions_passed_on_total", "Sessions that another LNS has taken.";
-    TracedMissed => "traced_packets_missed_total", "Packets of traced subscribers that were not shown: too many came.";
-    ReloadsFailed => "reloads_failed_total", "Reloads that changed nothing because of a mistake in the file.";
+    CoaRepeated => "coa_repeated_total",
+        "Duplicate CoA and Disconnect requests: the earlier reply was repeated, or the original was still in \
+         progress.";
+    CoaReplayed => "coa_replayed_total",
+        "CoA and Disconnect requests rejected as older than the session or its latest changes: replayed, or \
+         the clocks differ.";
+    CoaUnknownClient => "coa_unknown_client_total",
+        "Datagrams on the CoA socket dropped because no [[coa_client]] matches their source address.";
+    CoaMalformed => "coa_malformed_total",
+        "Datagrams on the CoA socket dropped because they are not valid CoA or Disconnect requests.";
+    CoaUnverified => "coa_unverified_total",
+        "CoA and Disconnect requests dropped for a wrong authenticator, or for lack of a required \
+         Message-Authenticator.";
+    CoaOutOfWindow => "coa_out_of_window_total",
+        "CoA and Disconnect requests dropped because their Event-Timestamp is missing or too far from the \
+         current time.";
+    Reloads => "reloads_total", "Successful configuration reloads.";
+    SitesDialled => "sites_dialled_total", "Attempts to dial a site-to-site tunnel.";
+    LnsHeldDown => "lns_held_down_total",
+        "Times that a next LNS was skipped because it was in hold-down after refusing a tunnel.";
+    LnsLookupsFailed => "lns_lookups_failed_total", "Failed DNS lookups of another LNS's name.";
+    LnsLookupsDeferred => "lns_lookups_deferred_total",
+        "DNS lookups of another LNS's name that were delayed because 32 lookups were in progress.";
+    SessionsPassedOn => "sessions_passed_on_total", "Sessions switched to another LNS.";
+    TracedMissed => "traced_packets_missed_total",
+        "Packets of traced subscribers that were left out of the trace because too many arrived.";
+    ReloadsFailed => "reloads_failed_total",
+        "Configuration reloads rejected because of an error in the file.";
 }
 
 macro_rules! limits {
@@ -221,35 +350,71 @@ macro_rules! limits {
 }
 
 limits! {
-    HalfOpen => "half_open", "tunnels", "Half-open tunnels of all peers; beyond it SCCRQs wait.";
-    HalfOpenPerSource => "half_open_per_source", "tunnels", "Half-open tunnels of one address; beyond it its SCCRQs wait.";
-    SccrqRate => "sccrq_rate", "messages/s", "SCCRQs of one address; beyond it they wait.";
-    SccrqWaiting => "sccrq_waiting", "messages", "SCCRQs that wait for a place, in all and of one address (1,024); beyond it they are dropped and come again.";
-    TableWaiting => "table_waiting", "changes", "Changes waiting for the session table; beyond it SCCRQs wait.";
-    Tunnels => "max_tunnels", "tunnels", "Tunnels of all peers; beyond it SCCRQs are answered with StopCCN 4.";
-    Sessions => "max_sessions", "sessions", "Sessions of all tunnels; beyond it ICRQs are answered with CDN 4.";
-    SessionsPerTunnel => "max_sessions_per_tunnel", "sessions", "Sessions of one tunnel; beyond it ICRQs are answered with CDN 4.";
-    LacTunnels => "lac_max_tunnels", "tunnels", "Tunnels of one LAC profile, where it sets a limit.";
-    LacSessions => "lac_max_sessions", "sessions", "Sessions of one LAC profile, where it sets a limit.";
-    UserSessions => "user_max_sessions", "sessions", "Sessions of one user, where he has a limit; beyond it he is rejected.";
-    OutsideNetworks => "outside_networks", "networks", "Fixed addresses and routes of open sessions outside all pools; beyond it who brings a further one is rejected.";
-    RadiusQueue => "radius_queue", "requests", "Questions waiting for the RADIUS client; beyond it they count as unanswered.";
-    RadiusRequests => "radius_requests", "requests", "RADIUS requests under way; beyond it a new one counts as unanswered.";
-    RadiusIdentifiers => "radius_identifiers", "identifiers", "Requests with one RADIUS server at once, 256 while it is slow; beyond it a request waits.";
-    Mailbox => "mailbox", "messages", "Messages waiting for one tunnel (256) or session (32); beyond it they are dropped and come again.";
-    Held => "held", "messages", "Messages of one tunnel (8), or in all, that wait for their owner; beyond it they are dropped and come again.";
-    AccountingOutbox => "accounting_outbox", "records", "Accounting records that no server has confirmed yet; beyond it the line that owes most loses its oldest.";
-    PeerQueue => "peer_queue", "octets", "Frames waiting for one member; beyond it they are dropped.";
-    PeerPassed => "peer_passed", "octets", "Octets waiting for one member beyond which no packets of sequenced sessions are passed to it; they are dropped.";
-    PeerHandshakes => "peer_handshakes", "connections", "Connections from members' or from other addresses being set up; beyond it a new one is closed.";
-    Isolation => "isolation_limit", "s", "How long this node forwards without following the cluster; beyond it all user data is dropped.";
-    CoaRequests => "coa_requests", "requests", "CoA and Disconnect requests being carried out; beyond it they are refused with Error-Cause 506.";
-    CoaRemembered => "coa_remembered", "requests", "CoA and Disconnect requests remembered so that none is carried out twice; beyond it new ones are refused with Error-Cause 506.";
-    CoaSessions => "coa_sessions", "sessions", "Sessions that one Disconnect request may mean; beyond it, it is refused with Error-Cause 508.";
-    FilterCombinations => "filter_combinations", "combinations", "Combinations of filters and rules that sessions have at once; one with a further combination passes nothing.";
-    FreeSpace => "free_space_min", "MiB", "Free space of the data folder's volume; below it the log and `cluster status` warn.";
-    HttpConnections => "http_connections", "connections", "Connections for health and metrics; beyond it the oldest is closed to make room.";
-    ApiConnections => "api_connections", "connections", "Operators' connections; beyond it a new one is told so and closed.";
+    HalfOpen => "half_open", "tunnels", "Half-open tunnels of all peers; at the limit, SCCRQs are queued.";
+    HalfOpenPerSource => "half_open_per_source", "tunnels",
+        "Half-open tunnels per source address; at the limit, its SCCRQs are queued.";
+    SccrqRate => "sccrq_rate", "messages/s",
+        "SCCRQs per second and source address; excess SCCRQs are queued.";
+    SccrqWaiting => "sccrq_waiting", "messages",
+        "Queued SCCRQs, in total and per source address (1,024); excess SCCRQs are dropped, and the LAC \
+         retransmits them.";
+    TableWaiting => "table_waiting", "changes",
+        "Changes queued for the session table; at the limit, SCCRQs are queued.";
+    Tunnels => "max_tunnels", "tunnels",
+        "Tunnels of all peers; at the limit, SCCRQs are answered with StopCCN 4.";
+    Sessions => "max_sessions", "sessions",
+        "Sessions in all tunnels; at the limit, ICRQs are answered with CDN 4.";
+    SessionsPerTunnel => "max_sessions_per_tunnel", "sessions",
+        "Sessions per tunnel; at the limit, ICRQs are answered with CDN 4.";
+    LacTunnels => "lac_max_tunnels", "tunnels", "Tunnels per [[lac]] section, if the section sets a limit.";
+    LacSessions => "lac_max_sessions", "sessions",
+        "Sessions per [[lac]] section, if the section sets a limit.";
+    UserSessions => "user_max_sessions", "sessions",
+        "Sessions per user, if the user has a limit; further logins are rejected.";
+    OutsideNetworks => "outside_networks", "networks",
+        "Fixed addresses and routes in use outside all pools; a login that would add another is rejected.";
+    RadiusQueue => "radius_queue", "requests",
+        "Requests queued for the RADIUS client; excess requests are treated as unanswered.";
+    RadiusRequests => "radius_requests", "requests",
+        "RADIUS requests in progress; excess requests are treated as unanswered.";
+    RadiusIdentifiers => "radius_identifiers", "identifiers",
+        "Outstanding requests per RADIUS server (256 while the server is slow); excess requests wait.";
+    Mailbox => "mailbox", "messages",
+        "Messages queued per tunnel (256) or session (32); excess messages are dropped, and the peer \
+         retransmits them.";
+    Held => "held", "messages",
+        "Messages buffered until their tunnel has an owner, per tunnel (8) and in total; excess messages are \
+         dropped, and the peer retransmits them.";
+    AccountingOutbox => "accounting_outbox", "records",
+        "Pending accounting records; at the limit, the subscriber line with the most pending records loses \
+         its oldest one.";
+    PeerQueue => "peer_queue", "octets", "Bytes of frames queued per member; excess frames are dropped.";
+    PeerPassed => "peer_passed", "octets",
+        "Bytes queued per member above which packets of sequenced sessions for that member are dropped.";
+    PeerHandshakes => "peer_handshakes", "connections",
+        "Cluster handshakes in progress, counted separately for members' addresses and all others; excess \
+         connections are closed.";
+    Isolation => "isolation_limit", "s",
+        "How long this node forwards while out of sync with the leader; after that it drops all subscriber \
+         traffic.";
+    CoaRequests => "coa_requests", "requests",
+        "CoA and Disconnect requests in progress; excess requests are rejected with Error-Cause 506.";
+    CoaRemembered => "coa_remembered", "requests",
+        "CoA and Disconnect requests cached for duplicate detection; at the limit, new requests are rejected \
+         with Error-Cause 506.";
+    CoaSessions => "coa_sessions", "sessions",
+        "Sessions that one Disconnect-Request may match; a request that matches more is rejected with \
+         Error-Cause 508.";
+    FilterCombinations => "filter_combinations", "combinations",
+        "Distinct combinations of filters and rules in use; a session that needs another combination has all \
+         its traffic dropped.";
+    FreeSpace => "free_space_min", "MiB",
+        "Minimum free space on the data directory's volume; below it, the log and `cluster status` show a \
+         warning.";
+    HttpConnections => "http_connections", "connections",
+        "HTTP connections for health checks and metrics; at the limit, the oldest is closed.";
+    ApiConnections => "api_connections", "connections",
+        "Connections to the operator socket; excess connections get an error and are closed.";
 }
 
 /// The counters and limits of one process. Its own value rather than a global, so that tests do not share one.

@@ -235,7 +235,8 @@ impl Keeper {
                 .add(Counter::HistoryDropped, records.len() as u64);
             throttled!(
                 warn,
-                "the history of calls cannot be written to {}, so \"holdfast why\" will not know of some: {error}",
+                "cannot write the call history to {}: {error}; some calls will be missing from \"holdfast \
+                 why\"",
                 self.folder.display()
             );
         }
@@ -256,7 +257,8 @@ impl Keeper {
                 backup.display()
             ),
             Err(error) => format!(
-                "a user's calls could not be deleted from {}: {error}; fix that and run \"holdfast forget\" again",
+                "cannot delete the user's calls from {}: {error}; fix the cause and run \"holdfast forget\" \
+                 again",
                 data_dir.display()
             ),
         };
@@ -326,7 +328,7 @@ fn prune(folder: &Path, disk: &mut Option<Disk>, limits: Limits) {
     if let Err(error) = pruned {
         throttled!(
             warn,
-            "old calls cannot be deleted from {}: {error}",
+            "cannot delete expired calls from {}: {error}",
             folder.display()
         );
     }

@@ -33,10 +33,10 @@ pub fn log_over((tunnel, session): SessionIds, record: &Record) {
         let seconds = record.online_ms / 1_000;
         match words.side {
             Side::Nowhere => {
-                tracing::info!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "a line of our own is over: {cause}");
+                tracing::info!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "site-to-site session ended: {cause}");
             }
             _ => {
-                tracing::warn!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "a line of our own is over: {cause}");
+                tracing::warn!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "site-to-site session ended: {cause}");
             }
         }
     } else if record.was_online() {
@@ -58,6 +58,6 @@ pub fn log_over((tunnel, session): SessionIds, record: &Record) {
     } else if matches!(words.side, Side::Account | Side::Provider) {
         tracing::warn!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber refused: {cause}");
     } else {
-        tracing::info!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber did not get in: {cause}");
+        tracing::info!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber failed to connect: {cause}");
     }
 }

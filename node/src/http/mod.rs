@@ -50,8 +50,10 @@ const LONGEST: Duration = Duration::from_secs(3600);
 const MAX_REQUEST: usize = 16 * 1024;
 
 const TEXT: &str = "text/plain; charset=utf-8";
-const OVERVIEW: &str = "holdfast\n\n/live     whether this process is to be left running\n/ready    whether a subscriber who dials here would be \
-                        served\n/metrics  all figures, for Prometheus\n";
+const OVERVIEW: &str = "holdfast\n\n\
+    /live     liveness: fails if the process should be restarted\n\
+    /ready    readiness: fails if this node cannot accept calls\n\
+    /metrics  Prometheus metrics\n";
 
 /// What there is to say.
 pub trait Pages: Send + Sync + 'static {
@@ -69,10 +71,10 @@ pub trait Pages: Send + Sync + 'static {
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
     /// The address.
-    #[error("cannot serve HTTP at {0}: {1}; see [http] listen")]
+    #[error("cannot listen for HTTP on {0}: {1}; check [http] listen")]
     Listen(SocketAddr, io::Error),
     /// The certificate.
-    #[error("cannot serve HTTP by TLS: {0}; see [http] certificate")]
+    #[error("cannot serve HTTPS: {0}; check [http] certificate")]
     Certificate(String),
 }
 
@@ -211,7 +213,7 @@ impl<P: Pages> Server<P> {
             let mut refusal = page(
                 StatusCode::METHOD_NOT_ALLOWED,
                 TEXT,
-                "only GET and HEAD\n".to_owned(),
+                "only GET and HEAD are allowed\n".to_owned(),
             );
             refusal
                 .headers_mut()
@@ -226,7 +228,7 @@ impl<P: Pages> Server<P> {
             _ => page(
                 StatusCode::NOT_FOUND,
                 TEXT,
-                format!("there is no such page\n\n{OVERVIEW}"),
+                format!("page not found\n\n{OVERVIEW}"),
             ),
         }
     }

@@ -38,7 +38,9 @@ impl Certificate {
             read.0 = Instant::now();
             match acceptor(&self.files) {
                 Ok(acceptor) => read.1 = acceptor,
-                Err(error) => tracing::warn!("[http] goes on with the certificate that it had: {error}"),
+                Err(error) => tracing::warn!(
+                    "cannot reload the [http] certificate, so the previous one stays in use: {error}"
+                ),
             }
         }
         read.1.clone()
@@ -55,7 +57,7 @@ fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, String> {
         .with_single_cert(chain, key);
     let config = config.map_err(|error| {
         let (certificate, key) = (files.certificate.display(), files.key.display());
-        format!("{certificate} and {key} do not fit together: {error}")
+        format!("cannot use the certificate {certificate} with the key {key}: {error}")
     })?;
     Ok(TlsAcceptor::from(Arc::new(config)))
 }

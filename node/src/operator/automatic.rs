@@ -42,12 +42,15 @@ pub async fn keep(shared: Arc<Shared>) {
         match leader_orders::carry_out(&shared, members, order).await {
             Ok(_) => {
                 said.clear();
-                tracing::info!(step, "the members are as the configuration says");
+                tracing::info!(step, "changed the cluster membership to match the configuration");
             }
             Err(error) => {
                 let text = error.to_string();
                 if text != said {
-                    tracing::warn!(step, "the members are not yet as the configuration says: {text}");
+                    tracing::warn!(
+                        step,
+                        "cannot change the cluster membership to match the configuration yet: {text}"
+                    );
                 }
                 said = text;
                 sleep(PAUSE).await;

@@ -37,8 +37,9 @@ use crate::watchers::ways::Outlook;
 use crate::watchers::{removed, serving};
 
 /// See [`Process::is_supervised`].
-pub const UNSUPERVISED: &str = "nothing seems to start this process again when it ends: run it as a service (for systemd, with Restart=always), or set \
-     HOLDFAST_SUPERVISED=1 in its environment if something does";
+pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
+     service (for systemd, with Restart=always), or set HOLDFAST_SUPERVISED=1 in its environment if it does \
+     have a supervisor";
 
 /// What only the operator is told of, or changes.
 #[derive(Debug)]
@@ -123,7 +124,7 @@ impl NodeBackend {
     pub async fn reload_now(&self) -> Result<ReloadReport, ApiError> {
         let read = self.source.read.clone();
         let read = tokio::task::spawn_blocking(move || read()).await;
-        let read = read.unwrap_or_else(|_| Err("the configuration could not be read".into()));
+        let read = read.unwrap_or_else(|_| Err("cannot read the configuration file".into()));
         let apply = |config| reload::apply(&self.shared, &self.process.filters, &self.log, &config);
         match read.and_then(apply) {
             Ok(report) => Ok(report),
@@ -143,7 +144,7 @@ impl NodeBackend {
         answer.ok_or_else(|| {
             ApiError::new(
                 ErrorCode::Unavailable,
-                "the session table does not answer; try again",
+                "the session table is not responding; try again",
             )
         })
     }
@@ -160,8 +161,9 @@ impl NodeBackend {
             warnings.push(removed::removed_text(node));
         }
         if shared.table.published().reserve_in_use() {
-            warnings
-                .push("the disk of the data folder is full: new calls are refused; free some space".into());
+            warnings.push(
+                "the disk of the data directory is full: new calls are refused; free some space".into(),
+            );
         }
         warnings.extend(self.process.space.warning());
         let hindrances = self.process.hindrances(shared).into_iter();
@@ -360,7 +362,7 @@ impl Backend for NodeBackend {
         let missing = || {
             ApiError::new(
                 ErrorCode::NotFound,
-                format!("there is no {id}; see \"holdfast sessions\""),
+                format!("{id} does not exist; see \"holdfast sessions\""),
             )
         };
         let sessions = match id {
@@ -386,7 +388,7 @@ impl Backend for NodeBackend {
         }
         let why = if disconnect { Stop::Disconnect } else { Stop::Keep };
         let told = self.stop.send(why).await;
-        told.map_err(|_| ApiError::new(ErrorCode::Unavailable, "the node is stopping already"))?;
+        told.map_err(|_| ApiError::new(ErrorCode::Unavailable, "the node is already stopping"))?;
         Ok(self.shared.directory.sessions() as u64)
     }
 
@@ -407,10 +409,10 @@ impl Backend for NodeBackend {
         if !self.process.fault_injection {
             return Err(ApiError::new(
                 ErrorCode::NotAllowed,
-                "faults are injected only into a node that was started with HOLDFAST_FAULT_INJECTION set",
+                "fault injection is disabled: start the node with HOLDFAST_FAULT_INJECTION set",
             ));
         }
-        let missing = || ApiError::new(ErrorCode::NotFound, "there is no such actor");
+        let missing = || ApiError::new(ErrorCode::NotFound, "no such actor");
         match fault {
             Fault::ForgetAddress(address) => shared
                 .subscribers

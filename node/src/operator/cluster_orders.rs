@@ -30,7 +30,7 @@ pub async fn carry_out(
     let Some(members) = &shared.members else {
         return Err(ApiError::new(
             ErrorCode::NotFound,
-            "this node is alone: its configuration has no [cluster] section",
+            "this is a standalone node: its configuration has no [cluster] section",
         ));
     };
     let groups_moved = match order {
@@ -111,14 +111,15 @@ fn plan(
     };
     if let Some(to) = to.filter(|to| !can_own(*to)) {
         let text = format!(
-            "node {to} cannot take groups: it is a witness or no voter, is being stopped, or does not answer"
+            "node {to} cannot own tunnel groups: it is a witness, is not a voter, is stopping or is \
+             unresponsive"
         );
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     owners.retain(|node| from != Some(*node));
     let owners = members.fit(owners);
     if let Some(to) = to.filter(|to| members.is_full(*to) && !owners.contains(to)) {
-        let text = format!("the disk of node {to} is full, and others have space; free some there first");
+        let text = format!("the disk of node {to} is full; free some space on that node first");
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     if let Some(to) = to.filter(|to| !owners.contains(to)) {
@@ -127,13 +128,13 @@ fn plan(
             (true, _) => "the core",
         };
         let text = format!(
-            "node {to} has no way to {text}, or has had it back for some seconds only, and others have both; see \"holdfast cluster \
-             status\""
+            "node {to} has no route to {text}, or the route returned only seconds ago, while other nodes \
+             have routes to both the LACs and the core; see \"holdfast cluster status\""
         );
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     if owners.is_empty() {
-        let text = "no other node lives that could take the groups";
+        let text = "no other node is available to take over the tunnel groups";
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
@@ -153,7 +154,7 @@ fn known(shared: &Shared, members: &Members, node: NodeId) -> Result<NodeId, Api
     let is_member = config.has_member(node) || members.group().contains(node);
     is_member
         .then_some(node)
-        .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("no [[member]] has the id {node}")))
+        .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("no [[member]] has the ID {node}")))
 }
 
 /// Has the table judge a move.
@@ -165,7 +166,8 @@ pub(super) async fn propose(shared: &Shared, command: Move) -> Result<(), ApiErr
         Ok(Ok(Verdict::Refused(refusal))) => Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string())),
         Ok(Err(_)) | Err(_) => Err(ApiError::new(
             ErrorCode::Unavailable,
-            "the session table did not take the order: there is no quorum, or the leader has just changed; try again",
+            "the change was not committed: the cluster has no quorum, or the leader has just changed; try \
+             again",
         )),
     }
 }

@@ -27,7 +27,7 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
     let (table_version, owned) = asked.await.ok_or_else(|| {
         ApiError::new(
             ErrorCode::Unavailable,
-            "the session table does not answer; try again",
+            "the session table is not responding; try again",
         )
     })?;
     let config = common.config.load();
@@ -140,7 +140,7 @@ fn own_revoked(members: &Members, node: NodeId) -> Option<String> {
         .any(|revocation| revocation.certificate == own)
         .then(|| {
             format!(
-                "the certificate of node {node} was revoked, and the others take it no more: {}",
+                "the certificate of node {node} was revoked, so the other members reject it: {}",
                 credentials::how_to_replace(node)
             )
         })
@@ -195,24 +195,29 @@ fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = S
             let id = member.id;
             match is_automatic {
                 true => format!(
-                    "node {id} is in the configuration and no member yet: it is taken in once it runs, and the files of all members have it"
+                    "node {id} is configured but is not a member yet: it is added automatically once it is \
+                     running and the configuration files of all members list it"
                 ),
                 false => format!(
-                    "node {id} is in the configuration and no member yet, or no longer: start it with [cluster] join = true, then \
-                     \"holdfast cluster add {id}\"; or take it out of the configuration"
+                    "node {id} is configured but is not a member: start it with [cluster] join = true and \
+                     run \"holdfast cluster add {id}\", or remove it from the configuration"
                 ),
             }
         });
     let learning = group.learners.iter().map(|id| {
-        format!("node {id} has no vote yet: \"holdfast cluster add {id}\" goes on, \"holdfast cluster remove {id}\" undoes it")
+        format!(
+            "node {id} is not a voter yet: run \"holdfast cluster add {id}\" to finish adding it, or \
+             \"holdfast cluster remove {id}\" to cancel"
+        )
     });
     let unknown = unconfigured(config, group).map(move |id| match is_automatic {
         true => format!(
-            "node {id} is a member and not in this node's configuration: it is taken out once the files of all others say so"
+            "node {id} is a member but is missing from this node's configuration: it is removed \
+             automatically once no other member's configuration file lists it"
         ),
         false => format!(
-            "node {id} is a member and not in this node's configuration: add its [[member]] and \"holdfast reload\", or \
-             \"holdfast cluster remove {id}\""
+            "node {id} is a member but is missing from this node's configuration: add its [[member]] \
+             section and run \"holdfast reload\", or run \"holdfast cluster remove {id}\""
         ),
     });
     missing.chain(learning).chain(unknown)
@@ -229,8 +234,8 @@ fn held_back(version: u32, nodes: &[NodeStatus]) -> Option<String> {
         .collect();
     (newest > version && !lack.is_empty()).then(|| {
         format!(
-            "the session table stays at version {version} until all members run a Holdfast that knows version {newest}; these \
-             do not, or were not heard yet: {}",
+            "the session table stays at version {version} until all members run a Holdfast release that \
+             supports version {newest}; these members do not support it or have not connected yet: {}",
             lack.join(", ")
         )
     })
@@ -263,24 +268,24 @@ fn without_way(node: &NodeStatus) -> Option<String> {
         (false, false) => return None,
         (true, false) => (
             "the LACs",
-            "it cannot answer them",
+            "it cannot reply to them",
             "ip route get LAC from ADDRESS",
         ),
         (false, true) => (
             "the core",
-            "packets of subscribers that reach it end there",
+            "it drops the upstream packets that reach it",
             "ip route",
         ),
-        (true, true) => ("the LACs and the core", "it can serve nobody", "ip route"),
+        (true, true) => ("the LACs and the core", "it cannot serve subscribers", "ip route"),
     };
     let groups = match groups {
-        0 => "its groups are with others",
-        _ => "no other node that could take its groups can do more",
+        0 => "other nodes own its tunnel groups",
+        _ => "it keeps its tunnel groups because no other node has better connectivity",
     };
     Some(format!(
-        "node {id} has no way to {lost}, so {cost}; {groups}: see on it which routes it has ({look}), whether its interface is up, and \
-         whether BIRD hears the routers (birdc show protocols); some seconds after they are back, \"holdfast cluster undrain {id}\" gives \
-         it its share"
+        "node {id} has no route to {lost}, so {cost}; {groups}. On that node, check the routes ({look}), \
+         the interface state and the BGP sessions (birdc show protocols). A few seconds after the routes \
+         return, run \"holdfast cluster undrain {id}\" to restore its share of the groups"
     ))
 }
 
@@ -290,8 +295,8 @@ fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<String> {
     let alive = voters().filter(|node| node.state == ALIVE).count();
     let spare = alive.saturating_sub(voters().count() / 2 + 1);
     let more = match spare {
-        0 => "until it is back no other member may fail".to_owned(),
-        _ => format!("until it is back {spare} more of the members may fail"),
+        0 => "the cluster cannot tolerate another failure".to_owned(),
+        _ => format!("the cluster can tolerate the failure of {spare} more of its members"),
     };
     let silent = nodes
         .iter()
@@ -300,8 +305,9 @@ fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<String> {
         .map(|node| {
             let id = node.id;
             format!(
-                "node {id} does not answer, so others own its tunnels, and {more}: see whether its host and process run, or are frozen, and \
-                 whether TCP and UDP pass between the members"
+                "node {id} is unresponsive, so other nodes own its tunnels; until it returns, {more}. Check \
+                 that its host and process are running and not frozen, and that TCP and UDP traffic passes \
+                 between the members"
             )
         })
         .collect()
@@ -310,8 +316,9 @@ fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<String> {
 fn full(node: &NodeStatus) -> String {
     let id = node.id;
     format!(
-        "the disk of the data folder of node {id} is full: others take its groups and new calls, and it keeps up on a reserve. \
-         Free some space there; then \"holdfast cluster undrain {id}\" gives it groups again"
+        "the disk of the data directory of node {id} is full: other nodes take over its tunnel groups and \
+         new calls, and it uses reserved space to stay in sync. Free some space on that node, then run \
+         \"holdfast cluster undrain {id}\""
     )
 }
 
@@ -346,11 +353,12 @@ mod tests {
         nodes[1].state = "silent".into();
         let texts = silent(&nodes, false);
         assert!(
-            texts[0].starts_with("node 2 does not answer") && texts[0].contains("no other member may fail")
+            texts[0].starts_with("node 2 is unresponsive")
+                && texts[0].contains("cannot tolerate another failure")
         );
         assert!(silent(&nodes, true).is_empty());
         nodes.extend((4..=5).map(|id| node(id, ALIVE)));
-        assert!(silent(&nodes, false)[0].contains("1 more of the members"));
+        assert!(silent(&nodes, false)[0].contains("1 more of its members"));
     }
 
     #[test]
@@ -364,12 +372,16 @@ mod tests {
         };
         assert_eq!(without_way(&node(false, false, 9)), None);
         let cases = [
-            (node(true, false, 0), "no way to the LACs", "with others"),
-            (node(false, true, 9), "no way to the core", "can do more"),
+            (node(true, false, 0), "no route to the LACs", "other nodes own"),
+            (
+                node(false, true, 9),
+                "no route to the core",
+                "better connectivity",
+            ),
             (
                 node(true, true, 0),
-                "no way to the LACs and the core",
-                "with others",
+                "no route to the LACs and the core",
+                "other nodes own",
             ),
         ];
         for (node, what, groups) in cases {

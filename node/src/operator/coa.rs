@@ -119,7 +119,7 @@ async fn listen(listener: Rc<Listener>, mut socket: CoaSocket) {
                     }
                 }
                 Err(error) => {
-                    throttled!(warn, %error, "the CoA socket fails");
+                    throttled!(warn, %error, "cannot read from the CoA socket");
                     sleep(AFTER_ERROR).await;
                 }
             },
@@ -159,7 +159,7 @@ impl Listener {
                 metrics.hit(Limit::CoaRemembered);
                 metrics.count(Counter::CoaRefused);
                 let window = duration::format(policy.window);
-                throttled!(warn, %from, "a CoA request is refused: too many came within {window}");
+                throttled!(warn, %from, "CoA or Disconnect request rejected: too many requests within {window}");
                 Some(nak.into())
             }
             Arrival::Work(request) => self.begin(request, datagram, answers),
@@ -175,7 +175,7 @@ impl Listener {
             Dropped::UnderWay => return self.shared.metrics.count(Counter::CoaRepeated),
         };
         self.shared.metrics.count(counter);
-        throttled!(warn, %from, "a packet at the CoA socket is dropped: {why}");
+        throttled!(warn, %from, "packet on the CoA socket dropped: {why}");
     }
 
     fn begin(
@@ -186,7 +186,7 @@ impl Listener {
     ) -> Option<Arc<[u8]>> {
         let Ok(place) = self.room.clone().try_acquire_owned() else {
             self.shared.metrics.hit(Limit::CoaRequests);
-            let why = "too many others are being carried out";
+            let why = "too many requests are in progress";
             let refused = Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
             return self.answer(&request, from, refused);
         };
@@ -220,7 +220,7 @@ impl Listener {
         if let Err(refusal) = &outcome {
             let user = request.packet().first(attribute::USER_NAME).map(|a| a.value);
             let user = Escaped(user.unwrap_or_default());
-            throttled!(warn, %from, %user, "a {what} is refused: {refusal}");
+            throttled!(warn, %from, %user, "{what} rejected: {refusal}");
         }
         let outcome = outcome.map_err(|refusal| refusal.cause);
         self.server.borrow_mut().answer(request, outcome)
@@ -268,7 +268,7 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
         found.retain(|(_, row)| !request.is_older_than(age(row), unix_s));
         if found.is_empty() {
             shared.metrics.count(Counter::CoaReplayed);
-            let why = "it was made before the session began: a replay, or clocks that differ";
+            let why = "the request is older than the session: it was replayed, or the clocks differ";
             return Err(Refusal::new(ErrorCause::SessionContextNotFound, why));
         }
     }
@@ -276,17 +276,18 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
         change.order = request.mark();
     }
     if found.is_empty() {
-        let why = "no session fits all that it says";
+        let why = "no session matches all identification attributes";
         return Err(Refusal::new(ErrorCause::SessionContextNotFound, why));
     }
     if found.len() > most {
         shared.metrics.hit(Limit::CoaSessions);
-        let why = format!("more than {most} of the sessions fit what it says");
+        let why = format!("the number of matching sessions exceeds the limit of {most}");
         let cause = ErrorCause::MultipleSessionSelectionUnsupported;
         return Err(Refusal::new(cause, why));
     }
     if !end && found.iter().any(|(_, row)| row.onward.is_some()) && !passing::can_apply(&change) {
-        let why = "the session is switched to another LNS, which alone can apply rate limits and filters";
+        let why =
+            "the session is switched to another LNS, and only that LNS can apply rate limits and filters";
         return Err(Refusal::new(ErrorCause::UnsupportedAttribute, why));
     }
     if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
@@ -338,13 +339,14 @@ async fn have_done(shared: &Shared, found: &[Found], change: &Change, end: bool)
             match at_owner::outcome(shared, &order) {
                 Some(Outcome::Done) => log(ids, row, end),
                 Some(Outcome::Gone) => {
-                    let why = "the session ended before it was changed";
+                    let why = "the session ended before the change was applied";
                     return Err(Refusal::new(ErrorCause::SessionContextNotFound, why));
                 }
                 Some(Outcome::Outdated) => {
                     shared.metrics.count(Counter::CoaReplayed);
                     let why = format!(
-                        "it was made before the last {ORDERS_REMEMBERED} that the session has followed: a replay, or too many at once"
+                        "the request is older than the last {ORDERS_REMEMBERED} requests applied to the \
+                         session: it was replayed, or too many were sent at once"
                     );
                     return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
                 }
@@ -357,7 +359,7 @@ async fn have_done(shared: &Shared, found: &[Found], change: &Change, end: bool)
         }
         let now = Instant::now();
         if now >= until {
-            let why = "the session's owner did not carry it out in time";
+            let why = "the node that owns the session did not apply the request in time";
             return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
         }
         if now >= next {
@@ -385,6 +387,9 @@ fn tell(shared: &Shared, (tunnel, _): SessionIds, order: &RemoteOrder) {
 
 fn log((tunnel, session): SessionIds, row: &SessionRow, end: bool) {
     let user = Escaped(row.user().unwrap_or_default());
-    let what = if end { "ended" } else { "changed" };
-    tracing::info!(%tunnel, %session, %user, "{what} by a RADIUS server's order");
+    let (what, request) = match end {
+        true => ("ended", "Disconnect-Request"),
+        false => ("changed", "CoA-Request"),
+    };
+    tracing::info!(%tunnel, %session, %user, "session {what} by a RADIUS {request}");
 }

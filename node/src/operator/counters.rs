@@ -6,10 +6,12 @@ use crate::io::fast::{Counted, OUTCOMES};
 use crate::metrics::CounterRow;
 use crate::table::Common;
 
-const UPLINK: &str = "IP packets from subscribers passed on.";
-const DOWNLINK: &str = "IP packets to subscribers encapsulated.";
+const UPLINK: &str = "Upstream IP packets (from subscribers) forwarded.";
+const DOWNLINK: &str = "Downstream IP packets (to subscribers) encapsulated.";
 const DROPS: &str = "Packets dropped, by reason.";
-const FAST_PATH: &str = "Packets at the interfaces of the fast path: \"fast\" was forwarded, anything else is why one went the slow way.";
+const FAST_PATH: &str = "Packets seen by the XDP fast path, by outcome: \"fast\" was forwarded, \"rate_up\" \
+     was dropped by the upload rate limit, and any other outcome is the reason why the fast path did not \
+     handle the packet.";
 
 /// All of them. Long, since it is a table.
 pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
@@ -31,63 +33,70 @@ pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
                 totals.received,
                 "Datagrams read from the shard's sockets.",
             ),
-            ("shard_sent_total", totals.sent, "Datagrams that the kernel took."),
+            (
+                "shard_sent_total",
+                totals.sent,
+                "Datagrams passed to the kernel for sending.",
+            ),
             ("shard_uplink_total", totals.uplink, UPLINK),
             ("shard_downlink_total", totals.downlink, DOWNLINK),
             (
                 "shard_control_total",
                 totals.control,
-                "Control messages passed to control.",
+                "L2TP control messages passed to the control plane.",
             ),
             (
                 "shard_ppp_total",
                 totals.ppp,
-                "PPP control frames passed to control.",
+                "PPP control frames passed to the control plane.",
             ),
             (
                 "shard_handed_over_total",
                 totals.handed_over,
-                "Datagrams of other shards' tunnels handed to them.",
+                "Datagrams passed to the shard that handles their tunnel.",
             ),
             (
                 "shard_taken_over_total",
                 totals.taken_over,
-                "Datagrams that other shards handed over.",
+                "Datagrams received from other shards.",
             ),
             (
                 "shard_passed_on_total",
                 totals.passed_on,
-                "IP packets for sequenced sessions passed to the node or the shard that numbers them.",
+                "IP packets of sequenced sessions passed to the node or shard that assigns their sequence \
+                 numbers.",
             ),
             (
                 "shard_passed_in_total",
                 totals.passed_in,
-                "IP packets for sequenced sessions that other nodes or shards passed here.",
+                "IP packets of sequenced sessions received from other nodes or shards.",
             ),
             (
                 "shard_offload_fallbacks_total",
                 totals.fallbacks,
-                "Times that the kernel did not do something for many packets at once: what it lacks, and bursts sent one by one.",
+                "Times that a kernel offload or batching feature was unavailable, or a burst had to be sent \
+                 packet by packet.",
             ),
             (
                 "shard_lcp_echoes_total",
                 totals.lcp_echoes,
-                "LCP Echo-Requests answered without the session's actor.",
+                "LCP Echo-Requests answered directly by the packet thread.",
             ),
             (
                 "shard_icmp_errors_total",
                 totals.icmp_errors,
-                "ICMP errors sent: packet too big, address that nobody has, source that is not the subscriber's.",
+                "ICMP errors sent: packet too big, unassigned destination address, or source address not \
+                 assigned to the subscriber.",
             ),
             (
                 "shard_icmp_errors_withheld_total",
                 totals.icmp_errors_withheld,
-                "ICMP errors not sent because the shard had sent 1,000 of their kind in that second.",
+                "ICMP errors suppressed by the limit of 1,000 per second for each kind and shard.",
             ),
             (
                 "shard_stalls_total",
                 totals.stalls,
-                "Stalls of the packet thread of more than 200 ms; what had waited was dropped.",
+                "Packet thread stalls longer than 200 ms; the queued packets were dropped.",
             ),
         ];
         rows.extend(named.map(|(name, value, help)| CounterRow::new(name, &labels(None), value, help)));

@@ -51,7 +51,7 @@ pub async fn carry_out(shared: &Shared, target: Target) -> Result<(), ApiError> 
         let now = Instant::now();
         if now >= until {
             let owner = shared.table.published().owner(tunnel.group());
-            let text = format!("node {owner}, which owns {target}, did not end it in time; try again");
+            let text = format!("node {owner}, which owns {target}, did not disconnect it in time; try again");
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
         if now >= tell {

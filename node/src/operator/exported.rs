@@ -25,7 +25,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     of_process(&mut out, shared, process);
     out.gauge(
         "ready",
-        "1 if a subscriber who dials here would be served.",
+        "1 if this node is ready to accept calls.",
         &[],
         u8::from(is_ready),
     );
@@ -43,7 +43,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
         out.gauge("tunnels", "Tunnels that this node owns.", &labels, load.tunnels);
         out.gauge(
             "sessions",
-            "Sessions that this node owns, calls under way included.",
+            "Sessions that this node owns, including calls that are being set up.",
             &labels,
             load.sessions,
         );
@@ -74,12 +74,17 @@ fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
         ("node", node),
         ("id", id.as_str()),
     ];
-    out.gauge("build_info", "Which program this is, and which node.", &labels, 1);
+    out.gauge(
+        "build_info",
+        "Always 1; the labels give the Holdfast version and the node's name and ID.",
+        &labels,
+        1,
+    );
     let uptime = clock::since_boot().saturating_sub(process.started);
     let started = clock::unix().saturating_sub(uptime).as_secs();
     out.gauge(
         "start_time_seconds",
-        "When the process became ready, since 1970.",
+        "Time at which the process became ready, in seconds since the Unix epoch.",
         &[],
         started,
     );
@@ -89,14 +94,14 @@ fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
             || !credentials::examine(cluster, node).is_empty();
         out.gauge(
             "certificate_ends_soon",
-            "1 if the node's certificate ends within a month, or is of no use any more.",
+            "1 if the node's certificate expires within a month or is unusable.",
             &[],
             u8::from(ends),
         );
     }
     out.gauge(
         "tun_up",
-        "1 if the interface towards the core carries packets.",
+        "1 if the TUN interface, which carries packets to and from the core, is up.",
         &[],
         u8::from(process.has_tun),
     );
@@ -125,7 +130,7 @@ const fn reason(one: &Hindrance) -> &'static str {
 fn hindrances(out: &mut Exposition, present: &[Hindrance]) {
     for name in REASONS {
         let value = u8::from(present.iter().any(|one| reason(one) == name));
-        let help = "1 while this keeps the node from serving as it should; /ready says what to do.";
+        let help = "1 while this condition impairs the node's service; /ready gives the remedy.";
         out.gauge("hindered", help, &[("reason", name)], value);
     }
 }
@@ -136,49 +141,49 @@ fn table(out: &mut Exposition, shared: &Shared) {
     let has_leader = u8::from(status.leader_id != holdfast_cluster::NodeId::NONE);
     out.gauge(
         "table_has_leader",
-        "1 if this node knows who leads the session table.",
+        "1 if this node knows the current Raft leader.",
         &[],
         has_leader,
     );
     out.gauge(
         "table_leads",
-        "1 if this node leads it.",
+        "1 if this node is the Raft leader.",
         &[],
         u8::from(published.leads()),
     );
     out.gauge(
         "table_version",
-        "Version that all members use.",
+        "Session table version that the cluster uses.",
         &[],
         published.version(),
     );
     out.gauge(
         "table_committed_entries",
-        "Last entry of the log that is decided.",
+        "Index of the last committed Raft log entry.",
         &[],
         status.commit_index,
     );
     out.gauge(
         "table_applied_entries",
-        "Last entry that this node has followed.",
+        "Index of the last Raft log entry that this node has applied.",
         &[],
         status.applied_index,
     );
     out.gauge(
         "table_log_bytes",
-        "The log behind the last snapshot.",
+        "Size of the Raft log since the last snapshot.",
         &[],
         status.log_octets,
     );
     out.gauge(
         "table_snapshot_bytes",
-        "The last snapshot.",
+        "Size of the last snapshot of the session table.",
         &[],
         status.snapshot_octets,
     );
     out.gauge(
         "groups",
-        "Of the 256 groups of tunnels, those that this node owns.",
+        "Tunnel groups that this node owns, out of 256.",
         &[],
         published.own_groups().count(),
     );
@@ -190,7 +195,7 @@ fn members(out: &mut Exposition, shared: &Shared) {
     for member in &config.members {
         let id = member.id.to_string();
         let is_up = member.id == config.node.id || members.is_alive(member.id);
-        let help = "1 if this member answers, as this node sees it.";
+        let help = "1 if the member responds to this node.";
         out.gauge("member_up", help, &[("member", id.as_str())], u8::from(is_up));
     }
 }
@@ -242,7 +247,7 @@ fn pools(out: &mut Exposition, shared: &Shared) {
 /// Each has its line, so that an alert can name it before it ever came up.
 fn sites(out: &mut Exposition, shared: &Shared) {
     for site in super::sites::tell(shared, 0) {
-        let help = "1 while the line to another site is up, whichever end has dialled.";
+        let help = "1 while the site-to-site session is up, regardless of which end dialled.";
         let is_reached = super::sites::is_reached(&site);
         out.gauge(
             "site_up",
@@ -258,22 +263,22 @@ fn pool(out: &mut Exposition, status: &PoolStatus) {
     let figures = [
         (
             "pool_addresses",
-            "Addresses that subscribers may have.",
+            "Assignable IPv4 addresses in the pool.",
             status.size,
         ),
         (
             "pool_addresses_in_use",
-            "Addresses in sessions, of all nodes.",
+            "IPv4 addresses assigned to sessions on all nodes.",
             status.in_use,
         ),
         (
             "pool_addresses_resting",
-            "Addresses released less than 30 s ago.",
+            "IPv4 addresses in hold-down: released less than 30 s ago.",
             status.resting,
         ),
         (
             "pool_addresses_fixed",
-            "Addresses kept for users with a fixed one.",
+            "IPv4 addresses reserved for users with a fixed address.",
             status.fixed,
         ),
     ];
@@ -287,13 +292,13 @@ fn prefix_pool(out: &mut Exposition, status: &PrefixPoolStatus) {
     let labels = [("pool", status.pool.as_str()), ("use", purpose)];
     out.gauge(
         "pool_prefixes",
-        "IPv6 prefixes that subscribers may have.",
+        "Assignable IPv6 prefixes in the pool.",
         &labels,
         status.size,
     );
     out.gauge(
         "pool_prefixes_in_use",
-        "IPv6 prefixes in sessions, of all nodes.",
+        "IPv6 prefixes assigned to sessions on all nodes.",
         &labels,
         status.in_use,
     );
@@ -306,17 +311,22 @@ fn radius(out: &mut Exposition, server: &ServerState) {
         ("purpose", server.purpose.name()),
     ];
     let is_up = u8::from(server.health == Health::Alive);
-    out.gauge("radius_up", "1 if this RADIUS server answers.", &labels, is_up);
+    out.gauge(
+        "radius_up",
+        "1 if the RADIUS server is responding.",
+        &labels,
+        is_up,
+    );
     out.gauge(
         "radius_outstanding_requests",
-        "Requests under way.",
+        "Requests that are waiting for a reply.",
         &labels,
         server.outstanding,
     );
     let wait = server.counts.last_wait.as_secs_f64();
     out.gauge(
         "radius_response_seconds",
-        "How long the newest answer took.",
+        "Response time of the most recent reply.",
         &labels,
         wait,
     );
@@ -324,24 +334,32 @@ fn radius(out: &mut Exposition, server: &ServerState) {
     let counters = [
         (
             "radius_requests_total",
-            "Requests sent for the first time.",
+            "Requests sent, excluding retransmissions.",
             counts.sent,
         ),
         (
             "radius_retransmissions_total",
-            "Requests sent again.",
+            "Requests retransmitted.",
             counts.retransmitted,
         ),
         (
             "radius_accepts_total",
-            "Accepts and confirmations.",
+            "Access-Accepts and Accounting-Responses received.",
             counts.accepted,
         ),
-        ("radius_rejects_total", "Rejects and challenges.", counts.rejected),
-        ("radius_timeouts_total", "Waits in vain.", counts.timeouts),
+        (
+            "radius_rejects_total",
+            "Access-Rejects and Access-Challenges received.",
+            counts.rejected,
+        ),
+        (
+            "radius_timeouts_total",
+            "Timeouts while waiting for a reply.",
+            counts.timeouts,
+        ),
         (
             "radius_dropped_total",
-            "Answers that prove nothing.",
+            "Replies dropped because they failed verification or matched no request.",
             counts.unverified + counts.unknown,
         ),
     ];
@@ -355,17 +373,23 @@ fn limit(out: &mut Exposition, row: &LimitRow) {
     if let Some(value) = row.value {
         out.gauge(
             "limit",
-            "A bound, in its own unit; \"holdfast status --counters\" says what happens at it.",
+            "Value of the limit, in the unit that the label gives; \"holdfast status --counters\" describes \
+             each limit.",
             &labels,
             value,
         );
     }
     if let Some(current) = row.current {
-        out.gauge("limit_current", "How much of it is in use.", &labels, current);
+        out.gauge(
+            "limit_current",
+            "Current usage of the limited resource.",
+            &labels,
+            current,
+        );
     }
     out.counter(
         "limit_hits_total",
-        "How often something was refused or dropped because of it.",
+        "Times that the limit was reached.",
         &labels,
         row.hits,
     );

@@ -21,7 +21,7 @@ pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPath
     let fast = match dataplane.fast_path()? {
         Err(why) => return Some(off(why.to_string())),
         Ok(fast) if fast.is_broken() => {
-            return Some(off("the kernel refused a change; the log says which".to_owned()));
+            return Some(off("the kernel rejected an update; see the log".to_owned()));
         }
         Ok(fast) => fast,
     };
@@ -35,7 +35,7 @@ pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPath
     let text = match (on, &standing.why) {
         (false, _) => standing.to_string(),
         (true, None) => share,
-        (true, Some(why)) => format!("{share}; more were possible: {why}"),
+        (true, Some(why)) => format!("{share}; coverage is limited: {why}"),
     };
     let prospect = deposit.map(Deposit::prospect).unwrap_or_default();
     Some(FastPathStatus {
@@ -61,10 +61,34 @@ fn reasons(counted: &Counted) -> String {
         .collect();
     all.sort_by_key(|(_, packets)| Reverse(**packets));
     let shown = all.iter().take(REASONS_SHOWN);
-    let shown: Vec<_> = shown.map(|(name, packets)| format!("{name} {packets}")).collect();
+    let shown = shown.map(|(name, packets)| format!("{} {packets}", in_words(name)));
+    let shown: Vec<_> = shown.collect();
     match shown.is_empty() {
         true => String::new(),
-        false => format!("; the slow way for {}", shown.join(", ")),
+        false => format!("; slow path: {}", shown.join(", ")),
+    }
+}
+
+/// An outcome as `status` shows it. Metrics keep the label.
+fn in_words(outcome: &str) -> &str {
+    match outcome {
+        "form" => "L2TP control or header options",
+        "no_session" => "no fast-path session",
+        "peer" => "wrong LAC address",
+        "ppp" => "PPP control",
+        "inner" => "unsupported IP header",
+        "source" => "wrong source address",
+        "protected" => "protected range",
+        "life" => "TTL expired",
+        "setup" => "ND, DHCPv6 or TCP SYN",
+        "size" => "too big",
+        "route" => "route lookup",
+        "port" => "other interface",
+        "room" => "no headroom",
+        "lease" => "lease expired",
+        "rate" => "rate limit",
+        "marks" => "ECN mark",
+        other => other,
     }
 }
 
@@ -92,7 +116,10 @@ mod tests {
             outcomes: OUTCOMES.map(packets).into(),
             ..Counted::default()
         };
-        assert_eq!(reasons(&counted), "; the slow way for rate 90, size 8, ppp 7");
+        assert_eq!(
+            reasons(&counted),
+            "; slow path: rate limit 90, too big 8, PPP control 7"
+        );
     }
 
     #[test]

@@ -116,7 +116,7 @@ pub async fn give(
     if !left.is_empty() {
         tracing::warn!(
             groups = left.len(),
-            "their owner did not hand these groups over in time: they are moved"
+            "the owner did not hand over these tunnel groups in time; reassigning them without a handover"
         );
         move_now(shared, members, left).await?;
     }
@@ -133,7 +133,10 @@ pub fn given_again(status: &ClusterStatus, order: ClusterOrder) -> Option<String
     };
     let groups = status.nodes.iter().find(|row| row.id == node)?.groups;
     (groups > 0).then(|| {
-        format!("node {node} was given groups again meanwhile, {groups} of them: give the order again once nothing else is done")
+        format!(
+            "node {node} was assigned tunnel groups during the drain and owns {groups}; drain it again when \
+             no other cluster operation is in progress"
+        )
     })
 }
 
@@ -150,7 +153,8 @@ async fn move_now(
     for (to, groups) in by_owner {
         if !members.can_own(to) {
             let text = format!(
-                "node {to}, which was to take groups, is going or does not answer; give the order again"
+                "node {to}, which was chosen to take over tunnel groups, is stopping or unresponsive; run \
+                 the command again"
             );
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
@@ -183,7 +187,7 @@ async fn take_lead_from(shared: &Shared, members: &Members, drained: NodeId) {
 
 async fn pass_lead_on(shared: &Shared) {
     if let Some(leader) = membership::hand_over(shared).await {
-        tracing::info!(leader = leader.get(), "passed the lead on");
+        tracing::info!(leader = leader.get(), "transferred the leadership");
     }
 }
 
@@ -304,11 +308,11 @@ fn note_end(shared: &Shared, gone: usize, kept: usize) {
         shared.metrics.count(Counter::GroupsKept);
     }
     match kept {
-        0 => tracing::info!(groups = gone, "groups handed over"),
+        0 => tracing::info!(groups = gone, "tunnel groups handed over"),
         _ => tracing::warn!(
             groups = gone,
             kept,
-            "groups handed over; nobody took those that are kept"
+            "handover incomplete: this node keeps the tunnel groups that no other node took over"
         ),
     }
 }

@@ -77,7 +77,8 @@ impl Watched {
             ),
             (
                 is_drained,
-                "this node owns no tunnels: it was drained, or has just started; \"holdfast cluster rebalance\" gives it its share",
+                "this node owns no tunnel groups: it was drained or has just started; run \"holdfast \
+                 cluster rebalance\" to give it its share",
             ),
         ];
         let own = own.into_iter().filter(|(is_so, _)| *is_so).map(|(_, text)| text);
@@ -118,17 +119,15 @@ impl Pages for Watched {
 
 const fn refusal(why: CallRefusal) -> &'static str {
     match why {
-        CallRefusal::ShuttingDown => "this node is being stopped",
-        CallRefusal::NoTun => "this node has no TUN interface, so it takes no calls; see \"holdfast status\"",
-        CallRefusal::NodeSessions => {
-            "there are as many sessions as [l2tp] max_sessions allows: raise it and reload"
-        }
+        CallRefusal::ShuttingDown => "this node is shutting down",
+        CallRefusal::NoTun => "this node has no TUN interface, so it refuses calls; see \"holdfast status\"",
+        CallRefusal::NodeSessions => "the session limit is reached: raise [l2tp] max_sessions and reload",
         CallRefusal::DiskFull => {
-            "the disk of the data folder is full, so this node takes no calls: free some space"
+            "the disk of the data directory is full, so this node refuses calls; free some space"
         }
         CallRefusal::NotAllowed => "a LAC is not allowed",
         CallRefusal::ProfileSessions | CallRefusal::TunnelSessions | CallRefusal::NoSessionId => {
-            "a limit of one LAC is reached"
+            "a LAC has reached one of its limits"
         }
     }
 }
@@ -136,11 +135,11 @@ const fn refusal(why: CallRefusal) -> &'static str {
 fn late((thread, silent): (String, Duration)) -> String {
     let seconds = silent.as_secs_f32();
     format!(
-        "the thread {thread} has not run for {seconds:.1} s: see whether the host lacks CPU or its disk hangs"
+        "thread {thread} has not run for {seconds:.1} s: check the host for CPU starvation or a stalled disk"
     )
 }
 
 fn hanging(hangs: Duration) -> String {
     let seconds = hangs.as_secs_f32();
-    format!("the session table has not answered for {seconds:.1} s: see whether the disk hangs")
+    format!("the session table has not responded for {seconds:.1} s: check for a stalled disk")
 }

@@ -45,7 +45,7 @@ pub async fn carry_out(shared: &Shared, members: &Members, order: ClusterOrder) 
     }
     Err(ApiError::new(
         ErrorCode::Unavailable,
-        "nothing was changed but who leads: the lead moves to and fro; give the order again",
+        "the membership was not changed because the leader keeps changing; run the command again",
     ))
 }
 
@@ -68,7 +68,7 @@ pub async fn serve(shared: Arc<Shared>) {
     let work = async {
         while let Some(waiting) = orders.recv().await {
             let (node, order) = (waiting.from.get(), in_words(waiting.asked.order));
-            tracing::info!(node, order, "another node asks for an order to be carried out");
+            tracing::info!(node, order, "received a cluster command from another node");
             reply(&shared, members, waiting).await;
         }
     };
@@ -99,12 +99,13 @@ async fn answer(
         ClusterOrder::Add { .. } | ClusterOrder::Remove { .. } | ClusterOrder::TakeTurn { .. }
     );
     if !is_for_leader {
-        let text = "this order is not for the leader to carry out";
+        let text = "this command cannot be forwarded to the leader";
         return Err(ApiError::new(ErrorCode::BadRequest, text));
     }
     let leader = leader(shared).await?;
     if leader != shared.config.load().node.id {
-        let text = format!("nothing was done: node {leader} has just taken the lead; give the order again");
+        let text =
+            format!("nothing was done: node {leader} has just become the leader; run the command again");
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     must_be_in_time(&shared.metrics, until)?;
@@ -116,8 +117,9 @@ fn must_be_in_time(metrics: &Metrics, until: Instant) -> Result<(), ApiError> {
         return Ok(());
     }
     metrics.count(Counter::OrdersLate);
-    let text = "nothing was done: when the leader came to the order, whoever gave it waited for the answer no longer; give it again";
-    tracing::warn!("an order of another node's operator is dropped: {text}");
+    let text =
+        "nothing was done: the command timed out before the leader could start it; run the command again";
+    tracing::warn!("dropped a cluster command from another node: {text}");
     Err(ApiError::new(ErrorCode::Unavailable, text))
 }
 
@@ -148,7 +150,8 @@ pub(super) async fn leader(shared: &Shared) -> Result<NodeId, ApiError> {
         match shared.table.published().status().leader_id {
             NodeId::NONE if Instant::now() < until => sleep(LOOK).await,
             NodeId::NONE => {
-                let text = "nothing was done: there is no leader, so the members cannot be changed; see \"holdfast cluster status\"";
+                let text = "nothing was done: the membership cannot be changed while the cluster has no \
+                     leader; see \"holdfast cluster status\"";
                 return Err(ApiError::new(ErrorCode::Unavailable, text));
             }
             leader => return Ok(leader),
@@ -173,7 +176,8 @@ pub(super) async fn ask(
     let question = Message::Ask(asked).encode();
     if !members.peers().send(leader, Frame::Order(question)) {
         let text = format!(
-            "nothing was done: node {leader} leads and cannot be reached from here; give the order at another node"
+            "nothing was done: the leader, node {leader}, is unreachable from this node; run the command on \
+             another node"
         );
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
@@ -182,8 +186,8 @@ pub(super) async fn ask(
         Ok(Err(_)) | Err(_) => Err(ApiError::new(
             ErrorCode::Unavailable,
             format!(
-                "node {leader}, which led, was asked and has not answered: it is unknown whether the order was carried out; see \
-                 \"holdfast cluster status\", and give it again if it was not"
+                "the leader, node {leader}, did not reply, so the command may or may not have taken effect; \
+                 check \"holdfast cluster status\" and run the command again if necessary"
             ),
         )),
     }

@@ -40,7 +40,7 @@ pub async fn add(
     if members.group().voters.contains(&node) {
         return Err(ApiError::new(
             ErrorCode::NotAllowed,
-            format!("node {node} is a member already"),
+            format!("node {node} is already a member"),
         ));
     }
     must_be_there(shared, members, node)?;
@@ -53,7 +53,8 @@ pub async fn add(
     while !has_caught_up(&shared.table, node).await {
         if Instant::now() > until {
             let text = format!(
-                "node {node} gets the session table and has no vote yet; see \"holdfast cluster status\", and give the order again"
+                "node {node} is still receiving the session table and is not a voter yet; check \"holdfast \
+                 cluster status\" and run the command again"
             );
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
@@ -84,7 +85,7 @@ pub async fn remove(
 ) -> Result<Outcome, ApiError> {
     let group = members.group();
     if !group.contains(node) {
-        let text = format!("node {node} is no member");
+        let text = format!("node {node} is not a member");
         return Err(ApiError::new(ErrorCode::NotFound, text));
     }
     must_leave_a_quorum(members, &group, node)?;
@@ -94,7 +95,8 @@ pub async fn remove(
             Some(_) => Ok(Outcome::HandedOver { groups_moved: moved }),
             None => Err(ApiError::new(
                 ErrorCode::NotAllowed,
-                "a leader does not remove itself: its groups are with the others, but no other node took the lead; try again",
+                "cannot remove the leader: its tunnel groups were handed over, but no other node took over \
+                 the leadership; try again",
             )),
         };
     }
@@ -118,7 +120,7 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
     }
     while table.published().status().role == "leader" {
         if Instant::now() > until || table.published().stopped() {
-            tracing::warn!("no other node took the lead in time: the others have to elect one");
+            tracing::warn!("the leadership transfer timed out; the other members must elect a new leader");
             return None;
         }
         // Asked again when nobody took it: an attempt ends by itself after 200 ms.
@@ -128,7 +130,7 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
             willing.or_else(|| replica.pass_leadership_on(&BTreeSet::new()))
         });
         if asked.await.flatten().is_none() {
-            tracing::info!("there is no other voter to lead");
+            tracing::info!("cannot transfer the leadership: no other voter is available");
             return None;
         }
         let attempt = Instant::now() + HANDOVER / 4;
@@ -147,13 +149,13 @@ fn must_be_there(shared: &Shared, members: &Members, node: NodeId) -> Result<(),
     let config = shared.config.load();
     if !config.has_member(node) {
         let text = format!(
-            "no [[member]] has the id {node}: add it to the files of all members, \"holdfast reload\" on each, and give the \
-             order again"
+            "no [[member]] has the ID {node}: add it to the configuration file of every member, run \
+             \"holdfast reload\" on each, then run this command again"
         );
         return Err(ApiError::new(ErrorCode::NotFound, text));
     }
     if !members.peers().connected().contains(&node) {
-        let text = format!("node {node} cannot be reached: start it, with [cluster] join = true");
+        let text = format!("node {node} is unreachable: start it with [cluster] join = true");
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     let grave = members.agreements().differences(node);
@@ -175,8 +177,8 @@ async fn must_know_the_table(shared: &Shared, members: &Members, node: NodeId) -
         (Some(knows), Some(needed)) if knows < needed => Err(ApiError::new(
             ErrorCode::NotAllowed,
             format!(
-                "the cluster uses version {needed} of the session table, node {node} knows versions up to {knows}: start a newer \
-                 Holdfast there, one that knows version {needed}"
+                "the cluster uses version {needed} of the session table, but node {node} supports only \
+                 versions up to {knows}: upgrade that node to a release that supports version {needed}"
             ),
         )),
         _ => Ok(()),
@@ -196,7 +198,8 @@ fn must_leave_a_quorum(members: &Members, group: &replica::Members, node: NodeId
         return Ok(());
     }
     let text = format!(
-        "without node {node}, {alive} of {} members would live, which is no quorum: start the others first",
+        "without node {node}, only {alive} of {} members would be up, which is not a quorum: start the \
+         other members first",
         rest.len()
     );
     Err(ApiError::new(ErrorCode::NotAllowed, text))
@@ -212,7 +215,8 @@ async fn change(
 ) -> Result<(), ApiError> {
     while !done(&members.group()) {
         if Instant::now() > until {
-            let text = "the members did not change in time; see \"holdfast cluster status\", and give the order again";
+            let text = "the membership change timed out; check \"holdfast cluster status\" and run the \
+                 command again";
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
         let proposed = shared
@@ -223,7 +227,7 @@ async fn change(
             Some(Ok(()) | Err(MembersError::Busy | MembersError::Unchanged)) => sleep(LOOK).await,
             Some(Err(error)) => return Err(ApiError::new(ErrorCode::Unavailable, error.to_string())),
             None => {
-                let text = "the session table does not answer; try again";
+                let text = "the session table is not responding; try again";
                 return Err(ApiError::new(ErrorCode::Unavailable, text));
             }
         }

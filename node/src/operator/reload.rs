@@ -48,8 +48,9 @@ pub fn apply(
     configure_pools(shared, &config);
     let networks = PoolNetworks::of(&config);
     if networks != PoolNetworks::of(&shared.config.load()) && !shared.table.set_pools(networks) {
-        needs_restart
-            .push("pool: the session table is too busy to change what is routed: reload again".to_owned());
+        needs_restart.push(
+            "pool: the session table is too busy to update the routed networks; reload again".to_owned(),
+        );
     }
     {
         let mut admission = shared
@@ -60,7 +61,7 @@ pub fn apply(
         admission.set_limits(admission_limits(&config));
     }
     if let Err(error) = log.set_level(&config.log.level) {
-        tracing::warn!(%error, "the log level could not be changed");
+        tracing::warn!(%error, "cannot change the log level");
     }
     shared.subscribers.radius.configure(Settings::of(&config));
     let policies = Policies::of(&config);
@@ -73,7 +74,8 @@ pub fn apply(
     let new = Arc::new(Filters::new(&config.filters, &filters.load()));
     filters.store(new.clone());
     if !shared.table.set_filters(new) {
-        needs_restart.push("filter: the session table is too busy to take them: reload again".to_owned());
+        needs_restart
+            .push("filter: the session table is too busy to apply the filters; reload again".to_owned());
     }
     shared
         .subscribers
@@ -120,12 +122,13 @@ fn configure_pools(shared: &Shared, config: &Config) {
 fn renew_certificate(members: &Members, config: &Config) -> Option<Result<String, String>> {
     match members.peers().renew(config.cluster.as_ref()?) {
         Ok(true) => Some(Ok(
-            "cluster.certificate: renewed, for connections made from now on; those that stand stay if the other side's is still taken"
+            "cluster.certificate: renewed; new connections use it, and existing connections stay open if \
+             the peer's certificate is still accepted"
                 .to_owned(),
         )),
         Ok(false) => None,
         Err(text) => Some(Err(format!(
-            "cluster.certificate: the earlier one stays in use: {text}"
+            "cluster.certificate: the previous certificate stays in use: {text}"
         ))),
     }
 }
@@ -176,8 +179,8 @@ fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
         .pop()?;
     let name = gone_of(&row)?;
     Some(format!(
-        "filter: there is no [[filter]] \"{name}\" any more, but sessions have it, that of user \"{}\" for one: keep it, with rules = [] to let \
-         everything pass, until the last has ended or been changed",
+        "filter: [[filter]] \"{name}\" was removed, but sessions still use it, for example that of user \
+         \"{}\": keep the filter until no session uses it (rules = [] permits everything)",
         Escaped(row.user().unwrap_or_default())
     ))
 }
@@ -195,8 +198,8 @@ fn contradiction(
         .find(|member| !is_listed(member.id) && stays(member.id));
     if let Some(MemberConfig { id, address, .. }) = missing {
         return Some(format!(
-            "member: there is no [[member]] with id = {id} ({address}) any more, but node {id} belongs to the cluster: write it as it \
-             was, or give the order \"holdfast cluster remove {id}\" first"
+            "member: the file has no [[member]] with id = {id} ({address}), but node {id} is still a member \
+             of the cluster: restore the section, or run \"holdfast cluster remove {id}\" first"
         ));
     }
     // The file's own addresses differ from each other; that of this node may not be in use yet.
@@ -205,7 +208,7 @@ fn contradiction(
         .iter()
         .find(|member| member.id != own && member.address == *of_own)?;
     Some(format!(
-        "member: {of_own} is this node's address until it is started again, and node {} cannot have it before",
+        "member: {of_own} is this node's address until this node restarts, so node {} cannot use it yet",
         taken.id
     ))
 }

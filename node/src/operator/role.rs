@@ -44,13 +44,16 @@ pub async fn follow(shared: Arc<Shared>) {
                 said.clear();
                 tracing::info!(
                     groups,
-                    "this node only votes from now on: its tunnels were handed over"
+                    "this node has become a witness and has handed over its tunnels"
                 );
             }
             Err(error) => {
                 let text = error.to_string();
                 if text != said {
-                    tracing::warn!("this node is a witness and serves all the same: {text}");
+                    tracing::warn!(
+                        "this node is a witness but cannot hand over its tunnels, so it still serves them: \
+                         {text}"
+                    );
                 }
                 said = text;
                 sleep(PAUSE).await;

@@ -17,7 +17,7 @@ pub async fn keep(watched: Arc<Watched>) {
     loop {
         let reasons = watched.unready().await;
         let text = match reasons.first() {
-            None => "serves",
+            None => "ready",
             Some(reason) => reason,
         };
         if *text != said {

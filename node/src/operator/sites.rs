@@ -46,7 +46,7 @@ fn info(shared: &Shared, site: &SiteConfig, elapsed_ms: u64) -> SiteInfo {
         state: state.to_owned(),
         endpoint: endpoint.map_or_else(String::new, |endpoint| endpoint.to_string()),
         last_end: match hindrance {
-            Some(hindrance) => format!("it is not dialled: {hindrance}"),
+            Some(hindrance) => format!("not dialled: {hindrance}"),
             None => last.map_or_else(String::new, |last| {
                 words::cause(last.reason.why(), &last.reason.detail)
             }),

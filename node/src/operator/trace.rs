@@ -48,7 +48,7 @@ pub fn begin(
     let number = rand::random();
     let tracer = &shared.table.published().tracer;
     tracer.begin(number, parsed, time, lines).ok_or_else(|| {
-        let text = format!("{WATCHES_MAX} traces run already; end one of them");
+        let text = format!("{WATCHES_MAX} traces are already running; stop one of them");
         ApiError::new(ErrorCode::Unavailable, text)
     })?;
     if with_packets {
@@ -72,7 +72,8 @@ fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
     if !shared.config.load().history.trace_packets {
         return Err(ApiError::new(
             ErrorCode::NotAllowed,
-            "subscribers' own packets are not shown here: set trace_packets = true in [history] of each node, and reload",
+            "tracing of subscriber packets is disabled: set trace_packets = true in [history] on each node \
+             and reload",
         ));
     }
     match search::best(shared, who, &Names::new()).1.len() {
@@ -80,7 +81,8 @@ fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
         fit => Err(ApiError::new(
             ErrorCode::BadRequest,
             format!(
-                "{fit} sessions fit, and packets are shown of {SESSIONS_MAX} at most: name one subscriber"
+                "{fit} sessions match, but packets can be traced for at most {SESSIONS_MAX}: specify a \
+                 single subscriber"
             ),
         )),
     }

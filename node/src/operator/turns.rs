@@ -81,7 +81,10 @@ fn leave_mark(shared: &Shared, members: &Members) {
 /// Has the node that begins with this data folder next get its share of the tunnels as soon as it is there.
 pub fn expect_share(data_dir: &Path) {
     if let Err(error) = fs::write(data_dir.join(MARK), "") {
-        tracing::warn!("after its start this node will have to be given its share of the tunnels: {error}");
+        tracing::warn!(
+            "cannot write the restart marker file, so this node may need \"holdfast cluster undrain\" after \
+             it restarts: {error}"
+        );
     }
 }
 
@@ -124,11 +127,11 @@ pub async fn take_share(shared: &Shared, members: &Members) {
             false => move_groups(shared, members, ClusterOrder::Undrain { node }).await,
         };
         match moved {
-            Ok(groups) => tracing::info!(groups, "this node is there, with its share of the tunnels"),
+            Ok(groups) => tracing::info!(groups, "this node has taken over its share of the tunnel groups"),
             // It has not found its ways to LACs and core yet, most likely.
             Err(_) if Instant::now() < until || is_said => continue,
             Err(error) => {
-                tracing::warn!("this node has not got its share of the tunnels: {error}");
+                tracing::warn!("this node could not take over its share of the tunnel groups: {error}");
                 is_said = config.is_automatic();
                 if is_said {
                     continue;

@@ -88,7 +88,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 fn unreadable(error: io::Error) -> ApiError {
-    let text = format!("the history of calls cannot be read: {error}");
+    let text = format!("cannot read the call history: {error}");
     ApiError::new(ErrorCode::Internal, text)
 }
 
@@ -190,7 +190,8 @@ fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
         let lost = ends.into_iter().find(|(way, _)| !way.is_sure());
         lost.map(|(_, end)| {
             format!(
-                "node {owner}, which serves the session, has no way to the {end}: check its routes (ip route)"
+                "node {owner}, which serves the session, has no route to the {end}: check its routing table \
+                 (ip route)"
             )
         })
     };
@@ -201,10 +202,7 @@ fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
 pub async fn forget(shared: &Arc<Shared>, user: &str) -> Result<Reply, ApiError> {
     let name = &names::bytes(user)[..];
     if name.is_empty() {
-        return Err(ApiError::new(
-            ErrorCode::BadRequest,
-            "whose calls are to be forgotten?",
-        ));
+        return Err(ApiError::new(ErrorCode::BadRequest, "the user name is empty"));
     }
     let (told, forgotten) = oneshot::channel();
     let order = Event::Forget(name.to_vec(), Some(told));
@@ -217,7 +215,7 @@ pub async fn forget(shared: &Arc<Shared>, user: &str) -> Result<Reply, ApiError>
             .collect()
     });
     let calls = forgotten.await.map_err(|_| {
-        let text = "too many calls are being noted just now; give the order again";
+        let text = "the call history is busy recording calls; run the command again";
         ApiError::new(ErrorCode::Unavailable, text)
     })?;
     let calls = calls.map_err(|text| ApiError::new(ErrorCode::Internal, text))?;

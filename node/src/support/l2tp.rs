@@ -52,7 +52,7 @@ impl Call {
                     .map(u16::from_be_bytes)
                     .ok()
                     .and_then(MessageType::from_wire);
-                name = Some(kind.map_or("a message of an unknown type".to_owned(), |kind| kind.to_string()));
+                name = Some(kind.map_or("unknown message type".to_owned(), |kind| kind.to_string()));
             } else if is_ietf {
                 match number {
                     attribute::CALLING_NUMBER => call.calling_number = value.to_vec(),

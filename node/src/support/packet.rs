@@ -2,10 +2,10 @@
 
 use crate::dataplane::ip::{ICMP, ICMPV6, TCP, UDP, View, upper_layer};
 
-/// Such as `TCP 100.64.0.7:50123 > 192.0.2.9:443 SYN, 60 octets`.
+/// Such as `TCP 100.64.0.7:50123 > 192.0.2.9:443 SYN, 60 bytes`.
 pub fn words(packet: &[u8]) -> String {
     let Ok(view) = View::parse(packet) else {
-        return format!("a broken IP packet, {} octets", packet.len());
+        return format!("malformed IP packet, {} bytes", packet.len());
     };
     let View {
         source,
@@ -15,16 +15,16 @@ pub fn words(packet: &[u8]) -> String {
     } = view;
     let upper = upper_layer(packet, &view).filter(|_| !view.later_fragment);
     let Some((protocol, at)) = upper else {
-        return format!("fragment {source} > {destination}, {length} octets");
+        return format!("fragment {source} > {destination}, {length} bytes");
     };
     let body = packet.get(at..).unwrap_or_default();
     let ports = |name: &str, more: &str| match body {
         [a, b, c, d, ..] => {
             let [from, to] = [[*a, *b], [*c, *d]].map(u16::from_be_bytes);
             let [source, destination] = [(source, from), (destination, to)].map(std::net::SocketAddr::from);
-            format!("{name} {source} > {destination}{more}, {length} octets")
+            format!("{name} {source} > {destination}{more}, {length} bytes")
         }
-        _ => format!("{name} {source} > {destination}, cut off"),
+        _ => format!("{name} {source} > {destination}, truncated"),
     };
     let kind = body.first().copied().unwrap_or_default();
     match protocol {
@@ -32,9 +32,9 @@ pub fn words(packet: &[u8]) -> String {
         UDP => ports("UDP", ""),
         ICMP | ICMPV6 => {
             let what = message(protocol, kind).map_or_else(|| format!("type {kind}"), str::to_owned);
-            format!("ICMP {what} {source} > {destination}, {length} octets")
+            format!("ICMP {what} {source} > {destination}, {length} bytes")
         }
-        other => format!("IP protocol {other} {source} > {destination}, {length} octets"),
+        other => format!("IP protocol {other} {source} > {destination}, {length} bytes"),
     }
 }
 

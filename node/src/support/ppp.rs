@@ -14,7 +14,7 @@ pub fn words(octets: &[u8]) -> String {
         information,
     }) = Frame::parse(octets)
     else {
-        return "what is no PPP".to_owned();
+        return "malformed PPP frame".to_owned();
     };
     match protocol {
         protocol::LCP => control("LCP", information, lcp),
@@ -25,7 +25,7 @@ pub fn words(octets: &[u8]) -> String {
         protocol::IPV4 => packet::words(information),
         protocol::IPV6 => ipv6(information),
         0x80fd => control("CCP", information, |_, _| None),
-        other => format!("protocol {other:#06x}, {} octets", information.len()),
+        other => format!("protocol {other:#06x}, {} bytes", information.len()),
     }
 }
 
@@ -59,7 +59,7 @@ pub fn without_secrets(octets: &[u8]) -> Vec<u8> {
 
 fn control(name: &str, packet: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
     let [kind, id, _, _, data @ ..] = packet else {
-        return format!("{name}, cut off");
+        return format!("{name}, truncated");
     };
     let what = match *kind {
         code::CONFIGURE_REQUEST => "Configure-Request",
@@ -99,7 +99,7 @@ fn options(mut data: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
             .checked_sub(2)
             .and_then(|length| rest.get(..length))
         else {
-            said.push("an option that is cut off".to_owned());
+            said.push("truncated option".to_owned());
             break;
         };
         said.push(option(*kind, value).unwrap_or_else(|| format!("option {kind}")));
@@ -133,8 +133,8 @@ fn ipcp(kind: u8, value: &[u8]) -> Option<String> {
     let address = <[u8; 4]>::try_from(value).ok().map(Ipv4Addr::from);
     Some(match (kind, address) {
         (ipcp_option::IP_ADDRESS, Some(address)) => format!("address {address}"),
-        (ipcp_option::PRIMARY_DNS, Some(address)) => format!("name server {address}"),
-        (ipcp_option::SECONDARY_DNS, Some(address)) => format!("second name server {address}"),
+        (ipcp_option::PRIMARY_DNS, Some(address)) => format!("primary DNS {address}"),
+        (ipcp_option::SECONDARY_DNS, Some(address)) => format!("secondary DNS {address}"),
         (2, _) => "header compression".to_owned(),
         _ => return None,
     })
@@ -142,7 +142,7 @@ fn ipcp(kind: u8, value: &[u8]) -> Option<String> {
 
 fn ipv6cp(kind: u8, value: &[u8]) -> Option<String> {
     let id = <[u8; 8]>::try_from(value).ok().filter(|_| kind == 1)?;
-    Some(format!("interface {:016x}", u64::from_be_bytes(id)))
+    Some(format!("interface ID {:016x}", u64::from_be_bytes(id)))
 }
 
 /// Of a request whose lengths fit: otherwise the password may be anywhere.
@@ -164,7 +164,7 @@ fn chap_name(data: &[u8]) -> Option<&[u8]> {
 
 fn pap(packet: &[u8]) -> String {
     let [kind, id, _, _, data @ ..] = packet else {
-        return "PAP, cut off".to_owned();
+        return "PAP, truncated".to_owned();
     };
     let text = data.split_first().map_or(&[][..], |(length, rest)| {
         &rest[..rest.len().min(usize::from(*length))]
@@ -181,14 +181,14 @@ fn pap(packet: &[u8]) -> String {
         }
         pap_code::AUTHENTICATE_ACK => "Authenticate-Ack",
         pap_code::AUTHENTICATE_NAK => "Authenticate-Nak",
-        _ => "of an unknown code",
+        _ => "packet with unknown code, ID",
     };
     joined(format!("PAP {what} {id}"), &shown(text))
 }
 
 fn chap(packet: &[u8]) -> String {
     let [kind, id, _, _, data @ ..] = packet else {
-        return "CHAP, cut off".to_owned();
+        return "CHAP, truncated".to_owned();
     };
     match *kind {
         chap_code::CHALLENGE => {
@@ -213,7 +213,7 @@ fn ipv6(packet: &[u8]) -> String {
     /// DHCPv6's ports (RFC 8415 §7.2), client's and server's.
     const PORTS: [[u8; 2]; 2] = [[0x02, 0x22], [0x02, 0x23]];
     let (next, Some(body)) = (packet.get(6).copied().unwrap_or_default(), packet.get(40..)) else {
-        return "IPv6, cut off".to_owned();
+        return "IPv6, truncated".to_owned();
     };
     match (next, body) {
         (ICMP, [133, ..]) => "IPv6 Router Solicitation".to_owned(),

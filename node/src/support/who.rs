@@ -122,7 +122,8 @@ impl str::FromStr for Who {
         let name = names::bytes(text);
         if name.is_empty() || name.len() > TEXT_BYTES_MAX {
             return Err(format!(
-                "give a user name or part of one, a calling number, a circuit ID, a remote ID, an address or a LAC (1 to {TEXT_BYTES_MAX} bytes)"
+                "specify a user name or part of one, a calling number, a circuit ID, a remote ID, an \
+                 address or a LAC (1 to {TEXT_BYTES_MAX} bytes)"
             ));
         }
         let text = text.trim();

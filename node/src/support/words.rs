@@ -42,9 +42,9 @@ impl Side {
             Self::Line => "router, line or carrier",
             Self::Carrier => "the carrier",
             Self::Account => "the subscriber's account",
-            Self::Provider => "our own network",
+            Self::Provider => "the provider's network (LNS, RADIUS, address pools)",
             Self::NextLns => "the next LNS",
-            Self::FarEnd => "the other site",
+            Self::FarEnd => "the remote site",
         }
     }
 
@@ -76,14 +76,15 @@ pub struct Words {
 /// The words for a reason, whatever its detail.
 pub const fn words(why: Why) -> Words {
     use Side::{Account, Carrier, FarEnd, Line, NextLns, Nowhere, Provider, Router};
-    const RESTART: &str = "Restart the router. If no call arrives then, report the line to the carrier.";
+    const RESTART: &str =
+        "Restart the subscriber's router. If no new call arrives, report a line fault to the carrier.";
     const CHECK_LOGIN: &str = "Check the account, and the user name and password in the subscriber's router.";
     let (cause, side, remedy) = match why {
         Why::Unknown => ("the call ended without a recorded reason", Line, ""),
         Why::HungUp => (
             "the router hung up",
             Router,
-            "If it does not reconnect, restart the router.",
+            "If the subscriber's router does not reconnect, restart it.",
         ),
         Why::Silent => ("the router stopped answering", Line, RESTART),
         Why::SessionTimeout => ("the session timeout expired", Nowhere, ""),
@@ -91,44 +92,46 @@ pub const fn words(why: Why) -> Words {
         Why::NoPpp => (
             "the call arrived, but the router did not negotiate PPP",
             Router,
-            "Restart the router, and check that it is set to PPPoE.",
+            "Restart the subscriber's router, and check that it is set to PPPoE.",
         ),
         Why::Loop => (
             "the line is looped back",
             Carrier,
-            "Report the line to the carrier.",
+            "Report a line fault to the carrier.",
         ),
         Why::NoAuthentication => (
             "the router sent no user name and password",
             Router,
-            "Enter them in the router.",
+            "Enter the user name and password in the subscriber's router.",
         ),
         Why::NoCommonMethod => (
-            "the router accepts none of our authentication methods",
+            "the router accepts none of the offered authentication methods",
             Router,
-            "Allow CHAP or PAP in the router; ours are listed in [ppp] auth.",
+            "In the subscriber's router, enable one of the methods listed in [ppp] auth, such as CHAP or \
+             PAP.",
         ),
-        Why::Refused => ("the login was refused", Account, CHECK_LOGIN),
+        Why::Refused => ("the login was rejected", Account, CHECK_LOGIN),
         Why::WrongPassword => (
             "wrong password",
             Account,
             "Enter the right password in the subscriber's router, or set a new one in the account.",
         ),
         Why::UnknownUser => (
-            "there is no such user",
+            "unknown user name",
             Account,
             "Check the user name in the subscriber's router.",
         ),
         Why::TooManySessions => (
             "the user already has the maximum number of sessions",
             Account,
-            "Look up the user's sessions, and end the one that should not be there.",
+            "List the user's sessions (\"holdfast sessions\"), and disconnect the one that is not needed.",
         ),
-        Why::RadiusRefused => ("refused by RADIUS", Account, CHECK_LOGIN),
+        Why::RadiusRefused => ("rejected by RADIUS", Account, CHECK_LOGIN),
         Why::RadiusSilent => (
             "no RADIUS server answered",
             Provider,
-            "Check that the RADIUS servers are up (\"holdfast status\"), and that they know this node as a client with the same secret.",
+            "Check that the RADIUS servers are up (\"holdfast status\"), and that they list this node as a \
+             client with the same secret.",
         ),
         Why::RadiusUnusable => (
             "RADIUS accepted the login with an attribute that cannot be applied",
@@ -136,38 +139,46 @@ pub const fn words(why: Why) -> Words {
             "Fix the user's attributes in RADIUS.",
         ),
         Why::NoFreeAddress => (
-            "no address was free",
+            "the address pool is exhausted",
             Provider,
-            "Add a prefix to the pool and reload.",
+            "Add a prefix to the [[pool]] and run \"holdfast reload\".",
         ),
         Why::AddressInUse => (
             "the address is in use",
             Provider,
-            "Check which of the two subscribers should have it.",
+            "Check which of the two subscribers should have the address, and correct the other account.",
         ),
         Why::Misconfigured => (
-            "the subscriber's settings do not fit the configuration",
+            "the subscriber's settings conflict with the LNS configuration",
             Provider,
-            "Fix the configuration and reload.",
+            "Fix the configuration and run \"holdfast reload\".",
         ),
         Why::NoAddressesAgreed => (
             "the router and this LNS did not agree on addresses",
             Router,
-            "Set the router to obtain its address automatically.",
+            "Set the subscriber's router to obtain its IP address automatically.",
         ),
-        Why::LacCleared => ("the carrier cleared the call", Carrier, "Ask the carrier."),
-        Why::LineLost => ("the carrier lost the line", Line, RESTART),
-        Why::LacClosedTunnel => ("the carrier closed the tunnel", Carrier, "Ask the carrier."),
+        Why::LacCleared => (
+            "the carrier cleared the call",
+            Carrier,
+            "Ask the carrier for the cause.",
+        ),
+        Why::LineLost => ("the carrier reported that the line went down", Line, RESTART),
+        Why::LacClosedTunnel => (
+            "the carrier closed the tunnel",
+            Carrier,
+            "Ask the carrier for the cause.",
+        ),
         Why::LacSilent => (
             "the carrier's LAC stopped answering",
             Carrier,
-            "Check that the LAC is reachable from here, and ask the carrier.",
+            "Check that the LAC is reachable from the LNS, and contact the carrier.",
         ),
         Why::LacRestarted => ("the carrier's LAC has restarted", Carrier, ""),
         Why::NotConnected => (
-            "the carrier announced the call and never connected it",
+            "the carrier started the call but never connected it",
             Carrier,
-            "Ask the carrier.",
+            "Ask the carrier for the cause.",
         ),
         Why::Operator => ("ended by an operator", Nowhere, ""),
         Why::RadiusOrder => (
@@ -177,9 +188,9 @@ pub const fn words(why: Why) -> Words {
         ),
         Why::Replaced => ("a newer login replaced this session", Nowhere, ""),
         Why::Shutdown => (
-            "this LNS was shut down with all sessions",
+            "this LNS was shut down and disconnected all sessions",
             Provider,
-            "Start it again.",
+            "Start Holdfast again.",
         ),
         Why::Internal => (
             "ended by an internal error of this LNS",
@@ -189,44 +200,49 @@ pub const fn words(why: Why) -> Words {
         Why::LacUnknown => (
             "no [[lac]] section allows this LAC",
             Provider,
-            "Add one with its address and host name, and reload.",
+            "Add a [[lac]] section with the LAC's address and host name, and run \"holdfast reload\".",
         ),
         Why::LacSecret => (
-            "the LAC has another tunnel secret",
+            "the LAC uses a different tunnel secret",
             Provider,
-            "Give the LAC and its [[lac]] section the same one.",
+            "Configure the same secret on the LAC and in its [[lac]] section.",
         ),
-        Why::OnwardCleared => ("the next LNS ended the session", NextLns, "Ask its operator."),
+        Why::OnwardCleared => (
+            "the next LNS ended the session",
+            NextLns,
+            "Contact the operator of the next LNS.",
+        ),
         Why::OnwardSilent => (
             "tunnel switching failed: no LNS accepted the session",
             Provider,
             "Check that one of the endpoints (in [[forward]], or from RADIUS) answers, and that both sides have the same secret.",
         ),
         Why::SiteCleared => (
-            "the other site ended the link",
+            "the remote site ended the session",
             FarEnd,
-            "Ask its operator. The link is redialled automatically.",
+            "Contact the operator of the remote site. Holdfast redials automatically.",
         ),
         Why::SiteRefused => (
-            "the other site refuses our login",
+            "the remote site rejected the login",
             FarEnd,
-            "Check the secret, user and password of the [[site]] against those of the other site.",
+            "Check that the secret, user and password in the [[site]] section match those at the remote \
+             site.",
         ),
         Why::SiteSilent => (
-            "the other site does not answer",
+            "the remote site does not respond",
             FarEnd,
-            "Check that it is up and reachable by UDP.",
+            "Check that the remote site is up and reachable over UDP.",
         ),
-        Why::SiteSpare => ("another link to the same site is in use", Nowhere, ""),
+        Why::SiteSpare => ("another session to the same site is in use", Nowhere, ""),
         Why::Protocol => (
-            "there was an L2TP protocol error",
+            "an L2TP protocol error occurred",
             Carrier,
-            "Send the carrier what \"holdfast trace\" shows for the LAC.",
+            "Run \"holdfast trace\" for the LAC, and send the output to the carrier.",
         ),
         Why::CallRefused => (
             "this LNS could not accept the call",
             Provider,
-            "See \"holdfast status\".",
+            "Check the warnings and limits in \"holdfast status\".",
         ),
     };
     Words { cause, side, remedy }
