@@ -17,10 +17,10 @@ const ADDRESS_CONTROL: [u8; 2] = [0xff, 0x03];
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum FrameError {
     /// Nothing, or nothing after `FF 03`.
-    #[error("frame of {octets} octets carries no protocol")]
+    #[error("frame of {octets} octets has no protocol field")]
     NoProtocol { octets: usize },
     /// A protocol field that is cut short, or with nothing behind it.
-    #[error("frame of {octets} octets ends with its protocol field")]
+    #[error("frame of {octets} octets is truncated: no data follows the protocol field")]
     NoInformation { octets: usize },
 }
 

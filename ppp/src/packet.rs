@@ -26,15 +26,15 @@ pub const MAX_OPTIONS: usize = 64;
 /// A packet that is dropped without an answer.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum PacketError {
-    #[error("{octets} octets are too few for a header")]
+    #[error("packet of {octets} octets is too short for the header")]
     Short { octets: usize },
-    #[error("{octets} octets are too many for a control packet")]
+    #[error("control packet of {octets} octets is too long")]
     Long { octets: usize },
-    #[error("length field {length} does not fit a packet of {octets} octets")]
+    #[error("invalid Length field {length} in a packet of {octets} octets")]
     Length { length: usize, octets: usize },
-    #[error("option {kind} has length {length} with {left} octets left")]
+    #[error("option {kind} has invalid length {length} ({left} octets remain)")]
     Option { kind: u8, length: usize, left: usize },
-    #[error("a lone octet {octet:#04x} after the last option")]
+    #[error("stray octet {octet:#04x} after the last option")]
     Tail { octet: u8 },
     #[error("more than {MAX_OPTIONS} options")]
     TooManyOptions,

@@ -24,19 +24,19 @@ pub const MAX_DATA_HEADER_LEN: usize = 14;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum HeaderError {
     /// Fewer octets than the header's own fields need.
-    #[error("{len} octets are too few for the header")]
+    #[error("datagram of {len} octets is too short for the L2TP header")]
     TooShort {
         /// Octets in the datagram.
         len: usize,
     },
     /// L2F (1), L2TPv3 (3) or unassigned.
-    #[error("version {0} is not L2TPv2")]
+    #[error("unsupported L2TP version {0}; only L2TPv2 is supported")]
     Version(u8),
     /// A control message with L or S clear, or with O set.
-    #[error("flags {0:#06x} are not those of a control message")]
+    #[error("invalid flags {0:#06x} for a control message")]
     ControlFlags(u16),
     /// The Length field is below the header's size or beyond the datagram's end.
-    #[error("length {length} does not fit a datagram of {available} octets")]
+    #[error("invalid Length field {length} in a datagram of {available} octets")]
     Length {
         /// The Length field.
         length: usize,
@@ -44,7 +44,7 @@ pub enum HeaderError {
         available: usize,
     },
     /// The offset padding runs beyond the end.
-    #[error("offset of {offset} octets runs beyond the end")]
+    #[error("offset of {offset} octets extends past the end of the message")]
     Offset {
         /// The Offset Size field.
         offset: usize,

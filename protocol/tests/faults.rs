@@ -270,7 +270,7 @@ fn s_63_an_inner_length_beyond_the_data_goes_by_m() {
     let wrong = Secret::new("another");
     assert_eq!(rx_speed(&hidden_iccn(false, 38, true), Some(&wrong)), Ok(None));
     let fault = rx_speed(&hidden_iccn(true, 38, true), Some(&wrong)).expect_err("M");
-    assert!(fault.to_string().contains("is the secret right?"));
+    assert!(fault.to_string().contains("check the tunnel secret"));
 }
 
 #[test]

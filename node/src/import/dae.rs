@@ -13,11 +13,13 @@ const ANY_SENDER: &str = "0.0.0.0/0";
 pub fn listen(address: Item, senders: Option<Vec<Item>>, secret: &Item, origin: Origin, draft: &mut Draft) {
     let coa = draft.section("coa");
     coa.list("listen", vec![address]);
-    coa.set("require_event_timestamp", Item::own(false))
-        .remark("The old LNS required none. Without it a recorded request can be replayed; remove this line once all senders add one.");
+    coa.set("require_event_timestamp", Item::own(false)).remark(
+        "The old LNS did not require an Event-Timestamp. Without one, a captured request can be replayed.\n\
+         Remove this line once all senders include an Event-Timestamp.",
+    );
     let from = match senders {
         Some(_) => "",
-        None => " and from any address (narrow the [[coa_client]] to your senders)",
+        None => " and from any address (restrict the [[coa_client]] to your senders' addresses)",
     };
     let note = format!(
         "as before, Disconnect-Requests and CoA-Requests are accepted without an Event-Timestamp ([coa] require_event_timestamp){from}. \

@@ -217,11 +217,12 @@ impl Draft {
             ),
             (
                 has("pool", &["prefixes", "link_prefixes", "delegated_prefixes"]),
-                "[[pool]]: use prefixes that the old LNS does not hand out",
+                "[[pool]]: use prefixes that the old LNS does not assign",
             ),
             (
                 has("aaa", &["nas_identifier", "nas_ip_address"]),
-                "[aaa] nas_identifier and nas_ip_address: use other values than the old LNS, or an Accounting-On of one closes the open sessions of both",
+                "[aaa] nas_identifier and nas_ip_address: use different values from the old LNS; otherwise \
+                 an Accounting-On from either LNS makes the RADIUS server close the sessions of both",
             ),
         ];
         let wanted = texts.into_iter().filter(|(is_there, _)| *is_there);

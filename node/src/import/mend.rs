@@ -27,7 +27,8 @@ const NEEDED: [&str; 7] = [
 const UNSHOWN: [(&str, &str); 3] = [
     (
         "address",
-        "a subscriber cannot have this address, or another user has it; this user gets one from a pool",
+        "the address cannot be assigned to a subscriber, or another user has it; this user gets an address \
+         from a pool",
     ),
     ("pool", "names a [[pool]] that does not exist"),
     ("policy", "names a [[policy]] that does not exist"),

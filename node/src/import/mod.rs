@@ -25,11 +25,13 @@ use notes::Notes;
 use source::{Files, Find, Found, SourceError};
 
 /// The note on a secret that Holdfast would send as other bytes than the old program did.
-const NOT_UTF8: &str = "contains non-ASCII characters that are not UTF-8. Holdfast uses their UTF-8 form, which the peer will not accept; \
-                        agree on another secret";
+const NOT_UTF8: &str = "contains non-ASCII characters that are not UTF-8. Holdfast uses their UTF-8 form, \
+                        which the peer will not accept; agree on a new secret with the peer";
 
 /// Holdfast requires signed replies by default, and neither old program checks the signature.
-const UNSIGNED_REPLIES: &str = "The old LNS did not check the Message-Authenticator of replies. \"yes\" is safer, once your server sends one: docs/radius.md.";
+const UNSIGNED_REPLIES: &str = "The old LNS did not check the Message-Authenticator of replies. Set \
+                                \"yes\", which is safer, once your RADIUS server signs its replies (see \
+                                docs/radius.md).";
 
 /// Whose configuration it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

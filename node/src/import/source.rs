@@ -26,10 +26,10 @@ pub enum SourceError {
     #[error("{0} is larger than {max} MiB, the limit for a configuration file", max = FILE_MAX >> 20)]
     TooLarge(String),
     /// More of them than [`FILES_MAX`].
-    #[error("{0} and what it includes are more than {FILES_MAX} files; does one include itself?")]
+    #[error("{0} and its included files exceed the limit of {FILES_MAX} files; check for an include loop")]
     TooMany(String),
     /// Perhaps the other command was meant.
-    #[error("{name} has no line that {program} would understand; {hint}")]
+    #[error("{name} is not a configuration file for {program}; {hint}")]
     Foreign {
         /// Of the file.
         name: String,

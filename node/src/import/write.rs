@@ -11,13 +11,16 @@ const SHORT_LIST: usize = 3;
 
 /// What stands above the first table of a section.
 const ABOUT: [(&str, &str); 17] = [
-    ("node", "This node, and where LACs reach it."),
+    (
+        "node",
+        "The name of this node, and the addresses on which it listens for LACs.",
+    ),
     (
         "tun",
         "The interface that carries subscribers' packets to the core.",
     ),
-    ("l2tp", "Tunnels."),
-    ("ppp", "What is negotiated with subscribers."),
+    ("l2tp", "L2TP tunnel settings."),
+    ("ppp", "PPP options that are negotiated with subscribers."),
     ("login", "Rules for every login."),
     (
         "aaa",
@@ -30,14 +33,17 @@ const ABOUT: [(&str, &str); 17] = [
         "Acct-Interim-Interval in an Access-Accept overrides this interval.",
     ),
     ("coa", "Where Disconnect-Requests and CoA-Requests are received."),
-    ("coa_client", "Who may send such requests."),
+    (
+        "coa_client",
+        "Clients that may send Disconnect-Requests and CoA-Requests.",
+    ),
     (
         "pool",
-        "Addresses for subscribers. A pool with default = false is used only where it is named.",
+        "Addresses for subscribers. A pool with default = false is used only when it is selected by name.",
     ),
     (
         "lac",
-        "Who may open tunnels. Add your LACs' addresses, and a [[lac]] for each carrier.",
+        "LACs that may open tunnels. Add your LACs' addresses, and a [[lac]] for each carrier.",
     ),
     (
         "forward",
@@ -49,17 +55,18 @@ const ABOUT: [(&str, &str); 17] = [
     ),
     (
         "filter",
-        "What sessions may send and receive. RADIUS selects a filter by Filter-Id.",
+        "Packet filters for sessions. RADIUS selects a filter by Filter-Id.",
     ),
-    ("user", "Subscribers."),
+    ("user", "Local subscriber accounts."),
 ];
 
 /// The whole file. `names` of the old files by their index.
 pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
     let mut text = format!(
-        "# Holdfast, an L2TP Network Server. Imported from {} of {}; the comment after a value names its source line.\n\
-         # Every key that is not here has its default: docs/configuration.md lists them.\n\
-         # This file holds secrets: keep its mode at 0600.\n",
+        "# Holdfast, an L2TP Network Server. Imported from {} ({}). The comment after a value names its \
+         source line.\n\
+         # Keys that are not set here have their default values; see docs/configuration.md.\n\
+         # This file contains secrets: keep its mode at 0600.\n",
         plain(&names[0]),
         format.program(),
     );

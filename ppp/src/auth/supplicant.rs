@@ -24,7 +24,7 @@ pub struct Login {
 
 /// PAP counts the octets of either field in one octet.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-#[error("a name and a password have at most {MAX_NAME} octets each")]
+#[error("the user name and the password must each be at most {MAX_NAME} bytes long")]
 pub struct TooLong;
 
 impl Login {

@@ -67,7 +67,7 @@ impl Machine {
             Progress::GiveUp if self.phase == Phase::Network => return self.supplicant = None,
             Progress::GiveUp => return self.close(now, Cause::AuthTimeout(Some(method)), shared),
             Progress::Refused(text) => text,
-            Progress::Unproven => b"it does not know the password itself".to_vec(),
+            Progress::Unproven => b"the peer did not prove that it knows the password (MS-CHAPv2)".to_vec(),
         };
         shared.outputs.push(Output::Refused(refused));
         self.close(now, Cause::AuthFailed(Some(method)), shared);

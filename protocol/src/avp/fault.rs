@@ -25,16 +25,16 @@ pub struct Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FaultKind {
     /// An AVP's length is below 6 or runs past the end, or octets are left over.
-    #[error("AVPs do not end with the message")]
+    #[error("AVP lengths do not match the message length")]
     Truncated,
     /// The first AVP is not an open, valid Message Type.
-    #[error("first AVP is not the message type")]
+    #[error("first AVP is not a valid Message Type AVP")]
     NoMessageType,
     /// Message Type with M set and a value that is not known.
-    #[error("message type {0} is not known")]
+    #[error("unknown message type {0}")]
     UnknownMessage(u16),
     /// An AVP with M set that is not recognised, or has a reserved bit set.
-    #[error("AVP {vendor}/{attribute} is not known")]
+    #[error("unknown mandatory AVP {vendor}/{attribute}")]
     UnknownMandatory {
         /// Its vendor.
         vendor: u16,
@@ -42,13 +42,13 @@ pub enum FaultKind {
         attribute: u16,
     },
     /// A known AVP with M set whose length is wrong.
-    #[error("AVP 0/{attribute} has a wrong length")]
+    #[error("AVP 0/{attribute} has an invalid length")]
     Length {
         /// Its type.
         attribute: u16,
     },
     /// A known AVP with M set whose value is out of range.
-    #[error("AVP 0/{attribute} is out of range")]
+    #[error("AVP 0/{attribute} has a value that is out of range")]
     Value {
         /// Its type.
         attribute: u16,

@@ -32,10 +32,10 @@ pub enum HidingError {
     #[error("no shared secret is configured")]
     NoSecret,
     /// No Random Vector AVP stands before it.
-    #[error("no random vector precedes it")]
+    #[error("no Random Vector AVP precedes it")]
     NoRandomVector,
     /// The length inside does not fit: mostly a wrong secret.
-    #[error("the length inside does not fit; is the secret right?")]
+    #[error("invalid length after decryption; check the tunnel secret")]
     Length,
 }
 

@@ -55,7 +55,7 @@ pub enum DropReason {
     #[error("not a control message")]
     NotControl,
     /// Its Ns lies beyond our window.
-    #[error("Ns {ns} is beyond the window, {expected} is expected")]
+    #[error("Ns {ns} is outside the receive window (expected {expected})")]
     OutOfWindow {
         /// The message's Ns.
         ns: u16,
@@ -63,7 +63,7 @@ pub enum DropReason {
         expected: u16,
     },
     /// The tunnel and its retention are over.
-    #[error("the tunnel is gone")]
+    #[error("the tunnel is closed")]
     Gone,
 }
 

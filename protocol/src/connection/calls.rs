@@ -131,7 +131,7 @@ impl Connection {
         let Some(local) = self.named(session) else { return };
         let peer = icrp.assigned_session_id;
         if self.calls.by_peer(peer).is_some_and(|other| other != local) {
-            let result = general(error_code::INVALID_SESSION, "session id in use");
+            let result = general(error_code::INVALID_SESSION, "session ID already in use");
             self.step_call(now, local, CallInput::IcrpRefused, CallEnd::Local(result));
             return;
         }
@@ -176,7 +176,7 @@ impl Connection {
 
     /// We dial for nobody.
     pub(super) fn on_ocrq(&mut self, now: Duration, ocrq: &Ocrq) {
-        let result = general(error_code::VENDOR_SPECIFIC, "no outgoing calls here");
+        let result = general(error_code::VENDOR_SPECIFIC, "outgoing calls are not supported");
         self.refuse(now, ocrq.assigned_session_id, result);
     }
 
@@ -268,7 +268,7 @@ impl Connection {
             // Without a session id in the header, or it would hit the new call; our own id finds the old one.
             CallEnd::Replaced => (
                 None,
-                general(error_code::INVALID_SESSION, "session id given to a new call"),
+                general(error_code::INVALID_SESSION, "session ID reused for a new call"),
             ),
         };
         let cdn = Cdn {

@@ -97,7 +97,7 @@ pub enum CallError {
     #[error("no such call")]
     Unknown,
     /// The session id names another call.
-    #[error("the session id is in use")]
+    #[error("the session ID is already in use")]
     InUse,
     /// The tunnel is not open.
     #[error("the tunnel is not open")]

@@ -379,7 +379,7 @@ impl Connection {
             let result = ResultCode::with_error(
                 stop_result::GENERAL_ERROR,
                 error_code::NO_RESOURCES,
-                "control channel's queue is full",
+                "control channel send queue is full",
             );
             self.close(now, result);
         }
@@ -388,5 +388,9 @@ impl Connection {
 
 /// The peer wants proof of a secret that is not configured. To go on without would only make it refuse.
 fn no_secret() -> ResultCode {
-    ResultCode::with_error(stop_result::NOT_AUTHORIZED, error_code::NONE, "no shared secret")
+    ResultCode::with_error(
+        stop_result::NOT_AUTHORIZED,
+        error_code::NONE,
+        "no shared secret is configured",
+    )
 }

@@ -5,18 +5,18 @@ use crate::import::draft::Draft;
 use crate::import::source::Origin;
 
 pub(super) const REQUEST_LIMIT: &str =
-    "Holdfast adapts the number of open requests to each server automatically";
+    "Holdfast adapts the number of outstanding requests to each server automatically";
 pub(super) const SERVER_FAILURES: &str =
     "a server is marked dead when it leaves all [[radius]] tries of a request unanswered";
 
 const OTHER_ACCESS: &str = "Holdfast serves only L2TP; keep accel-ppp for other access methods";
-const LOG: &str = "Holdfast logs to standard error; [log] level sets how much";
+const LOG: &str = "Holdfast logs to standard error; [log] level sets the verbosity";
 const SCRIPTS: &str = "Holdfast runs no scripts, so the routes, firewall rules and rate limits that they set up are missing; \
                        use Framed-Route, [[filter]] and [[policy]]";
 const ADMISSION: &str = "[l2tp] half_open, half_open_per_source and sccrq_rate limit new tunnels";
 const IPV6_TIMERS: &str =
     "Holdfast uses its own flags, lifetimes and identifiers in Router Advertisements and DHCPv6";
-const METRICS: &str = "[http] serves metrics for Prometheus: docs/monitoring.md";
+const METRICS: &str = "[http] serves metrics for Prometheus (see docs/monitoring.md)";
 const NEGOTIATION: &str = "[ppp] setup_timeout limits the negotiation";
 const KERNEL: &str = "is not needed: sessions have no network interfaces of their own";
 const QUEUES: &str = "is not needed: Holdfast shapes downstream traffic with FQ-CoDel and polices upstream traffic, without tc";
@@ -24,9 +24,11 @@ const SESSION_IDS: &str = "Acct-Session-Id is always 24 hexadecimal digits";
 const COMPRESSION: &str = "Holdfast does not compress packets";
 const INTERFACE_ID: &str =
     "a subscriber chooses its own interface identifier unless RADIUS sends Framed-Interface-Id";
-const NO_AUTHENTICATION: &str = "accel-ppp let subscribers in without checking a password. Holdfast authenticates every login; \
-                                 to accept all, let the RADIUS server do so";
-const BURST: &str = "bursts are 125 ms of the rate; burst_down and burst_up of a [[policy]] set others";
+const NO_AUTHENTICATION: &str = "accel-ppp accepted logins without checking a password. Holdfast \
+                                 authenticates every login; to accept all logins, configure the RADIUS \
+                                 server to accept any password";
+const BURST: &str = "the default burst size is 125 ms of traffic at the rate limit; to change it, set \
+                     burst_down and burst_up in a [[policy]]";
 const POOL_ATTRIBUTE: &str = "Holdfast takes the pool's name from Framed-Pool, Cisco's ip:addr-pool or ERX-Address-Pool-Name. \
                               A subscriber whose pool is named in another attribute gets the default pool";
 const POOL6_ATTRIBUTE: &str = "Holdfast takes the pool's name from Framed-IPv6-Pool, Stateful-IPv6-Address-Pool and \
@@ -80,7 +82,7 @@ const CHANGES: &[Row] = &[
     (
         "radius",
         &["acct-delay-time", "acct-delay-start"],
-        "Holdfast never sends Acct-Delay-Time; Event-Timestamp says when an event happened",
+        "Holdfast never sends Acct-Delay-Time; Event-Timestamp carries the time of the event",
     ),
     (
         "radius",
@@ -95,12 +97,13 @@ const CHANGES: &[Row] = &[
     (
         "radius",
         &["bind"],
-        "requests have the source address of the host's route to the server; make that address a client of the server",
+        "requests use the source address of the host's route to the RADIUS server; add that address as a \
+         client on the server",
     ),
     (
         "radius",
         &["require-nas-identification"],
-        "a Disconnect-Request or CoA-Request may omit the NAS attributes; those it has must match",
+        "a Disconnect-Request or CoA-Request may omit the NAS attributes; any that it includes must match",
     ),
     (
         "shaper",
@@ -136,7 +139,7 @@ const UNUSED: &[Row] = &[
     (
         "auth",
         &["timeout"],
-        "[ppp] setup_timeout and [aaa] patience limit authentication",
+        "`[ppp] setup_timeout` and `[aaa] patience` limit the time for authentication",
     ),
     ("chap-secrets", &["username-hash"], "user names are not hashed"),
     ("common", &["max-starting"], ADMISSION),
@@ -258,7 +261,7 @@ const UNUSED: &[Row] = &[
 
 /// Sections with one note for all their other options.
 const SECTIONS: &[(&[&str], &str)] = &[
-    (&["cli"], "the holdfast commands use a local socket: [api]"),
+    (&["cli"], "the holdfast commands use a local socket (see [api])"),
     (&["connlimit"], ADMISSION),
     (
         &["core"],
@@ -304,12 +307,12 @@ pub(super) fn note(section: &str, setting: Setting, draft: &mut Draft) {
         rows.iter().find(fits).map(|(_, _, why)| *why)
     };
     match (find(CHANGES), find(UNUSED).or_else(|| named(SECTIONS, section))) {
-        (Some(_), _) if setting.text() == "0" => draft.leave(setting.origin, "is switched off"),
+        (Some(_), _) if setting.text() == "0" => draft.leave(setting.origin, "is disabled"),
         (Some(why), _) => draft.warn(setting.origin, why),
         (None, Some(why)) => draft.leave(setting.origin, why),
         (None, None) => draft.warn(
             setting.origin,
-            "is left out: the import does not know this option; is it misspelt, or in the wrong section?",
+            "is left out: the import does not know this option; check the spelling and the section",
         ),
     }
 }
@@ -321,7 +324,7 @@ pub(super) fn module(name: &str, origin: Origin, draft: &mut Draft) {
         (None, Some(why)) => draft.leave(origin, why),
         (None, None) => draft.warn(
             origin,
-            "is left out: the import does not know this module; is it misspelt?",
+            "is left out: the import does not know this module; check the spelling",
         ),
     }
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use crate::import::draft::Draft;
 use crate::import::source::{Files, Line, Origin, SourceError};
 
-const REPEATED: &str = "repeats a section. accel-ppp reads only the first section of a name, but the import has merged them; \
-                        check that you want the options of this one";
+const REPEATED: &str = "repeats a section. accel-ppp reads only the first section with this name, but the \
+                        import has merged them; check that you want the options of this section";
 
 /// A line in a section.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Settings {
             self.depth += usize::from(text.ends_with('{'));
             draft.leave(
                 line.origin("{ }"),
-                "is a sub-option, and no imported option has any",
+                "is a sub-option in braces, which the import does not use",
             );
             return;
         }

@@ -47,14 +47,15 @@ impl Reader<'_> {
         match setting.text() {
             "allow" | "prefer" | "prefere" | "1" | "2" => return true,
             "require" | "3" => {
-                let why = "require: Holdfast keeps a session that has negotiated only the other address family, and accel-ppp ended it";
+                let why = "require: Holdfast keeps a session that has negotiated only the other address \
+                           family, whereas accel-ppp ended such a session";
                 self.draft.warn(origin, why);
                 return true;
             }
             "deny" | "0" => {}
             _ => self.draft.warn(
                 origin.clone(),
-                "is not deny, allow, prefer or require, and accel-ppp reads other text as deny",
+                "is not deny, allow, prefer or require, so it is read as deny, as in accel-ppp",
             ),
         }
         self.draft.section("login").set(key, Item::new(false, origin));

@@ -31,7 +31,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
         return Err(SourceError::Foreign {
             name: files.first_name().to_owned(),
             program: "accel-ppp",
-            hint: "name its accel-ppp.conf, which has sections such as [modules] and [l2tp]",
+            hint: "specify the accel-ppp.conf file, which has sections such as [modules] and [l2tp]",
         });
     }
     let mut reader = Reader {

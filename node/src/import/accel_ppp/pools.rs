@@ -12,14 +12,17 @@ use crate::import::draft::{Item, Table};
 use crate::import::source::Origin;
 
 /// Where RADIUS assigns every address, accel-ppp needs no pool.
-const ONLY_GATEWAY: &str = "needs a [[pool]] with IPv4 prefixes, even if RADIUS assigns all addresses: set gateway to this address, \
-                            prefixes to a small one such as a /30, and default = false";
-const NO_DEFAULT: &str = "no pool was the default, so a subscriber without an address or a pool name is rejected, as before. \
-                          [login] pool names a default";
-const NO_IPPOOL: &str = "is not loaded, so accel-ppp used no pool of [ip-pool]. The pools have default = false, \
-                         but a subscriber for whom one is named now gets an address from it";
-const NO_RADIUS_GATEWAY: &str = "is not set, so accel-ppp ignored Framed-IP-Address and used a pool. Holdfast assigns the address of the reply; \
-                                 add Framed-IP-Address to [aaa] ignore_attributes to keep ignoring it";
+const ONLY_GATEWAY: &str = "needs a [[pool]] with IPv4 prefixes, even if RADIUS assigns all addresses: set \
+                            gateway to this address, prefixes to a small prefix such as a /30, and \
+                            default to false";
+const NO_DEFAULT: &str = "no pool was the default, so a subscriber without an address or a pool name is \
+                          rejected, as before. To choose a default pool, set [login] pool";
+const NO_IPPOOL: &str = "is not loaded, so accel-ppp used no pool of [ip-pool]. The pools have default = \
+                         false, but a subscriber whose RADIUS reply or [[user]] names a pool now gets an \
+                         address from that pool";
+const NO_RADIUS_GATEWAY: &str = "is not set, so accel-ppp ignored Framed-IP-Address and used a pool. \
+                                 Holdfast assigns the address in the RADIUS reply; add Framed-IP-Address \
+                                 to [aaa] ignore_attributes to keep ignoring it";
 
 /// One kind of address that pools hand out.
 struct Kind {
@@ -163,7 +166,10 @@ impl Reader<'_> {
                 (Some(address), None) => found = Some((address, setting.origin)),
                 (Some(address), Some((first, _))) if address == *first => {}
                 (Some(_), Some((first, _))) => {
-                    let why = format!("these subscribers now see {first}, the gateway of the [[pool]]s");
+                    let why = format!(
+                        "these subscribers now get {first} as their gateway, which is the gateway of every \
+                         [[pool]]"
+                    );
                     self.draft.warn(setting.origin, why);
                 }
             }
@@ -336,7 +342,10 @@ fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> Table {
     if !ipv4.is_empty() || !has_ipv6 {
         let entry = table.list("prefixes", ipv4);
         if lost > 0 {
-            entry.remark(format!("Holdfast does not hand out the first and last address of a prefix, so these ranges lose {lost} addresses."));
+            entry.remark(format!(
+                "Holdfast does not assign the first and last address of a prefix, so these ranges lose \
+                 {lost} addresses."
+            ));
         }
         if let Some((gateway, origin)) = gateway {
             table.set("gateway", Item::new(gateway.to_string(), origin));

@@ -26,9 +26,11 @@ const PARTS: [(&str, &str); 4] = [
 const REPLIES: &str = "Holdfast applies attributes that accel-ppp ignored: the rate limits, ACLs, policy names and pools of many vendors, \
                        Framed-MTU and Framed-IP-Netmask. It rejects a login with a restriction that it cannot apply, such as a VRF or an unknown \
                        Filter-Id. Try each product with \"holdfast radius test USER\"; see [aaa] ignore_attributes and unknown_policy";
-const REQUESTS: &str = "Acct-Session-Id, NAS-Port and NAS-Port-Id have other formats, and NAS-Identifier is always sent. Where the LAC sends no \
-                        numbers, accel-ppp put its and the LAC's address into Called-Station-Id and Calling-Station-Id; Holdfast sends them \
-                        as Tunnel-Server-Endpoint and Tunnel-Client-Endpoint";
+const REQUESTS: &str = "Acct-Session-Id, NAS-Port and NAS-Port-Id have different formats, and \
+                        NAS-Identifier is always sent. If the LAC sent no called and calling numbers, \
+                        accel-ppp put its own address into Called-Station-Id and the LAC's address into \
+                        Calling-Station-Id. Holdfast sends these addresses as Tunnel-Server-Endpoint and \
+                        Tunnel-Client-Endpoint";
 
 /// A key of `[[radius]]`, and what accel-ppp has for all servers.
 type Timer = (&'static str, Option<(u32, Setting)>);

@@ -25,8 +25,8 @@ const NO_RATE: &str =
 const NO_SHAPER: &str =
     "imported without a rate limit: accel-ppp applied none, because [modules] does not load shaper";
 const NO_GATEWAY: &str = "now gets the address or pool of this line. accel-ppp ignored it, because [chap-secrets] gw-ip-address is not set";
-const HASHED: &str = "the users of chap-secrets are left out: their passwords are hashes, and Holdfast needs cleartext; \
-                      a RADIUS server can use the hashes";
+const HASHED: &str = "the users of chap-secrets are left out: their passwords are hashes, and Holdfast \
+                      needs cleartext; move these users to a RADIUS server, which can use the hashes";
 const BESIDE_RADIUS: &str = "with radius loaded, accel-ppp sent every login to RADIUS and never used chap-secrets. The [[user]]s are imported, \
                              but stay unused unless you set [aaa] local to \"first\" or \"fallback\"";
 
@@ -64,7 +64,9 @@ impl Reader<'_> {
         let lines = match files.more(name)? {
             Ok(lines) => lines,
             Err(why) if has_radius => {
-                let why = format!("was not in use beside radius, and {why}");
+                let why = format!(
+                    "was not in use, because radius is loaded, and its users are not imported: {why}"
+                );
                 self.draft
                     .leave(Origin::default_of("[modules] chap-secrets"), why);
                 return Ok(());
@@ -104,7 +106,8 @@ impl Reader<'_> {
         let fields = fields(text);
         // A user whose line lacks a field could not log in before, and must not now.
         let [name, _, password, address, rest @ ..] = &fields[..] else {
-            let why = "does not have all of name, server, password and address, so accel-ppp skips it; * means any address";
+            let why = "lacks one of the fields name, server, password and address, so accel-ppp skips it; \
+                       write * for any address";
             self.draft.leave(line.origin("a line"), why);
             return;
         };

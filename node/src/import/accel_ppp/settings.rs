@@ -178,7 +178,7 @@ impl Reader<'_> {
         obstacles.extend(self.requires_mppe().map(|origin| (origin, MPPE_REQUIRED)));
         for (origin, why) in obstacles {
             lac.set("allowed", Item::own(false))
-                .remark("The notes at the top say why.");
+                .remark("The notes at the top of this file give the reason.");
             self.draft.warn(origin, why);
         }
         if let Some(setting) = self

@@ -29,10 +29,12 @@ const VENDORS: [(&str, u32); 9] = [
     ("Mikrotik", 14988),
 ];
 
-const NO_SHAPER: &str = "is not loaded, so accel-ppp itself applied no rate limit. Holdfast applies those of RADIUS replies, such as \
-                         Filter-Id and Mikrotik-Rate-Limit, unless [aaa] ignore_attributes lists them";
-const UNLIMITED_BY_REPLY: &str = "becomes the [[policy]] \"default\". Unlike in accel-ppp, it also limits a direction for which a RADIUS reply \
-                                  has the rate 0, or none while it sets the other direction";
+const NO_SHAPER: &str = "is not loaded, so accel-ppp itself applied no rate limit. Holdfast applies the \
+                         rate limits in RADIUS replies, such as Filter-Id and Mikrotik-Rate-Limit, unless \
+                         [aaa] ignore_attributes lists them";
+const UNLIMITED_BY_REPLY: &str = "becomes the [[policy]] \"default\". Unlike in accel-ppp, this default \
+                                  also applies to a direction for which a RADIUS reply sets the rate 0, \
+                                  and to the other direction if the reply limits only one";
 
 /// Downstream and upstream, in bit/s; 0 is no limit.
 pub(super) type Rates = (u64, u64);
@@ -128,7 +130,8 @@ impl Reader<'_> {
             None => (down, rest),
         };
         if !rest.is_empty() {
-            let why = format!("is read as {down}/{up} kbit/s, as in accel-ppp, which takes no units here");
+            let why =
+                format!("is read as {down}/{up} kbit/s, as in accel-ppp, which ignores units in this option");
             self.draft.warn(origin.clone(), why);
         }
         let rates = (u64::from(down) * KBIT, u64::from(up) * KBIT);

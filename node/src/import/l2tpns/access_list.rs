@@ -11,8 +11,10 @@ use crate::import::draft::{Draft, Item, Table};
 use crate::import::source::Origin;
 
 const UNREADABLE: &str = "is missing from the [[filter]]: it is not a valid rule";
-const PERMITS_LESS: &str = "is missing from the [[filter]], which now permits less: a rule cannot express these TCP flags or this wildcard mask";
-const DENIES_MORE: &str = "now denies more, because a rule cannot express these TCP flags or this wildcard mask; check the [[filter]]";
+const PERMITS_LESS: &str = "is missing from the [[filter]], which now permits less traffic: a filter rule \
+                            cannot express these TCP flags or this wildcard mask";
+const DENIES_MORE: &str = "now denies more traffic, because a filter rule cannot express these TCP flags \
+                           or this wildcard mask; check the [[filter]]";
 
 /// l2tpns accepts any beginning of these, and tries them in this order.
 const KEYWORDS: [&str; 12] = [

@@ -4,9 +4,10 @@ use super::Variable;
 use crate::import::draft::Draft;
 use crate::import::source::Origin;
 
-pub const BGP: &str = "routes are announced by BIRD 2, which runs next to Holdfast; the commented [anycast] section has these settings";
+pub const BGP: &str = "routes are announced by BIRD 2, which runs next to Holdfast; the commented-out \
+                       [anycast] section has these settings";
 const PPPOE: &str = "Holdfast serves only L2TP; keep l2tpns, or another server, for PPPoE";
-const LOG: &str = "Holdfast logs to standard error; [log] level sets how much";
+const LOG: &str = "Holdfast logs to standard error; [log] level sets the verbosity";
 const SNOOP: &str = "Holdfast does not copy subscribers' packets, so interception (Cisco-AVPair intercept=, nsctl snoop) stops";
 
 /// Names, and the note on them.
@@ -20,11 +21,12 @@ const CHANGES: &[Row] = &[
     ),
     (
         &["auth_tunnel_change_addr_src"],
-        "a tunnel stays with the LAC address that opened it",
+        "a tunnel stays bound to the LAC address that opened it",
     ),
     (
         &["bind_portremotelns"],
-        "tunnels to other LNSs start from the port of [node] listen; check the firewalls on the way",
+        "tunnels to other LNSs use the port of [node] listen as their source port; check the firewalls on \
+         the path",
     ),
     (
         &["default_ipv6_domain_list"],
@@ -32,7 +34,8 @@ const CHANGES: &[Row] = &[
     ),
     (
         &["disable_no_spoof"],
-        "Holdfast always drops packets with a foreign source address; a network behind a subscriber needs a Framed-Route",
+        "Holdfast always drops packets whose source address does not belong to the subscriber; a network \
+         behind a subscriber needs a Framed-Route",
     ),
     (
         &["no_throttle_local_IP"],
@@ -45,7 +48,7 @@ const CHANGES: &[Row] = &[
     (&["pppoe_if_to_bind"], PPPOE),
     (
         &["radius_bind_min", "radius_bind_max"],
-        "the system picks the source port of RADIUS requests; check the firewalls on the way",
+        "the system picks the source port of RADIUS requests; check the firewalls on the path",
     ),
 ];
 
@@ -53,7 +56,7 @@ const CHANGES: &[Row] = &[
 const UNUSED: &[Row] = &[
     (
         &["cli_bind_address"],
-        "the holdfast commands use a local socket: [api]",
+        "the holdfast commands use a local socket (see [api])",
     ),
     (
         &[
@@ -65,7 +68,7 @@ const UNUSED: &[Row] = &[
             "cluster_mcast_ttl",
             "cluster_port",
         ],
-        "set up a cluster with \"holdfast cluster init\": docs/cluster.md",
+        "set up a cluster with \"holdfast cluster init\" (see docs/cluster.md)",
     ),
     (&["debug", "log_file"], LOG),
     (
@@ -79,7 +82,7 @@ const UNUSED: &[Row] = &[
     ),
     (
         &["dump_speed"],
-        "[http] serves traffic metrics: docs/monitoring.md",
+        "[http] serves traffic metrics (see docs/monitoring.md)",
     ),
     (&["icmp_rate"], "ICMP errors are rate-limited automatically"),
     (
@@ -110,16 +113,19 @@ const UNUSED: &[Row] = &[
         &["pppoe_ac_name", "pppoe_only_equal_svc_name", "pppoe_service_name"],
         PPPOE,
     ),
-    (&["random_device"], "Holdfast uses the system's random numbers"),
+    (
+        &["random_device"],
+        "Holdfast uses the system's random number generator",
+    ),
     (
         &["send_garp"],
-        "addresses are announced by routing: docs/routers.md",
+        "addresses are announced by BGP (see docs/routers.md)",
     ),
     (
         &["throttle_buckets"],
         "is not needed: each session has its own token bucket",
     ),
-    (&["udp_port"], "set [node] listen"),
+    (&["udp_port"], "set the port in [node] listen"),
 ];
 
 /// Plugins whose loss subscribers or billing can notice.
@@ -127,23 +133,26 @@ const CHANGED_PLUGINS: &[Row] = &[
     (&["autosnoop", "snoopctl"], SNOOP),
     (
         &["garden"],
-        "l2tpns put subscribers whom RADIUS rejected into the walled garden; Holdfast disconnects them. Let RADIUS accept them with a \
-         Filter-Id that names a [[filter]] with a portal: docs/filters.md",
+        "l2tpns put subscribers whom RADIUS rejected into the walled garden; Holdfast disconnects them. To \
+         keep a walled garden, let RADIUS accept them with a Filter-Id that names a [[filter]] with a \
+         portal (see docs/filters.md)",
     ),
     (
         &["stripdomain"],
-        "becomes [login] strip_realm, which applies to Access-Requests. Accounting carries the whole name, unless the Access-Accept has a User-Name",
+        "becomes [login] strip_realm, which applies to Access-Requests. Accounting carries the full user \
+         name, unless the Access-Accept has a User-Name",
     ),
     (
         &["throttlectl"],
-        "nsctl cannot throttle a session any more; send a CoA-Request with a rate instead: docs/radius.md",
+        "Holdfast has no nsctl; to throttle a session, send a CoA-Request with a rate limit (see \
+         docs/radius.md)",
     ),
 ];
 
 const UNUSED_PLUGINS: &[Row] = &[
     (
         &["autothrottle"],
-        "is not needed: Holdfast applies the rates of Cisco-AVPair throttle= and service-policy itself",
+        "is not needed: Holdfast has built-in support for Cisco-AVPair throttle= and service-policy",
     ),
     (&["sessionctl"], "\"holdfast disconnect\" ends sessions"),
     (
@@ -158,12 +167,12 @@ pub(super) fn variable(name: &str, variable: Variable, draft: &mut Draft) {
         .iter()
         .any(|off| variable.value.eq_ignore_ascii_case(off));
     match (named(CHANGES, name), named(UNUSED, name)) {
-        (Some(_), _) if is_off => draft.leave(variable.origin, "is switched off"),
+        (Some(_), _) if is_off => draft.leave(variable.origin, "is disabled"),
         (Some(why), _) => draft.warn(variable.origin, why),
         (None, Some(why)) => draft.leave(variable.origin, why),
         (None, None) => draft.warn(
             variable.origin,
-            "is left out: l2tpns has no such variable; is it misspelt?",
+            "is left out: l2tpns has no such variable; check the spelling",
         ),
     }
 }
@@ -175,7 +184,7 @@ pub(super) fn plugin(name: &str, origin: Origin, draft: &mut Draft) {
         (None, Some(why)) => draft.leave(origin, why),
         (None, None) => draft.warn(
             origin,
-            "Holdfast loads no plugins, so whatever this one did is missing",
+            "Holdfast loads no plugins, so the functions of this plugin are not available",
         ),
     }
 }

@@ -6,8 +6,8 @@ use crate::import::NOT_UTF8;
 use crate::import::draft::{Draft, Item, Table};
 use crate::import::source::{Line, Origin};
 
-const MALFORMED: &str =
-    "is left out, so these users are authenticated here: it is not of the form MASK ADDRESS PORT SECRET";
+const MALFORMED: &str = "is left out, so the sessions of these users are not switched: the command is not \
+                         of the form MASK ADDRESS PORT SECRET";
 
 /// One `setforward` command.
 #[derive(Debug)]

@@ -10,8 +10,10 @@ const THROTTLE_SPEED: u64 = 28;
 
 const ZERO_TIMEOUT: &str = "l2tpns ended a session whose Access-Accept had Session-Timeout = 0. For Holdfast 0 means no limit, \
                             so let RADIUS reject a subscriber who has no time left";
-const ONE_IPV6_PREFIX: &str = "subscribers get no IPv6 address from it: it is one /64 for all sessions, and Holdfast gives each session its own. \
-                               Set link_prefixes of the [[pool]] to a shorter prefix, such as a /48, and [login] link_pool = \"default\"";
+const ONE_IPV6_PREFIX: &str = "subscribers get no IPv6 address from this prefix: l2tpns shared one /64 \
+                               among all sessions, but Holdfast gives each session its own /64. Set \
+                               link_prefixes of the [[pool]] to a shorter prefix, such as a /48, and \
+                               [login] link_pool = \"default\"";
 
 impl Variables<'_> {
     /// `[login]`, `[ppp] address_conflict`
@@ -64,12 +66,16 @@ impl Variables<'_> {
             return;
         }
         let entry = self.draft.section("aaa").set("forward", Item::own(true));
-        entry.remark("l2tpns follows the tunnel attributes of an Access-Accept unless disable_lac_func is set: docs/tunnel-switching.md.");
+        entry.remark(
+            "l2tpns applies the tunnel attributes of an Access-Accept unless disable_lac_func is set (see \
+             docs/tunnel-switching.md).",
+        );
         for (index, forward) in forwards.into_iter().enumerate() {
             self.draft.add(forward.table(index + 1, source.as_ref()));
         }
         if let Some((_, origin)) = source {
-            let why = "is the source of each [[forward]]; tunnels that RADIUS orders start from the address that LACs dial";
+            let why = "becomes the source address of each [[forward]]; tunnels that a RADIUS reply \
+                       requests use the address that LACs dial instead";
             self.draft.warn(origin, why);
         }
     }

@@ -68,7 +68,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
         return Err(SourceError::Foreign {
             name: files.first_name().to_owned(),
             program: "l2tpns",
-            hint: "name its startup-config, which has lines such as: set l2tp_secret \"...\"",
+            hint: "specify the startup-config file, which has lines such as: set l2tp_secret \"...\"",
         });
     }
     let Commands {
@@ -158,7 +158,8 @@ fn command(line: &Line, words: &[&str], commands: &mut Commands, draft: &mut Dra
         [first, ..] => {
             draft.warn(
                 origin(first),
-                "is left out: the import does not know this command; is it misspelt or abbreviated?",
+                "is left out: the import does not know this command; check whether it is misspelt or \
+                 abbreviated",
             );
             return false;
         }
@@ -186,7 +187,7 @@ impl Commands {
         match self.forwards.iter_mut().find(|old| old.mask == new.mask) {
             Some(old) => {
                 let why = format!(
-                    "line {} sets this mask again, and the last one applies",
+                    "line {} sets this mask again, and the last command applies",
                     line.number
                 );
                 draft.leave(std::mem::replace(old, new).origin, why);
@@ -205,7 +206,8 @@ fn accounts(lines: &[Line], draft: &mut Draft) {
         let name = line.text.split(':').next().unwrap_or_default();
         draft.leave(
             line.origin(name),
-            "is an account for l2tpns's command line; the holdfast commands are open to root and the members of [api] group",
+            "is an account for l2tpns's command line; the holdfast commands are available to root and to \
+             members of the group that [api] group names",
         );
     }
 }
@@ -224,8 +226,13 @@ impl Bgp {
             .find_map(|system| number(system));
         let remote = remote.map_or_else(String::new, |system| format!("neighbour_as = {system}\n"));
         Some(format!(
-            "Routes are announced by BIRD 2 beside the node: docs/cluster.md. With it, and with the address that LACs dial:\n\
-             [anycast]\naddresses = [\"192.0.2.1\"]\nlocal_as = {local_as}\n{remote}neighbours = [{}]",
+            "Holdfast announces routes through BIRD 2, which runs on the same host (see \
+             docs/cluster.md).\n\
+             To use BGP, uncomment this section and set addresses to the address that LACs dial:\n\
+             [anycast]\n\
+             addresses = [\"192.0.2.1\"]\n\
+             local_as = {local_as}\n\
+             {remote}neighbours = [{}]",
             routers.join(", ")
         ))
     }

@@ -31,7 +31,10 @@ pub fn ranges(lines: &[Line], variables: &BTreeMap<String, Variable>, draft: &mu
             None => (None, text),
         };
         if server.is_some() && server != own {
-            draft.leave(origin, "is for a server with another bind_address");
+            draft.leave(
+                origin,
+                "applies to an l2tpns server with a different bind_address",
+            );
             continue;
         }
         let single = |text: &str| text.parse::<Ipv4Addr>().ok().map(|address| (address, address));

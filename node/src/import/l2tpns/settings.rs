@@ -25,9 +25,11 @@ const REPLIES: &str = "Holdfast applies attributes that l2tpns ignored: the rate
                        Framed-MTU, Framed-IP-Netmask and Acct-Interim-Interval. It rejects a login with a restriction that it cannot apply, such as \
                        a VRF or an unknown Filter-Id. Try each product with \"holdfast radius test USER\"; see [aaa] ignore_attributes and \
                        unknown_policy";
-const REQUESTS: &str = "Acct-Session-Id and NAS-Port have other formats, and NAS-Identifier is always sent";
+const REQUESTS: &str =
+    "Acct-Session-Id and NAS-Port have different formats, and NAS-Identifier is always sent";
 const MULTILINK: &str = "Holdfast does not support Multilink PPP, which l2tpns offered: the lines of a bundle become separate logins of one user";
-const HOST_NAME: &str = "is not set, so l2tpns gave LACs the name of its host. If a LAC checks that name, set [node] host_name to it";
+const HOST_NAME: &str = "is not set, so l2tpns sent the system host name to LACs. If a LAC checks that \
+                         name, set [node] host_name to it";
 
 /// The variables that no topic has taken yet.
 pub(super) struct Variables<'d> {
@@ -208,7 +210,9 @@ impl Variables<'_> {
     fn authentication(&mut self) {
         let Some(Variable { value, origin, .. }) = self.take("radius_authtypes") else {
             let entry = self.draft.section("ppp").list("auth", vec![Item::own("pap")]);
-            entry.remark("l2tpns asks for PAP unless told otherwise. CHAP needs passwords that the RADIUS server has in the clear.");
+            entry.remark(
+                "l2tpns uses PAP by default. CHAP requires cleartext passwords on the RADIUS server.",
+            );
             return;
         };
         let mut items: Vec<Item> = Vec::new();
@@ -310,7 +314,10 @@ impl Variables<'_> {
             .filter(|(_, is_used)| !is_used)
         {
             if let Some((_, origin)) = port {
-                self.draft.leave(origin.clone(), "belongs to no server");
+                self.draft.leave(
+                    origin.clone(),
+                    "has no effect: no RADIUS server uses this port setting",
+                );
             }
         }
         // 0 is what l2tpns takes for not set.
@@ -348,7 +355,7 @@ impl Variables<'_> {
         match port {
             Some((port, origin)) => drop(server.set("auth_port", Item::new(i64::from(port), origin))),
             None => server.set("auth_port", Item::own(i64::from(RADIUS_PORT))).remark(
-                "No port was set: l2tpns asks 1812 as Debian has it, and 1645 when built from older sources.",
+                "No port was set. Debian's l2tpns uses port 1812; builds from older sources use 1645.",
             ),
         }
         // The port after that for authentication, and none unless accounting is switched on.
@@ -372,7 +379,10 @@ impl Variables<'_> {
         let (prefixes, lost) = prefixes(ranges, gateway.as_ref().map(|(gateway, _)| *gateway));
         let entry = pool.list("prefixes", prefixes);
         if lost > 0 {
-            entry.remark(format!("Holdfast does not hand out the first and last address of a prefix, so this pool loses {lost} addresses."));
+            entry.remark(format!(
+                "Holdfast does not assign the first and last address of a prefix, so this pool loses {lost} \
+                 addresses."
+            ));
         }
         match gateway {
             Some((gateway, origin)) if listen.iter().any(|(address, _)| *address == gateway) => {
@@ -385,7 +395,7 @@ impl Variables<'_> {
             ),
         }
         pool.set("skip_0_and_255", Item::own(true))
-            .remark("l2tpns does not hand out these addresses either.");
+            .remark("l2tpns does not assign addresses that end in .0 or .255 either.");
         self.draft.add(pool);
     }
 
@@ -400,7 +410,8 @@ impl Variables<'_> {
         {
             lac.set("secret", secret);
             lac.set("require_challenge", Item::own(false)).remark(
-                "l2tpns proves that it knows the secret and does not ask LACs to. Remove this line once each LAC has it.",
+                "l2tpns answers a LAC's tunnel challenge but does not challenge the LAC. Remove this line \
+                 once every LAC has the secret.",
             );
         }
         if let Some((mtu, origin)) = self.number("l2tp_mtu") {
