@@ -119,16 +119,16 @@ pub enum Output {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProbeError {
     /// Its sender is no member.
-    #[error("node {0} is no member")]
+    #[error("node {0} is not a member")]
     Stranger(NodeId),
     /// It is too long.
-    #[error("a probe of {0} octets, {PROBE_OCTETS_MAX} are the most")]
+    #[error("a probe of {0} bytes exceeds the limit of {PROBE_OCTETS_MAX}")]
     TooLong(usize),
     /// It cannot be decoded.
-    #[error("a probe cannot be decoded: {0}")]
+    #[error("cannot decode a probe: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// It is neither a probe nor an acknowledgement, or lacks its sender's standing.
-    #[error("a probe of an unknown kind")]
+    #[error("unknown probe type")]
     UnknownKind,
 }
 

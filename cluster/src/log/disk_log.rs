@@ -223,7 +223,7 @@ impl DiskLog {
             (None, Some(active)) => (&active.file, &active.path),
             (None, None) => {
                 let path = recovery::segment_path(&self.folder, place.segment);
-                return Err(LogError::damaged(&path, place.offset, "the segment is gone"));
+                return Err(LogError::damaged(&path, place.offset, "the segment is missing"));
             }
         };
         let mut octets = vec![0; place.octets as usize];
@@ -232,7 +232,11 @@ impl DiskLog {
         let entry = Entry::decode(octets.as_slice());
         match entry {
             Ok(entry) if entry.index == index && entry.term == place.term => Ok(entry),
-            _ => Err(LogError::damaged(path, place.offset, "another entry lies here")),
+            _ => Err(LogError::damaged(
+                path,
+                place.offset,
+                "the expected entry is not at this offset",
+            )),
         }
     }
 

@@ -20,8 +20,8 @@ pub enum LogError {
     },
     /// The data folder cannot be written.
     #[error(
-        "the data folder {path} cannot be written: {source}. \
-         Give the user that Holdfast runs as write access, or name another folder"
+        "cannot write to the data directory {path}: {source}; give Holdfast's user write access, or set \
+         [node] data_dir to another directory"
     )]
     NotWritable {
         /// The folder.
@@ -30,7 +30,10 @@ pub enum LogError {
         source: io::Error,
     },
     /// Another process has the folder.
-    #[error("the data folder {path} is in use by process {pid}. Stop that one first, or name another folder")]
+    #[error(
+        "the data directory {path} is in use by process {pid}; stop that process first, or set [node] \
+         data_dir to another directory"
+    )]
     Locked {
         /// The folder.
         path: PathBuf,
@@ -39,7 +42,8 @@ pub enum LogError {
     },
     /// Written by a newer Holdfast.
     #[error(
-        "{path} has version {found}, this Holdfast knows versions up to {known}. Start the version that wrote it"
+        "{path} has format version {found}, but this Holdfast supports versions up to {known}; run the \
+         Holdfast version that wrote the file"
     )]
     NewerVersion {
         /// The file.
@@ -51,9 +55,9 @@ pub enum LogError {
     },
     /// The folder belongs to another node.
     #[error(
-        "the data folder {path} belongs to node {found}, and the configuration is that of node {expected}: no \
-         node may speak from another one's memory. Remedy: name the folder of node {expected} ([node] data_dir), or, if this is \
-         the host of node {found}, put its id back ([node] id)"
+        "the data directory {path} belongs to node {found}, but the configuration is for node {expected}, \
+         and a node must not use another node's data. Remedy: set [node] data_dir to the directory of node \
+         {expected} or, if this host is node {found}, correct [node] id"
     )]
     OtherNode {
         /// The folder.
@@ -65,10 +69,11 @@ pub enum LogError {
     },
     /// Something that was durably committed is gone.
     #[error(
-        "{path} is damaged at offset {offset}: {what}. This was durably committed, so Holdfast does not start \
-         without it. Remedy, alone: put back a copy of the data folder; or, to give up all sessions, move the folder \
-         away and start with an empty one, and every subscriber dials again. In a cluster no session is lost: move the \
-         folder away and start; the node then says how it rejoins as a new member"
+        "{path} is damaged at offset {offset}: {what}. The damaged data was committed, so Holdfast does not \
+         start without it. Remedy for a standalone node: restore a copy of the data directory, or move the \
+         directory away and start with an empty one (all sessions are lost, and subscribers must reconnect). \
+         Remedy in a cluster (no session is lost): move the directory away and start the node, which then \
+         prints how to rejoin as a new member"
     )]
     Damaged {
         /// The file.
@@ -80,14 +85,15 @@ pub enum LogError {
     },
     /// The disk is full and the reserve is used up.
     #[error(
-        "no space for the log in {path}, and the reserve is used up. Free space on that file system and start again"
+        "no space for the log in {path}, and the reserved space is used up; free some space on that file \
+         system and restart the node"
     )]
     Full {
         /// The folder.
         path: PathBuf,
     },
     /// A record is larger than the log takes.
-    #[error("a record of {octets} octets is larger than the log takes")]
+    #[error("a record of {octets} bytes exceeds the size limit of the Raft log")]
     RecordTooLarge {
         /// Its size.
         octets: usize,

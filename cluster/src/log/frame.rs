@@ -106,14 +106,14 @@ pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, NoF
         return Err(NoFrame::Empty);
     }
     if rest.len() < FRAME_HEADER_OCTETS {
-        return Err(NoFrame::Broken("the frame ends early"));
+        return Err(NoFrame::Broken("the frame is truncated"));
     }
     if rest[..4] != MAGIC {
-        return Err(NoFrame::Broken("no frame begins here"));
+        return Err(NoFrame::Broken("no frame header was found"));
     }
     let length = u32_at(rest, 8) as usize;
     if length > RECORD_OCTETS_MAX || rest.len() < FRAME_HEADER_OCTETS + length {
-        return Err(NoFrame::Broken("the frame ends early"));
+        return Err(NoFrame::Broken("the frame is truncated"));
     }
     let covered = &rest[8..FRAME_HEADER_OCTETS + length];
     if u32_at(rest, 4) != checksum(file, covered) {
@@ -129,7 +129,7 @@ pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, NoF
     if rest[12] > FRAME_VERSION {
         return Err(NoFrame::Newer(rest[12]));
     }
-    let kind = Kind::from_octet(rest[13]).ok_or(NoFrame::Broken("unknown type of record"))?;
+    let kind = Kind::from_octet(rest[13]).ok_or(NoFrame::Broken("unknown record type"))?;
     let record = offset + FRAME_HEADER_OCTETS;
     Ok(Frame {
         kind,

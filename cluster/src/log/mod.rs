@@ -74,14 +74,14 @@ impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "snapshot at index {}, {} entries behind it",
+            "snapshot at index {}, {} entries after it",
             self.snapshot, self.entries
         )?;
         if let Some(Cut { path, offset, octets }) = &self.cut {
             let path = path.display();
             write!(
                 f,
-                "; cut off {octets} octets of a torn, never synced write in {path} at offset {offset}"
+                "; discarded {octets} bytes of an incomplete, unsynced write in {path} at offset {offset}"
             )?;
         }
         Ok(())

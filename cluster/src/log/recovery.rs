@@ -189,7 +189,7 @@ fn newest_snapshot(
     }
     let path = snapshot_file::path(folder, number);
     let size = options.disk.open(&path).and_then(|file| file.size());
-    let octets = size.map_err(LogError::io("measure", &path))?;
+    let octets = size.map_err(LogError::io("get the size of", &path))?;
     let file = SnapshotFile { path, number, octets };
     let meta = file.read(&options.disk, &mut |_| Ok(()))?;
     Ok((Some(file), meta))
@@ -209,7 +209,7 @@ fn check_numbers(folder: &Path, numbers: &[u64], snapshot: u64) -> Result<(), Lo
         return Err(LogError::damaged(
             folder,
             0,
-            "there is a snapshot but no segment of the log",
+            "there is a snapshot but no log segment",
         ));
     }
     match numbers.windows(2).find(|pair| pair[1] != pair[0] + 1) {
@@ -268,7 +268,7 @@ impl Replay {
                 }
                 Kind::Meta | Kind::Part | Kind::End => {
                     let offset = frame.record.start as u64;
-                    return Err(LogError::damaged(path, offset, "a record out of place"));
+                    return Err(LogError::damaged(path, offset, "unexpected record type"));
                 }
             }
         }

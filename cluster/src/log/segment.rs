@@ -59,7 +59,7 @@ impl Segment {
         previous_end: u64,
     ) -> Result<Self, LogError> {
         let file = disk.open(spare).map_err(LogError::io("open", spare))?;
-        let capacity = file.size().map_err(LogError::io("measure", spare))?;
+        let capacity = file.size().map_err(LogError::io("get the size of", spare))?;
         file.write_at(&header(number, previous_end), 0)
             .map_err(LogError::io("write", spare))?;
         file.write_at(&marker(HEADER_OCTETS, 0), MARKERS[0])
@@ -86,7 +86,7 @@ impl Segment {
         scan: &Scan,
         capacity: u64,
     ) -> Result<Self, LogError> {
-        let size = file.size().map_err(LogError::io("measure", &path))?;
+        let size = file.size().map_err(LogError::io("get the size of", &path))?;
         let capacity = capacity.max(size);
         file.allocate(capacity)
             .map_err(LogError::io("preallocate", &path))?;
@@ -149,7 +149,7 @@ pub(super) fn scan(
     number: u64,
     sealed_end: Option<u64>,
 ) -> Result<Scan, LogError> {
-    let size = file.size().map_err(LogError::io("measure", path))?;
+    let size = file.size().map_err(LogError::io("get the size of", path))?;
     let mut octets = vec![0; size as usize];
     file.read_at(&mut octets, 0).map_err(LogError::io("read", path))?;
     let header = read_header(&octets, path, number)?;
@@ -175,7 +175,7 @@ pub(super) fn scan(
             return Err(LogError::NewerVersion { path, found, known });
         }
         NoFrame::Broken(what) => what,
-        NoFrame::Empty => "the data ends early",
+        NoFrame::Empty => "the data is truncated",
     };
     if end < durable {
         return Err(LogError::damaged(path, end, what));
@@ -242,7 +242,7 @@ fn marker(end: u64, count: u64) -> Vec<u8> {
 
 /// What a segment says of where the one before it ends.
 pub(super) fn previous_end(file: &dyn DiskFile, path: &Path, number: u64) -> Result<u64, LogError> {
-    let size = file.size().map_err(LogError::io("measure", path))?;
+    let size = file.size().map_err(LogError::io("get the size of", path))?;
     let mut octets = vec![0; size.min(HEADER_OCTETS) as usize];
     file.read_at(&mut octets, 0).map_err(LogError::io("read", path))?;
     Ok(read_header(&octets, path, number)?.previous_end)
@@ -259,11 +259,11 @@ fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<Header, LogErr
         return Err(LogError::damaged(
             path,
             octets.len() as u64,
-            "the file ends within its header",
+            "the file header is truncated",
         ));
     }
     if octets[..8] != MAGIC {
-        return Err(LogError::damaged(path, 0, "this is no segment of a log"));
+        return Err(LogError::damaged(path, 0, "the file is not a log segment"));
     }
     let found = frame::u32_at(octets, 8);
     if found > FILE_VERSION {
@@ -274,7 +274,7 @@ fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<Header, LogErr
         });
     }
     if frame::u32_at(octets, 32) != crc32c::crc32c(&octets[..32]) || u64_at(octets, 16) != number {
-        return Err(LogError::damaged(path, 0, "the header is broken"));
+        return Err(LogError::damaged(path, 0, "the header is corrupt"));
     }
     let whole = MARKERS
         .iter()
@@ -282,7 +282,7 @@ fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<Header, LogErr
         .filter(|marker| frame::u32_at(marker, 16) == crc32c::crc32c(&marker[..16]));
     let newest = whole.map(|marker| (u64_at(marker, 8), u64_at(marker, 0))).max();
     let (marker_count, marker_end) =
-        newest.ok_or_else(|| LogError::damaged(path, MARKERS[0], "both markers are broken"))?;
+        newest.ok_or_else(|| LogError::damaged(path, MARKERS[0], "both sync markers are corrupt"))?;
     Ok(Header {
         previous_end: u64_at(octets, 24),
         marker_end,

@@ -178,7 +178,7 @@ impl SnapshotFile {
                     return Err(LogError::damaged(
                         &self.path,
                         position as u64,
-                        "a record out of place",
+                        "unexpected record type",
                     ));
                 }
             }
@@ -189,11 +189,11 @@ impl SnapshotFile {
     fn load(&self, disk: &Arc<dyn Disk>) -> Result<Vec<u8>, LogError> {
         let path = &self.path;
         let file = disk.open(path).map_err(LogError::io("open", path))?;
-        let size = file.size().map_err(LogError::io("measure", path))?;
+        let size = file.size().map_err(LogError::io("get the size of", path))?;
         let mut octets = vec![0; size as usize];
         file.read_at(&mut octets, 0).map_err(LogError::io("read", path))?;
         if octets.len() < HEADER_OCTETS || octets[..8] != MAGIC {
-            return Err(LogError::damaged(path, 0, "this is no snapshot"));
+            return Err(LogError::damaged(path, 0, "the file is not a snapshot"));
         }
         let found = frame::u32_at(&octets, 8);
         if found > FILE_VERSION {
@@ -204,7 +204,7 @@ impl SnapshotFile {
             });
         }
         if frame::u32_at(&octets, 12) != crc32c::crc32c(&octets[..12]) {
-            return Err(LogError::damaged(path, 0, "the header is broken"));
+            return Err(LogError::damaged(path, 0, "the header is corrupt"));
         }
         Ok(octets)
     }
@@ -221,7 +221,7 @@ impl SnapshotFile {
 
     fn broken(&self, position: usize, stop: NoFrame) -> LogError {
         match stop {
-            NoFrame::Empty => LogError::damaged(&self.path, position as u64, "the file ends early"),
+            NoFrame::Empty => LogError::damaged(&self.path, position as u64, "the file is truncated"),
             NoFrame::Broken(what) => LogError::damaged(&self.path, position as u64, what),
             NoFrame::Newer(found) => LogError::NewerVersion {
                 path: self.path.clone(),

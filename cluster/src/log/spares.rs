@@ -58,7 +58,7 @@ impl Spares {
 
     fn adopt(&mut self, path: PathBuf) -> Result<(), LogError> {
         let size = self.disk.open(&path).and_then(|file| file.size());
-        let size = size.map_err(LogError::io("measure", &path))?;
+        let size = size.map_err(LogError::io("get the size of", &path))?;
         if size == self.octets && self.files.len() < self.target {
             self.files.push(path);
             return Ok(());

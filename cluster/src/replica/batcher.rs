@@ -18,13 +18,13 @@ use crate::limits::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Too much waits already; try again after the next verdicts.
-    #[error("too many commands wait to be proposed")]
+    #[error("too many commands are waiting to be proposed")]
     Full,
     /// The very change waits already, and will be judged.
-    #[error("the same change waits to be proposed")]
+    #[error("the same change is already waiting to be proposed")]
     Repeated,
     /// The command is larger than `limits::COMMAND_OCTETS_MAX`.
-    #[error("a command of {octets} octets is too large")]
+    #[error("a command of {octets} bytes is too large")]
     TooLarge {
         /// Its encoded size.
         octets: usize,

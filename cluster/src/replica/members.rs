@@ -88,25 +88,25 @@ pub enum MemberChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     /// Only the leader changes members.
-    #[error("this node does not lead the group; the leader is {}", named(.leader))]
+    #[error("this node is not the leader; the leader is {}", named(.leader))]
     NotLeader {
         /// Who does, as far as is known here.
         leader: Option<NodeId>,
     },
     /// Another change is under way, or leadership is being passed on.
-    #[error("another change of the members, or of the leader, is under way")]
+    #[error("another membership change or leadership transfer is in progress")]
     Busy,
     /// The leader would no longer vote.
-    #[error("the leader does not remove itself: leadership has to be passed on first")]
+    #[error("the leader cannot remove itself; leadership must be transferred first")]
     LeaderLeaves,
     /// Nobody would vote, a node has no id, or one is named twice.
-    #[error("that leaves no group, or names a node twice")]
+    #[error("the change would leave no voting member, or has an invalid or duplicate node ID")]
     Senseless,
     /// More than `limits::MEMBERS_MAX`.
-    #[error("a group has {MEMBERS_MAX} members at most")]
+    #[error("a cluster can have at most {MEMBERS_MAX} members")]
     TooMany,
     /// It is so already.
-    #[error("the members are so already")]
+    #[error("the cluster already has this membership")]
     Unchanged,
 }
 
@@ -160,13 +160,13 @@ pub(super) fn plan(
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// Only the leader can.
-    #[error("this node does not lead the group; the leader is {}", named(.leader))]
+    #[error("this node is not the leader; the leader is {}", named(.leader))]
     NotLeader {
         /// Who does, as far as is known here.
         leader: Option<NodeId>,
     },
     /// The target has no vote, or will soon have none.
-    #[error("node {0} is no voter")]
+    #[error("node {0} is not a voting member")]
     NoVoter(NodeId),
 }
 
@@ -184,7 +184,7 @@ pub struct Progress {
 }
 
 fn named(leader: &Option<NodeId>) -> String {
-    leader.map_or_else(|| "not known".to_owned(), |node| format!("node {node}"))
+    leader.map_or_else(|| "unknown".to_owned(), |node| format!("node {node}"))
 }
 
 #[cfg(test)]

@@ -127,9 +127,10 @@ pub enum ReplicaError {
     Restore(#[from] RestoreError),
     /// The leader knows that this node had entries which its log does not hold.
     #[error(
-        "the log ends at entry {last}, but this node acknowledged entry {acknowledged}: its disk was lost or is an \
-         older copy. It cannot go on under this id: \"holdfast cluster remove\" it on the leader, empty its data folder, \
-         and add it as a new member, with another id and [cluster] join = true"
+        "the log ends at entry {last}, but this node acknowledged entry {acknowledged}: its disk was lost or \
+         restored from an older copy. The node cannot rejoin under this ID; remove it with \"holdfast \
+         cluster remove\" on another member, empty its data directory, and add it as a new member with a new \
+         ID and [cluster] join = true"
     )]
     EntriesLost {
         /// The last entry of the log.
@@ -139,16 +140,16 @@ pub enum ReplicaError {
     },
     /// Another member belongs to the cluster as it was recovered without this node.
     #[error(
-        "the cluster was recovered without this node, as node {by} says, and what this node holds is no part of it any more. \
-         It must not go on: move its data folder away, and add it as a new member: [cluster] join = true, and \
-         \"holdfast cluster add\" on node {by}"
+        "node {by} reports that the cluster was recovered without this node, so this node's data is obsolete \
+         and the node must not keep running. Move its data directory away and add it as a new member: set \
+         [cluster] join = true, and run \"holdfast cluster add\" on node {by}"
     )]
     Superseded {
         /// Who says so.
         by: NodeId,
     },
     /// A committed entry cannot be decoded.
-    #[error("log entry {index} cannot be decoded: {error}")]
+    #[error("cannot decode log entry {index}: {error}")]
     Entry {
         /// The entry.
         index: u64,
@@ -157,8 +158,9 @@ pub enum ReplicaError {
     },
     /// A committed entry was proposed by a newer program.
     #[error(
-        "the cluster uses version {found} of the session table (log entry {index}), this Holdfast knows versions up to \
-         {COMMAND_VERSION}: start a newer Holdfast on this node, one that knows version {found}"
+        "the cluster uses version {found} of the session table (log entry {index}), but this Holdfast \
+         supports versions up to {COMMAND_VERSION}; upgrade this node to a release that supports version \
+         {found}"
     )]
     NewerCommands {
         /// The entry.
@@ -167,7 +169,7 @@ pub enum ReplicaError {
         found: u32,
     },
     /// A snapshot was asked for an index that the log no longer has.
-    #[error("no term is known for index {index} of the snapshot")]
+    #[error("the Raft log has no term for snapshot index {index}")]
     SnapshotBehindLog {
         /// The index.
         index: u64,

@@ -236,7 +236,9 @@ impl RaftGroup {
             members,
         };
         let arrived = self.arrived.take().filter(|table| table.applied() == meta.index);
-        let table = arrived.ok_or(RestoreError::Inconsistent("another index than its message says"))?;
+        let table = arrived.ok_or(RestoreError::Inconsistent(
+            "its index differs from the index in the Raft message",
+        ))?;
         self.members = meta.members.clone();
         self.generation = table.generation();
         self.rank();

@@ -29,15 +29,17 @@ pub enum RecoverError {
     #[error(transparent)]
     Entry(#[from] ReplicaError),
     /// There is nothing in the log.
-    #[error("it holds no session table: there is nothing to recover here")]
+    #[error("the data directory holds no session table, so there is nothing to recover")]
     Nothing,
     /// It decides by itself already.
-    #[error("node {0} is the only voter of its cluster already: start it, nothing has to be recovered")]
+    #[error(
+        "node {0} is already the only voting member of its cluster and needs no recovery; start it normally"
+    )]
     Alone(NodeId),
     /// The table is old.
     #[error(
-        "node {0} is no member of the cluster that its log tells of: it was removed, and its table is not the last one; recover \
-         another node"
+        "node {0} was removed from the cluster according to its own Raft log, so its session table is out of \
+         date; recover another node"
     )]
     Removed(NodeId),
 }

@@ -135,7 +135,7 @@ pub(super) enum PartError {
     Restore(#[from] RestoreError),
     #[error(transparent)]
     Message(#[from] prost::DecodeError),
-    #[error("it belongs to no transfer that is known here")]
+    #[error("the part belongs to no known snapshot transfer")]
     Unknown,
 }
 

@@ -67,7 +67,7 @@ impl Table {
         let Some(mut row) = create.row else {
             return Err(Refusal::Malformed("no row"));
         };
-        let id = row.id().ok_or(Refusal::Malformed("no tunnel id"))?;
+        let id = row.id().ok_or(Refusal::Malformed("no tunnel ID"))?;
         self.check_epoch(id, Life::new(create.life))?;
         if let Some(tunnel) = self.tunnels.get(&id) {
             return already_created(&tunnel.row, &row, create.life);
@@ -172,7 +172,7 @@ impl Table {
     /// The version never falls. One that this program does not know stops the replica before it comes here.
     fn raise(&mut self, raise: &Raise) -> Result<(), Refusal> {
         if raise.version > COMMAND_VERSION {
-            return Err(Refusal::Malformed("a version that this program does not know"));
+            return Err(Refusal::Malformed("unsupported session table version"));
         }
         self.version = self.version.max(raise.version);
         Ok(())
@@ -267,13 +267,15 @@ fn already_created(row: &TunnelRow, asked: &TunnelRow, life: u64) -> Result<(), 
     match (same, row.id()) {
         (true, _) => Ok(()),
         (false, Some(id)) => Err(Refusal::TunnelIdTaken(id)),
-        (false, None) => Err(Refusal::Malformed("no tunnel id")),
+        (false, None) => Err(Refusal::Malformed("no tunnel ID")),
     }
 }
 
 fn check_new_row(row: &TunnelRow) -> Result<(), Refusal> {
     if !matches!(row.state(), TunnelState::HalfOpen | TunnelState::Established) {
-        return Err(Refusal::Malformed("a tunnel is not born closing"));
+        return Err(Refusal::Malformed(
+            "a new tunnel must be half-open or established",
+        ));
     }
     check_row_size(row)?;
     super::sequence::check(row)
@@ -291,7 +293,7 @@ pub(super) fn check_row_size(row: &TunnelRow) -> Result<(), Refusal> {
         .saturating_sub(queued + 16 * row.unacknowledged.len())
         > TUNNEL_ROW_OCTETS_MAX
     {
-        true => Err(Refusal::Full("octets of a tunnel row")),
+        true => Err(Refusal::Full("size of a tunnel row")),
         false => Ok(()),
     }
 }

@@ -123,7 +123,7 @@ impl Table {
 
 fn groups(numbers: &[u32]) -> Result<Vec<Group>, Refusal> {
     if numbers.len() > Group::COUNT {
-        return Err(Refusal::Malformed("more groups than there are"));
+        return Err(Refusal::Malformed("too many groups"));
     }
     let groups = numbers
         .iter()

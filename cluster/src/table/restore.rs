@@ -18,25 +18,28 @@ use crate::snapshot;
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// Not the octets that a table is encoded in.
-    #[error("the snapshot cannot be decoded: {0}")]
+    #[error("cannot decode the snapshot: {0}")]
     Decode(#[from] prost::DecodeError),
     /// Written by a newer program.
-    #[error("the snapshot has version {found}, this program knows versions up to {SNAPSHOT_VERSION}")]
+    #[error(
+        "the snapshot has format version {found}, but this Holdfast supports versions up to \
+         {SNAPSHOT_VERSION}"
+    )]
     Version {
         /// The snapshot's.
         found: u32,
     },
     /// Uses rows that a newer program wrote.
     #[error(
-        "the cluster uses version {found} of the session table, this Holdfast knows versions up to {COMMAND_VERSION}: \
-         start a newer Holdfast on this node, one that knows version {found}"
+        "the cluster uses version {found} of the session table, but this Holdfast supports versions up to \
+         {COMMAND_VERSION}; upgrade this node to a release that supports version {found}"
     )]
     TableVersion {
         /// The table's.
         found: u32,
     },
     /// Decodes, but contradicts itself.
-    #[error("the snapshot contradicts itself: {0}")]
+    #[error("the snapshot is inconsistent: {0}")]
     Inconsistent(&'static str),
 }
 
@@ -66,7 +69,8 @@ impl Restore {
             self.release(release)?;
         }
         for record in part.outbox {
-            let owed = Owed::from_record(record).ok_or(RestoreError::Inconsistent("accounting record"))?;
+            let owed =
+                Owed::from_record(record).ok_or(RestoreError::Inconsistent("invalid accounting record"))?;
             self.table.outbox.insert(owed);
         }
         self.table.spans.commit();
@@ -107,7 +111,7 @@ impl Restore {
             let slot = table
                 .groups
                 .get_mut(group as usize)
-                .ok_or(RestoreError::Inconsistent("group"))?;
+                .ok_or(RestoreError::Inconsistent("invalid group"))?;
             *slot = Ownership {
                 owner: NodeId::new(owner),
                 epoch: Epoch::new(epoch),
@@ -118,7 +122,7 @@ impl Restore {
             table.incarnations.insert(NodeId::new(node), incarnation);
         }
         for &snapshot::RestingId { id, since_ms } in &part.resting_tunnels {
-            let id = tunnel_id(id).ok_or(RestoreError::Inconsistent("resting tunnel id"))?;
+            let id = tunnel_id(id).ok_or(RestoreError::Inconsistent("invalid tunnel ID in hold-down"))?;
             table.resting.insert(id, since_ms);
         }
         Ok(())
@@ -126,10 +130,10 @@ impl Restore {
 
     fn tunnel(&mut self, record: snapshot::Tunnel) -> Result<(), RestoreError> {
         if let Some(row) = record.row {
-            let id = row.id().ok_or(RestoreError::Inconsistent("tunnel id"))?;
+            let id = row.id().ok_or(RestoreError::Inconsistent("invalid tunnel ID"))?;
             self.last_tunnel = Some(id);
             if row.state() == TunnelState::HalfOpen && !row.dialled {
-                let key = peer_key(&row).ok_or(RestoreError::Inconsistent("peer of a tunnel"))?;
+                let key = peer_key(&row).ok_or(RestoreError::Inconsistent("invalid tunnel peer"))?;
                 self.table.half_open.insert(key, id);
             }
             let tunnel = Tunnel {
@@ -141,13 +145,13 @@ impl Restore {
         }
         let id = self
             .last_tunnel
-            .ok_or(RestoreError::Inconsistent("sessions of no tunnel"))?;
+            .ok_or(RestoreError::Inconsistent("sessions without a tunnel"))?;
         for session in record.sessions {
             self.session(id, session)?;
         }
         let tunnel = self.table.tunnel_mut(id);
         for snapshot::RestingId { id, since_ms } in record.resting {
-            let id = session_id(id).ok_or(RestoreError::Inconsistent("resting session id"))?;
+            let id = session_id(id).ok_or(RestoreError::Inconsistent("invalid session ID in hold-down"))?;
             tunnel.resting.insert(id, since_ms);
         }
         Ok(())
@@ -159,10 +163,10 @@ impl Restore {
                 .row
                 .ok_or(RestoreError::Inconsistent("session without a row"))?,
         );
-        let session = row.id().ok_or(RestoreError::Inconsistent("session id"))?;
+        let session = row.id().ok_or(RestoreError::Inconsistent("invalid session ID"))?;
         let holder = Holder { tunnel, session };
         for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
-            let span = Span::of(prefix).ok_or(RestoreError::Inconsistent("address"))?;
+            let span = Span::of(prefix).ok_or(RestoreError::Inconsistent("invalid address"))?;
             let taken = self.table.spans.take(span, holder, None, 0);
             taken.map_err(|_| RestoreError::Inconsistent("an address is assigned twice"))?;
         }
@@ -182,7 +186,7 @@ impl Restore {
             .insert(session, value)
             .is_some()
         {
-            return Err(RestoreError::Inconsistent("a session twice"));
+            return Err(RestoreError::Inconsistent("duplicate session"));
         }
         self.table.session_count += 1;
         Ok(())
@@ -190,7 +194,7 @@ impl Restore {
 
     fn release(&mut self, record: snapshot::Release) -> Result<(), RestoreError> {
         let span = record.prefix.as_ref().and_then(Span::of);
-        let span = span.ok_or(RestoreError::Inconsistent("released address"))?;
+        let span = span.ok_or(RestoreError::Inconsistent("invalid released address"))?;
         let release = Release {
             span,
             since_ms: record.since_ms,

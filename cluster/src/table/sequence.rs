@@ -56,7 +56,9 @@ fn acknowledge(row: &mut TunnelRow, acknowledged: u16) -> Result<(), Refusal> {
     let oldest = number(row.ns)?.wrapping_sub(count as u16);
     let dropped = usize::from(acknowledged.wrapping_sub(oldest));
     if dropped > count {
-        return Err(Refusal::Malformed("acknowledges what is not queued"));
+        return Err(Refusal::Malformed(
+            "acknowledgement of a message that is not queued",
+        ));
     }
     row.unacknowledged.drain(..dropped);
     Ok(())
@@ -69,11 +71,11 @@ fn check_octets(row: &TunnelRow) -> Result<(), Refusal> {
         .map(|message| message.octets.len())
         .sum();
     match octets > UNACKNOWLEDGED_OCTETS_MAX {
-        true => Err(Refusal::Full("octets of unacknowledged messages")),
+        true => Err(Refusal::Full("total size of unacknowledged messages")),
         false => Ok(()),
     }
 }
 
 fn number(value: u32) -> Result<u16, Refusal> {
-    u16::try_from(value).map_err(|_| Refusal::Malformed("a sequence number has 16 bits"))
+    u16::try_from(value).map_err(|_| Refusal::Malformed("a sequence number exceeds 16 bits"))
 }

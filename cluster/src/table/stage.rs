@@ -84,7 +84,7 @@ impl<'a> Stage<'a> {
 
     fn put(&mut self, put: PutSession) -> Result<(), Refusal> {
         let mut row = put.row.ok_or(Refusal::Malformed("no session row"))?;
-        let id = row.id().ok_or(Refusal::Malformed("no session id"))?;
+        let id = row.id().ok_or(Refusal::Malformed("no session ID"))?;
         if self.row.state() != TunnelState::Established {
             return Err(Refusal::NotEstablished);
         }
@@ -176,7 +176,7 @@ impl<'a> Stage<'a> {
             return Err(Refusal::Malformed("no session to be replaced"));
         };
         if (tunnel, session) == (self.tunnel, by) {
-            return Err(Refusal::Malformed("a session does not replace itself"));
+            return Err(Refusal::Malformed("a session cannot replace itself"));
         }
         let Some(stale) = self.get(tunnel, session).cloned() else {
             return Ok(());
@@ -319,7 +319,7 @@ fn check_row(row: &SessionRow) -> Result<(), Refusal> {
         return Err(Refusal::Malformed("unknown session state"));
     }
     if row.encoded_len() > SESSION_ROW_OCTETS_MAX {
-        return Err(Refusal::Full("octets of a session row"));
+        return Err(Refusal::Full("size of a session row"));
     }
     Ok(())
 }

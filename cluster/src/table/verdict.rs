@@ -34,7 +34,7 @@ pub enum Refusal {
     #[error("malformed: {0}")]
     Malformed(&'static str),
     /// A process of this node with a higher incarnation has acted.
-    #[error("incarnation {incarnation} of node {node} is over: {current} has taken its place")]
+    #[error("incarnation {incarnation} of node {node} was superseded by incarnation {current}")]
     StaleIncarnation {
         /// The node that asked.
         node: NodeId,
@@ -47,10 +47,10 @@ pub enum Refusal {
     #[error("node {0} has not registered")]
     NotRegistered(NodeId),
     /// None of the nodes that are named can have the groups.
-    #[error("none of the nodes named can own groups")]
+    #[error("none of the listed nodes can own groups")]
     NobodyLives,
     /// Only its owner's node changes a tunnel.
-    #[error("node {origin} changes a tunnel of node {owner}")]
+    #[error("node {origin} cannot change a tunnel that node {owner} owns")]
     NotOwner {
         /// The node that proposed it.
         origin: u64,
@@ -58,7 +58,7 @@ pub enum Refusal {
         owner: NodeId,
     },
     /// Another actor or owner is in charge of the tunnel.
-    #[error("life {life} is over, {current} is in charge")]
+    #[error("generation {life} of the tunnel was superseded by generation {current}")]
     Deposed {
         /// The life in the command.
         life: Life,
@@ -80,10 +80,10 @@ pub enum Refusal {
     #[error("no session {0} in the tunnel")]
     NoSession(u32),
     /// The tunnel id is in use.
-    #[error("tunnel id {0} is taken")]
+    #[error("tunnel ID {0} is in use")]
     TunnelIdTaken(TunnelId),
     /// The session id was in use less than `limits::ID_REST_MS` ago, or the tunnel id was.
-    #[error("id {0} rests after its last use")]
+    #[error("ID {0} is in hold-down after its last use")]
     IdResting(u16),
     /// The peer's half-open key is in use.
     #[error("the peer already has the half-open tunnel {tunnel} at node {owner}")]
@@ -97,7 +97,7 @@ pub enum Refusal {
     #[error("the tunnel is not established")]
     NotEstablished,
     /// A session may not have an address that it asks for.
-    #[error("session {session} may not have its address: {why}")]
+    #[error("cannot assign the address to session {session}: {why}")]
     Address {
         /// The session that asks, of the tunnel that changes.
         session: SessionId,
@@ -113,7 +113,7 @@ pub enum Refusal {
         why: Box<Refusal>,
     },
     /// The session was replaced by another of its user and can only be removed.
-    #[error("the session was replaced by another one of its user")]
+    #[error("the session was replaced by another session of the same user")]
     Replaced,
     /// A tombstone's time is not over.
     #[error("{remaining_ms} ms too early")]
@@ -151,7 +151,7 @@ impl Refusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressRefusal {
     /// It is in use by another session.
-    #[error("it is in use by session {session} of tunnel {tunnel}")]
+    #[error("the address is in use by session {session} of tunnel {tunnel}")]
     Taken {
         /// The holder.
         tunnel: TunnelId,
@@ -159,13 +159,13 @@ pub enum AddressRefusal {
         session: SessionId,
     },
     /// It was another user's less than `limits::ADDRESS_REST_MS` ago.
-    #[error("it rests after its last use")]
+    #[error("the address is in hold-down after its last use")]
     Resting,
     /// The session that has it, and is to be replaced, belongs to another user.
-    #[error("the session to be replaced is another user's")]
+    #[error("the session to be replaced belongs to another user")]
     OtherUser,
     /// `limits::RELEASES_MAX` addresses rest.
-    #[error("too many released addresses are remembered")]
+    #[error("too many released addresses are in hold-down")]
     Full,
 }
 

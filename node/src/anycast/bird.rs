@@ -148,7 +148,11 @@ fn write(
 /// From the kernel's table to BIRD's, and from there, with what the routers say, to the kernel's main one.
 fn write_tables(to: &mut String, config: &Config, anycast: &AnycastConfig, family: Family) -> fmt::Result {
     let (channel, table) = (family.channel(), anycast.table);
-    writeln!(to, "# {}: learn the routes that Holdfast wants announced.", family.name())?;
+    writeln!(
+        to,
+        "# {}: learn the routes that Holdfast wants announced.",
+        family.name()
+    )?;
     writeln!(
         to,
         "{channel} table holdfast{family};\n\n\

@@ -242,7 +242,7 @@ mod tests {
         let mut five = voters(5);
         five[2].lacks = Some("does not answer");
         assert_eq!(goes(&five, 1), Ok(()));
-        five[3].lacks = Some("has no way to the core");
+        five[3].lacks = Some("has no route to the core");
         assert!(goes(&five, 1).is_err());
         let mut with_witnesses = voters(3);
         (with_witnesses[1].is_witness, with_witnesses[2].is_witness) = (true, true);

@@ -103,14 +103,16 @@ impl Acceptor {
                     return acceptor.admit(stream, hello, shown, address);
                 }
                 Ok(Err(ended)) => ended,
-                Err(_) => Refusal::Protocol("it did not say Hello in time".to_owned()).into(),
+                Err(_) => {
+                    Refusal::Protocol("the peer did not send its Hello message in time".to_owned()).into()
+                }
             };
             match ended {
                 Ended::Refused(refusal) => {
                     let metrics = &acceptor.shared.metrics;
                     acceptor.shared.refusals.note(metrics, address, &refusal);
                 }
-                other => tracing::debug!(%address, "a connection from a peer came to nothing: {other}"),
+                other => tracing::debug!(%address, "an incoming peer connection failed: {other}"),
             }
         });
     }
@@ -122,7 +124,8 @@ impl Acceptor {
             .credentials
             .load()
             .acceptor(self.shared.expected(None));
-        let config = config.map_err(|error| Refusal::Protocol(format!("our own TLS: {error}")))?;
+        let config =
+            config.map_err(|error| Refusal::Protocol(format!("local TLS configuration: {error}")))?;
         let mut tls = match TlsAcceptor::from(config).accept(tcp).into_fallible().await {
             Ok(tls) => tls,
             Err((error, tcp)) => {
@@ -180,7 +183,7 @@ impl Acceptor {
         let key = match Key::export(stream.get_ref().1) {
             Ok(key) => self.shared.openers.add(hello.node, key),
             Err(error) => {
-                tracing::warn!(%address, "no key for datagrams: {error}");
+                tracing::warn!(%address, "cannot derive the datagram key: {error}");
                 return;
             }
         };
@@ -202,7 +205,9 @@ impl Acceptor {
                 refusals.note_plain(
                     metrics,
                     Counter::PeersReplaced,
-                    format_args!("another process of node {node} took the place of one that was still connected, at {address}"),
+                    format_args!(
+                        "a new process of node {node}, at {address}, replaced one that was still connected"
+                    ),
                 );
             }
         }
@@ -247,7 +252,7 @@ impl Acceptor {
         if let Ended::Refused(refusal) = &ended {
             self.shared.refusals.note(&self.shared.metrics, address, refusal);
         }
-        tracing::debug!(node = node.get(), %address, "a member's stream to us ended: {ended}");
+        tracing::debug!(node = node.get(), %address, "the incoming connection from a member closed: {ended}");
     }
 
     /// Whether the frame was a word about certificates, which is for us and not for the node.
@@ -262,7 +267,10 @@ impl Acceptor {
         // It waits for the disk, which heartbeats must not.
         tokio::task::spawn_blocking(move || {
             if let Err(error) = shared.revoke(&revocations) {
-                tracing::error!("a certificate was revoked, and is still taken here: {error}");
+                tracing::error!(
+                    "cannot apply a certificate revocation, so this node still accepts the certificate: \
+                     {error}"
+                );
             }
         });
         true
@@ -288,7 +296,7 @@ impl Acceptor {
                     self.shared.metrics.count(Counter::PeersFramesReceived);
                 }
                 Ok(Received::Hello(_)) => {
-                    return Refusal::Protocol("it said Hello twice".to_owned()).into();
+                    return Refusal::Protocol("the peer sent a second Hello message".to_owned()).into();
                 }
                 Err(ended) => return ended,
             }

@@ -43,7 +43,8 @@ pub fn ends_soon(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
         .and_then(|last| (1..=last).find(ended))?;
     let date = (OffsetDateTime::now_utc() + day * (days - 1)).date();
     Some(format!(
-        "{} ends within a day of {date}, and without it this node is alone: {}",
+        "the certificate {} expires within a day of {date}, after which this node cannot connect to the \
+         other members: {}",
         cluster.certificate.display(),
         how_to_replace(node)
     ))
@@ -52,8 +53,8 @@ pub fn ends_soon(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
 /// What to do where this node's certificate is of no use, or soon will be.
 pub fn how_to_replace(node: NodeId) -> String {
     format!(
-        "where the CA is kept, \"holdfast cluster certificate DIR --node {node} --replace\"; copy the new files here, then \
-         \"holdfast reload\""
+        "run \"holdfast cluster certificate DIR --node {node} --replace\" on the host that has the CA, copy \
+         the new files to this node, then run \"holdfast reload\""
     )
 }
 
@@ -69,7 +70,10 @@ pub fn cluster_of_ca(path: &Path) -> Result<String, String> {
     };
     anchors.first().and_then(name).ok_or_else(|| {
         let path = path.display();
-        format!("{path} was not made by \"holdfast cluster init\": use your own CA's tools to issue the certificate")
+        format!(
+            "{path} was not created by \"holdfast cluster init\"; issue the certificate with your own CA's \
+             tools"
+        )
     })
 }
 
@@ -90,7 +94,7 @@ pub fn is_issued_by(ca: &Path, certificate: &str, node: NodeId) -> Result<(), St
             .identify(&own, &[], now(), role)
             .map_err(|refusal| refusal.to_string())?;
         if identity.node != node {
-            return Err(format!("it is for node {}", identity.node));
+            return Err(format!("the certificate is for node {}", identity.node));
         }
     }
     Ok(())
@@ -117,10 +121,14 @@ pub(super) fn load(cluster: &ClusterConfig, node: NodeId) -> Result<Credentials,
         let (key, certificate) = (cluster.key.display(), cluster.certificate.display());
         let text = match error {
             rustls::Error::InconsistentKeys(_) => {
-                format!("{key} does not belong to the certificate {certificate}: copy both from one place")
+                format!(
+                    "{key} does not belong to the certificate {certificate}; copy the certificate and its \
+                     key together"
+                )
             }
             _ => format!(
-                "{key} is of a kind that is not taken: use ECDSA on P-256 or P-384, Ed25519, or RSA of 2048 to 8192 bits"
+                "{key} has an unsupported key type; use ECDSA on P-256 or P-384, Ed25519, or RSA with 2048 \
+                 to 8192 bits"
             ),
         };
         note("key", text);
@@ -139,7 +147,7 @@ fn judge(
 ) -> Result<(), String> {
     let path = cluster.certificate.display();
     let Some((own, between)) = chain.split_first() else {
-        return Err(format!("{path} holds no certificate"));
+        return Err(format!("{path} contains no certificate"));
     };
     let about = |refusal: Refusal| format!("{path}: {refusal}");
     let found = match trust {
@@ -172,7 +180,7 @@ fn anchors(path: &Path) -> Result<Vec<TrustAnchor<'static>>, String> {
     let anchor = |certificate: &CertificateDer<'static>| {
         webpki::anchor_from_trusted_cert(certificate)
             .map(|anchor| anchor.to_owned())
-            .map_err(|error| format!("{} holds what is no CA certificate: {error}", path.display()))
+            .map_err(|error| format!("{} contains an invalid CA certificate: {error}", path.display()))
     };
     certificates(path)?.iter().map(anchor).collect()
 }
@@ -188,7 +196,7 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
 fn hinted(path: &Path, text: String) -> String {
     match path.exists() {
         true => text,
-        false => format!("{text}; \"holdfast cluster init\" makes certificates and keys"),
+        false => format!("{text}; \"holdfast cluster init\" creates certificates and keys"),
     }
 }
 

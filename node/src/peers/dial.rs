@@ -48,7 +48,7 @@ impl Dialler {
         };
         tracing::info!(
             node = self.node.get(),
-            "hung up on a node that is no member any more"
+            "closed the connection to a node that is no longer a member"
         );
         if was_up {
             self.shared.metrics.count(Counter::PeersLost);
@@ -135,11 +135,12 @@ impl Dialler {
             .credentials
             .load()
             .dialler(shared.expected(Some(self.node)));
-        let config = config.map_err(|error| Refusal::Protocol(format!("our own TLS: {error}")))?;
+        let config =
+            config.map_err(|error| Refusal::Protocol(format!("local TLS configuration: {error}")))?;
         let mut tls = TlsConnector::from(config).connect(name, tcp).await?;
         let (certified, shown) = stream::certified(tls.get_ref().1)?;
         let sealer = Key::export(tls.get_ref().1)
-            .map_err(|error| Refusal::Protocol(format!("no key for datagrams: {error}")))?;
+            .map_err(|error| Refusal::Protocol(format!("cannot derive the datagram key: {error}")))?;
         stream::write_hello(&mut tls, &self.shared.hello.load_full()).await?;
         let hello = match stream::read_hello(&mut tls, &certified).await {
             // Who lets us in says Hello first.
@@ -227,7 +228,7 @@ impl Drop for Down<'_> {
 /// The other end says nothing after its Hello: whatever comes is the end.
 async fn watch(mut reader: impl AsyncRead + Unpin) -> Ended {
     match reader.read_u8().await {
-        Ok(_) => Refusal::Protocol("it speaks on our stream".to_owned()).into(),
+        Ok(_) => Refusal::Protocol("the peer sent unexpected data on a one-way connection".to_owned()).into(),
         Err(error) => error.into(),
     }
 }

@@ -63,10 +63,10 @@ const RAFT_TAGS: [u8; 2] = [0x12, 0x32];
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum FrameError {
     /// Beyond what its kind may have.
-    #[error("a frame of {0} octets is too long")]
+    #[error("a frame of {0} bytes is too long")]
     TooLong(usize),
     /// No `PeerFrame`.
-    #[error("a frame does not parse: {0}")]
+    #[error("cannot parse a frame: {0}")]
     Malformed(String),
 }
 
@@ -254,7 +254,7 @@ fn address(address: Option<proto::Address>) -> Result<SocketAddr, FrameError> {
     address
         .as_ref()
         .and_then(parse)
-        .ok_or_else(|| FrameError::Malformed("a relay without its addresses".to_owned()))
+        .ok_or_else(|| FrameError::Malformed("a relayed message lacks its addresses".to_owned()))
 }
 
 impl From<Hello> for proto::Hello {

@@ -185,8 +185,8 @@ pub enum StartError {
     Credentials(String),
     /// TCP or UDP.
     #[error(
-        "cannot listen for other members on {address} ([cluster] listen): {source}; is another holdfast running, and is this \
-         an address of this host?"
+        "cannot listen for other members on {address} ([cluster] listen): {source}; check that this host has \
+         the address and that no other holdfast process uses it"
     )]
     Listen {
         /// As configured.

@@ -18,23 +18,26 @@ pub(super) enum Refusal {
     Certificate(String),
     /// Its certificate is sound and says another cluster.
     #[error(
-        "it belongs to the cluster \"{found}\" and we to \"{ours}\": compare [cluster] id and certificates"
+        "the peer belongs to the cluster \"{found}\", but this node belongs to \"{ours}\"; compare [cluster] \
+         id and the certificates"
     )]
     Cluster { ours: String, found: String },
     /// Its certificate says a node that the configuration does not.
     #[error(
-        "it is node {0}, which is no [[member]] here: add it to the configuration of all members, or stop it"
+        "the peer is node {0}, which has no [[member]] section on this node; add it to the configuration of \
+         all members, or stop it"
     )]
     Stranger(NodeId),
     /// Its certificate says that it is us.
     #[error(
-        "it says that it is node {0}, as we do: each node needs the certificate made for it, and runs once"
+        "the peer claims to be node {0}, which is this node's ID; each node needs its own certificate and \
+         must run only once"
     )]
     Ourselves(NodeId),
     /// Its certificate says a node that is connected from elsewhere.
     #[error(
-        "two processes run as node {node}, at {first} and at {second}; the second is refused: stop one of them, each needs \
-         a [node] id and a certificate of its own"
+        "two processes run as node {node}, at {first} and at {second}, and the second is refused; stop one \
+         of them, or give each its own [node] id and certificate"
     )]
     Doubled {
         node: NodeId,
@@ -43,14 +46,15 @@ pub(super) enum Refusal {
     },
     /// Its key was stolen.
     #[error(
-        "its certificate was revoked: where the CA is kept, make a new one by \"holdfast cluster certificate DIR --node {0} --replace\", \
-         copy it to node {0}, and reload there"
+        "the peer's certificate was revoked; run \"holdfast cluster certificate DIR --node {0} --replace\" \
+         on the host that has the CA, copy the new files to node {0}, and reload that node"
     )]
     Revoked(NodeId),
     /// It comes from where it does not belong.
     #[error(
-        "it says that it is node {node} and comes from {found}, but the [[member]] address is {expected}: make them the same, or set \
-         [cluster] listen of node {node} to that address; if it is none of yours, its key was stolen: see \"holdfast cluster revoke\""
+        "the peer claims to be node {node} and connects from {found}, but its [[member]] address is \
+         {expected}; correct the [[member]] address, or set [cluster] listen on node {node} to that address. \
+         If the peer is not one of your hosts, its key was stolen: see \"holdfast cluster revoke\""
     )]
     Elsewhere {
         node: NodeId,
@@ -58,7 +62,7 @@ pub(super) enum Refusal {
         found: IpAddr,
     },
     /// Another member listens there.
-    #[error("node {found} answers where node {wanted} was expected: compare the addresses of [[member]]")]
+    #[error("node {found} answers at the address of node {wanted}; check the [[member]] addresses")]
     OtherNode { wanted: NodeId, found: NodeId },
     /// It belongs to the cluster as it was before, or as it is after, it was recovered from one node.
     #[error("{}", generation_text(*.node, *.earlier))]
@@ -71,11 +75,11 @@ pub(super) enum Refusal {
 fn generation_text(node: NodeId, earlier: bool) -> String {
     if earlier {
         format!(
-            "node {node} belongs to the cluster as it was before it was recovered: it must not go on; move its data folder \
-             away, and add it as a new member, with [cluster] join = true"
+            "node {node} has data from before the cluster was recovered and must not keep running; move its \
+             data directory away, then add it as a new member with [cluster] join = true"
         )
     } else {
-        format!("node {node} belongs to the cluster as it was recovered without this node")
+        format!("node {node} belongs to a cluster that was recovered without this node")
     }
 }
 

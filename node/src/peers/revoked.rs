@@ -110,7 +110,7 @@ impl Revoked {
             read => read.map_err(|error| named(&file, &error))?,
         };
         let all: Option<BTreeMap<_, _>> = text.lines().map(read).collect();
-        let all = all.ok_or_else(|| named(&file, &"it has a line that is no revocation"))?;
+        let all = all.ok_or_else(|| named(&file, &"the file contains an invalid line"))?;
         Ok(Self {
             all: ArcSwap::from_pointee(all),
             file: Mutex::new(file),
@@ -146,7 +146,7 @@ impl Revoked {
         }
         all.extend(new.iter().map(|revocation| (revocation.certificate, *revocation)));
         if all.len() > REVOKED_MAX {
-            let text = format!("{REVOKED_MAX} certificates are revoked, which is the most: make a new CA");
+            let text = format!("the limit of {REVOKED_MAX} revoked certificates is reached; create a new CA");
             return Err(io::Error::other(text));
         }
         write(&file, &all).map_err(|error| named(&file, &error))?;
@@ -239,7 +239,12 @@ mod tests {
         assert_eq!(all, some);
         std::fs::write(&file, "whatever\n").expect("written");
         let error = Revoked::open(file).expect_err("no revocation");
-        assert!(error.to_string().contains("revoked: it has a line"), "{error}");
+        assert!(
+            error
+                .to_string()
+                .contains("revoked: the file contains an invalid line"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -23,24 +23,27 @@ const READ_OCTETS: usize = 64 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Ended {
     /// Nobody listens there.
-    #[error("nobody listens there: is it running, and is this its address in [[member]]?")]
+    #[error(
+        "connection refused; check that the member is running and that its [[member]] address is correct"
+    )]
     Nobody,
     /// Its name does not lead anywhere.
-    #[error("the name of its [[member]], {0}, leads nowhere: {1}")]
+    #[error("cannot resolve the [[member]] host name {0}: {1}")]
     Nowhere(String, String),
     /// The network, or the other process ended.
     #[error("{0}")]
     Io(io::Error),
     /// The other end did not take our certificate.
-    #[error("it refused us; its log says why")]
+    #[error("the peer refused this node; see the peer's log for the reason")]
     RefusedUs,
     /// Nothing came for too long.
     #[error(
-        "it does not answer: is it running, is this its address in [[member]], does a firewall let TCP and UDP through?"
+        "the peer does not answer; check that it is running, that its [[member]] address is correct and that \
+         firewalls allow TCP and UDP"
     )]
     Silent,
     /// The other end closed it in order.
-    #[error("it closed the connection")]
+    #[error("the peer closed the connection")]
     Closed,
     /// We do not want the other end.
     #[error("{0}")]
@@ -114,13 +117,13 @@ async fn exactly(stream: &mut (impl AsyncRead + Unpin), octets: &mut [u8]) -> Re
 }
 
 fn too_long(length: usize) -> Ended {
-    Refusal::Protocol(format!("a frame of {length} octets is too long")).into()
+    Refusal::Protocol(format!("a frame of {length} bytes is too long")).into()
 }
 
 /// Says who we are.
 pub(super) async fn write_hello(stream: &mut (impl AsyncWrite + Unpin), hello: &Hello) -> Result<(), Ended> {
-    let octets =
-        frame::encode_hello(hello).map_err(|error| Refusal::Protocol(format!("our own Hello: {error}")))?;
+    let octets = frame::encode_hello(hello)
+        .map_err(|error| Refusal::Protocol(format!("cannot encode the local Hello message: {error}")))?;
     stream.write_all(&octets).await?;
     stream.flush().await?;
     Ok(())
@@ -134,13 +137,15 @@ pub(super) async fn read_hello(
     let refuse = |text: &str| Err(Refusal::Protocol(text.to_owned()).into());
     match read(stream).await? {
         Received::Hello(hello) if hello.node != certified.node => {
-            refuse("its Hello says another node than its certificate")
+            refuse("the node ID in the peer's Hello message does not match its certificate")
         }
         Received::Hello(hello) if hello.cluster_id != certified.cluster_id => {
-            refuse("its Hello says another cluster than its certificate")
+            refuse("the cluster ID in the peer's Hello message does not match its certificate")
         }
         Received::Hello(hello) => Ok(hello),
-        Received::Beat | Received::Frame(_) | Received::Part(..) => refuse("it did not begin with a Hello"),
+        Received::Beat | Received::Frame(_) | Received::Part(..) => {
+            refuse("the peer's first message was not a Hello")
+        }
     }
 }
 
@@ -155,7 +160,7 @@ pub(super) fn certified<Data>(
     let shown = connection.peer_certificates().unwrap_or_default();
     let certificate = shown.first();
     let certificate =
-        certificate.ok_or_else(|| Refusal::Certificate("it shows no certificate".to_owned()))?;
+        certificate.ok_or_else(|| Refusal::Certificate("the peer presented no certificate".to_owned()))?;
     let owned = shown.iter().map(|certificate| certificate.clone().into_owned());
     Ok((Identity::of(certificate)?, Shown(owned.collect())))
 }

@@ -104,7 +104,7 @@ where
         if error.is_cancelled() {
             return;
         }
-        tracing::error!(name, "a task of the peers thread panicked and begins anew");
+        tracing::error!(name, "a task of the peers thread panicked; restarting the task");
         tokio::time::sleep(REDIAL.0).await;
     }
 }
@@ -128,16 +128,13 @@ async fn receive(socket: Arc<tokio::net::UdpSocket>, shared: Arc<Shared>, events
                 let (counter, text) = match dropped {
                     Dropped::Unknown => (
                         Counter::PeersDatagramsRefused,
-                        "a datagram that no connected member sealed was dropped",
+                        "dropped a datagram that no connected member authenticated",
                     ),
-                    Dropped::Replayed => (
-                        Counter::PeersDatagramsReplayed,
-                        "a datagram that came twice was dropped",
-                    ),
+                    Dropped::Replayed => (Counter::PeersDatagramsReplayed, "dropped a duplicate datagram"),
                 };
                 shared
                     .refusals
-                    .note_plain(&shared.metrics, counter, format_args!("{text}; from {address}"));
+                    .note_plain(&shared.metrics, counter, format_args!("{text} (from {address})"));
             }
         }
     }

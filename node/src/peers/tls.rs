@@ -50,17 +50,17 @@ impl Identity {
     /// The one that a certificate names, whoever signed it. Two are as bad as none.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> Result<Self, Refusal> {
         let parsed = EndEntityCert::try_from(certificate)
-            .map_err(|error| Refusal::Certificate(format!("its certificate does not parse: {error}")))?;
+            .map_err(|error| Refusal::Certificate(format!("cannot parse the certificate: {error}")))?;
         let mut found = parsed.valid_uri_names().filter_map(Self::parse);
         match (found.next(), found.next()) {
             (Some(identity), None) => Ok(identity),
             (None, _) => Err(Refusal::Certificate(
-                "its certificate names no node: it needs one URI holdfast://CLUSTER/node/ID among its subject \
-                 alternative names; \"holdfast cluster init\" makes such certificates"
+                "the certificate names no node: it needs exactly one subject alternative name with the URI \
+                 holdfast://CLUSTER/node/ID; \"holdfast cluster init\" creates such certificates"
                     .to_owned(),
             )),
             (Some(_), Some(_)) => Err(Refusal::Certificate(
-                "its certificate names several nodes".to_owned(),
+                "the certificate names several nodes".to_owned(),
             )),
         }
     }
@@ -95,7 +95,7 @@ impl Trust {
         role: Role,
     ) -> Result<Identity, Refusal> {
         let parsed = EndEntityCert::try_from(certificate)
-            .map_err(|error| Refusal::Certificate(format!("its certificate does not parse: {error}")))?;
+            .map_err(|error| Refusal::Certificate(format!("cannot parse the certificate: {error}")))?;
         let usage = match role {
             Role::Dialler => KeyUsage::client_auth(),
             Role::Acceptor => KeyUsage::server_auth(),
@@ -136,26 +136,31 @@ fn explain(error: &webpki::Error) -> String {
         webpki::Error::CertExpired { time, not_after } => {
             let ago = rounded(time.as_secs().saturating_sub(not_after.as_secs()));
             format!(
-                "its certificate, or its CA's, expired {ago} ago: make new ones; or, if that is not so, set the clocks by NTP"
+                "the certificate or its CA certificate expired {ago} ago; issue new certificates or, if a \
+                 clock is wrong, synchronize the clocks with NTP"
             )
         }
         webpki::Error::CertNotValidYet { time, not_before } => {
             let ahead = rounded(not_before.as_secs().saturating_sub(time.as_secs()));
-            format!("its certificate, or its CA's, begins to be valid in {ahead} by our clock: set the clocks by NTP")
+            format!(
+                "the certificate or its CA certificate is not valid yet: by this node's clock it becomes \
+                 valid in {ahead}; synchronize the clocks with NTP"
+            )
         }
         webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => {
-            "its certificate is not signed by our [cluster] ca: all members need certificates of one CA"
+            "the certificate is not signed by this node's [cluster] ca; all members need certificates from \
+             the same CA"
                 .to_owned()
         }
         webpki::Error::RequiredEkuNotFoundContext(_) => {
-            "its certificate is not meant for TLS in both roles: it needs serverAuth and clientAuth, or no \
+            "the certificate is not valid for both TLS roles: it needs serverAuth and clientAuth, or no \
              extended key usage"
                 .to_owned()
         }
-        webpki::Error::CaUsedAsEndEntity => {
-            "it is a CA's certificate: a node needs one that the CA has signed for it, with basicConstraints CA:FALSE".to_owned()
-        }
-        other => format!("its certificate is not accepted: {other}"),
+        webpki::Error::CaUsedAsEndEntity => "the certificate is a CA certificate; a node needs its own \
+                                             certificate, signed by the CA, with basicConstraints CA:FALSE"
+            .to_owned(),
+        other => format!("the certificate is not accepted: {other}"),
     }
 }
 
@@ -374,11 +379,13 @@ pub(super) fn refusal(error: &std::io::Error) -> Option<Refusal> {
                 CertificateError::BadEncoding => "it is malformed".to_owned(),
                 other => other.to_string(),
             };
-            Refusal::Certificate(format!("its certificate is not accepted: {why}"))
+            Refusal::Certificate(format!("the certificate is not accepted: {why}"))
         }
-        Error::NoCertificatesPresented => Refusal::Certificate("it shows no certificate".to_owned()),
+        Error::NoCertificatesPresented => {
+            Refusal::Certificate("the peer presented no certificate".to_owned())
+        }
         Error::AlertReceived(_) => return None,
-        other => Refusal::Protocol(format!("what it sends is no TLS 1.3: {other}")),
+        other => Refusal::Protocol(format!("the peer does not speak valid TLS 1.3: {other}")),
     })
 }
 

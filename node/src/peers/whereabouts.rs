@@ -77,10 +77,11 @@ async fn found(
             let all: Vec<IpAddr> = addresses.map(|address| address.ip()).collect();
             let wanted = wanted.filter(|wanted| all.contains(wanted));
             let found = wanted.or_else(|| pick(listen, all.into_iter()));
-            found.ok_or_else(|| "it has no address of the kind that [cluster] listen has".to_owned())
+            found
+                .ok_or_else(|| "the name has no address in the address family of [cluster] listen".to_owned())
         }
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("no name server answers".to_owned()),
+        Err(_) => Err("the DNS lookup timed out".to_owned()),
     })
 }
 

@@ -85,7 +85,7 @@ impl Membership {
         if self.led >= WITNESS_LEAD_TICKS {
             self.led = 0;
             if let Some(to) = replica.pass_leadership_at_once(&self.members.unwilling_leaders()) {
-                tracing::info!(to = to.get(), "a witness passes the lead on");
+                tracing::info!(to = to.get(), "this node is a witness; transferring leadership");
             }
         }
     }
@@ -171,7 +171,10 @@ impl Membership {
         });
         let best: Vec<NodeId> = progress.into_iter().map(|member| member.id).collect();
         let next = self.liveness.pass_lead_to(now, groups, &best)?;
-        tracing::warn!(to = next.get(), "the disk is full: another node is to lead");
+        tracing::warn!(
+            to = next.get(),
+            "the disk is full; transferring leadership to another node"
+        );
         Some(next)
     }
 
@@ -187,10 +190,14 @@ impl Membership {
             let why = match () {
                 () if !steps_aside => "is down",
                 () if self.liveness.full().contains(&from) => "has a full disk",
-                () if self.members.ways(from).lacs.is_missed() => "has lost its way to the LACs",
-                () => "has lost its way to the core",
+                () if self.members.ways(from).lacs.is_missed() => "has no route to the LACs",
+                () => "has no route to the core",
             };
-            tracing::warn!(node = from.get(), to = %super::listed(&alive), "the groups of a node that {why} go to others");
+            tracing::warn!(
+                node = from.get(),
+                to = %super::listed(&alive),
+                "the groups of a node that {why} are reassigned to other nodes (failover)"
+            );
         }
         Assign {
             from: from.get(),
@@ -210,9 +217,9 @@ impl Membership {
             match output {
                 liveness::Output::Send { to, octets } => self.members.peers.send_probe(to, octets),
                 liveness::Output::Down(node) => {
-                    tracing::warn!(node = node.get(), "a member does not answer any more")
+                    tracing::warn!(node = node.get(), "a member is unresponsive")
                 }
-                liveness::Output::Back(node) => tracing::info!(node = node.get(), "a member answers"),
+                liveness::Output::Back(node) => tracing::info!(node = node.get(), "a member is responding"),
                 liveness::Output::Lonely(lonely) => {
                     self.members.lonely.store(lonely, Relaxed);
                     log_lonely(lonely);
@@ -273,9 +280,10 @@ fn voting(group: &replica::Members) -> liveness::Members {
 fn log_lonely(lonely: bool) {
     if lonely {
         tracing::error!(
-            "there is no quorum of the cluster: sessions go on, but nothing can be set up, closed or acknowledged"
+            "there is no quorum of the cluster: established sessions continue, but no tunnel or session can \
+             be set up or closed, and no L2TP control message is acknowledged"
         );
     } else {
-        tracing::info!("there is a quorum of the cluster again");
+        tracing::info!("the cluster has a quorum again");
     }
 }

@@ -110,7 +110,8 @@ impl Combinations {
                 error,
                 filters = combination.filters.join(", "),
                 rules = combination.rules.len(),
-                "sessions have {COMBINATIONS_MAX} combinations of filters: a further one passes nothing"
+                "the limit of {COMBINATIONS_MAX} filter combinations is reached: all packets of sessions \
+                 with a further combination are dropped"
             );
             return None;
         };
@@ -136,7 +137,7 @@ impl Combinations {
             throttled!(
                 error,
                 filter = unknown,
-                "sessions have a filter that is not in the configuration: they pass nothing"
+                "sessions have a filter that is not in the configuration: all their packets are dropped"
             );
             FilterSet::Closed
         });

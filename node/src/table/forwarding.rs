@@ -457,7 +457,7 @@ impl Forwarding {
     /// The packet threads end only with the node.
     fn update(&self, update: TableUpdate) {
         if self.dataplane.update(update).is_err() {
-            tracing::debug!("the packet threads have ended");
+            tracing::debug!("the packet threads have exited");
         }
     }
 

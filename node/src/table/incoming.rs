@@ -95,7 +95,10 @@ impl Incoming {
         if let Some(event) = told {
             return self.table.published().calls_over.note(&self.metrics, event);
         }
-        tracing::debug!(from = from.get(), "an order of a newer version is passed over");
+        tracing::debug!(
+            from = from.get(),
+            "ignoring an unknown command from a member with a newer version"
+        );
     }
 
     fn on_hand_over(&self, from: NodeId, order: handover::Notice) {
@@ -105,7 +108,7 @@ impl Incoming {
                 if self.heard.hand_overs.try_send(order).is_err() {
                     tracing::warn!(
                         from = from.get(),
-                        "too many orders to hand groups over: one is passed over"
+                        "too many pending handover requests; ignoring one"
                     );
                 }
             }
@@ -156,7 +159,7 @@ impl PeerEvents for Incoming {
                 self.table.from_peer(FromPeer::Probe(from, octets));
             }
             Frame::Counters(report) => match self.heard.reports.take(from, &report) {
-                None => tracing::debug!(from = from.get(), "a report that makes no sense is passed over"),
+                None => tracing::debug!(from = from.get(), "ignoring a malformed traffic report"),
                 Some(Taken {
                     clock: theirs,
                     refused,

@@ -54,12 +54,13 @@ impl Isolation {
             self.metrics.hit(Limit::Isolation);
             tracing::error!(
                 limit_s,
-                "this node has not followed the cluster for its isolation limit and forwards no user data any more, for addresses \
-                 that it knows may be other subscribers' by now: restore its connections to the other members, or a quorum of \
-                 them (\"holdfast cluster status\"); it goes on by itself"
+                "this node has not followed the cluster (has been out of sync with the leader) for longer \
+                 than [cluster] isolation_limit and has stopped forwarding subscriber traffic, because its \
+                 subscribers' addresses may have been reassigned; restore its connections to a quorum of the \
+                 members (\"holdfast cluster status\"), and forwarding resumes automatically"
             );
         } else {
-            tracing::info!("this node follows the cluster again and forwards user data");
+            tracing::info!("this node is in sync with the leader again and forwards subscriber traffic");
         }
     }
 }

@@ -222,7 +222,7 @@ impl TableThread {
         if let Some(next) = judged.next_leader
             && let Err(error) = self.replica.transfer_leadership(next)
         {
-            tracing::warn!(to = next.get(), %error, "the lead cannot be passed on");
+            tracing::warn!(to = next.get(), %error, "cannot transfer leadership");
         }
         self.membership = Some(membership);
     }
@@ -272,7 +272,7 @@ impl TableThread {
             Output::Members(members) => {
                 let [voters, learners] =
                     [&members.voters, &members.learners].map(|nodes| super::listed(nodes));
-                tracing::info!(voters, learners, "the cluster has other members");
+                tracing::info!(voters, learners, "cluster membership changed");
                 if let Some(membership) = &mut self.membership {
                     membership.set_group(clock::since_boot(), members);
                 }
@@ -283,7 +283,8 @@ impl TableThread {
             }
             Output::SnapshotFailed { reason } => tracing::warn!(
                 reason,
-                "no snapshot of the session table could be written; the log goes on without"
+                "cannot write a snapshot of the session table; the Raft log keeps growing until a snapshot \
+                 succeeds"
             ),
         }
     }
@@ -401,7 +402,7 @@ impl TableThread {
         for tunnel in self.forwarding.take_established() {
             let stale = self.forwarding.directory().superseded_by(tunnel);
             if let Some(stale) = stale.filter(|stale| self.published.owns(*stale)) {
-                tracing::info!(%stale, "the LAC has restarted: its stale tunnel is dropped");
+                tracing::info!(%stale, "the LAC has restarted; dropping its stale tunnel");
                 self.metrics.count(Counter::TunnelsReplaced);
                 self.shards[stale.shard(self.shards.len())].send(ShardInput::Tunnel {
                     tunnel: stale,
@@ -503,13 +504,14 @@ impl TableThread {
 fn log_reserve(in_use: bool) {
     if in_use {
         tracing::error!(
-            "the disk of the data folder is full: established sessions are kept on the reserve, new calls are refused; free some space. In a cluster \
-             the others take over what this node owns"
+            "the disk of the data directory is full: established sessions continue on reserved space, and \
+             new calls are refused; free some space. In a cluster, other nodes take over this node's tunnel \
+             groups"
         );
     } else {
         tracing::info!(
-            "the disk of the data folder has space again: new calls are taken. In a cluster \"holdfast cluster undrain\" gives this \
-             node its share again"
+            "the disk of the data directory has free space again, and new calls are accepted. In a cluster, \
+             run \"holdfast cluster undrain\" to give this node its share of the tunnel groups again"
         );
     }
 }

@@ -106,7 +106,7 @@ impl RaftGroup {
         let (taken, arrived) = match Incoming::take(&mut self.incoming, from, part) {
             Ok(taken) => taken,
             Err(error) => {
-                tracing::debug!(from = from.get(), %error, "a part of the table was not taken");
+                tracing::debug!(from = from.get(), %error, "rejected a part of a snapshot");
                 self.dropped += 1;
                 return Ok(());
             }

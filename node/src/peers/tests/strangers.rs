@@ -286,12 +286,12 @@ fn mistakes_in_the_files_are_named() {
             &other.issued(),
             &good,
             "certificate",
-            "not signed by our [cluster] ca",
+            "not signed by this node's [cluster] ca",
         ),
         (&ca, &foreign, "key", "does not belong to the certificate"),
-        (&ca, &empty, "certificate", "holds no certificate"),
-        (&ca, &empty, "key", "holds no private key"),
-        (&empty, &good, "ca", "holds no certificate"),
+        (&ca, &empty, "certificate", "contains no PEM certificate"),
+        (&ca, &empty, "key", "contains no PEM private key"),
+        (&empty, &good, "ca", "contains no PEM certificate"),
     ] {
         let found = examine(ca, issued);
         assert!(
