@@ -45,14 +45,16 @@ impl Operator {
 /// Notes a request that concerns somebody.
 pub fn note(operator: Option<Operator>, request: &Request) {
     let (what, who) = match request {
-        Request::Why { who, all: false } => ("asked why", who.clone()),
-        Request::Why { who, all: true } => ("exported the data of", who.clone()),
-        Request::Find { who } => ("looked at the sessions of", who.clone()),
-        Request::Trace { who, packets, .. } if packets.is_empty() => ("traces", who.clone()),
-        Request::Trace { who, .. } => ("traces the packets of", who.clone()),
-        Request::Forget { user } => ("had forgotten", user.clone()),
-        Request::Sessions { user: Some(user) } => ("looked at the sessions of", user.clone()),
-        Request::Disconnect { id } => ("disconnected", id.to_string()),
+        Request::Why { who, all: false } => {
+            ("asked why a subscriber is offline or has problems", who.clone())
+        }
+        Request::Why { who, all: true } => ("exported the data of a user", who.clone()),
+        Request::Find { who } => ("searched for sessions", who.clone()),
+        Request::Trace { who, packets, .. } if packets.is_empty() => ("started a trace", who.clone()),
+        Request::Trace { who, .. } => ("started a trace with data packets", who.clone()),
+        Request::Forget { user } => ("deleted the call history of a user", user.clone()),
+        Request::Sessions { user: Some(user) } => ("searched for sessions", user.clone()),
+        Request::Disconnect { id } => ("disconnected a session or tunnel", id.to_string()),
         _ => return,
     };
     let reason = match request {

@@ -22,13 +22,14 @@ pub struct Client {
 pub enum ClientError {
     /// Nobody there.
     #[error(
-        "no holdfast answers at {}; is it running? Start it with \"holdfast run\", or name its socket with --socket, \
-         --config or --dev",
+        "cannot connect to the daemon at {}; start it with \"holdfast run\", or select another control \
+         socket with --socket, --config or --dev",
         .0.display()
     )]
     NoDaemon(PathBuf),
     /// The file's mode keeps us out.
-    #[error("not allowed to use {}; run this as root or as a member of the socket's group", .0.display())]
+    #[error("no permission to use the control socket {}; run this command as root or as a member of the \
+        socket's group", .0.display())]
     NotAllowed(PathBuf),
     /// It broke.
     #[error("the connection to {} failed: {source}", path.display())]
@@ -39,7 +40,7 @@ pub enum ClientError {
         source: io::Error,
     },
     /// Another release, perhaps.
-    #[error("the node at {} gave an answer that this program does not understand: {text}", path.display())]
+    #[error("cannot parse the reply from the node at {}: {text}", path.display())]
     Protocol {
         /// Of the socket.
         path: PathBuf,
@@ -127,7 +128,7 @@ impl Client {
             Ok(0) => Err(self.io(io::ErrorKind::UnexpectedEof.into())),
             Ok(_) => serde_json::from_slice(&line).map_err(|error| self.protocol(error.to_string())),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let text = format!("the node has said nothing for {} s", PATIENCE.as_secs());
+                let text = format!("the node has not responded for {} s", PATIENCE.as_secs());
                 Err(self.io(io::Error::new(io::ErrorKind::TimedOut, text)))
             }
             Err(source) => Err(self.io(source)),

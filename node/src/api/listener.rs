@@ -27,16 +27,21 @@ pub struct Listener {
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     /// A daemon lives there.
-    #[error("another holdfast answers at {}; stop it, or give this one another api.socket", .0.display())]
+    #[error("another Holdfast daemon is listening on {}; stop it, or set a different api.socket for this \
+        node", .0.display())]
     InUse(PathBuf),
     /// Something else lies there, and it is not ours to delete.
-    #[error("{} exists and is not a socket; remove it, or set another api.socket", .0.display())]
+    #[error("{} exists and is not a socket; remove it, or set a different api.socket", .0.display())]
     NotASocket(PathBuf),
     /// Nobody could be in it.
-    #[error("there is no group \"{0}\" (api.group); create it by \"groupadd --system {0}\", or name another")]
+    #[error(
+        "the group \"{0}\" (api.group) does not exist; create it with \"groupadd --system {0}\", or set a \
+         different group"
+    )]
     NoGroup(String),
     /// Only root, or who is in the group, may do this.
-    #[error("cannot give {} to the group \"{group}\" (api.group): {source}; run as root, or as a member of that group", path.display())]
+    #[error("cannot change the group of {} to \"{group}\" (api.group): {source}; run the daemon as root or \
+        as a member of that group", path.display())]
     Group {
         /// Its name.
         group: String,
@@ -46,7 +51,8 @@ pub enum BindError {
         source: io::Error,
     },
     /// The system refused.
-    #[error("cannot {action} {}: {source}; check that the folder exists and is writable, or set another api.socket", path.display())]
+    #[error("cannot {action} {}: {source}; check that the directory exists and is writable, or set a \
+        different api.socket", path.display())]
     System {
         /// What was tried.
         action: &'static str,
@@ -68,11 +74,11 @@ impl Listener {
             }
         };
         if let Some(folder) = path.parent().filter(|folder| !folder.exists()) {
-            fs::create_dir_all(folder).map_err(failed("create the folder of"))?;
+            fs::create_dir_all(folder).map_err(failed("create the directory for"))?;
             // Who may open the socket has to get to it.
             let folder_mode = if mode & 0o060 == 0 { 0o700 } else { 0o750 };
             fs::set_permissions(folder, fs::Permissions::from_mode(folder_mode))
-                .map_err(failed("set the mode of the folder of"))?;
+                .map_err(failed("set the mode of the directory for"))?;
         }
         remove_stale(path)?;
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(failed("open"))?;
@@ -149,13 +155,13 @@ fn remove_stale(path: &Path) -> Result<(), BindError> {
     };
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(failed("look at")(error)),
+        Err(error) => return Err(failed("inspect")(error)),
         Ok(file) if !file.file_type().is_socket() => return Err(BindError::NotASocket(path.to_owned())),
         Ok(_) => {}
     }
     match UnixStream::connect(path) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            fs::remove_file(path).map_err(failed("remove the stale"))
+            fs::remove_file(path).map_err(failed("remove the stale socket"))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         // A full backlog or no right to connect: somebody is there.

@@ -119,7 +119,7 @@ pub async fn serve<B: Backend>(
             Ok((stream, _)) => stream,
             Err(error) => {
                 // Out of descriptors, most likely: they come back, and the backlog keeps who is waiting.
-                tracing::warn!(%error, "cannot accept a connection on the operator's socket");
+                tracing::warn!(%error, "cannot accept a connection on the control socket");
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 continue;
             }
@@ -137,7 +137,7 @@ pub async fn serve<B: Backend>(
         tokio::spawn(async move {
             // A client that goes away in the middle (`| head`) is no news.
             if let Err(error) = converse(stream, &*backend).await {
-                tracing::debug!(%error, "an operator's connection ended early");
+                tracing::debug!(%error, "a connection on the control socket ended early");
             }
             drop(place);
             metrics.set_current(
@@ -150,7 +150,9 @@ pub async fn serve<B: Backend>(
 
 async fn refuse(stream: UnixStream) {
     let (_, writer) = stream.into_split();
-    let message = format!("{MAX_CONNECTIONS} connections are open already; try again");
+    let message = format!(
+        "too many clients: {MAX_CONNECTIONS} connections are open on the control socket; try again later"
+    );
     let mut writer = Writer::new(writer);
     // The client may have gone; there is nobody else to tell.
     let _ = writer
@@ -198,7 +200,7 @@ async fn converse<B: Backend>(stream: UnixStream, backend: &B) -> io::Result<()>
 fn parse(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
     let bad = |message: String| ApiError::new(ErrorCode::BadRequest, message);
     if oversized {
-        return Err(bad(format!("a request has at most {MAX_REQUEST} octets")));
+        return Err(bad(format!("a request can be at most {MAX_REQUEST} bytes long")));
     }
     // The version first: a request of another one need not have our shape.
     #[derive(serde::Deserialize)]
@@ -206,14 +208,15 @@ fn parse(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
         version: u32,
     }
     let Version { version } =
-        serde_json::from_slice(line).map_err(|error| bad(format!("not a request: {error}")))?;
+        serde_json::from_slice(line).map_err(|error| bad(format!("invalid request: {error}")))?;
     if version != VERSION {
         return Err(bad(format!(
-            "the request has version {version}, this node speaks {VERSION}; use the holdfast program of this node's release"
+            "the request uses API version {version}, but this node supports version {VERSION}; use the same \
+             holdfast binary as the running daemon"
         )));
     }
     let envelope: Envelope =
-        serde_json::from_slice(line).map_err(|error| bad(format!("not a request: {error}")))?;
+        serde_json::from_slice(line).map_err(|error| bad(format!("invalid request: {error}")))?;
     Ok(envelope.request)
 }
 

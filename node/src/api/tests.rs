@@ -277,17 +277,17 @@ fn a_client_that_leaves_early_harms_nobody() {
 fn bad_requests_are_answered() {
     let server = Server::start();
     let cases: [(&[u8], &str); 5] = [
-        (b"hello\n", "not a request"),
-        (b"{\"version\":1,\"request\":\"explode\"}\n", "not a request"),
+        (b"hello\n", "invalid request"),
+        (b"{\"version\":1,\"request\":\"explode\"}\n", "invalid request"),
         (
             b"{\"version\":2,\"request\":\"telepathy\"}\n",
-            "version 2, this node speaks 1",
+            "version 2, but this node supports version 1",
         ),
         (
             b"{\"version\":1,\"request\":\"disconnect\",\"id\":\"0/7\"}\n",
             "neither TUNNEL nor TUNNEL/SESSION",
         ),
-        (b"\xff\xfe\n", "not a request"),
+        (b"\xff\xfe\n", "invalid request"),
     ];
     for (request, expected) in cases {
         let answer = raw(&server, request);
@@ -299,7 +299,7 @@ fn bad_requests_are_answered() {
     let endless = vec![b'x'; 4 * MAX_REQUEST as usize];
     let answer = raw(&server, &endless);
     assert!(
-        answer.is_empty() || answer.contains("at most 16384 octets"),
+        answer.is_empty() || answer.contains("at most 16384 bytes"),
         "{answer}"
     );
     assert!(replies(&mut server.client(), Request::Reload).is_ok());

@@ -597,7 +597,8 @@ impl FromStr for Target {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let mistake = || {
             format!(
-                "\"{text}\" is neither TUNNEL nor TUNNEL/SESSION, such as 4711 or 4711/23 (ids from 1 to 65535); --lac NAME ends the sessions of a LAC"
+                "\"{text}\" is neither TUNNEL nor TUNNEL/SESSION, such as 4711 or 4711/23 (IDs from 1 to \
+                 65535); to disconnect the sessions of a LAC, use --lac NAME"
             )
         };
         let number = |text: &str| text.parse::<u16>().map_err(|_| mistake());

@@ -84,33 +84,36 @@ impl Failure {
     pub fn look_at(&self) -> &'static str {
         match (&self.reason, self.step) {
             (Reason::Interrupted, _) => "",
-            (Reason::Unknown(_), _) => "check the name, and the DNS servers of this host",
+            (Reason::Unknown(_), _) => "check the DNS name and the DNS servers of this host",
             (Reason::Unreachable(_), _) => {
-                "check that the LNS runs, and on which address and port it listens"
+                "check that the LNS is running and listens on this address and port"
             }
             (Reason::Silence(_), Step::Tunnel) => {
-                "check that the LNS runs, that it knows this LAC, and that no firewall on the way drops its UDP port"
+                "check that the LNS is running, that it is configured to accept this LAC, and that no \
+                 firewall blocks its UDP port"
             }
             (Reason::Tunnel { end, has_secret }, Step::Tunnel) => match (end, has_secret) {
                 (CloseReason::Local(ours), true) if is_unauthorized(ours) => {
-                    "compare the tunnel secret with the one that the LNS has for this LAC"
+                    "check that the tunnel secret matches the one configured on the LNS for this LAC"
                 }
                 (CloseReason::Local(ours), false) if is_unauthorized(ours) => {
-                    "give the tunnel secret that the LNS has for this LAC"
+                    "specify the tunnel secret for this LAC with --secret-file or HOLDFAST_CALL_SECRET"
                 }
                 (CloseReason::Peer(Some(theirs)), _) if is_unauthorized(theirs) => {
-                    "check which LACs the LNS takes, by host name and address, and with which secret"
+                    "check that the LNS accepts this LAC's host name, address and tunnel secret"
                 }
                 _ => "check the LNS's log for this call",
             },
             (Reason::Link(ClientFailure::Refused(_)), _) => {
-                "check the user's name and password, and what the LNS's log or RADIUS server says of them"
+                "check the user name and password, and the logs of the LNS and its RADIUS server"
             }
             (Reason::Lost { .. }, _) => "check the routes and filters between the LNS and this address",
             (_, Step::Authentication) => {
                 "check the LNS's log for this user, and whether its RADIUS servers answer"
             }
-            (_, Step::Address) => "check the LNS's address pools, and what RADIUS gives this user",
+            (_, Step::Address) => {
+                "check the LNS's address pools, and the address or pool that RADIUS assigns to this user"
+            }
             (_, Step::Tunnel | Step::Session | Step::Link | Step::Ping) => {
                 "check the LNS's log for this call"
             }
@@ -126,23 +129,23 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unknown(text) | Self::Unreachable(text) => f.write_str(text),
-            Self::Silence(timeout) => write!(f, "not done within {} s", timeout.as_secs_f64()),
+            Self::Silence(timeout) => write!(f, "timed out after {} s", timeout.as_secs_f64()),
             Self::Interrupted => f.write_str("interrupted"),
             Self::Tunnel { end, has_secret } => tunnel(f, end, *has_secret),
-            Self::Call(CallEnd::Peer(None)) => f.write_str("the LNS ended the session by an unreadable CDN"),
+            Self::Call(CallEnd::Peer(None)) => f.write_str("the LNS ended the session with a malformed CDN"),
             Self::Call(CallEnd::Peer(Some(cdn))) => {
                 write!(f, "the LNS ended the session: ")?;
                 result(f, call_result_text(cdn.result.result), &cdn.result)?;
                 cdn.disconnect.iter().try_for_each(|cause| ppp_cause(f, cause))
             }
             Self::Call(CallEnd::Local(ours)) => {
-                write!(f, "the LNS's messages make no sense: ")?;
+                write!(f, "protocol error in a message from the LNS: ")?;
                 result(f, call_result_text(ours.result), ours)
             }
-            Self::Call(CallEnd::Replaced) => f.write_str("the LNS gave the session's id to another call"),
+            Self::Call(CallEnd::Replaced) => f.write_str("the LNS reused the session ID for another call"),
             Self::Link(failure) => link(f, failure),
             Self::Lost { target, answered } => {
-                write!(f, "{target} answered {answered} of {ECHOES} echoes")
+                write!(f, "{target} answered {answered} of {ECHOES} echo requests")
             }
         }
     }
@@ -150,7 +153,7 @@ impl fmt::Display for Reason {
 
 fn tunnel(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret: bool) -> fmt::Result {
     match end {
-        CloseReason::Peer(None) => f.write_str("the LNS ended the tunnel by an unreadable StopCCN"),
+        CloseReason::Peer(None) => f.write_str("the LNS ended the tunnel with a malformed StopCCN"),
         CloseReason::Peer(Some(theirs)) => {
             f.write_str("the LNS ended the tunnel: ")?;
             result(f, stop_result_text(theirs.result), theirs)
@@ -158,18 +161,18 @@ fn tunnel(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret: bool) -> fm
         CloseReason::Local(ours) if is_unauthorized(ours) && has_secret => {
             write!(
                 f,
-                "the LNS does not prove to know the tunnel secret ({})",
+                "the LNS did not prove that it knows the tunnel secret ({})",
                 Escaped(&ours.text)
             )
         }
         CloseReason::Local(ours) if is_unauthorized(ours) => {
-            f.write_str("the LNS wants a tunnel secret, and none was given")
+            f.write_str("the LNS requires a tunnel secret, but none was given")
         }
         CloseReason::Local(ours) => {
-            f.write_str("the LNS's messages make no sense: ")?;
+            f.write_str("protocol error in a message from the LNS: ")?;
             result(f, stop_result_text(ours.result), ours)
         }
-        CloseReason::NoAnswer | CloseReason::TieLost => f.write_str("the LNS answers no more"),
+        CloseReason::NoAnswer | CloseReason::TieLost => f.write_str("the LNS stopped responding"),
     }
 }
 
@@ -204,10 +207,10 @@ fn quoted(f: &mut fmt::Formatter<'_>, text: &[u8]) -> fmt::Result {
 fn link(f: &mut fmt::Formatter<'_>, failure: &ClientFailure) -> fmt::Result {
     match failure {
         ClientFailure::Refused(text) if text.is_empty() => {
-            f.write_str("the LNS refuses the user, without a word")
+            f.write_str("the LNS rejected the login without giving a reason")
         }
         ClientFailure::Refused(text) => {
-            f.write_str("the LNS refuses the user")?;
+            f.write_str("the LNS rejected the login")?;
             match ms_chap_error(text) {
                 Some((meaning, message)) => {
                     write!(f, ": {meaning}")?;
@@ -219,9 +222,9 @@ fn link(f: &mut fmt::Formatter<'_>, failure: &ClientFailure) -> fmt::Result {
                 }
             }
         }
-        ClientFailure::ServerUnproven => {
-            f.write_str("the LNS takes the user, and does not know the password itself")
-        }
+        ClientFailure::ServerUnproven => f.write_str(
+            "the LNS accepted the login, but did not prove that it knows the password (MS-CHAPv2)",
+        ),
         ClientFailure::Link(cause) => f.write_str(link_text(*cause)),
     }
 }
@@ -229,12 +232,12 @@ fn link(f: &mut fmt::Formatter<'_>, failure: &ClientFailure) -> fmt::Result {
 fn link_text(cause: Cause) -> &'static str {
     match cause {
         Cause::Terminated(_) => "the LNS ended PPP",
-        Cause::NoLcp => "the LNS says nothing in LCP",
-        Cause::LcpTimeout => "no agreement with the LNS in LCP",
+        Cause::NoLcp => "the LNS sent no LCP packets",
+        Cause::LcpTimeout => "LCP negotiation with the LNS timed out",
         Cause::Loop => "the line is looped back",
-        Cause::AuthTimeout(_) => "the LNS does not say whether it takes the user",
-        Cause::AddressRefused(_) | Cause::NoNcp(_) => "the LNS gives no IPv4 address",
-        Cause::NcpTimeout(_) | Cause::NoAgreement(..) => "no agreement with the LNS in IPCP",
+        Cause::AuthTimeout(_) => "the LNS neither accepted nor rejected the login in time",
+        Cause::AddressRefused(_) | Cause::NoNcp(_) => "the LNS did not assign an IPv4 address",
+        Cause::NcpTimeout(_) | Cause::NoAgreement(..) => "IPCP negotiation with the LNS failed",
         // Of a server's side alone.
         Cause::Administrative
         | Cause::SessionTimeout
@@ -249,11 +252,11 @@ fn link_text(cause: Cause) -> &'static str {
 /// The meaning and the text of `E=691 R=0 C=... V=3 M=text` (RFC 2759 §6); `None` if it is something else.
 fn ms_chap_error(text: &[u8]) -> Option<(&'static str, &[u8])> {
     let meaning = match text.strip_prefix(b"E=")?.first_chunk()? {
-        b"646" => "not at this hour",
+        b"646" => "logins are not allowed at this time of day",
         b"647" => "the account is disabled",
         b"648" => "the password has expired",
         b"649" => "no permission to dial in",
-        b"691" => "wrong name or password",
+        b"691" => "wrong user name or password",
         b"709" => "the password cannot be changed",
         _ => return None,
     };
@@ -264,13 +267,13 @@ fn ms_chap_error(text: &[u8]) -> Option<(&'static str, &[u8])> {
 /// RFC 2661 §4.4.2.
 fn stop_result_text(result: u16) -> &'static str {
     match result {
-        stop_result::GENERAL_REQUEST => "it wants to end it",
+        stop_result::GENERAL_REQUEST => "general request to clear the control connection",
         stop_result::GENERAL_ERROR => "general error",
-        stop_result::ALREADY_EXISTS => "the tunnel exists already",
+        stop_result::ALREADY_EXISTS => "the tunnel already exists",
         stop_result::NOT_AUTHORIZED => "not authorized",
         stop_result::VERSION_UNSUPPORTED => "protocol version not supported",
-        stop_result::SHUTTING_DOWN => "the LNS is being shut down",
-        stop_result::STATE_MACHINE_ERROR => "message out of place",
+        stop_result::SHUTTING_DOWN => "the LNS is shutting down",
+        stop_result::STATE_MACHINE_ERROR => "state machine error",
         _ => "unknown result",
     }
 }
@@ -281,15 +284,15 @@ fn call_result_text(result: u16) -> &'static str {
         call_result::LOSS_OF_CARRIER => "loss of carrier",
         call_result::GENERAL_ERROR => "general error",
         call_result::ADMINISTRATIVE => "administrative reasons",
-        call_result::NO_FACILITIES_TEMPORARY => "no room for the call for now",
-        call_result::NO_FACILITIES_PERMANENT => "no room for the call",
+        call_result::NO_FACILITIES_TEMPORARY => "no facilities available (temporary)",
+        call_result::NO_FACILITIES_PERMANENT => "no facilities available (permanent)",
         call_result::INVALID_DESTINATION => "invalid destination",
         call_result::NO_CARRIER => "no carrier",
         call_result::BUSY => "busy",
         call_result::NO_DIAL_TONE => "no dial tone",
         call_result::NOT_ESTABLISHED_IN_TIME => "not established in time",
-        call_result::NO_FRAMING => "no proper framing",
-        call_result::STATE_MACHINE_ERROR => "message out of place",
+        call_result::NO_FRAMING => "no appropriate framing detected",
+        call_result::STATE_MACHINE_ERROR => "state machine error",
         _ => "unknown result",
     }
 }
@@ -299,12 +302,12 @@ fn error_text(error: u16) -> &'static str {
     match error {
         error_code::NO_CONTROL_CONNECTION => "no such tunnel",
         error_code::WRONG_LENGTH => "wrong length",
-        error_code::BAD_VALUE => "a value out of range",
+        error_code::BAD_VALUE => "field value out of range",
         error_code::NO_RESOURCES => "not enough resources",
-        error_code::INVALID_SESSION => "invalid session id",
-        error_code::VENDOR_SPECIFIC => "an error of its own",
+        error_code::INVALID_SESSION => "invalid session ID",
+        error_code::VENDOR_SPECIFIC => "vendor-specific error",
         error_code::TRY_ANOTHER | error_code::TRY_ANOTHER_DIRECTED => "try another LNS",
-        error_code::UNKNOWN_MANDATORY => "an unknown mandatory attribute",
+        error_code::UNKNOWN_MANDATORY => "unknown mandatory AVP",
         _ => "unknown error",
     }
 }
@@ -313,21 +316,21 @@ fn error_text(error: u16) -> &'static str {
 fn ppp_cause_text(code: u16) -> &'static str {
     match code {
         disconnect::ADMINISTRATIVE => "administrative disconnect",
-        disconnect::RENEGOTIATION_DISABLED => "no renegotiation",
-        disconnect::NORMAL_TERMINATION => "normal end of PPP",
+        disconnect::RENEGOTIATION_DISABLED => "LCP renegotiation disabled",
+        disconnect::NORMAL_TERMINATION => "normal PPP termination",
         disconnect::ENCRYPTION_REFUSED => "encryption refused",
-        disconnect::LCP_TIMEOUT => "no agreement in LCP",
-        disconnect::NO_LCP_SEEN => "no LCP seen",
-        disconnect::MAGIC_NUMBER_ERROR => "looped line",
-        disconnect::ECHO_TIMEOUT => "echoes not answered",
-        disconnect::AUTHENTICATION_TIMEOUT => "authentication not done in time",
-        disconnect::AUTHENTICATION_UNACCEPTABLE => "no agreement on an authentication method",
+        disconnect::LCP_TIMEOUT => "LCP negotiation timed out",
+        disconnect::NO_LCP_SEEN => "no LCP packets received",
+        disconnect::MAGIC_NUMBER_ERROR => "magic number error, the line may be looped back",
+        disconnect::ECHO_TIMEOUT => "LCP echo timeout",
+        disconnect::AUTHENTICATION_TIMEOUT => "authentication timed out",
+        disconnect::AUTHENTICATION_UNACCEPTABLE => "no acceptable authentication method",
         disconnect::AUTHENTICATION_FAILED => "authentication failed",
-        disconnect::NCP_TIMEOUT => "no agreement in IPCP or IPV6CP",
-        disconnect::NO_NCP => "no network protocol",
-        disconnect::ADDRESS_DISAGREEMENT => "no agreement on addresses",
+        disconnect::NCP_TIMEOUT => "IPCP or IPV6CP negotiation timed out",
+        disconnect::NO_NCP => "no network control protocol available",
+        disconnect::ADDRESS_DISAGREEMENT => "address negotiation failed",
         disconnect::ADDRESS_FORBIDDEN => "address not allowed",
-        _ => "another reason",
+        _ => "other cause",
     }
 }
 
@@ -362,9 +365,9 @@ mod tests {
         let refused = |text: &[u8]| Reason::Link(ClientFailure::Refused(text.to_vec())).to_string();
         assert_eq!(
             refused(b"no\x1b[2J\n"),
-            "the LNS refuses the user: \"no\\x{1b}[2J\\x{0a}\""
+            "the LNS rejected the login: \"no\\x{1b}[2J\\x{0a}\""
         );
-        assert_eq!(refused(b""), "the LNS refuses the user, without a word");
+        assert_eq!(refused(b""), "the LNS rejected the login without giving a reason");
         let stop = Reason::Tunnel {
             end: CloseReason::Peer(Some(ResultCode::with_error(4, 0, "\r"))),
             has_secret: true,
@@ -380,12 +383,12 @@ mod tests {
         let refused = |text: &[u8]| Reason::Link(ClientFailure::Refused(text.to_vec())).to_string();
         assert_eq!(
             refused(b"E=648 R=0 C=00 V=3 M=ask ada"),
-            "the LNS refuses the user: the password has expired \"ask ada\""
+            "the LNS rejected the login: the password has expired \"ask ada\""
         );
         assert_eq!(
             refused(b"E=691 R=0 C=00 V=3 M="),
-            "the LNS refuses the user: wrong name or password"
+            "the LNS rejected the login: wrong user name or password"
         );
-        assert_eq!(refused(b"E=1"), "the LNS refuses the user: \"E=1\"");
+        assert_eq!(refused(b"E=1"), "the LNS rejected the login: \"E=1\"");
     }
 }

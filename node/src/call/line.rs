@@ -71,7 +71,7 @@ async fn connect(lns: SocketAddr) -> io::Result<UdpSocket> {
 
 fn explain(lns: SocketAddr, error: &io::Error) -> String {
     match error.kind() {
-        ErrorKind::ConnectionRefused => format!("nobody listens on UDP {lns}"),
-        _ => format!("nothing gets to {lns}: {error}"),
+        ErrorKind::ConnectionRefused => format!("nothing is listening on UDP {lns} (ICMP port unreachable)"),
+        _ => format!("cannot reach {lns}: {error}"),
     }
 }

@@ -322,7 +322,7 @@ fn every_refusal_is_told_with_its_step() {
                 secret: Some("other"),
                 ..friendly()
             },
-            "tunnel failed: the LNS does not prove to know the tunnel secret",
+            "tunnel failed: the LNS did not prove that it knows the tunnel secret",
         ),
         (
             plan(),
@@ -330,7 +330,7 @@ fn every_refusal_is_told_with_its_step() {
                 secret: Some("s"),
                 ..friendly()
             },
-            "tunnel failed: the LNS wants a tunnel secret, and none was given",
+            "tunnel failed: the LNS requires a tunnel secret, but none was given",
         ),
         (
             plan(),
@@ -346,7 +346,7 @@ fn every_refusal_is_told_with_its_step() {
                 password: "hunter3",
                 ..friendly()
             },
-            "authentication failed: the LNS refuses the user: \"no such user\"",
+            "authentication failed: the LNS rejected the login: \"no such user\"",
         ),
         (
             plan(),
@@ -354,7 +354,7 @@ fn every_refusal_is_told_with_its_step() {
                 alive: None,
                 ..friendly()
             },
-            "ping failed: 100.64.0.1 answered 0 of 3 echoes",
+            "ping failed: 100.64.0.1 answered 0 of 3 echo requests",
         ),
     ] {
         let said = failure(plan, manner);

@@ -11,8 +11,10 @@ use crate::io::host;
 /// Where BIRD logs.
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
 pub enum BirdLog {
+    /// Log to syslog
     #[default]
     Syslog,
+    /// Log to standard error; use this in a container
     Stderr,
 }
 

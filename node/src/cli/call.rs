@@ -27,28 +27,28 @@ const NAME_MAX: usize = 64;
 /// Whom to call, and as whom.
 #[derive(Debug, Args)]
 pub struct CallArgs {
-    /// The LNS, by address or name; port 1701 unless another is given
+    /// Address or DNS name of the LNS; the default port is 1701
     #[arg(value_name = "ADDRESS[:PORT]")]
     lns: Lns,
-    /// The subscriber's name
+    /// Log in with this user name
     #[arg(long, value_name = "NAME")]
     user: String,
-    /// The subscriber's password is in this file [default: in HOLDFAST_CALL_PASSWORD, else it is asked for]
+    /// Read the user's password from this file [default: HOLDFAST_CALL_PASSWORD, else prompt]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// The tunnel's secret is in this file [default: in HOLDFAST_CALL_SECRET, else there is none]
+    /// Read the tunnel secret from this file [default: HOLDFAST_CALL_SECRET, else no secret]
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
-    /// What the LAC calls itself
+    /// Send this as the LAC's host name (Host Name AVP)
     #[arg(long, value_name = "NAME", default_value = "holdfast-call", value_parser = parse_name)]
     host_name: String,
-    /// Ping this through the session instead of the LNS's own address; may be repeated
+    /// Ping this IPv4 address instead of the LNS's address in the session; can be repeated
     #[arg(long, value_name = "ADDRESS")]
     ping: Vec<Ipv4Addr>,
-    /// The subscriber's line, as the LAC would name it
+    /// Send this as the calling number (Calling Number AVP)
     #[arg(long, value_name = "NUMBER", value_parser = parse_name)]
     calling_number: Option<String>,
-    /// Give up after this time
+    /// Give up after this time, from 1s to 10m
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_timeout)]
     timeout: Duration,
     /// Print JSON
@@ -77,12 +77,14 @@ impl FromStr for Lns {
             (_, Ok(address), _) => of_address(address),
             (.., None) => (text.to_owned(), UDP_PORT),
             (.., Some((host, port))) => {
-                let port = port.parse().map_err(|_| format!("\"{port}\" is no port"))?;
+                let port = port
+                    .parse()
+                    .map_err(|_| format!("\"{port}\" is not a valid port"))?;
                 (host.to_owned(), port)
             }
         };
         if host.is_empty() || port == 0 {
-            return Err("must be an address or a name, such as lns.example or 192.0.2.1:1701".to_owned());
+            return Err("must be an address or a DNS name, such as lns.example or 192.0.2.1:1701".to_owned());
         }
         Ok(Self { host, port })
     }
@@ -91,7 +93,7 @@ impl FromStr for Lns {
 fn parse_name(text: &str) -> Result<String, String> {
     match text.len() {
         1..=NAME_MAX => Ok(text.to_owned()),
-        _ => Err(format!("must have 1 to {NAME_MAX} octets")),
+        _ => Err(format!("must be 1 to {NAME_MAX} bytes long")),
     }
 }
 
@@ -145,16 +147,16 @@ pub fn run(args: CallArgs) -> Result<(), CliError> {
 fn plan(args: CallArgs) -> Result<Plan, CliError> {
     if args.ping.len() > MAX_TARGETS {
         return Err(CliError::Usage(format!(
-            "--ping can be given {MAX_TARGETS} times at most"
+            "--ping can be given at most {MAX_TARGETS} times"
         )));
     }
     let secret = password::given(args.secret_file.as_deref(), "HOLDFAST_CALL_SECRET")?;
     let password = match password::given(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")? {
         Some(password) => Some(password),
-        None => password::ask(&format!("Password of {}: ", Escaped(args.user.as_bytes())))?,
+        None => password::ask(&format!("Password for {}: ", Escaped(args.user.as_bytes())))?,
     };
     let password = password.ok_or_else(|| {
-        let text = "there is no password: name a file with --password-file, or set HOLDFAST_CALL_PASSWORD";
+        let text = "no password given; use --password-file, or set HOLDFAST_CALL_PASSWORD";
         CliError::Usage(text.to_owned())
     })?;
     let login = Login::new(args.user, holdfast_ppp::Secret::new(password));
@@ -179,11 +181,11 @@ async fn look_up(lns: &Lns, timeout: Duration) -> Result<SocketAddr, Failure> {
     });
     let unknown = |text: String| Failure {
         step: Step::Tunnel,
-        reason: Reason::Unknown(format!("\"{}\" has no address: {text}", lns.host)),
+        reason: Reason::Unknown(format!("cannot resolve \"{}\": {text}", lns.host)),
     };
     match found {
         Ok(Some(address)) => Ok(address),
-        Ok(None) => Err(unknown("none was found".to_owned())),
+        Ok(None) => Err(unknown("no address found".to_owned())),
         Err(error) => Err(unknown(error.to_string())),
     }
 }
@@ -199,14 +201,15 @@ fn method_name(method: AuthMethod) -> &'static str {
 /// For people: what, how, and how long it took.
 fn as_line(done: &Done) -> String {
     let (name, text) = match &done.what {
-        Achievement::Tunnel { lns } => ("tunnel", format!("up with \"{}\"", Escaped(lns))),
+        Achievement::Tunnel { lns } => ("tunnel", format!("established with \"{}\"", Escaped(lns))),
         Achievement::Session { tunnel, session } => ("session", format!("{tunnel}/{session} at the LNS")),
-        Achievement::Authentication(None) => ("authentication", "none wanted".to_owned()),
-        Achievement::Authentication(Some(method)) => {
-            ("authentication", format!("by {}", method_name(*method)))
-        }
+        Achievement::Authentication(None) => ("authentication", "not requested by the LNS".to_owned()),
+        Achievement::Authentication(Some(method)) => (
+            "authentication",
+            format!("accepted with {}", method_name(*method)),
+        ),
         Achievement::Address { own, gateway: None } => {
-            ("address", format!("{own}; the LNS names none of its own"))
+            ("address", format!("{own}; the LNS did not send its own address"))
         }
         Achievement::Address {
             own,
@@ -310,7 +313,7 @@ mod tests {
         };
         assert_eq!(
             as_line(&done),
-            r#"tunnel          up with "a\x{0a}\x{1b}[2J" (1.5 ms)"#
+            r#"tunnel          established with "a\x{0a}\x{1b}[2J" (1.5 ms)"#
         );
         assert_eq!(
             as_json(&done),

@@ -17,15 +17,16 @@ use crate::peers::issue::{Authority, Validity};
 /// For whom, and where the CA is.
 #[derive(Debug, Args)]
 pub struct CertificateArgs {
-    /// Folder that "cluster init" wrote, with ca.pem and ca.key; the new files go there
+    /// Directory that contains ca.pem and ca.key from `holdfast cluster init`; the new files are written
+    /// there
     dir: PathBuf,
-    /// A member's id, new or not; may be repeated
+    /// Issue a certificate for this node ID, new or existing; can be repeated
     #[arg(long = "node", value_name = "ID", required = true, value_parser = clap::value_parser!(u32).range(1..))]
     nodes: Vec<u32>,
-    /// Put the new files in the place of existing ones
+    /// Overwrite the node's existing certificate and key
     #[arg(long)]
     replace: bool,
-    /// How long the certificates are valid, in days [default: ten years]
+    /// Validity period of the certificates in days [default: ten years]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
     days: Option<u16>,
 }
@@ -40,7 +41,7 @@ pub fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
         .find(|path| path.exists());
     if let Some(existing) = existing.filter(|_| !args.replace) {
         return Err(CliError::Failure(format!(
-            "{} exists and is left as it is, and nothing was written; a new one takes its place with --replace",
+            "{} already exists, so nothing was written; use --replace to overwrite it",
             existing.display()
         )));
     }
@@ -53,11 +54,11 @@ pub fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
         let id = NodeId::new(u64::from(*node));
         let issued = authority
             .issue(id, validity)
-            .map_err(|error| CliError::Failure(format!("cannot make a certificate: {error}")))?;
+            .map_err(|error| CliError::Failure(format!("cannot create a certificate: {error}")))?;
         let ca = args.dir.join("ca.pem");
         credentials::is_issued_by(&ca, &issued.certificate, id).map_err(|text| {
             let dir = args.dir.display();
-            CliError::Failure(format!("{dir}/ca.key is not the key of {dir}/ca.pem: {text}"))
+            CliError::Failure(format!("{dir}/ca.key does not match {dir}/ca.pem: {text}"))
         })?;
         let [certificate, key] = names(*node).map(|name| args.dir.join(name));
         put(&key, issued.key.as_bytes(), 0o600)?;
@@ -77,13 +78,18 @@ fn open(dir: &Path) -> Result<Authority, CliError> {
         fs::read_to_string(path).map_err(|error| {
             let path = path.display();
             CliError::Failure(format!(
-                "cannot read {path}: {error}; name the folder that \"holdfast cluster init\" wrote, with the CA and its key"
+                "cannot read {path}: {error}; specify the directory in which \"holdfast cluster init\" \
+                 created ca.pem and ca.key"
             ))
         })
     };
     let pem = Zeroizing::new(read(&key)?);
-    Authority::open(&id, read(&ca)?, &pem)
-        .map_err(|error| CliError::Failure(format!("{} holds no private key: {error}", key.display())))
+    Authority::open(&id, read(&ca)?, &pem).map_err(|error| {
+        CliError::Failure(format!(
+            "{} does not contain a private key: {error}",
+            key.display()
+        ))
+    })
 }
 
 /// Beside it first, so that there is never half a file.
@@ -109,12 +115,14 @@ fn put(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
 fn instructions(args: &CertificateArgs, validity: Validity) -> String {
     let dir = args.dir.display();
     let mut text = format!(
-        "Valid until {}. Copy, readable by holdfast alone:\n",
+        "The certificates are valid until {}.\n\
+         Copy these files to each node, and make them readable only by the user that runs Holdfast:\n",
         validity.ends()
     );
     for node in &args.nodes {
         text += &format!("  node {node}: {dir}/ca.pem {dir}/node-{node}.pem {dir}/node-{node}.key\n");
     }
-    text + "A node that runs takes them at \"holdfast reload\", without losing a connection. A new member needs a [[member]] in the \
-            configuration of all members too, [cluster] join = true in its own, and then \"holdfast cluster add\"."
+    text + "A running node loads the new files on \"holdfast reload\" without dropping a connection.\n\
+        For a new member, also add a [[member]] section to the configuration file of every member,\n\
+        set [cluster] join = true on the new member, and run \"holdfast cluster add\"."
 }

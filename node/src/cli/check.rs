@@ -72,7 +72,7 @@ fn missing_here(config: &Config) -> Vec<(String, String)> {
     missing.extend(group.map(|error| ("api.group".to_owned(), error.to_string())));
     let data = &config.node.data_dir;
     if data.exists() && !data.is_dir() {
-        let text = format!("{} is a file, and no folder", data.display());
+        let text = format!("{} is a file, not a directory", data.display());
         missing.push(("node.data_dir".to_owned(), text));
     }
     missing
@@ -86,7 +86,10 @@ fn unreadable(config: &Config) -> impl Iterator<Item = (String, String)> {
         };
         let address = (server.address, server.auth_port.max(server.acct_port)).into();
         let error = tls::config(files, address).err()?;
-        let text = format!("the server {} cannot be reached: {error}", server.address);
+        let text = format!(
+            "cannot set up TLS for the RADIUS server {}: {error}",
+            server.address
+        );
         Some((format!("radius[{index}]"), text))
     })
 }
@@ -99,7 +102,7 @@ fn warn_of_readers(file: &Path) {
     let others = if is_lent { 0o007 } else { 0o077 };
     if found.permissions().mode() & others != 0 {
         output::complain(format_args!(
-            "holdfast: {0} holds secrets and others can read it; chmod 0600 {0}",
+            "holdfast: {0} contains secrets and is readable by other users; run: chmod 0600 {0}",
             file.display()
         ));
     }
@@ -120,7 +123,7 @@ fn summary(file: &Path, config: &Config) -> String {
         number => format!(", {}", count(number, "member")),
     };
     format!(
-        "{}: no mistakes. {}, {} of {addresses} addresses, {}, {}{members}.",
+        "{}: no errors. {}, {} with {addresses} addresses, {}, {}{members}.",
         file.display(),
         count(config.node.listen.len(), "listener"),
         count(config.pools.len(), "pool"),

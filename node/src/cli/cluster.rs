@@ -27,54 +27,71 @@ use crate::peers::revoked::Fingerprint;
 /// What can be done about a cluster.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Make certificates and the configuration of the members of a new cluster
+    /// Create the CA, node certificates and configuration sections for a new cluster
     Init(InitArgs),
-    /// Make or renew a member's certificate under the cluster's CA
+    /// Issue or renew a node certificate with the cluster's CA
     Certificate(CertificateArgs),
-    /// Make the certificates of all members as Secrets of Kubernetes, unless they exist; for a pod
+    /// Create the CA and node certificates as Kubernetes Secrets (used by the Helm chart)
+    ///
+    /// Run this command in a pod. Existing Secrets are not changed.
     Secrets(SecretsArgs),
-    /// Have the members of lost Kubernetes nodes begin anew on others; for a pod
+    /// Recreate members whose Kubernetes nodes are permanently lost (used by the Helm chart)
+    ///
+    /// Run this command in a pod. It deletes the members' pods and the claims for volumes on the lost nodes,
+    /// so that Kubernetes starts the members on other nodes.
     Lost(LostArgs),
-    /// Show the members, who leads, and who owns how much
+    /// Show the members, the leader, and each member's tunnels and sessions
     Status {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
         format: Format,
     },
-    /// Have the other nodes take over everything that a node owns
+    /// Move all tunnels of a node to the other nodes
+    ///
+    /// Sessions stay connected. The command returns when the handover is complete.
     Drain(OfNode),
-    /// Give a drained or returned node its share back
+    /// Move a share of the tunnels back to a drained or restarted node
     Undrain(OfNode),
-    /// Make a node a member
+    /// Add a node to the cluster
     ///
-    /// It must be in the configuration of all members, and run with "join = true" in its [cluster]. It gets the whole table
-    /// first, then a vote. "undrain" gives it groups.
+    /// The node needs a [[member]] section in the configuration file of every member, and must be running
+    /// with [cluster] join = true. It first receives the session table and then becomes a voting member. Run
+    /// `holdfast cluster undrain` afterwards to move tunnels to it.
     Add(OfNode),
-    /// Have a node, dead or alive, be no member any more
+    /// Remove a node from the cluster
     ///
-    /// The others take over what it owns first. Stop it then, and take it out of the configuration of all members.
+    /// The node can be running or down. The other members first take over its tunnels. Afterwards, stop the
+    /// node and delete its [[member]] section from the configuration file of every member.
     Remove(OfNode),
-    /// Have no member take a certificate any more, because its key was stolen
+    /// Revoke a node certificate
     ///
-    /// All members know within seconds, and end the streams that stand by it. Give the node a new certificate first: without one it is alone.
+    /// Use this command if the certificate's key is compromised. Within seconds, all members reject the
+    /// certificate and close the connections that use it. Give the node a new certificate first; otherwise it
+    /// is isolated from the cluster.
     Revoke(RevokeArgs),
-    /// Wait until the other members can do without this node, for whoever stops it then
+    /// Wait until the cluster can run without this node, but do not stop it
     ///
-    /// It serves on meanwhile. "shutdown --in-turn" stops it too.
+    /// Use this command in a rolling restart before another tool stops the node. The node keeps serving
+    /// subscribers while it waits. To wait and then stop the node, use `holdfast shutdown --in-turn`.
     Turn {
         #[command(flatten)]
         patience: in_turn::Patience,
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Give each living node its share
+    /// Distribute the tunnels evenly across the running nodes
     Rebalance(Asked),
-    /// Have a stopped node go on as a cluster of its own, when the quorum is gone for good
+    /// Turn a stopped node into a one-member cluster after the quorum is permanently lost
     ///
-    /// What the lost nodes decided without this one is lost. They must not come back with their data: each is to be added
-    /// anew. Without --force it only says what it would do. While any other member's cluster address takes connections it is
-    /// refused, with --force too: with a majority there is nothing to recover, and fewer are to be stopped first.
+    /// Without --force, the command only shows what it would do.
+    ///
+    /// Changes that the lost nodes committed without this node are lost. The lost nodes must not start again
+    /// with their old data: add each of them again with an empty data directory.
+    ///
+    /// The command refuses to run, even with --force, while another member accepts connections on its cluster
+    /// address. If a majority is still available, no recovery is needed. Otherwise, stop the remaining
+    /// members first.
     Recover(RecoverArgs),
 }
 
@@ -91,7 +108,7 @@ pub struct Asked {
 /// What an order is about.
 #[derive(Debug, Args)]
 pub struct OfNode {
-    /// Id of the node
+    /// Node ID
     #[arg(value_name = "NODE")]
     id: NodeId,
     #[command(flatten)]
@@ -101,7 +118,9 @@ pub struct OfNode {
 /// Which certificate.
 #[derive(Debug, Args)]
 pub struct RevokeArgs {
-    /// Its file (PEM), or its SHA-256 as "openssl x509 -fingerprint -sha256" and "cluster status --json" show it
+    /// Certificate file (PEM) or SHA-256 fingerprint
+    ///
+    /// `openssl x509 -fingerprint -sha256` and `holdfast cluster status --json` show the fingerprint.
     certificate: String,
     #[command(flatten)]
     asked: Asked,
@@ -142,18 +161,18 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
 /// What the cluster is to be.
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// Folder to write to; nothing in it is overwritten
+    /// Output directory; existing files are never overwritten
     dir: PathBuf,
-    /// A member: its [node] id, and where the others reach it; to be repeated
+    /// Node ID of a member and the address at which the other members reach it; repeat for each member
     #[arg(long = "member", value_name = "ID=ADDRESS:PORT", required = true)]
     members: Vec<MemberArg>,
-    /// A member that votes and serves nobody; may be repeated
+    /// Make this member a witness, which votes but serves no subscribers; can be repeated
     #[arg(long = "witness", value_name = "ID")]
     witnesses: Vec<NodeId>,
-    /// Name of the cluster [default: random]
+    /// Cluster ID [default: random]
     #[arg(long, value_name = "TEXT")]
     id: Option<String>,
-    /// Folder in which the members will keep these files
+    /// Directory in which the certificates and keys will be installed on each member
     #[arg(long, value_name = "DIR", default_value = "/etc/holdfast")]
     install: PathBuf,
 }
@@ -177,7 +196,7 @@ fn init(args: &InitArgs) -> Result<(), CliError> {
     let id = args.id.clone().unwrap_or_else(random_id);
     let validity = Validity::starting_at(OffsetDateTime::now_utc());
     let files = plan(args, &id, validity)
-        .map_err(|error| CliError::Failure(format!("cannot make certificates: {error}")))?;
+        .map_err(|error| CliError::Failure(format!("cannot create the certificates: {error}")))?;
     write(&args.dir, &files)?;
     output::print(instructions(args, &id, validity))
 }
@@ -190,24 +209,24 @@ fn check(args: &InitArgs) -> Result<(), CliError> {
                 return usage(format!("--member {} is given twice", member.id));
             }
             if earlier.address == member.address {
-                return usage(format!("two members cannot have one address: {}", member.address));
+                return usage(format!("two members have the same address: {}", member.address));
             }
         }
     }
     let is_member = |id: &NodeId| args.members.iter().any(|member| member.id == *id);
     if let Some(id) = args.witnesses.iter().find(|id| !is_member(id)) {
-        return usage(format!("--witness {id}: there is no --member {id}=..."));
+        return usage(format!("--witness {id} needs a matching --member {id}=..."));
     }
     if args
         .members
         .iter()
         .all(|member| args.witnesses.contains(&member.id))
     {
-        return usage("all members are witnesses; one at least must serve".to_owned());
+        return usage("all members are witnesses; at least one member must serve subscribers".to_owned());
     }
     match &args.id {
         Some(id) if !is_cluster_id(id) => usage(format!(
-            "--id must have 1 to 64 letters, digits, \"-\", \".\" and \"_\", not \"{id}\""
+            "--id must consist of 1 to 64 letters, digits, \"-\", \".\" or \"_\", not \"{id}\""
         )),
         _ if !args.install.is_absolute() => usage(format!(
             "--install must be an absolute path, not {}",
@@ -246,7 +265,7 @@ fn sections(args: &InitArgs, id: &str, own: &MemberArg) -> String {
     let node = own.id;
     let path = |name: String| quoted(&args.install.join(name).display().to_string());
     let mut text = format!(
-        "# For node {node} alone: to be added to its configuration, with [node] id = {node}.\n\
+        "# Append this to the configuration file of node {node} only, and set [node] id = {node} there.\n\
          [cluster]\nid = \"{id}\"\nlisten = \"{}\"\nca = {}\ncertificate = {}\nkey = {}\n",
         listen(&own.address),
         path("ca.pem".to_owned()),
@@ -286,7 +305,7 @@ fn write(dir: &Path, files: &[Planned]) -> Result<(), CliError> {
         .find(|path| path.exists())
     {
         return Err(CliError::Failure(format!(
-            "{} exists and is left as it is, and nothing was written; name another folder, or remove it first",
+            "{} already exists, so nothing was written; choose another directory, or remove the file first",
             existing.display()
         )));
     }
@@ -317,8 +336,9 @@ fn write(dir: &Path, files: &[Planned]) -> Result<(), CliError> {
 fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
     let (dir, install) = (args.dir.display(), args.install.display());
     let mut text = format!(
-        "Cluster {id}: certificates of {} members in {dir}, valid until {}.\nCopy to {install} of each member, readable \
-         by holdfast alone:\n",
+        "Cluster {id}: created certificates for {} members in {dir}, valid until {}.\n\
+         Copy these files to {install} on each member, and make them readable only by the user that runs \
+         Holdfast:\n",
         args.members.len(),
         validity.ends(),
     );
@@ -334,14 +354,15 @@ fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
     if voters.is_multiple_of(2) {
         writeln!(
             text,
-            "An even number of members gains nothing: {voters} survive the loss of {}, as {} would.",
+            "An even number of members adds no fault tolerance: {voters} members tolerate the loss of {}, \
+             the same as {}.",
             (voters - 1) / 2,
             voters - 1
         )
         .expect("a String takes everything");
     }
-    text + "Append node-N.toml to the configuration of node N, then: holdfast check --config FILE\n\
-            Keep ca.key away from the members: who has it can make members."
+    text + "Append node-N.toml to the configuration file of node N, then run: holdfast check --config FILE\n\
+        Do not copy ca.key to the members: anyone who has this key can issue member certificates."
 }
 
 impl FromStr for MemberArg {
@@ -359,7 +380,9 @@ impl FromStr for MemberArg {
             .ip()
             .is_some_and(|ip| ip.is_unspecified() || ip.is_multicast())
         {
-            return Err(format!("{address} is no address that others can reach"));
+            return Err(format!(
+                "{address} is not a unicast address that other members can connect to"
+            ));
         }
         Ok(Self {
             id: id.ok_or_else(form)?,

@@ -68,7 +68,8 @@ fn columns() -> Table<11> {
 fn head(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
     let leader = match status.leader {
         NodeId::NONE => {
-            "NO LEADER: sessions go on, but nothing can be set up, closed or acknowledged".to_owned()
+            "NO LEADER: existing sessions stay up, but nothing can be set up, closed or acknowledged"
+                .to_owned()
         }
         leader => format!("leader {leader}, term {}", status.term),
     };
@@ -77,7 +78,7 @@ fn head(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
         status.cluster_id, status.node, status.table_version
     ))?;
     if status.groups_moved > 0 {
-        output.line(format_args!("{} groups moved", status.groups_moved))?;
+        output.line(format_args!("{} tunnel groups moved", status.groups_moved))?;
     }
     for revoked in &status.revoked {
         let since = i64::try_from(revoked.since).unwrap_or_default();
@@ -88,13 +89,13 @@ fn head(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
             node => format!(" of node {node}"),
         };
         output.line(format_args!(
-            "revoked on {date}: the certificate{whose} with the SHA-256 {}",
+            "revoked on {date}: certificate{whose} with SHA-256 fingerprint {}",
             revoked.certificate
         ))?;
     }
     if status.groups_without_owner > 0 {
         output.line(format_args!(
-            "WARNING: {} groups have no owner yet",
+            "WARNING: {} tunnel groups have no owner yet",
             status.groups_without_owner
         ))?;
     }
@@ -103,21 +104,25 @@ fn head(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
 
 fn row(node: &NodeStatus) -> [String; 11] {
     let role = match (node.membership.as_str(), node.leader, node.witness) {
-        ("none", _, _) => "no member",
+        ("none", _, _) => "not a member",
         ("learner", _, _) => "learner",
         (_, true, true) => "leader, witness",
         (_, true, false) => "leader",
         (_, false, true) => "witness",
         (_, false, false) => "",
     };
+    let state = match node.state.as_str() {
+        "silent" => "unresponsive",
+        state => state,
+    };
     [
         node.id.to_string(),
         node.address.clone(),
         match (node.no_way_to_lacs, node.no_way_to_core) {
-            (true, true) => format!("{}, no way to LACs and core", node.state),
-            (true, false) => format!("{}, no way to LACs", node.state),
-            (false, true) => format!("{}, no way to core", node.state),
-            (false, false) => node.state.clone(),
+            (true, true) => format!("{state}, no route to LACs or core"),
+            (true, false) => format!("{state}, no route to LACs"),
+            (false, true) => format!("{state}, no route to core"),
+            (false, false) => state.to_owned(),
         },
         role.to_owned(),
         node.groups.to_string(),

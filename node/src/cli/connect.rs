@@ -16,7 +16,9 @@ pub fn home() -> Result<PathBuf, CliError> {
     std::env::var_os("HOME")
         .map(PathBuf::from)
         .filter(|home| home.is_absolute())
-        .ok_or_else(|| CliError::Usage("HOME is not set; name a folder with --data DIR".to_owned()))
+        .ok_or_else(|| {
+            CliError::Usage("HOME is not set; specify the data directory with --data DIR".to_owned())
+        })
 }
 
 fn socket(args: &NodeArgs) -> Result<PathBuf, CliError> {

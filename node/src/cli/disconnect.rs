@@ -38,7 +38,7 @@ impl FromStr for Rate {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mistake = || format!("\"{text}\" is no pace such as 20/s or 600/min");
+        let mistake = || format!("\"{text}\" is not a rate such as 20/s or 600/min");
         let (sessions, unit) = text.split_once('/').ok_or_else(mistake)?;
         let sessions: u32 = sessions.trim().parse().map_err(|_| mistake())?;
         let (unit, seconds) = match unit.trim() {
@@ -48,11 +48,12 @@ impl FromStr for Rate {
             _ => return Err(mistake()),
         };
         if sessions == 0 {
-            return Err("nothing ever ends at that pace; from 1 on it does".to_owned());
+            return Err("the number of sessions must be at least 1".to_owned());
         }
         if sessions > MOST_A_SECOND * seconds {
             return Err(format!(
-                "{MOST_A_SECOND}/s is the fastest; \"holdfast disconnect TUNNEL\" ends all sessions of a tunnel at once"
+                "the maximum rate is {MOST_A_SECOND}/s; to disconnect all sessions of a tunnel at once, use \
+                 \"holdfast disconnect TUNNEL\""
             ));
         }
         let time = Duration::from_secs(seconds.into());
@@ -101,7 +102,8 @@ pub fn lac(node: &NodeArgs, name: &str, rate: Rate, json: bool) -> Result<(), Cl
         human::count(tunnels.len() as u64, "tunnel"),
     );
     say(format!(
-        "{what}: {sessions_count} in {tunnels_count}; at {rate} that takes {takes}. Ctrl-C stops it."
+        "{what}: {sessions_count} in {tunnels_count}; disconnecting them at {rate} takes {takes}. Press \
+         Ctrl-C to stop."
     ))?;
     let known: BTreeSet<&Line> = lines.iter().collect();
     let mut outcome = end_lines(&mut client, &lines, rate, |client, number| {
@@ -140,11 +142,11 @@ fn report(outcome: &Outcome, say: &impl Fn(String) -> Result<(), CliError>) -> R
     if *left > 0 {
         let left = human::count(*left, "session");
         return Err(CliError::Failure(format!(
-            "stopped: {ended} ended, {left} left; the tunnels stay"
+            "interrupted: {ended} disconnected, {left} left; the tunnels stay open"
         )));
     }
     say(format!(
-        "{ended} ended, and {} behind them",
+        "{ended} disconnected, {} closed",
         human::count(*tunnels, "tunnel")
     ))?;
     if *returned > 0 {
@@ -155,10 +157,11 @@ fn report(outcome: &Outcome, say: &impl Fn(String) -> Result<(), CliError>) -> R
 
 /// What it means that lines dial in here again.
 fn back(returned: u64) -> String {
-    let lines = human::count(returned, "line");
+    let lines = human::count(returned, "subscriber");
     format!(
-        "{lines} dialled in here again, as the LAC still sends calls to this LNS; if they belong elsewhere, have the carrier name the other LNS \
-         first, or set allowed = false in a [[lac]] for this LAC and reload"
+        "{lines} reconnected because the LAC still sends calls to this LNS; to move subscribers to another \
+         LNS, ask the carrier to prefer that LNS, or set allowed = false in a [[lac]] section for this \
+         LAC and reload"
     )
 }
 
@@ -280,7 +283,10 @@ fn choose(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, S
             format!("the LAC with the host name \"{name}\""),
         ),
         (ids(&address), format!("the LAC at {name}")),
-        (of_profile.clone(), format!("all LACs of the [[lac]] \"{name}\"")),
+        (
+            of_profile.clone(),
+            format!("all LACs that match [[lac]] \"{name}\""),
+        ),
     ];
     let Some((chosen, what)) = kinds.into_iter().find(|(ids, _)| !ids.is_empty()) else {
         return Err(CliError::Usage(names::printable(&nobody(name, &tunnels))));
@@ -289,8 +295,8 @@ fn choose(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, S
     let others = match others {
         0 => String::new(),
         others => format!(
-            " (not the [[lac]] of that name, which has {} besides)",
-            human::count(others, "tunnel")
+            " (not the [[lac]] section of the same name, which has {})",
+            human::count(others, "other tunnel")
         ),
     };
     Ok((chosen, names::printable(&what) + &others))
@@ -306,14 +312,14 @@ fn nobody(name: &str, tunnels: &[TunnelInfo]) -> String {
         .map(|known| (strsim::damerau_levenshtein(name, known), *known))
         .min();
     let hint = match likely {
-        None => "no LAC has a tunnel now".to_owned(),
+        None => "there are no established tunnels".to_owned(),
         Some((distance, known)) if distance <= 1 + name.len() / 3 => format!("did you mean \"{known}\"?"),
         Some(_) => {
             let shown: Vec<&str> = names.iter().take(NAMES_MAX).copied().collect();
-            format!("\"holdfast tunnels\" has {}", shown.join(", "))
+            format!("\"holdfast tunnels\" lists {}", shown.join(", "))
         }
     };
-    format!("no tunnel is of a LAC \"{name}\"; {hint}").replace(char::is_control, "?")
+    format!("no tunnel belongs to a LAC \"{name}\"; {hint}").replace(char::is_control, "?")
 }
 
 /// Waits for the next turn, or for the operator to stop it.
@@ -324,7 +330,7 @@ struct Pause {
 
 impl Pause {
     fn new() -> Result<Self, CliError> {
-        let failed = |error| CliError::Failure(format!("cannot wait for Ctrl-C: {error}"));
+        let failed = |error| CliError::Failure(format!("cannot set up the Ctrl-C handler: {error}"));
         let runtime = Builder::new_current_thread()
             .enable_all()
             .build()
@@ -403,7 +409,7 @@ mod tests {
         let (ids, what) = chosen("north").expect("it is there");
         assert_eq!(ids, [4]);
         assert!(
-            what.contains("host name \"north\"") && what.contains("3 tunnels besides"),
+            what.contains("host name \"north\"") && what.contains("3 other tunnels"),
             "{what}"
         );
     }
@@ -411,7 +417,7 @@ mod tests {
     #[test]
     fn a_name_that_nobody_has_gets_a_suggestion() {
         assert!(chosen("bars-1").is_err_and(|error| error.contains("did you mean \"bras-1\"?")));
-        assert!(chosen("x").is_err_and(|error| error.contains("has bras-1, bras-2, north, south")));
+        assert!(chosen("x").is_err_and(|error| error.contains("lists bras-1, bras-2, north, south")));
     }
 
     #[test]
@@ -428,7 +434,7 @@ mod tests {
             ("20/day", "600/min"),
             ("/s", "20/s"),
             ("-1/s", "20/s"),
-            ("0/s", "from 1 on"),
+            ("0/s", "at least 1"),
             ("51/s", "disconnect TUNNEL"),
             ("4294967295/h", "disconnect TUNNEL"),
         ] {

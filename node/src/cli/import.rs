@@ -15,18 +15,22 @@ use crate::import::{Format, Imported, import};
 /// Whose configuration it is.
 #[derive(Debug, Subcommand)]
 pub enum ImportCommand {
-    /// From the startup-config of l2tpns; ip_pool and users are found beside it
+    /// Convert an l2tpns startup-config file
+    ///
+    /// The ip_pool and users files are read from the same directory.
     L2tpns(ImportArgs),
-    /// From the accel-ppp.conf of accel-ppp; its chap-secrets are found beside it or where it names them
+    /// Convert an accel-ppp.conf file
+    ///
+    /// The chap-secrets file is read from the same directory, or from the path that accel-ppp.conf specifies.
     AccelPpp(ImportArgs),
 }
 
 /// What to read, and where the result goes.
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// The old configuration
+    /// Configuration file to convert
     file: PathBuf,
-    /// File to write, readable by you alone; it must not exist [default: standard output]
+    /// Write the result to this new file, with mode 0600 [default: standard output]
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -61,7 +65,9 @@ pub fn run(command: ImportCommand) -> Result<(), CliError> {
         Some(target) => {
             let target = target.display();
             output::print(format_args!(
-                "{target} written, readable by you alone.\nNext:\n  holdfast check --config {target}"
+                "Created {target}, readable only by its owner.\n\
+                 Next, run:\n  \
+                 holdfast check --config {target}"
             ))
         }
     }
@@ -69,12 +75,12 @@ pub fn run(command: ImportCommand) -> Result<(), CliError> {
 
 fn report(imported: &Imported, format: Format) {
     let program = format.program();
-    let differences = format!("read this first; these things differ from {program}");
+    let differences = format!("read this first; Holdfast differs from {program} in these points");
     for (kind, heading) in [
         (Kind::Change, differences.as_str()),
         (
             Kind::Unused,
-            "not carried over; the new file lists these lines too",
+            "these settings were not converted; the new file also lists them",
         ),
     ] {
         let notes = imported.notes.texts(kind);
@@ -84,7 +90,7 @@ fn report(imported: &Imported, format: Format) {
         }
     }
     if !imported.missing.is_empty() {
-        output::complain("holdfast: to be filled in before the new file can be used:");
+        output::complain("holdfast: complete these settings before you use the new file:");
         imported
             .missing
             .iter()
@@ -92,7 +98,7 @@ fn report(imported: &Imported, format: Format) {
     }
     if !imported.beside.is_empty() {
         output::complain(format_args!(
-            "holdfast: to be changed for as long as {program} runs beside Holdfast:"
+            "holdfast: change these settings while {program} runs alongside Holdfast:"
         ));
         imported
             .beside
@@ -138,9 +144,9 @@ impl Search {
         }
         let named = named.display();
         Err(match other {
-            None => format!("there is no file {named}, and none of this name next to the configuration"),
+            None => format!("cannot find {named}, either at that path or next to the configuration file"),
             Some(other) => format!(
-                "there is no file {named} but {}, which was read already",
+                "cannot find {named}; the only match is {}, which was already read for another path",
                 other.display()
             ),
         })
@@ -166,9 +172,15 @@ fn real(file: &Path) -> PathBuf {
 
 fn read(file: &Path) -> Result<Vec<u8>, String> {
     fs::read(file).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => format!("there is no file {}", file.display()),
-        ErrorKind::IsADirectory => format!("{} is a directory; name the file in it", file.display()),
-        ErrorKind::PermissionDenied => format!("not allowed to read {}; run this as root", file.display()),
+        ErrorKind::NotFound => format!("{} does not exist", file.display()),
+        ErrorKind::IsADirectory => format!(
+            "{} is a directory; specify the configuration file in it",
+            file.display()
+        ),
+        ErrorKind::PermissionDenied => format!(
+            "no permission to read {}; run this command as root",
+            file.display()
+        ),
         _ => format!("cannot read {}: {error}", file.display()),
     })
 }

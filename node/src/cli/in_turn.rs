@@ -20,7 +20,7 @@ const HOST_PATIENCE: Duration = Duration::from_secs(15 * 60);
 /// How long the turn is waited for.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Patience {
-    /// Stop after so long all the same, such as 2m: the others may be gone for good [default: wait as long as it takes]
+    /// Stop waiting for the other members after this time, such as 2m [default: no timeout]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     patience: Option<Duration>,
 }
@@ -30,10 +30,11 @@ pub fn wait(node: &NodeArgs, Patience { patience }: Patience) -> Result<(), CliE
     let begun = Instant::now();
     let mut said = String::new();
     // The first answer may take seconds, where a leader is being elected or does not answer.
-    service_manager::stop_waits("asks for its turn to stop", SIGN);
+    service_manager::stop_waits("checking whether the cluster can run without this node", SIGN);
     while let Some(reason) = must_wait(node)? {
         let text = format!(
-            "runs on with its old program and waits for its turn to stop: {reason} (\"holdfast shutdown\" does not wait)"
+            "the node keeps running its current binary and waits for its turn to stop: {reason} (\"holdfast \
+             shutdown\" stops it without waiting)"
         );
         if text != said {
             output::complain(format_args!("holdfast: {text}"));
@@ -41,11 +42,13 @@ pub fn wait(node: &NodeArgs, Patience { patience }: Patience) -> Result<(), CliE
         service_manager::stop_waits(&text, SIGN);
         said = text;
         if begun.elapsed() > HOST_PATIENCE && service_manager::host_stops() {
-            output::complain("holdfast: this host has waited long enough to go down: the node stops now");
+            output::complain(
+                "holdfast: the host is shutting down and cannot wait any longer; the node stops now",
+            );
             return Ok(());
         }
         if patience.is_some_and(|patience| begun.elapsed() >= patience) {
-            output::complain("holdfast: it has waited long enough: the node stops now");
+            output::complain("holdfast: the wait for the other members timed out; the node stops now");
             return Ok(());
         }
         sleep(LOOK);

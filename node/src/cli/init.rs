@@ -20,8 +20,10 @@ pub fn init(file: &Path) -> Result<(), CliError> {
     write_new(file, &starter(&random_secret(), &random_secret()))?;
     let shown = file.display();
     output::print(format_args!(
-        "{shown} written, with random secrets, readable by its owner alone.\nEdit it, then:\n  \
-         holdfast check --config {shown}\n  holdfast run --config {shown}"
+        "Created {shown} with random secrets, readable only by its owner.\n\
+         Edit the file, then run:\n  \
+         holdfast check --config {shown}\n  \
+         holdfast run --config {shown}"
     ))
 }
 
@@ -30,7 +32,10 @@ pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
     let shown = file.display();
     if let Some(folder) = file.parent().filter(|folder| !folder.as_os_str().is_empty()) {
         fs::create_dir_all(folder).map_err(|error| {
-            CliError::Failure(format!("cannot create the folder {}: {error}", folder.display()))
+            CliError::Failure(format!(
+                "cannot create the directory {}: {error}",
+                folder.display()
+            ))
         })?;
     }
     let created = OpenOptions::new()
@@ -52,7 +57,7 @@ pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
 /// Nothing is overwritten.
 pub fn exists(file: &Path) -> CliError {
     CliError::Failure(format!(
-        "{} exists and is left as it is; name another file, or remove it first",
+        "{} already exists and was not changed; choose another file name, or remove the file first",
         file.display()
     ))
 }

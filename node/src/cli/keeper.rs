@@ -10,10 +10,12 @@ use crate::keeper::process;
 /// What to do.
 #[derive(Debug, Args)]
 pub struct KeeperArgs {
-    /// Have the keeper let go of a node that was stopped: forwarding ends, its port and routes are free at once
+    /// Tell the running keeper to stop forwarding for a stopped node
+    ///
+    /// The node's UDP port and routes are released immediately. Its sessions are kept for the next start.
     #[arg(long)]
     end: bool,
-    /// Given by a node that starts its own
+    /// Internal: set by a node that starts its own keeper
     #[arg(long, hide = true, conflicts_with = "end")]
     spawned: bool,
 }
@@ -24,24 +26,26 @@ pub fn run(args: &KeeperArgs) -> Result<(), CliError> {
         return process::run(args.spawned).map_err(failure);
     }
     output::print(match process::end().map_err(failure)? {
-        true => "forwarding has ended; the sessions are kept for the next start",
-        false => "nothing is kept",
+        true => "forwarding has stopped; the sessions are kept for the next start",
+        false => "nothing to stop: no keeper is forwarding for a stopped node",
     })
 }
 
 fn failure(error: io::Error) -> CliError {
     CliError::Failure(match error.kind() {
         io::ErrorKind::AddrInUse => {
-            "this network namespace has a keeper already, and one is enough; \"ss -xlp\" shows it".to_owned()
+            "a keeper is already running in this network namespace; \"ss -xlp\" shows its process".to_owned()
         }
         io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof => {
-            "the keeper has hung up: it listens to root and to its own user alone".to_owned()
+            "the keeper closed the connection; it accepts commands only from root and from its own user"
+                .to_owned()
         }
         io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {
             format!(
-                "this user has no keeper: {error}. If that process is the keeper, run this command as its user"
+                "no keeper is running as this user: {error}; if that process is the keeper, run this \
+                 command as its user"
             )
         }
-        _ => format!("the keeper: {error}"),
+        _ => format!("keeper: {error}"),
     })
 }

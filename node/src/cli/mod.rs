@@ -51,10 +51,15 @@ const FAILURE: u8 = 1;
 const MISTAKE: u8 = 2;
 
 const NO_COMMAND: &str = "\
-To see it at work without any set-up:   holdfast run --dev
-To run it for real:                     holdfast init /etc/holdfast/holdfast.toml, holdfast check, holdfast run";
+Try Holdfast without a configuration file:
+  holdfast run --dev
 
-/// An L2TP Network Server whose sessions outlive its processes.
+Create a configuration file, edit it, check it, and start the daemon:
+  holdfast init /etc/holdfast/holdfast.toml
+  holdfast check
+  holdfast run";
+
+/// Holdfast is a high-availability L2TP Network Server (LNS): sessions survive restarts and node failures
 #[derive(Debug, Parser)]
 #[command(name = "holdfast", version, after_help = NO_COMMAND)]
 struct Cli {
@@ -64,47 +69,56 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Serve LACs until a signal or `holdfast shutdown`
+    /// Run the LNS daemon in the foreground
+    ///
+    /// The daemon logs to standard error. It runs until it receives SIGTERM, SIGINT or `holdfast shutdown`.
     Run(RunArgs),
-    /// Write a commented configuration file with random secrets
+    /// Create a commented configuration file with random secrets
     Init {
-        /// File to write; it must not exist
+        /// File to create; an existing file is never overwritten
         #[arg(default_value = "holdfast.toml")]
         file: PathBuf,
     },
-    /// Write a configuration made from that of another LNS, and list what it has nothing of
+    /// Convert an l2tpns or accel-ppp configuration and list unsupported settings
     #[command(subcommand)]
     Import(import::ImportCommand),
-    /// Name every mistake in a configuration file, with its line
+    /// Check a configuration file and report every error with its line number
     Check {
-        /// The file to check
+        /// Configuration file to check
         #[arg(long, value_name = "FILE", default_value = STANDARD_FILE)]
         config: PathBuf,
-        /// The node is to run on another host: pass over what this one lacks, but for the files of secrets
+        /// Check a file that is meant for another host
+        ///
+        /// Skips the checks that depend on this host, such as certificate files, the socket's group and the
+        /// MTU. Files that contain secrets must still be readable.
         #[arg(long)]
         elsewhere: bool,
         /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Dial one test call into an LNS, as a LAC with a subscriber behind it, and say whether it works
+    /// Place a test call to an LNS and report whether it works
+    ///
+    /// The command acts as a LAC with one subscriber. It opens a tunnel and a session, authenticates, obtains
+    /// an IPv4 address, sends pings and hangs up. It needs no privileges and no running node.
     Call(call::CallArgs),
-    /// Test the RADIUS servers of the configuration
+    /// Test the configured RADIUS servers
     Radius(radius::RadiusArgs),
-    /// Prepare a cluster, show it, or move groups of tunnels between its nodes
+    /// Set up, inspect and manage a cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Serve behind an address that several nodes share
+    /// Set up BIRD to announce the anycast address that the nodes share
     #[command(subcommand)]
     Anycast(AnycastCommand),
-    /// Keep the fast path at work while the node's process is gone
+    /// Keep the fast path (XDP) forwarding while the daemon is not running
     ///
-    /// The package has a service for it, and a node that runs by hand starts its own. Beside a container run it in another one, with the same
-    /// network and user.
+    /// The package runs the keeper as holdfast-keeper.service, and a node that you start manually starts its
+    /// own keeper. If the node runs in a container, run the keeper in a second container with the same
+    /// network namespace and user.
     Keeper(keeper::KeeperArgs),
-    /// Show how the node is
+    /// Show the node's state, address pools, RADIUS servers and warnings
     Status {
-        /// Show every counter and limit too
+        /// Also show all counters and limits
         #[arg(long)]
         counters: bool,
         #[command(flatten)]
@@ -113,28 +127,28 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// List tunnels
+    /// List L2TP tunnels
     Tunnels {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
         format: list::Format,
     },
-    /// List lines of our own to other sites
+    /// List site-to-site tunnels and their state
     Sites {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
         format: list::Format,
     },
-    /// List the pools of addresses and prefixes, and how full they are
+    /// List address and prefix pools and their usage
     Pools {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
         format: list::Format,
     },
-    /// List sessions
+    /// List, search and sort sessions
     Sessions {
         #[command(flatten)]
         which: sessions::Which,
@@ -145,7 +159,9 @@ enum Command {
     },
     /// Show all details of one session
     Session {
-        /// TUNNEL/SESSION, as listed by `sessions`, or anything that `sessions --find` takes and that matches one session
+        /// TUNNEL/SESSION as listed by `holdfast sessions`, or a search text that matches one session
+        ///
+        /// The search text is the same as for `holdfast sessions --find`.
         #[arg(value_parser = name_argument())]
         who: String,
         #[command(flatten)]
@@ -156,7 +172,8 @@ enum Command {
     },
     /// Explain why a subscriber is offline, or what is wrong with the session
     Why {
-        /// A user name or part of one, a calling number, a circuit ID, a remote ID, a current or past address, a LAC or a site
+        /// User name or part of it, calling number, circuit ID, remote ID, current or past address, LAC or
+        /// site
         #[arg(value_parser = name_argument())]
         who: String,
         #[command(flatten)]
@@ -165,22 +182,22 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Show somebody's negotiation as it happens, in words, at whichever node
+    /// Show a subscriber's L2TP and PPP negotiation live, on all nodes
     Trace(trace::TraceArgs),
-    /// Print all that is kept of a user, as JSON
+    /// Print all data stored about a user, as JSON
     Export {
-        /// His whole name
+        /// Full user name
         #[arg(value_parser = name_argument())]
         user: String,
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Delete what is kept of a user's calls, at all members
+    /// Delete a user's call history on all nodes
     Forget {
-        /// His whole name
+        /// Full user name
         #[arg(value_parser = name_argument())]
         user: String,
-        /// Do not ask whether it is meant
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -189,19 +206,22 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// End a session, a tunnel with all its sessions, those of a user, or those of a LAC one by one
+    /// Disconnect a session, a tunnel, or all sessions of a user or a LAC
     #[command(group = clap::ArgGroup::new("what").args(["id", "lac", "user"]).required(true))]
     Disconnect {
-        /// TUNNEL/SESSION or TUNNEL, as listed by `sessions` and `tunnels`
+        /// Session (TUNNEL/SESSION) or tunnel (TUNNEL), as listed by `holdfast sessions` and `holdfast
+        /// tunnels`
         id: Option<Target>,
-        /// All sessions of a LAC, then its tunnels; by host name, address, or the name of a [[lac]]
+        /// Disconnect all sessions of this LAC one by one, then close its tunnels
+        ///
+        /// NAME is the LAC's host name, its address, or the name of a [[lac]] section.
         #[arg(long, value_name = "NAME", value_parser = name_argument())]
         lac: Option<String>,
-        /// All sessions of this user
+        /// Disconnect all sessions of this user
         #[arg(long, value_name = "NAME", value_parser = name_argument())]
         user: Option<String>,
-        /// How many sessions of the LAC end in which time, such as 20/s or 600/min
-        #[arg(long, value_name = "PACE", default_value = "20/s", requires = "lac")]
+        /// With --lac, disconnect sessions at this rate, such as 600/min or 5000/h; at most 50/s
+        #[arg(long, value_name = "RATE", default_value = "20/s", requires = "lac")]
         rate: disconnect::Rate,
         #[command(flatten)]
         node: NodeArgs,
@@ -209,7 +229,7 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Read the configuration file again, as SIGHUP does
+    /// Reload the configuration file (same as SIGHUP)
     Reload {
         #[command(flatten)]
         node: NodeArgs,
@@ -217,12 +237,17 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Stop the node and wait for its end; sessions are kept for the next start
+    /// Stop the node without disconnecting its sessions
+    ///
+    /// A standalone node restores its sessions at the next start. A cluster member first hands its sessions
+    /// over to the other members. The command returns when the daemon has exited.
     Shutdown {
-        /// End all sessions and tunnels properly first
+        /// Disconnect all sessions and close all tunnels of this node first
         #[arg(long)]
         disconnect: bool,
-        /// Wait until the other members can do without the node; it serves on meanwhile
+        /// Wait until the cluster can run without this node, for a rolling restart
+        ///
+        /// Members stop one at a time. The node keeps serving subscribers while it waits.
         #[arg(long, conflicts_with = "disconnect")]
         in_turn: bool,
         #[command(flatten)]
@@ -238,49 +263,50 @@ enum Command {
 /// What to run.
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// The configuration file; `holdfast init` writes one to start from
+    /// Configuration file; create one with `holdfast init`
     #[arg(long, value_name = "FILE", default_value = STANDARD_FILE, conflicts_with = "dev")]
     config: PathBuf,
-    /// Embedded defaults, for trying out: 127.0.0.1:1701, user demo, password demo
+    /// Run with built-in settings for a trial: 127.0.0.1:1701, user demo, password demo
     #[arg(long)]
     dev: bool,
-    /// Listen there, with a random password instead of demo's
+    /// With --dev, listen on this address; the user demo then gets a random password
     #[arg(long, value_name = "ADDRESS[:PORT]", requires = "dev", conflicts_with = "config", value_parser = run::parse_listen)]
     listen: Option<std::net::SocketAddr>,
-    /// Another port on 127.0.0.1
+    /// With --dev, listen on this UDP port of 127.0.0.1
     #[arg(long, value_name = "PORT", requires = "dev", conflicts_with_all = ["config", "listen"],
           value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Keep data there instead of in ~/.local/share/holdfast-dev
+    /// With --dev, use this data directory [default: ~/.local/share/holdfast-dev]
     #[arg(long, value_name = "DIR", requires = "dev", conflicts_with = "config")]
     data: Option<PathBuf>,
-    /// The operator's socket, instead of holdfast.sock in the data folder
+    /// With --dev, create the control socket at this path [default: holdfast.sock in the data directory]
     #[arg(long, value_name = "PATH", requires = "dev", conflicts_with = "config")]
     socket: Option<PathBuf>,
-    /// Given by the parent process to the one that serves
+    /// Internal: the parent process passes its PID to the daemon
     #[arg(long, hide = true, value_name = "PID")]
     child_of: Option<i32>,
 }
 
 #[derive(Debug, Subcommand)]
 enum AnycastCommand {
-    /// Print the configuration for BIRD 2 beside the node
+    /// Generate the BIRD 2 configuration for this node
     BirdConfig {
-        /// The node's configuration file
+        /// Configuration file of the node
         #[arg(long, value_name = "FILE", default_value = STANDARD_FILE)]
         config: PathBuf,
-        /// Where BIRD is to log: in a container nobody hears syslog
-        #[arg(long, value_name = "PLACE", value_enum, default_value_t)]
+        /// Log destination for BIRD
+        #[arg(long, value_name = "DESTINATION", value_enum, default_value_t)]
         log: anycast::BirdLog,
-        /// Write it to this file instead
+        /// Write to this file instead of standard output
         #[arg(long, value_name = "FILE")]
         output: Option<PathBuf>,
     },
-    /// Watch beside BIRD over the server, and withdraw its routes while it is frozen
+    /// Monitor the daemon and make BIRD withdraw the node's routes while the daemon is frozen
     ///
-    /// Run it where BIRD runs, in the server's network namespace and as its user, with CAP_NET_ADMIN.
+    /// Run this command where BIRD runs, in the daemon's network namespace, as the daemon's user, and with
+    /// CAP_NET_ADMIN.
     Watch {
-        /// The node's configuration file
+        /// Configuration file of the node
         #[arg(long, value_name = "FILE", default_value = STANDARD_FILE)]
         config: PathBuf,
     },
@@ -290,16 +316,16 @@ enum AnycastCommand {
 /// `--dev` one.
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// The node's socket [default: /run/holdfast/holdfast.sock, else that of --dev]
+    /// Connect to this control socket [default: /run/holdfast/holdfast.sock, else the socket of `run --dev`]
     #[arg(long, value_name = "PATH", conflicts_with_all = ["config", "dev", "data"])]
     socket: Option<PathBuf>,
-    /// The node that runs with this file
+    /// Connect to the node that uses this configuration file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["dev", "data"])]
     config: Option<PathBuf>,
-    /// The node that runs with --dev
+    /// Connect to the node that was started with `run --dev`
     #[arg(long)]
     dev: bool,
-    /// The node that runs with --dev and --data DIR
+    /// Connect to the node that was started with `run --dev --data DIR`
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
@@ -311,7 +337,7 @@ enum CliError {
     #[error("the output was closed")]
     OutputClosed,
     /// It could not be written.
-    #[error("cannot write: {0}")]
+    #[error("cannot write to standard output: {0}")]
     Output(std::io::Error),
     /// By the operator, in a file or in the environment.
     #[error("{0}")]
@@ -433,7 +459,7 @@ fn report(error: &CliError) -> ExitCode {
         CliError::OutputClosed => {}
         CliError::Configuration(LoadError::Mistakes(mistakes)) => {
             output::complain(error);
-            let count = human::count(mistakes.len() as u64, "mistake");
+            let count = human::count(mistakes.len() as u64, "error");
             output::complain(format_args!("holdfast: {count} in the configuration"));
         }
         error => output::complain(format_args!("holdfast: {error}")),

@@ -27,7 +27,10 @@ pub fn remedy(path: &Path) -> Option<String> {
     };
     (!may_read).then(|| {
         let (file, folder) = (path.display(), folder.display());
-        format!("the owner of {folder} cannot read {file}, so a service that runs as that user does not start: chown --reference={folder} {file}")
+        format!(
+            "the owner of {folder} cannot read {file}, so a service that runs as that user cannot start; \
+             run: chown --reference={folder} {file}"
+        )
     })
 }
 

@@ -26,7 +26,9 @@ pub fn given(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, Cli
         .and_then(|file| file.take(OCTETS_MAX as u64).read_to_end(&mut octets))
         .map_err(|error| mistake(error.to_string()))?;
     if octets.len() == OCTETS_MAX {
-        return Err(mistake("is too long for a password".to_owned()));
+        return Err(mistake(
+            "the file is too long to be a password or secret".to_owned(),
+        ));
     }
     Ok(Some(without_line_end(octets)))
 }
@@ -36,7 +38,8 @@ pub fn ask(prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
     if !io::stdin().is_terminal() {
         return Ok(None);
     }
-    let failure = |error: io::Error| CliError::Failure(format!("cannot ask for the password: {error}"));
+    let failure =
+        |error: io::Error| CliError::Failure(format!("cannot read the password from the terminal: {error}"));
     let _ = write!(io::stderr(), "{prompt}");
     let typed = read_hidden().map_err(failure)?;
     if typed.last() == Some(&CTRL_C) {

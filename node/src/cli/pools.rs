@@ -34,7 +34,7 @@ pub fn pools(node: &NodeArgs, format: Format) -> Result<(), CliError> {
         ("KIND", Left),
         ("SIZE", Right),
         ("IN USE", Right),
-        ("RESTING", Right),
+        ("HOLD-DOWN", Right),
         ("EXHAUSTED", Right),
         ("PREFIXES", Left),
     ]);

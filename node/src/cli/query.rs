@@ -65,12 +65,12 @@ pub fn sites(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     let table = Table::new([
         ("SITE", Left),
         ("STATE", Left),
-        ("SINCE", Right),
+        ("UPTIME", Right),
         ("ENDPOINT", Left),
         ("ADDRESS", Left),
         ("PREFIX", Left),
         ("SESSION", Left),
-        ("LAST END", Left),
+        ("LAST FAILURE", Left),
     ]);
     let pick = |reply| match reply {
         Reply::Site(info) => Some(*info),
@@ -125,9 +125,9 @@ pub fn disconnect(node: &NodeArgs, id: Target, json: bool) -> Result<(), CliErro
     };
     match (json, id) {
         (true, _) => output::print_json(&serde_json::json!({ "sessions": sessions })),
-        (false, Target::Session(..)) => output::print(format_args!("session {id} is being ended")),
+        (false, Target::Session(..)) => output::print(format_args!("disconnecting session {id}")),
         (false, Target::Tunnel(_)) => output::print(format_args!(
-            "tunnel {id} is being ended, with {}",
+            "closing tunnel {id} and disconnecting {}",
             human::count(sessions, "session")
         )),
     }
@@ -151,9 +151,9 @@ pub fn reload(node: &NodeArgs, json: bool) -> Result<(), CliError> {
         output.line("nothing has changed")?;
     }
     for (title, texts) in [
-        ("in effect:", applied),
-        ("waits for the next start:", needs_restart),
-        ("look at this:", warnings),
+        ("applied:", applied),
+        ("needs a restart:", needs_restart),
+        ("warnings:", warnings),
     ] {
         if !texts.is_empty() {
             output.line(title)?;
@@ -180,14 +180,14 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, json: bool) -> Result<(), Cli
     if !client.wait_for_end(SHUTDOWN_PATIENCE) {
         let waited = SHUTDOWN_PATIENCE.as_secs();
         return Err(CliError::Failure(format!(
-            "the node has not ended after {waited} s; see its log"
+            "the daemon has not exited after {waited} s; check its log"
         )));
     }
     if json {
         return output::print_json(&serde_json::json!({ "sessions": sessions, "disconnected": disconnect }));
     }
     let fate = if disconnect {
-        "ended"
+        "disconnected"
     } else {
         "kept for the next start"
     };
@@ -209,5 +209,8 @@ pub fn ask(node: &NodeArgs, request: Request) -> Result<Reply, CliError> {
 
 /// Another release's node, most likely.
 pub fn unexpected() -> CliError {
-    CliError::Failure("the node gave an answer to another question; is it of another release?".to_owned())
+    CliError::Failure(
+        "unexpected reply from the node; check that this binary and the running daemon are the same version"
+            .to_owned(),
+    )
 }

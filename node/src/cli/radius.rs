@@ -34,7 +34,7 @@ const CHAP_ID: u8 = 1;
 
 #[derive(Debug, Args)]
 pub struct RadiusArgs {
-    /// The configuration file with the RADIUS servers
+    /// Configuration file that defines the RADIUS servers
     #[arg(long, global = true, value_name = "FILE", default_value = STANDARD_FILE)]
     config: PathBuf,
     #[command(subcommand)]
@@ -43,23 +43,24 @@ pub struct RadiusArgs {
 
 #[derive(Debug, Subcommand)]
 enum RadiusCommand {
-    /// Send an Access-Request, and list every attribute of the reply with what Holdfast would do with it
+    /// Send an Access-Request and show how Holdfast would handle each attribute of the reply
     ///
-    /// No session is opened and no accounting is sent. The exit code is 0 if the subscriber would be accepted or switched, and 1 otherwise.
+    /// The test opens no session and sends no accounting. The exit code is 0 if the login would be accepted
+    /// or the session would be switched to another LNS, and 1 otherwise.
     Test(TestArgs),
 }
 
 #[derive(Debug, Args)]
 struct TestArgs {
-    /// The user name, as the subscriber's router sends it
+    /// User name, as the subscriber's router (CPE) sends it
     user: String,
-    /// Read the password from this file [default: from HOLDFAST_RADIUS_PASSWORD, else it is asked for]
+    /// Read the password from this file [default: HOLDFAST_RADIUS_PASSWORD, else prompt]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// The authentication method
+    /// Authentication method
     #[arg(long, value_name = "METHOD", value_enum, default_value_t = Method::Pap)]
     auth: Method,
-    /// Use the RADIUS groups of this [[lac]]
+    /// Use the RADIUS server groups of this [[lac]] section
     #[arg(long, value_name = "NAME")]
     lac: Option<String>,
     /// Send this as Tunnel-Client-Endpoint
@@ -75,8 +76,11 @@ struct TestArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Method {
+    /// PAP (RFC 1334)
     Pap,
+    /// CHAP with MD5 (RFC 1994)
     Chap,
+    /// MS-CHAPv2 (RFC 2759)
     Mschapv2,
 }
 
@@ -87,7 +91,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let groups = groups(&config, test, &name)?;
     if let Some(section) = decides_first(&config, test, &name) {
         output::complain(format!(
-            "a real login of this user does not reach RADIUS, because {section} decides first"
+            "a real login of this user would not reach RADIUS, because {section} takes precedence"
         ));
     }
     let request = AuthRequest {
@@ -101,7 +105,8 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
             octets,
         } => (group, server, octets),
         Answer::None(why) => {
-            let hint = "check the server's address and secret in [[radius]], and that this host is one of its clients";
+            let hint = "check the server's address and secret in [[radius]], and that the server lists this \
+                host as a client";
             return Err(CliError::Failure(format!("{why}; {hint}")));
         }
     };
@@ -149,12 +154,14 @@ fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [S
         .filter(|name| !config.lacs.iter().any(|lac| lac.name == **name))
     {
         return Err(CliError::Usage(format!(
-            "there is no [[lac]] {lac:?} in the configuration"
+            "the configuration has no [[lac]] section named {lac:?}"
         )));
     }
     match config.radius_groups(test.lac.as_deref().unwrap_or_default(), name) {
         [] => Err(CliError::Usage(
-            "no RADIUS server authenticates this user; see [[radius]], [[realm]] and [aaa] local in the configuration".to_owned(),
+            "no RADIUS server is configured to authenticate this user; check [[radius]], [[realm]] and \
+             [aaa] local in the configuration"
+                .to_owned(),
         )),
         groups => Ok(groups),
     }
@@ -166,18 +173,18 @@ fn decides_first(config: &Config, test: &TestArgs, name: &[u8]) -> Option<String
         return Some(format!("[[forward]] {:?}", forward.name));
     }
     let is_local = config.aaa.local == LocalUse::First && LocalUsers::new(&config.users).knows(name);
-    is_local.then(|| "its [[user]]".to_owned())
+    is_local.then(|| "the user's [[user]] section".to_owned())
 }
 
 fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
     let password = match password::given(test.password_file.as_deref(), PASSWORD_VARIABLE)? {
         Some(password) => Some(password),
-        None => password::ask(&format!("Password of {}: ", names::shown(name)))?,
+        None => password::ask(&format!("Password for {}: ", names::shown(name)))?,
     };
     // A server that accepts a whole realm does not look at the password.
     let password = password.unwrap_or_else(|| {
         output::complain(format!(
-            "sending an empty password; give one with --password-file or {PASSWORD_VARIABLE}"
+            "sending an empty password; to set one, use --password-file or {PASSWORD_VARIABLE}"
         ));
         Vec::new()
     });

@@ -26,10 +26,10 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 /// Which node goes on.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// Configuration of the node that goes on; it must be stopped
+    /// Configuration file of the surviving node, which must be stopped
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Do it; without this it is only said what would be done
+    /// Perform the recovery; without this flag, only show what would be done
     #[arg(long)]
     force: bool,
     /// Print JSON
@@ -59,13 +59,13 @@ pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     let folder = config.node.data_dir.clone();
     if config.cluster.is_none() {
         let text = format!(
-            "{} has no [cluster] section: a node alone has no quorum to lose",
+            "{} has no [cluster] section; a standalone node has no quorum to recover",
             args.config.display()
         );
         return Err(CliError::Usage(text));
     }
     if !folder.is_dir() {
-        return Err(failure(&folder, &"there is no such folder"));
+        return Err(failure(&folder, &"the data directory does not exist"));
     }
     let survivor = DiskLog::open(&folder)
         .map_err(RecoverError::from)
@@ -76,7 +76,7 @@ pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
         show(args, &plan, None)?;
         plan.refuse_if_others_run()?;
         return Err(CliError::Failure(
-            "nothing was changed: it is done with --force".to_owned(),
+            "nothing was changed: add --force to perform the recovery".to_owned(),
         ));
     }
     plan.refuse_if_others_run()?;
@@ -121,8 +121,9 @@ fn addresses(config: &Config, nodes: &[NodeId]) -> Result<BTreeMap<NodeId, Membe
         let known = member.map(|member| (*node, member.address.clone()));
         known.ok_or_else(|| {
             CliError::Failure(format!(
-                "cannot look whether node {node} still runs: it is a member by the log of node {}, and no [[member]] has its \
-                 address. Put that back; it has to stay after the recovery, too",
+                "cannot check whether node {node} is still running: it is a member according to the Raft \
+                 log of node {}, but no [[member]] section gives its address; restore that section, and \
+                 keep it after the recovery",
                 config.node.id
             ))
         })
@@ -136,8 +137,8 @@ fn names_lead_somewhere(config: &Config, others: &BTreeMap<NodeId, MemberAddress
     let own = config.members.iter().find(|member| member.id == config.node.id);
     match own.filter(|_| has_names) {
         Some(own) if own.address.to_string().to_socket_addrs().is_err() => Err(CliError::Failure(format!(
-            "cannot look whether the others run: not even this node's own name leads anywhere from here, {}; run this where members' \
-                 names can be looked up",
+            "cannot check whether the other members are still running: this node's own name, {}, does not \
+             resolve; run this command where the members' DNS names resolve",
             own.address
         ))),
         _ => Ok(()),
@@ -185,11 +186,12 @@ impl Plan {
         let why = match self.others {
             Others::Silent => return Ok(()),
             Others::Quorum => format!(
-                "the quorum is not lost, and a recovery would end it: {answering}, and with node {node} that is a majority. \
-                 Start node {node}, nothing has to be recovered"
+                "the quorum is not lost, and a recovery would break the cluster: {answering}, which is a \
+                 majority together with node {node}. Start node {node}; no recovery is needed"
             ),
             Others::Running => format!(
-                "{answering}: stop what runs there first. Of the nodes that are left, recover the one whose log reaches furthest"
+                "{answering}; stop every remaining node first, then recover the one with the most recent \
+                 Raft log"
             ),
         };
         Err(CliError::Failure(format!("nothing was changed: {why}")))
@@ -200,11 +202,15 @@ impl Plan {
             node, term, index, ..
         } = self;
         format!(
-            "Node {node} becomes a cluster of its own, with the {} tunnels and {} sessions of its log ({}).\n\
-             - Its group had also: {}. They are members no more, and must never start again with the data they have.\n\
-             - What they decided without this node is lost: its log ends at entry {index} of term {term}. Where another node's\n  \
-             data is left, look there with \"holdfast cluster recover\" first: the higher term counts, then the higher entry.\n\
-             - Do this on one node only.",
+            "Node {node} becomes a one-member cluster with the {} tunnels and {} sessions in its Raft log \
+             ({}).\n\
+             - These members are removed: {}. They must never start again with their current data.\n\
+             - Changes that they committed without this node are lost. This node's log ends at entry \
+             {index} of term {term}.\n  \
+             If another node still has its data, run \"holdfast cluster recover\" there first and \
+             compare:\n  \
+             recover the node with the highest term or, if the terms are equal, with the highest entry.\n\
+             - Recover one node only.",
             self.tunnels,
             self.sessions,
             self.folder.display(),
@@ -217,13 +223,15 @@ impl Plan {
         let lost = self.lost();
         let one = self.lost.first().copied().unwrap_or_default();
         format!(
-            "Done. What was there before is in {}.\n\
-             Next:\n\
-             1. Start node {node}. It takes all groups, and its sessions are served again.\n\
-             2. Leave the [[member]] of each lost node ({lost}) in its configuration for now: one that comes back with its old\n   \
-             data learns there that it must not go on, and ends.\n\
-             3. Move the data folder of each lost node away, set [cluster] join = true in its configuration, and start it;\n   \
-             then, on node {node}: holdfast cluster add {one}, holdfast cluster rebalance",
+            "Recovery is complete. The previous data is saved in {}.\n\
+             Next steps:\n\
+             1. Start node {node}. It takes over all tunnel groups and serves the sessions again.\n\
+             2. Keep the [[member]] section of each lost node ({lost}) in the configuration of node \
+             {node}. A lost node that\n   \
+             starts with its old data then learns that it was removed, and exits.\n\
+             3. On each lost node, move the data directory away, set [cluster] join = true, and start the \
+             node.\n   \
+             Then run on node {node}: holdfast cluster add {one}, holdfast cluster rebalance",
             backup.display(),
         )
     }
@@ -271,7 +279,7 @@ fn back_up(folder: &Path) -> Result<PathBuf, CliError> {
     };
     copied().map_err(|error| {
         let text = format!(
-            "nothing was changed: cannot keep a copy in {}: {error}",
+            "nothing was changed: cannot save a backup in {}: {error}",
             backup.display()
         );
         CliError::Failure(text)

@@ -45,7 +45,8 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
         true => {
             let Dev { config, dial_in } = dev(args)?;
             output::print(dial_in)?;
-            let none = "--dev runs on embedded defaults; there is no file to read again";
+            let none = "a node started with --dev uses built-in settings and has no configuration file to \
+                reload";
             let source = ConfigSource {
                 file: None,
                 read: Arc::new(|| Err(none.to_owned())),
@@ -98,10 +99,10 @@ pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
         Ok(address) => SocketAddr::new(address, PORT),
         Err(_) => text
             .parse::<SocketAddr>()
-            .map_err(|_| "not an address, such as 192.0.2.1:1701".to_owned())?,
+            .map_err(|_| "must be an IP address with an optional port, such as 192.0.2.1:1701".to_owned())?,
     };
     if address.port() == 0 {
-        Err("port 0 cannot be dialled".to_owned())
+        Err("the port must not be 0".to_owned())
     } else {
         Ok(address)
     }

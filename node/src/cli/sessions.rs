@@ -20,16 +20,19 @@ pub use details::{bit_rate, show};
 /// Which sessions, and how many.
 #[derive(Debug, Args)]
 pub struct Which {
-    /// Only those of this user
+    /// List only the sessions of this user
     #[arg(long, value_name = "NAME", conflicts_with = "find", value_parser = name_argument())]
     user: Option<String>,
-    /// Only those that match: a user name or part of one, a calling number, a circuit ID, a remote ID, an address, a network, or a LAC
+    /// List only the sessions that match this search text
+    ///
+    /// WHO is a user name or part of it, a calling number, a circuit ID, a remote ID, an address, a network
+    /// or a LAC.
     #[arg(long, value_name = "WHO", value_parser = name_argument())]
     find: Option<String>,
-    /// The most of this first
-    #[arg(long, value_enum, value_name = "WHAT")]
+    /// Sort by this value, highest first, and list only the top sessions
+    #[arg(long, value_enum, value_name = "KEY")]
     sort: Option<Order>,
-    /// So many of them, 20 unless set
+    /// With --sort, list this many sessions [default: 20]
     #[arg(long, value_name = "NUMBER", requires = "sort")]
     top: Option<usize>,
 }
@@ -37,11 +40,11 @@ pub struct Which {
 /// What the first ones have most of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Order {
-    /// What they move now, both ways
+    /// Current traffic rate, upstream plus downstream
     Rate,
-    /// Packets dropped since they are up
+    /// Packets dropped since the session started
     Drops,
-    /// Time since the call came
+    /// Time since the call arrived
     Age,
 }
 
@@ -126,7 +129,10 @@ pub fn disconnect_user(node: &NodeArgs, user: String, json: bool) -> Result<(), 
     match (json, ended) {
         (true, _) => output::print_json(&serde_json::json!({ "sessions": ended })),
         (false, 0) => Err(CliError::Failure(format!("{user} is not online"))),
-        (false, _) => output::print(format_args!("{} of {user} ended", human::count(ended, "session"))),
+        (false, _) => output::print(format_args!(
+            "disconnected {} of {user}",
+            human::count(ended, "session")
+        )),
     }
 }
 
@@ -149,8 +155,8 @@ fn columns() -> Table<14> {
         ("DROPS", Right),
         ("AUTH", Left),
         ("MRU", Right),
-        ("DOWN/UP", Right),
-        ("NOW", Right),
+        ("LIMIT DOWN/UP", Right),
+        ("CURRENT RATE", Right),
         ("FILTERS", Left),
         ("CALLING", Left),
     ])

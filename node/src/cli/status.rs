@@ -34,7 +34,7 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     let table = &report.table;
     let uptime = human::duration(report.uptime_seconds);
     output.line(format_args!(
-        "holdfast {}, node {} (id {}, pid {}), up {uptime}",
+        "holdfast {}, node {} (ID {}, PID {}), up {uptime}",
         report.version, report.node, report.node_id, report.pid
     ))?;
     output.line(format_args!("listening  {}", report.listen.join(", ")))?;
@@ -93,9 +93,9 @@ fn pools(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
         ("GATEWAY", Left),
         ("SIZE", Right),
         ("IN USE", Right),
-        ("RESTING", Right),
+        ("HOLD-DOWN", Right),
         ("FIXED", Right),
-        ("TIMES FULL", Right),
+        ("EXHAUSTED", Right),
         ("", Left),
     ]);
     for pool in &report.pools {
@@ -115,15 +115,14 @@ fn pools(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     table.finish(output)?;
     match report.outside_pools {
         0 => Ok(()),
-        outside => output.line(format_args!("{outside} addresses in use lie in no pool")),
+        outside => output.line(format_args!("{outside} addresses in use are outside all pools")),
     }
 }
 
 /// `draining, 3 in use of prefixes that were removed`
 fn pool_notes(pool: &PoolStatus) -> String {
     let draining = pool.draining.then(|| "draining".to_owned());
-    let leaving =
-        (pool.leaving > 0).then(|| format!("{} in use of prefixes that were removed", pool.leaving));
+    let leaving = (pool.leaving > 0).then(|| format!("{} still in use from removed prefixes", pool.leaving));
     let notes: Vec<String> = draining.into_iter().chain(leaving).collect();
     notes.join(", ")
 }
@@ -160,11 +159,11 @@ fn radius(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     let mut table = Table::new([
         ("RADIUS", Left),
         ("SERVER", Left),
-        ("FOR", Left),
+        ("PURPOSE", Left),
         ("STATE", Left),
-        ("WAITING", Right),
+        ("PENDING", Right),
         ("SENT", Right),
-        ("AGAIN", Right),
+        ("RETRANSMITS", Right),
         ("ACCEPTED", Right),
         ("REJECTED", Right),
         ("TIMEOUTS", Right),
@@ -196,13 +195,13 @@ fn prefix_pools(report: &StatusReport, output: &mut Output) -> Result<(), CliErr
     output.line("")?;
     let mut table = Table::new([
         ("POOL", Left),
-        ("IPV6 FOR", Left),
+        ("IPV6 USE", Left),
         ("PREFIXES", Left),
         ("LENGTH", Right),
         ("SIZE", Right),
         ("IN USE", Right),
-        ("RESTING", Right),
-        ("TIMES FULL", Right),
+        ("HOLD-DOWN", Right),
+        ("EXHAUSTED", Right),
     ]);
     for pool in &report.prefix_pools {
         let row = [
@@ -258,7 +257,7 @@ fn limits(report: &StatusReport, all: bool, output: &mut Output) -> Result<(), C
     let mut table = Table::new([
         ("LIMIT", Left),
         ("VALUE", Right),
-        ("NOW", Right),
+        ("CURRENT", Right),
         ("UNIT", Left),
         ("HITS", Right),
         ("", Left),
@@ -335,7 +334,7 @@ mod tests {
         };
         assert_eq!(
             pool_notes(&pool),
-            "draining, 3 in use of prefixes that were removed"
+            "draining, 3 still in use from removed prefixes"
         );
         assert_eq!(pool_notes(&PoolStatus::default()), "");
     }

@@ -143,7 +143,11 @@ fn several(who: &str, report: &WhyReport, clock: Clock) -> Story {
         let new: Vec<Finding> = of_tunnels.filter(|finding| !findings.contains(finding)).collect();
         findings.extend(new);
     }
-    Story::new(headline, findings, "not known yet; ask again with one full name")
+    Story::new(
+        headline,
+        findings,
+        "not known yet; repeat the command with one full user name",
+    )
 }
 
 fn listed(subscriber: &Subscriber, clock: Clock) -> String {
@@ -180,7 +184,7 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
     let address = address.map_or_else(String::new, |address| format!(" with {address}"));
     let headline = match report.sessions_total {
         0 | 1 => format!(
-            "{} is online since {}{address}.",
+            "{} has been online since {}{address}.",
             session_name(session),
             clock.since(since)
         ),
@@ -207,7 +211,7 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
     }));
     let otherwise = match findings.is_empty() {
         true => "nothing is wrong with the session",
-        false => "no current fault was found here, but see the notes",
+        false => "no current fault was found, but see the notes above",
     };
     let mut story = Story::new(headline, findings, otherwise);
     let is_idle = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) == (Some(0), Some(0));
@@ -258,7 +262,7 @@ fn disconnects(report: &WhyReport) -> Option<Finding> {
         .max_by_key(|one| lost.iter().filter(|other| other.why == one.why).count())?;
     let at_least = if report.past_more > 0 { "at least " } else { "" };
     let text = format!(
-        "The session dropped {at_least}{} times within a day, most often because {}.",
+        "The session was disconnected {at_least}{} times in the last 24 hours. Most frequent cause: {}.",
         lost.len(),
         worst.cause
     );
@@ -283,8 +287,13 @@ fn connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story 
     );
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let problem = diagnosis.problem.iter();
-    let problem =
-        problem.map(|it| Finding::fault(format!("So far: {}.", it.cause), &it.side_text, &it.remedy));
+    let problem = problem.map(|it| {
+        Finding::fault(
+            format!("Problem so far: {}.", it.cause),
+            &it.side_text,
+            &it.remedy,
+        )
+    });
     let mut findings: Vec<Finding> = problem.chain(findings::of_tunnels(session, &diagnosis)).collect();
     let last = report
         .past
@@ -310,7 +319,7 @@ fn connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story 
         if is_stuck {
             if_stuck
         } else {
-            "not known yet; ask again in a few seconds"
+            "not known yet; repeat the command in a few seconds"
         },
     )
 }
@@ -319,26 +328,34 @@ fn site_down(site: &SiteInfo, report: &WhyReport) -> Story {
     let name = quoted(&site.name);
     let headline = match site.state.as_str() {
         "called" => {
-            let headline = format!("Site {name} is connected by a call from its side, so it is not dialled.");
+            let headline = format!(
+                "Site {name} is connected through a call that it placed to this LNS, so Holdfast does not \
+                 dial it."
+            );
             return Story::new(
                 headline,
                 Vec::new(),
-                "not known here; ask about the user name that the site dials in with",
+                "not known; repeat the command with the user name that the remote site logs in with",
             );
         }
         "down" => format!("Site {name} is down."),
-        _ => format!("Site {name} is not up yet: {} is being dialled.", site.endpoint),
+        _ => format!(
+            "Site {name} is not up yet: Holdfast is dialling {}.",
+            site.endpoint
+        ),
     };
     let mut findings: Vec<Finding> = hindrances(report).collect();
     let connecting = report.sessions.first().map(|session| {
         format!(
             "Phase: {}.",
-            phase(session).0.replace("the router", "the other site")
+            phase(session)
+                .0
+                .replace("the subscriber's router", "the remote site")
         )
     });
     findings.extend(connecting.map(Finding::caveat));
     if !site.last_end.is_empty() {
-        let text = format!("The last failure: {}.", site.last_end);
+        let text = format!("Last failure: {}.", site.last_end);
         findings.push(
             match report.past.first().filter(|call| call.cause == site.last_end) {
                 Some(call) => Finding::fault(text, &call.side_text, &call.remedy),
@@ -346,7 +363,7 @@ fn site_down(site: &SiteInfo, report: &WhyReport) -> Story {
             },
         );
     }
-    Story::new(headline, findings, "the other site, or its [[site]] section")
+    Story::new(headline, findings, "the remote site, or its [[site]] section")
 }
 
 /// Whether the call ended together with many others of its LAC.
@@ -387,17 +404,18 @@ fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
             0 | 1 => String::new(),
             times => format!(", for the {} time in a row", ordinal(times)),
         };
-        format!("{who} did not get in at {when}{again}: {cause}.")
+        format!("{who} failed to connect at {when}{again}: {cause}.")
     } else if is_quiet {
-        let remedy = "Restart the router. If no call arrives then, report the line to the carrier.";
+        let remedy = "Restart the subscriber's router. If no new call arrives, report a line fault to the \
+            carrier.";
         let is_subscriber = newest.site.is_empty() && report.elsewhere.is_empty();
         findings.extend(
             (is_subscriber && !is_explained)
                 .then(|| Finding::fault(String::new(), "router, line or carrier", remedy)),
         );
-        format!("No call from {who} since {when}, when the last one ended: {cause}.")
+        format!("No call from {who} since {when}, when the last session ended: {cause}.")
     } else {
-        format!("{who} is offline since {when}: {cause}.")
+        format!("{who} has been offline since {when}: {cause}.")
     };
     // The end was intended, but the subscriber is not back yet.
     let fault = if newest.side == "nowhere" {
@@ -409,7 +427,7 @@ fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
     Story::new(
         headline,
         findings,
-        "not known yet; the router should redial within a few minutes",
+        "not known yet; the subscriber's router should redial within a few minutes",
     )
 }
 
@@ -438,16 +456,19 @@ fn unknown(who: &str, report: &WhyReport, clock: Clock) -> Story {
         |since| format!("records begin at {}", clock.at(since)),
     );
     Story {
-        headline: format!("Nothing is known of \"{who}\" ({since})."),
-        fault: "the spelling first".to_owned(),
-        remedy: "Try part of the name, the calling number, the circuit ID or the address. If nothing matches, this node has no record of a call (ask another one if it is new): check router, line and carrier.".to_owned(),
+        headline: format!("No session or past call matches \"{who}\" ({since})."),
+        fault: "the spelling of the search text".to_owned(),
+        remedy: "Try part of the user name, the calling number, the circuit ID or the address. If this node \
+            joined the cluster recently, try another node. If nothing matches, no call was recorded: \
+            check the subscriber's router, the line and the carrier."
+            .to_owned(),
         notes: Vec::new(),
     }
 }
 
 fn turned_away(lac: &PastCall, clock: Clock) -> String {
     format!(
-        "LAC {} ({}) was turned away at {}: {}. {} Until then its subscribers cannot connect.",
+        "LAC {} ({}) was refused at {}: {}. {} Until this is fixed, its subscribers cannot connect.",
         lac.lac,
         lac.lac_address,
         clock.at(lac.over_unix_s),

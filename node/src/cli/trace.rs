@@ -18,21 +18,23 @@ use crate::names;
 /// Whom, for how long, and where to.
 #[derive(Debug, Args)]
 pub struct TraceArgs {
-    /// A user name or part of one, a calling number, a circuit ID, a remote ID, an address or a LAC
+    /// User name or part of it, calling number, circuit ID, remote ID, address or LAC
     #[arg(value_parser = name_argument())]
     who: String,
-    /// End after this time, an hour at most
+    /// Stop tracing after this time, at most 1h
     #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = time_of)]
     time: Duration,
-    /// Write the packets there, too, as a capture that Wireshark opens
+    /// Also write the packets to this pcap file, for Wireshark
     #[arg(long, value_name = "FILE")]
     pcap: Option<PathBuf>,
-    /// Also show the subscriber's own packets, if the nodes' configuration allows it; the reason is logged with your name
+    /// Also show the subscriber's data packets; the reason is logged with your login name
+    ///
+    /// A node shows data packets only if its configuration has [history] trace_packets = true.
     #[arg(long, value_name = "REASON", value_parser = reason_of)]
     packets: Option<String>,
     #[command(flatten)]
     node: NodeArgs,
-    /// Print JSON, an object a line
+    /// Print JSON, one object per line
     #[arg(long)]
     json: bool,
 }
@@ -41,13 +43,13 @@ fn time_of(text: &str) -> Result<Duration, String> {
     let time = duration::parse(text)?;
     match time.as_secs() {
         1..=3_600 => Ok(time),
-        _ => Err("a trace lasts from 1s to 1h".to_owned()),
+        _ => Err("must be between 1s and 1h".to_owned()),
     }
 }
 
 fn reason_of(text: &str) -> Result<String, String> {
     match text.trim() {
-        "" => Err("say why, such as a ticket's number".to_owned()),
+        "" => Err("a reason is required, such as a ticket number".to_owned()),
         reason => Ok(reason.to_owned()),
     }
 }
@@ -62,7 +64,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
         node,
         json,
     } = args;
-    let failed = |error: io::Error| CliError::Failure(format!("cannot write the capture: {error}"));
+    let failed = |error: io::Error| CliError::Failure(format!("cannot write the pcap file: {error}"));
     let mut capture = pcap
         .map(|file| Capture::create(&file))
         .transpose()
@@ -70,7 +72,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     let mut client = connect::connect(&node)?;
     if !json {
         output::complain(format_args!(
-            "tracing {} for {}; have the subscriber dial now. Ctrl-C ends it.",
+            "tracing {} for {}; ask the subscriber to connect now. Press Ctrl-C to stop.",
             names::printable(&who),
             duration::format(time)
         ));
@@ -103,7 +105,8 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     })?;
     if lines == 0 && !json {
         output::complain(
-            "nothing arrived: if the subscriber has dialled, the fault is in the router, on the line or at the carrier",
+            "no matching packets arrived; if the subscriber tried to connect, the fault is in the \
+             subscriber's router, on the line or at the carrier",
         );
     }
     Ok(())

@@ -23,8 +23,9 @@ pub fn narrow(config: &Config) -> Option<String> {
     let (name, peer, mtu) = way;
     (room < wanted).then(|| {
         format!(
-            "{name} takes packets of {mtu} octets, which leaves {room} for those of subscribers, less than [ppp] mtu = {wanted}: larger \
-             ones are cut, or their senders told; with an MTU of {} all the way to the LACs they would fit",
+            "{name} has an MTU of {mtu} bytes, which leaves {room} bytes for subscriber packets, less than \
+             [ppp] mtu = {wanted}; larger packets are fragmented, or their sender gets an ICMP error. To \
+             avoid this, raise the path MTU to the LACs to {}",
             u32::from(wanted) + u32::from(path::overhead(&peer, false))
         )
     })
@@ -40,7 +41,7 @@ fn ways(config: &Config) -> Vec<Way> {
             let known = routed.into_iter().chain(lac.path_mtu).min();
             ways.extend(known.map(|mtu| {
                 (
-                    format!("the way to {net} of the [[lac]] \"{}\"", lac.name),
+                    format!("the path to {net} of [[lac]] \"{}\"", lac.name),
                     peer,
                     mtu,
                 )
@@ -58,8 +59,13 @@ fn ways(config: &Config) -> Vec<Way> {
         let peer = SocketAddr::new(far, 1701);
         ways.extend(match listen.ip().is_unspecified() {
             true => (probe.mtu(None, peer).ok()).map(|mtu| ("the default route".to_owned(), peer, mtu)),
-            false => interface_mtu(listen.ip())
-                .map(|mtu| (format!("the interface with {}", listen.ip()), peer, mtu)),
+            false => interface_mtu(listen.ip()).map(|mtu| {
+                (
+                    format!("the interface with the address {}", listen.ip()),
+                    peer,
+                    mtu,
+                )
+            }),
         });
     }
     ways

@@ -62,8 +62,8 @@ pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
     }
     if report.past_more > 0 {
         output.line(format_args!(
-            "and {} more",
-            human::count(report.past_more, "call")
+            "{} not shown",
+            human::count(report.past_more, "older call")
         ))?;
     }
     output.finish()
@@ -85,12 +85,12 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
 pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
     if !yes && io::stdin().is_terminal() {
         output::complain(format_args!(
-            "Delete what is kept of the past calls of {}, at all nodes? It cannot be undone. [y/N]",
+            "Delete the call history of {} on all nodes? This cannot be undone. [y/N]",
             names::printable(&user)
         ));
         let mut answer = String::new();
         let read = io::stdin().read_line(&mut answer);
-        read.map_err(|error| CliError::Failure(format!("no answer: {error}")))?;
+        read.map_err(|error| CliError::Failure(format!("cannot read the answer: {error}")))?;
         if !matches!(answer.trim(), "y" | "Y" | "yes") {
             return Err(CliError::Failure("nothing was deleted".to_owned()));
         }
@@ -106,14 +106,18 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
     if json {
         return output::print_json(&json!({ "calls": calls, "sessions": sessions, "missing": missing }));
     }
-    output::print(format_args!("{} forgotten", human::count(calls, "call")))?;
-    output::print("The name leaves the session table's files on every node within a minute.")?;
+    output::print(format_args!(
+        "{} deleted from the history",
+        human::count(calls, "call")
+    ))?;
+    output::print("The user name is removed from the session table's files on every node within a minute.")?;
     if calls == 0 && sessions == 0 {
-        output::print("It takes a user's whole name, as \"holdfast why\" shows it.")?;
+        output::print("No record matched. Specify the full user name, as \"holdfast why\" shows it.")?;
     }
     if sessions > 0 {
         output::print(
-            "The user is online, and that session is recorded when it ends. Run the command again then.",
+            "The user is online, and the current session will be recorded when it ends. Run the command \
+             again after that.",
         )?;
     }
     match missing.as_slice() {
@@ -121,7 +125,8 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
         missing => {
             let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
             Err(CliError::Failure(format!(
-                "node {} was not reached and keeps what it has: give the order again once it answers",
+                "the records on node {} were not deleted because there was no answer; run the command again \
+                 when all nodes are reachable",
                 missing.join(", node ")
             )))
         }
@@ -184,7 +189,7 @@ fn past(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
     };
     let cause = match times {
         1 => call.cause.clone(),
-        times => format!("{times} times {}", call.cause),
+        times => format!("{times} times: {}", call.cause),
     };
     let address = call.address.as_ref().or(call.link_prefix.as_ref());
     [

@@ -41,7 +41,8 @@ impl Api {
         let variable = |name: &str| {
             std::env::var(name).map_err(|_| {
                 format!(
-                    "{name} is not set: this is to be run in a pod; elsewhere use \"holdfast cluster init\""
+                    "{name} is not set; run this command in a Kubernetes pod, or use \"holdfast cluster \
+                     init\" outside Kubernetes"
                 )
             })
         };
@@ -69,7 +70,7 @@ impl Api {
             host: variable("KUBERNETES_SERVICE_HOST")?,
             port: port
                 .parse()
-                .map_err(|_| format!("KUBERNETES_SERVICE_PORT is no port: {port}"))?,
+                .map_err(|_| format!("KUBERNETES_SERVICE_PORT is not a valid port: {port}"))?,
             tls: Arc::new(tls),
             namespace: read("namespace")?,
             token: Zeroizing::new(read("token")?),
@@ -94,7 +95,7 @@ impl Api {
     pub async fn create(&self, path: &str, object: &Value) -> Result<(), String> {
         match self.ask(Method::POST, path, Some(object)).await? {
             (StatusCode::CREATED, _) => Ok(()),
-            (status, answer) => Err(refusal("create in", path, status, &answer)),
+            (status, answer) => Err(refusal("create an object in", path, status, &answer)),
         }
     }
 
@@ -115,7 +116,12 @@ impl Api {
     ) -> Result<(StatusCode, Value), String> {
         timeout(PATIENCE, self.exchange(method, path, body))
             .await
-            .unwrap_or_else(|_| Err(format!("Kubernetes does not answer at {}", self.host)))
+            .unwrap_or_else(|_| {
+                Err(format!(
+                    "the request to the Kubernetes API server at {} timed out",
+                    self.host
+                ))
+            })
     }
 
     async fn exchange(
@@ -124,7 +130,12 @@ impl Api {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(StatusCode, Value), String> {
-        let away = |error: &dyn std::fmt::Display| format!("Kubernetes, at {}: {error}", self.host);
+        let away = |error: &dyn std::fmt::Display| {
+            format!(
+                "the request to the Kubernetes API server at {} failed: {error}",
+                self.host
+            )
+        };
         let tcp = TcpStream::connect((self.host.as_str(), self.port))
             .await
             .map_err(|error| away(&error))?;
@@ -158,5 +169,5 @@ impl Api {
 
 fn refusal(what: &str, path: &str, status: StatusCode, answer: &Value) -> String {
     let why = answer["message"].as_str().unwrap_or("no reason given");
-    format!("Kubernetes does not let this account {what} {path}: {status}: {why}")
+    format!("the Kubernetes API server rejected the request to {what} {path}: {status}: {why}")
 }

@@ -21,9 +21,9 @@ const LOOK: Duration = Duration::from_secs(2);
 /// Whose members, on which nodes.
 #[derive(Debug, Args)]
 pub struct LostArgs {
-    /// The StatefulSet
+    /// Name of the StatefulSet
     name: String,
-    /// Kubernetes nodes that are gone for good, and their disks with them
+    /// Kubernetes nodes that are permanently lost, including their disks
     #[arg(required = true)]
     nodes: Vec<String>,
 }
@@ -56,15 +56,16 @@ async fn free(LostArgs { name, nodes }: &LostArgs, api: &Api) -> Result<String, 
         .count();
     if disks * 2 >= there && disks > 0 {
         return Err(format!(
-            "{disks} of {there} members would lose their disks, and without a majority the cluster is gone: bring some of these nodes back. If they are \
-             gone for good, see \"the quorum is gone for good\" in the manual"
+            "{disks} of {there} members would lose their volumes, and the cluster would lose its quorum; \
+             bring some of these Kubernetes nodes back, or see docs/failures.md for how to recover from a \
+             permanent loss of quorum"
         ));
     }
     for path in &lost {
         api.delete(path).await?;
     }
     Ok(match lost.as_slice() {
-        [] => "no member is at these nodes".to_owned(),
+        [] => "no member has a pod or a volume on these Kubernetes nodes".to_owned(),
         lost => format!("deleted: {}", lost.join(", ")),
     })
 }
@@ -121,7 +122,8 @@ async fn await_silence(api: &Api, node: &str) -> Result<(), String> {
     {
         if Instant::now() > until {
             return Err(format!(
-                "the Kubernetes node {node} is ready, and members are there: take it out of lostNodes. To have them leave a node that lives, drain it"
+                "the Kubernetes node {node} is ready and hosts members, so it is not lost; remove it from \
+                 lostNodes. To move members off a working node, use \"kubectl drain\""
             ));
         }
         sleep(LOOK).await;

@@ -19,12 +19,14 @@ use crate::peers::issue::{Authority, Validity};
 /// Which Secrets, for which cluster.
 #[derive(Debug, Args)]
 pub struct SecretsArgs {
-    /// Secret for the members' certificates and keys; the CA's key goes to another one, NAME-ca, which no member needs
+    /// Name of the Secret for the node certificates and keys
+    ///
+    /// The CA's key is stored in a second Secret, NAME-ca, which the members do not need.
     name: String,
-    /// Name of the cluster, as [cluster] id has it
+    /// Cluster ID, the same as [cluster] id
     #[arg(long, value_name = "TEXT")]
     id: String,
-    /// Make them for the members 1 to this one, whether they exist yet or not
+    /// Create certificates for node IDs 1 to NUMBER, including members that do not exist yet
     #[arg(long, value_name = "NUMBER", default_value = "9", value_parser = clap::value_parser!(u8).range(1..=9))]
     members: u8,
 }
@@ -33,7 +35,7 @@ pub struct SecretsArgs {
 pub fn secrets(args: &SecretsArgs) -> Result<(), CliError> {
     if !is_cluster_id(&args.id) {
         return Err(CliError::Usage(format!(
-            "--id must have 1 to 64 letters, digits, \"-\", \".\" and \"_\", not \"{}\"",
+            "--id must consist of 1 to 64 letters, digits, \"-\", \".\" or \"_\", not \"{}\"",
             args.id
         )));
     }
@@ -43,16 +45,16 @@ pub fn secrets(args: &SecretsArgs) -> Result<(), CliError> {
 async fn make(args: &SecretsArgs, api: &Api) -> Result<String, String> {
     let name = &args.name;
     if read(api, name).await?.is_some() {
-        return Ok(format!("the Secret {name} exists and is left as it is"));
+        return Ok(format!("the Secret {name} already exists and was not changed"));
     }
-    let failed = |error: rcgen::Error| format!("cannot make certificates: {error}");
+    let failed = |error: rcgen::Error| format!("cannot create the certificates: {error}");
     let validity = Validity::starting_at(OffsetDateTime::now_utc());
     let ca_name = format!("{name}-ca");
     let authority = match read(api, &ca_name).await? {
         Some(ca) => {
             let part = |key: &str| {
                 ca.get(key)
-                    .ok_or_else(|| format!("the Secret {ca_name} has no {key}"))
+                    .ok_or_else(|| format!("the Secret {ca_name} does not contain {key}"))
             };
             Authority::open(&args.id, part("ca.pem")?.to_string(), part("ca.key")?).map_err(failed)?
         }
@@ -80,7 +82,8 @@ async fn make(args: &SecretsArgs, api: &Api) -> Result<String, String> {
     }
     create(api, name, parts).await?;
     Ok(format!(
-        "the Secret {name} has certificates for {} members, valid until {}; {ca_name} has the CA's key",
+        "created the Secret {name} with certificates for {} members, valid until {}; the CA's key is in the \
+         Secret {ca_name}",
         args.members,
         validity.ends()
     ))
@@ -92,7 +95,9 @@ type Parts = BTreeMap<String, Zeroizing<String>>;
 /// `None`: there is no such Secret.
 async fn read(api: &Api, name: &str) -> Result<Option<Parts>, String> {
     let secret = api.read(&api.own(&format!("secrets/{name}"))).await?;
-    let parts = secret.map(|secret| decode(&secret).ok_or_else(|| format!("the Secret {name} is not text")));
+    let parts = secret.map(|secret| {
+        decode(&secret).ok_or_else(|| format!("the Secret {name} contains data that is not UTF-8 text"))
+    });
     parts.transpose()
 }
 

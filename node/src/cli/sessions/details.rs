@@ -45,14 +45,15 @@ fn find(node: &NodeArgs, who: &str) -> Result<SessionInfo, CliError> {
     }
     let text = match count {
         0 => format!(
-            "there is no session {who}; see \"holdfast sessions\", or \"holdfast why\" for past calls"
+            "no session matches \"{who}\"; use \"holdfast sessions\" to list sessions, or \"holdfast why\" \
+             for past calls"
         ),
         1 => return Ok(found.remove(0)),
         _ => {
             let named = |info: &SessionInfo| format!("{}/{} {}", info.tunnel_id, info.session_id, info.user);
             let listed: Vec<String> = found.iter().map(named).collect();
             format!(
-                "{count} sessions match \"{who}\"; name one by its IDs, such as: {}",
+                "{count} sessions match \"{who}\"; select one by its TUNNEL/SESSION ID, such as: {}",
                 listed.join(", ")
             )
         }

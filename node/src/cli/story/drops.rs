@@ -10,9 +10,9 @@ const JUST_NOW_S: u64 = 30;
 pub const ROUTER: &str = "the subscriber's router";
 pub const ACCOUNT: &str = "the subscriber's account";
 pub const CARRIER: &str = "the carrier";
-pub const PROVIDER: &str = "our own network";
+pub const PROVIDER: &str = "the provider's network (LNS, RADIUS, address pools)";
 pub const RATE_LIMIT: &str = "the rate limit";
-pub const AT_RATE_LIMIT: &str = "Check what uses the line, or raise the rate limit in the account.";
+pub const AT_RATE_LIMIT: &str = "Check what is using the bandwidth, or raise the rate limit in the account.";
 
 /// What a reason means for a subscriber.
 pub struct Meaning {
@@ -38,7 +38,8 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
         Some(R::SourceAddress) => (
             "by the source address check",
             ROUTER,
-            "The router sends from addresses that are not the subscriber's: check its NAT, or add the subscriber's network as a route.",
+            "The subscriber's router sends from addresses that are not assigned to it: check its NAT, or \
+             add a route for the subscriber's network.",
         ),
         Some(R::Filter | R::FilterAnswerRate) => (
             "by a filter",
@@ -53,7 +54,8 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
         Some(R::TooBig) => (
             "as too big for the MTU",
             "the MTU",
-            "If large transfers stall, the sender does not get our ICMP errors: check [ppp] mss_clamp, and the MTU in the router.",
+            "If large transfers stall, the sender is not receiving Holdfast's ICMP errors: check [ppp] \
+             mss_clamp and the MTU of the subscriber's router.",
         ),
         Some(R::RateUp) => ("by the upstream rate limit", RATE_LIMIT, AT_RATE_LIMIT),
         Some(R::RateDown) => ("by the downstream rate limit", RATE_LIMIT, AT_RATE_LIMIT),
@@ -61,22 +63,23 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
         Some(R::NotOpen) => (
             "because IPCP or IPV6CP was not open",
             ROUTER,
-            "Check that the router negotiates each IP version that it uses.",
+            "Check that the subscriber's router negotiates each IP version that it uses.",
         ),
         Some(R::MalformedIp | R::EmptyPpp) => (
             "as malformed",
             ROUTER,
-            "Restart the router, or update its firmware.",
+            "Restart the subscriber's router, or update its firmware.",
         ),
         Some(R::Recursion) => (
-            "as L2TP to this LNS from inside the session",
+            "because they were L2TP packets sent to this LNS from inside the session",
             ROUTER,
-            "Check the VPN settings behind the router.",
+            "Check the VPN settings on the devices behind the subscriber's router.",
         ),
         Some(R::Guard) => (
-            "as IPv6 router or DHCPv6 server messages",
+            "because they were IPv6 router or DHCPv6 server messages",
             ROUTER,
-            "Turn off router advertisements and the DHCPv6 server on the router's WAN side.",
+            "Turn off router advertisements and the DHCPv6 server on the WAN interface of the subscriber's \
+             router.",
         ),
         Some(R::LinkScope) => (
             "as link-local, multicast or self-addressed, which is normal",
@@ -85,7 +88,7 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
         ),
         Some(R::SequenceOld) => ("because they arrived out of order", CARRIER, "Ask the carrier."),
         Some(R::SequenceMissing) => (
-            "for lack of the sequence numbers that the LAC demanded",
+            "because they lacked the sequence numbers that the LAC requested",
             CARRIER,
             "Ask the carrier.",
         ),
@@ -102,7 +105,7 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
             STATUS,
         ),
         Some(R::NoTun) => ("because the node has no TUN device", PROVIDER, STATUS),
-        _ => ("for a reason that is no longer known", PROVIDER, STATUS),
+        _ => ("for an unknown reason", PROVIDER, STATUS),
     };
     Meaning { text, fault, remedy }
 }

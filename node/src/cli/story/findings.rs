@@ -49,12 +49,14 @@ pub fn of(session: &SessionInfo) -> Vec<Finding> {
         true => Some(Finding::fault(
             "IPCP is not open, so the subscriber has IPv6 only and does not use the IPv4 address.".to_owned(),
             drops::ROUTER,
-            "Check that IPv4 is enabled in the router; \"holdfast trace\" shows the negotiation.",
+            "Check that IPv4 is enabled on the subscriber's router; \"holdfast trace\" shows the \
+             negotiation.",
         )),
         false => without_dns(session),
     });
     if let (Some(1..), Some(0)) = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) {
-        let text = "Packets go out on this session, but none come back. If the line is dead, the session ends when its LCP echoes time out.";
+        let text = "Packets are sent to the subscriber, but none come back. If the line is down, the \
+            session ends when its LCP echoes time out.";
         findings.push(Finding::caveat(text.to_owned()));
     }
     if !session.onward.is_empty() {
@@ -66,7 +68,7 @@ pub fn of(session: &SessionInfo) -> Vec<Finding> {
     match &session.diagnosis {
         Some(diagnosis) => findings.extend(missing_nodes(diagnosis)),
         None => findings.push(Finding::caveat(
-            "The node runs an older release, which does not examine sessions.".to_owned(),
+            "The node runs an older version that cannot diagnose sessions.".to_owned(),
         )),
     }
     findings
@@ -77,8 +79,8 @@ pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> 
     let first = match session.site.is_empty() {
         true => (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER),
         false => (
-            format!("The other site ({})", session.lac_address),
-            "the other site",
+            format!("The remote site ({})", session.lac_address),
+            "the remote site",
         ),
     };
     let next = (format!("The next LNS ({})", session.onward), "the next LNS");
@@ -89,12 +91,13 @@ pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> 
     let overdue = peers.into_iter().filter(|(count, _)| *count > 0);
     let finding = |(count, (peer, fault)): (u32, (String, &str))| {
         let messages = human::count(count.into(), "unacknowledged control message");
-        let text =
-            format!("{peer} is not answering: its tunnel has {messages}, and is closed if that goes on.");
+        let text = format!(
+            "{peer} is not answering: its tunnel has {messages} and will be closed if this continues."
+        );
         Finding::fault(
             text,
             fault,
-            "Check that its address is reachable from here, and ask its operator.",
+            "Check that this peer's address is reachable from the LNS, and contact the peer's operator.",
         )
     };
     overdue.map(finding).collect()
@@ -103,7 +106,8 @@ pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> 
 pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = Finding> {
     let text = |node| {
         format!(
-            "Node {node} did not answer (it is down, busy or of an older release), so its observations are missing."
+            "Node {node} did not answer (it is down, busy or runs an older version), so its data is missing \
+             from this report."
         )
     };
     diagnosis.missing_nodes.iter().map(text).map(Finding::caveat)
@@ -112,14 +116,18 @@ pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = Finding> {
 fn of_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     let policy = match session.policy.as_str() {
         "" => String::new(),
-        policy => format!(" by the policy {policy}"),
+        policy => format!(" because of the policy {policy}"),
     };
     if !diagnosis.unknown_filter.is_empty() {
         let text = format!(
             "All traffic is blocked: the configuration has no filter {}.",
             diagnosis.unknown_filter
         );
-        return vec![Finding::fault(text, PROVIDER, "Add the [[filter]] and reload.")];
+        return vec![Finding::fault(
+            text,
+            PROVIDER,
+            "Add the [[filter]] section and reload the configuration.",
+        )];
     }
     let garden = |filter: &str, does: &str| {
         let filter = match filter {
@@ -198,7 +206,8 @@ fn dropped(count: &DropCount) -> Finding {
 fn without_dns(session: &SessionInfo) -> Option<Finding> {
     let is_served_here = session.site.is_empty() && session.onward.is_empty() && session.diagnosis.is_some();
     (is_served_here && session.dns_servers.is_empty()).then(|| {
-        let text = "The subscriber was given no DNS server, so names resolve only if the router has its own.";
+        let text = "The subscriber was given no DNS server, so names resolve only if one is configured in \
+            the subscriber's router.";
         Finding::fault(
             text.to_owned(),
             PROVIDER,
@@ -215,7 +224,7 @@ pub fn phase(key: &str) -> (&'static str, &'static str) {
             CARRIER,
         ),
         "lcp" => (
-            "LCP, waiting for the router to negotiate the link",
+            "LCP, waiting for the subscriber's router to negotiate the link",
             "router, line or carrier",
         ),
         "authentication" => (
@@ -228,7 +237,7 @@ pub fn phase(key: &str) -> (&'static str, &'static str) {
         ),
         "radius" => ("authentication, waiting for RADIUS", PROVIDER),
         "ncp" => (
-            "IPCP or IPV6CP, authenticated and waiting for the router to accept its address",
+            "IPCP or IPV6CP, authenticated and waiting for the subscriber's router to accept its address",
             drops::ROUTER,
         ),
         "switching" => ("tunnel switching, waiting for the next LNS", "the next LNS"),

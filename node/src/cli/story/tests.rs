@@ -77,7 +77,7 @@ fn nothing_is_wrong_only_with_a_healthy_session() {
     let story = of_changed(|_, _| {});
     assert_eq!(
         story.headline,
-        "ada is online since 07:00 (1h 00m ago) with 100.64.0.9."
+        "ada has been online since 07:00 (1h 00m ago) with 100.64.0.9."
     );
     assert!(story.fault.starts_with("nothing is wrong") && story.notes.is_empty());
 
@@ -90,11 +90,11 @@ fn nothing_is_wrong_only_with_a_healthy_session() {
         "walled garden: the filter that RADIUS sent denies",
     );
     let story = of_changed(|_, found| found.unknown_filter = "gone".to_owned());
-    assert_says(&story, "our own network", "no filter gone");
+    assert_says(&story, "the provider's network", "no filter gone");
     let story = of_changed(|_, found| found.dropped = dropped("source_address", 3));
     assert_says(&story, "router", "7 packets dropped by the source address check");
     let story = of_changed(|session, _| session.dns_servers.clear());
-    assert_says(&story, "our own network", "no DNS server");
+    assert_says(&story, "the provider's network", "no DNS server");
     let story = of_changed(|_, found| found.is_ipcp_down = true);
     assert_says(&story, "router", "IPCP is not open");
     let story = of_changed(|_, found| found.unacknowledged = 2);
@@ -147,7 +147,7 @@ fn switched_sessions_and_sites_need_no_dns_server_from_us() {
     };
     assert_says(
         &told(|report| report.site = Some(site)),
-        "the other site",
+        "the remote site",
         "no answer",
     );
 }
@@ -156,16 +156,16 @@ fn switched_sessions_and_sites_need_no_dns_server_from_us() {
 fn a_sick_node_and_repeated_disconnects_are_faults_of_a_session_that_is_online() {
     let story = told(|report| {
         report.sessions = vec![healthy()];
-        report.hindrances = vec!["this node has no way to the core".to_owned()];
+        report.hindrances = vec!["this node has no route to the core".to_owned()];
     });
-    assert_says(&story, "our own network", "no way to the core");
+    assert_says(&story, "the provider's network", "no route to the core");
     let story = told(|report| {
         report.sessions = vec![healthy()];
         report.past = (1..=4)
             .map(|hour| call(hour * 60, "line", "the line was lost"))
             .collect();
     });
-    assert_says(&story, "side line", "dropped 4 times within a day");
+    assert_says(&story, "side line", "disconnected 4 times in the last 24 hours");
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn every_session_of_a_user_is_examined() {
     let story = told(|report| report.sessions = vec![healthy(), second]);
     assert_says(
         &story,
-        "our own network",
+        "the provider's network",
         "Session 0/2: The subscriber was given no DNS server",
     );
 }
@@ -234,7 +234,7 @@ fn a_call_that_is_negotiating_is_shown_with_its_phase() {
     assert_says(
         &connecting("radius", 1, Some(problem)),
         "RADIUS",
-        "So far: discarded",
+        "Problem so far: discarded",
     );
 }
 
@@ -243,12 +243,12 @@ fn a_router_that_is_off_is_recognised_by_the_lack_of_calls() {
     let story = told(|report| report.past = vec![call(60, "router", "the router hung up")]);
     assert_eq!(
         story.headline,
-        "No call from ada since 07:00 (1h 00m ago), when the last one ended: the router hung up."
+        "No call from ada since 07:00 (1h 00m ago), when the last session ended: the router hung up."
     );
     assert_eq!(story.fault, "router, line or carrier");
     let story = told(|report| report.past = vec![call(1, "router", "the router hung up")]);
     assert!(
-        story.headline.starts_with("ada is offline since 07:59"),
+        story.headline.starts_with("ada has been offline since 07:59"),
         "{story:?}"
     );
     let story = told(|report| {
