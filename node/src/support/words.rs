@@ -76,23 +76,22 @@ pub struct Words {
 /// The words for a reason, whatever its detail.
 pub const fn words(why: Why) -> Words {
     use Side::{Account, Carrier, FarEnd, Line, NextLns, Nowhere, Provider, Router};
-    const RESTART: &str =
-        "Restart the subscriber's router. If no new call arrives, report a line fault to the carrier.";
-    const CHECK_LOGIN: &str = "Check the account, and the user name and password in the subscriber's router.";
+    const RESTART: &str = "Restart the CPE. If no new call arrives, report a line fault to the carrier.";
+    const CHECK_LOGIN: &str = "Check the account, and the user name and password in the CPE.";
     let (cause, side, remedy) = match why {
         Why::Unknown => ("the call ended without a recorded reason", Line, ""),
         Why::HungUp => (
-            "the router hung up",
+            "the CPE hung up",
             Router,
-            "If the subscriber's router does not reconnect, restart it.",
+            "If the CPE does not reconnect, restart it.",
         ),
-        Why::Silent => ("the router stopped answering", Line, RESTART),
+        Why::Silent => ("the CPE stopped answering", Line, RESTART),
         Why::SessionTimeout => ("the session timeout expired", Nowhere, ""),
         Why::IdleTimeout => ("the idle timeout expired", Nowhere, ""),
         Why::NoPpp => (
-            "the call arrived, but the router did not negotiate PPP",
+            "the call arrived, but the CPE did not negotiate PPP",
             Router,
-            "Restart the subscriber's router, and check that it is set to PPPoE.",
+            "Restart the CPE, and check that it is set to PPPoE.",
         ),
         Why::Loop => (
             "the line is looped back",
@@ -100,27 +99,22 @@ pub const fn words(why: Why) -> Words {
             "Report a line fault to the carrier.",
         ),
         Why::NoAuthentication => (
-            "the router sent no user name and password",
+            "the CPE sent no user name and password",
             Router,
-            "Enter the user name and password in the subscriber's router.",
+            "Enter the user name and password in the CPE.",
         ),
         Why::NoCommonMethod => (
-            "the router accepts none of the offered authentication methods",
+            "the CPE accepts none of the offered authentication methods",
             Router,
-            "In the subscriber's router, enable one of the methods listed in [ppp] auth, such as CHAP or \
-             PAP.",
+            "In the CPE, enable one of the methods listed in [ppp] auth, such as CHAP or PAP.",
         ),
         Why::Refused => ("the login was rejected", Account, CHECK_LOGIN),
         Why::WrongPassword => (
             "wrong password",
             Account,
-            "Enter the right password in the subscriber's router, or set a new one in the account.",
+            "Enter the right password in the CPE, or set a new one in the account.",
         ),
-        Why::UnknownUser => (
-            "unknown user name",
-            Account,
-            "Check the user name in the subscriber's router.",
-        ),
+        Why::UnknownUser => ("unknown user name", Account, "Check the user name in the CPE."),
         Why::TooManySessions => (
             "the user already has the maximum number of sessions",
             Account,
@@ -154,9 +148,9 @@ pub const fn words(why: Why) -> Words {
             "Fix the configuration and run \"holdfast reload\".",
         ),
         Why::NoAddressesAgreed => (
-            "the router and this LNS did not agree on addresses",
+            "the CPE and this LNS did not agree on addresses",
             Router,
-            "Set the subscriber's router to obtain its IP address automatically.",
+            "Set the CPE to obtain its IP address automatically.",
         ),
         Why::LacCleared => (
             "the carrier cleared the call",
@@ -266,9 +260,9 @@ pub fn cause(why: Why, detail: &[u8]) -> String {
 pub fn place(why: Why) -> &'static str {
     match why {
         Why::WrongPassword | Why::RadiusRefused | Why::Refused => {
-            "the subscriber's account, or the password in the router"
+            "the subscriber's account, or the password in the CPE"
         }
-        Why::UnknownUser => "the subscriber's account, or the user name in the router",
+        Why::UnknownUser => "the subscriber's account, or the user name in the CPE",
         why => words(why).side.text(),
     }
 }
@@ -328,7 +322,7 @@ mod tests {
     #[test]
     fn a_rejected_login_points_to_the_password_in_the_router_too() {
         for why in [Why::WrongPassword, Why::RadiusRefused] {
-            assert!(remedy(why, b"").contains("password in the subscriber's router"));
+            assert!(remedy(why, b"").contains("password in the CPE"));
         }
     }
 
