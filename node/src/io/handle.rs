@@ -58,10 +58,10 @@ const UPDATES_WORTH_A_WAKE: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// The shard has [`mailbox::OUTGOING_CAPACITY`] messages waiting; this one is dropped and counted.
-    #[error("the packet thread has too many messages waiting")]
+    #[error("the packet thread's send queue is full")]
     Full,
     /// The packet threads have ended.
-    #[error("the packet threads have ended")]
+    #[error("the packet threads have stopped")]
     Ended,
 }
 
@@ -441,7 +441,7 @@ impl Inner {
         let threads = std::mem::take(&mut *self.threads());
         for thread in threads {
             if thread.join().is_err() {
-                tracing::error!("a packet thread had panicked");
+                tracing::error!("a packet thread panicked");
             }
         }
     }

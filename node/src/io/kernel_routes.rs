@@ -150,7 +150,7 @@ impl Keeper {
                 Ok(()) => {
                     self.present.remove(&net);
                 }
-                Err(error) => tracing::warn!(%net, "a route to the TUN could not be removed: {error}"),
+                Err(error) => tracing::warn!(%net, "cannot remove a route to the TUN device: {error}"),
             }
         }
     }
@@ -160,13 +160,15 @@ impl Keeper {
             Ok(()) => {
                 self.present.insert(net);
                 if self.failed.remove(&net) {
-                    tracing::info!(%net, "routed to the TUN now");
+                    tracing::info!(%net, "added the route to the TUN device after an earlier failure");
                 }
             }
             Err(error) => {
                 if self.failed.insert(net) {
                     let hint = match error.raw_os_error() {
-                        Some(libc::EEXIST) => "; the host has another one, which stays",
+                        Some(libc::EEXIST) => {
+                            "; the host already has a route for this prefix, and Holdfast does not replace it"
+                        }
                         _ => "",
                     };
                     tracing::error!(%net, "a subscriber's network cannot be routed to the TUN: {error}{hint}");

@@ -34,7 +34,8 @@ impl Accepted {
         if let Err(error) = fs::write(setting(name, "accept_local"), "1") {
             tracing::info!(
                 %error,
-                "net.ipv4.conf.{name}.accept_local cannot be set: ICMP errors leave as if from the address that was called"
+                "cannot set net.ipv4.conf.{name}.accept_local: ICMP errors use the destination of the \
+                 original packet as their source address"
             );
             return Self::Nothing;
         }

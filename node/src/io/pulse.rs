@@ -63,7 +63,10 @@ impl Pulses {
         if all.len() < MAX_PULSES {
             all.push(watched.clone());
         } else {
-            tracing::warn!(thread = name, "too many threads to watch them all");
+            tracing::warn!(
+                thread = name,
+                "too many threads: this thread is not monitored for hangs"
+            );
         }
         Pulse(watched)
     }

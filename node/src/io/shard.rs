@@ -213,7 +213,8 @@ impl Worker {
             if ready.poller.is_broken(index) {
                 tracing::error!(
                     shard = self.shard.policy.shard,
-                    "the TUN device is gone; no data is forwarded"
+                    "the TUN device was removed; this packet thread cannot forward packets to or from the \
+                     core"
                 );
                 ready.poller.forget(index);
             } else if ready.poller.is_ready(index) {

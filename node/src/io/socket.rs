@@ -22,7 +22,8 @@ const BUFFER: usize = 4 << 20;
 pub enum SocketError {
     /// Somebody listens there already.
     #[error(
-        "UDP {address} is in use by another program (is another holdfast running?); stop that one, or listen elsewhere"
+        "UDP {address} is in use by another process (is another holdfast running?); stop that process or \
+         listen on another address"
     )]
     AddressInUse {
         /// Where.
@@ -35,19 +36,19 @@ pub enum SocketError {
         address: SocketAddr,
     },
     /// The host does not have the address.
-    #[error("UDP {address}: this host does not have that address")]
+    #[error("cannot listen on UDP {address}: this host does not have that address")]
     AddressNotAvailable {
         /// Which.
         address: SocketAddr,
     },
     /// The process may not use the port.
-    #[error("UDP {address}: not permitted (ports below the unprivileged range need CAP_NET_BIND_SERVICE)")]
+    #[error("cannot listen on UDP {address}: permission denied (privileged ports need CAP_NET_BIND_SERVICE)")]
     NotPermitted {
         /// Which.
         address: SocketAddr,
     },
     /// Anything else.
-    #[error("UDP {address}: {step}: {source}")]
+    #[error("cannot listen on UDP {address}: {step}: {source}")]
     Io {
         /// Which socket.
         address: SocketAddr,
@@ -135,7 +136,8 @@ impl SocketGroup {
         if let Some(error) = refused {
             tracing::warn!(
                 %error,
-                "the kernel has no UDP_GRO (Linux 5.0 has it): datagrams are received one by one, which costs more CPU"
+                "the kernel does not support UDP_GRO (added in Linux 5.0): datagrams are received one at a \
+                 time, which uses more CPU"
             );
         }
         Ok(Self {

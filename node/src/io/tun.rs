@@ -59,22 +59,24 @@ pub struct TunConfig {
 pub enum TunError {
     /// The kernel or the container has no TUN driver.
     #[error(
-        "no TUN device: {CLONE_DEVICE} is missing (load the module tun, or give the container the device)"
+        "no TUN device: {CLONE_DEVICE} is missing; load the tun kernel module, or pass the device to the \
+         container"
     )]
     NoDevice,
     /// The process may not even open it.
     #[error(
-        "may not open {CLONE_DEVICE}: {0}; everybody may on most hosts (mode 0666), and a container needs the device"
+        "cannot open {CLONE_DEVICE}: {0}; check its permissions (usually mode 0666), or pass the device to \
+         the container"
     )]
     NoAccess(io::Error),
     /// The process may not make one.
-    #[error("not permitted to make TUN device {name}: CAP_NET_ADMIN is needed")]
+    #[error("cannot create TUN device {name}: CAP_NET_ADMIN is needed")]
     NotPermitted {
         /// Which.
         name: String,
     },
     /// The name is taken.
-    #[error("TUN device {name} is in use by another program (is another holdfast running?)")]
+    #[error("TUN device {name} is in use by another process (is another holdfast running?)")]
     Busy {
         /// Which.
         name: String,
@@ -168,19 +170,19 @@ impl Tun {
         {
             return Err(TunError::Config {
                 name: name(),
-                what: "a name has 1 to 15 octets, none of them / or %",
+                what: "the name must be 1 to 15 bytes long and must not contain / or %",
             });
         }
         if !MTU_RANGE.contains(&config.mtu) {
             return Err(TunError::Config {
                 name: name(),
-                what: "the MTU is between 68 and 9000",
+                what: "the MTU must be between 68 and 9000",
             });
         }
         let queues = open_queues(config, queues, first)?;
         let index = nix::net::if_::if_nametoindex(config.name.as_str()).map_err(|error| TunError::Io {
             name: name(),
-            step: "its index",
+            step: "looking up the interface index",
             source: error.into(),
         })?;
         let link = TunLink {

@@ -38,7 +38,7 @@ impl Call {
     pub fn place() -> Self {
         let line = Line::connect_to_end(NAME).inspect_err(|error| {
             if error.kind() != io::ErrorKind::ConnectionRefused {
-                tracing::warn!("keeper: {error}; \"ss -xlp\" shows the process");
+                tracing::warn!("keeper: {error}; run \"ss -xlp\" to identify the process");
             }
         });
         Self(line.ok())
@@ -51,7 +51,11 @@ impl Call {
             .map(|line| claim(line, config, lingers, is_alone))
             .transpose();
         let claimed = claimed.inspect_err(|error| {
-            tracing::warn!(%error, "the keeper does not hand over; if this node finds its port in use, end that process");
+            tracing::warn!(
+                %error,
+                "cannot take over from the keeper; if the L2TP port is reported as in use, stop the \
+                 keeper process"
+            );
         });
         let mut claim = claimed.ok().flatten().unwrap_or_default();
         claim.succession.linger = config.tun.linger;
@@ -84,16 +88,16 @@ fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::
     let is_gone = |queue| !tun::is_queue_of(queue, &config.tun.name);
     let why = match before {
         _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(Claim::default()),
-        _ if !is_ours => "it had another data folder",
-        _ if !lingers => "this one has no fast path that could outlive it",
-        _ if !is_alone && kept.one(TUN).is_some() => "the node is no longer alone",
+        _ if !is_ours => "the previous process used a different data directory",
+        _ if !lingers => "the fast path is now disabled or lacks capabilities, or [tun] linger is 0",
+        _ if !is_alone && kept.one(TUN).is_some() => "the node has changed from standalone to cluster member",
         _ if kept.all(LEDGER).count() >= PROCESSES_MAX => {
-            "too many processes in a row died while they started"
+            "too many consecutive processes died during startup"
         }
-        None => "it was of a later release",
+        None => "the previous process ran a newer version",
         Some(before) => match before.change_to(&now) {
             Some(change) => change,
-            None if kept.one(TUN).is_some_and(is_gone) => "its TUN device was removed",
+            None if kept.one(TUN).is_some_and(is_gone) => "the TUN device was removed",
             None => return go_on(line, kept, before),
         },
     };
@@ -101,7 +105,7 @@ fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::
 }
 
 fn end(line: Line, why: &str) -> io::Result<Claim> {
-    tracing::info!("the kernel stops forwarding for the process before: {why}");
+    tracing::info!("stopping the fast path of the previous process: {why}");
     line.end().map(|()| Claim::default())
 }
 
@@ -132,6 +136,9 @@ fn go_on(line: Line, mut kept: Kept, before: Place) -> io::Result<Claim> {
 /// [`Kept::close`], for the daemon.
 pub(super) fn close(earlier: &Kept) {
     if let Err(error) = earlier.close() {
-        tracing::warn!(%error, "what the process before counted since its last checkpoint is missing from the sessions' counters");
+        tracing::warn!(
+            %error,
+            "session counters are missing the traffic since the last checkpoint of the previous process"
+        );
     }
 }

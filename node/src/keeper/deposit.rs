@@ -121,7 +121,8 @@ impl Own {
             Ok(file) => kept.add(SUMS, file),
             Err(error) => tracing::warn!(
                 path = %path.display(), %error,
-                "cannot write it: what the kernel forwards without this process will not be accounted for"
+                "cannot open the counters file for writing: traffic that the fast path forwards while the \
+                 daemon is down will be missing from accounting"
             ),
         }
         Ok(kept)
@@ -180,7 +181,7 @@ impl Deposit {
             state.earlier = state.own.counted_before()?;
         }
         self.look();
-        tracing::info!("fast path: taken over from the process before, with its counters");
+        tracing::info!("fast path: took over forwarding and counters from the previous process");
         Ok(())
     }
 
@@ -262,7 +263,7 @@ impl State {
         let mut line = line.map_or_else(find_keeper, Ok)?;
         if !has_all && line.ask(KEEP, &wanted)?.0 != DONE {
             return Err(io::Error::other(
-                "the keeper of this network namespace serves another node",
+                "the keeper in this network namespace is in use by another node",
             ));
         }
         (self.line, self.given) = (Some(line), wanted);
@@ -274,7 +275,7 @@ fn find_keeper() -> io::Result<Line> {
     Line::connect(NAME).or_else(|missing| {
         process::spawn().map_err(|error| match missing.kind() {
             io::ErrorKind::PermissionDenied => io::Error::other(format!(
-                "{error} ({missing}: a keeper must run as the node's user)"
+                "{error} ({missing}; the keeper must run as the same user as the daemon)"
             )),
             _ => error,
         })?;
@@ -288,10 +289,10 @@ impl std::fmt::Display for Prospect {
             Self::Idle => Ok(()),
             Self::GoesOn(time) => write!(
                 f,
-                "the fast path goes on for {} s without this process",
+                "the fast path keeps forwarding for {} s if the daemon exits",
                 time.as_secs()
             ),
-            Self::Ends(why) => write!(f, "the fast path ends with this process: {why}"),
+            Self::Ends(why) => write!(f, "the fast path stops if the daemon exits: {why}"),
         }
     }
 }

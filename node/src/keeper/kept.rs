@@ -155,7 +155,8 @@ impl Kept {
 
     fn counted(&self, process: &str, ledger: &File) -> io::Result<Vec<(String, Counts)>> {
         let lines = Mapping::of(ledger, ledger.metadata()?.len() as usize / size_of::<Line>())?;
-        let shape = Shape::of(&lines).ok_or_else(|| io::Error::other("a later release has written them"))?;
+        let shape = Shape::of(&lines)
+            .ok_or_else(|| io::Error::other("the counters were written by a newer version"))?;
         let slots = self.all(SLOTS).find(|(of, _)| *of == process);
         let slots = slots
             .map(|(_, map)| Mapping::of(map, 2 * shape.pairs))

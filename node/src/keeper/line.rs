@@ -77,7 +77,7 @@ impl Line {
             (None, None) => Err(io::ErrorKind::ConnectionRefused.into()),
             (None, Some(uid)) => Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                format!("a process of user {uid} listens under the keeper's name and is ignored"),
+                format!("ignoring a process of user {uid} that listens on the keeper's socket name"),
             )),
         }
     }
@@ -97,7 +97,7 @@ impl Line {
         match local::peer(&self.socket)? {
             (uid, _) if local::is_ours(uid) => Ok(()),
             (uid, _) => Err(io::Error::other(format!(
-                "the keeper runs as user {uid}, and the node has to as well"
+                "the keeper runs as user {uid}; the daemon must run as the same user"
             ))),
         }
     }
@@ -121,7 +121,7 @@ impl Line {
         };
         if self.arrived.0.len() >= DESCRIPTORS_MAX {
             return Err(io::Error::other(format!(
-                "it sent more than {DESCRIPTORS_MAX} descriptors"
+                "the other process sent more than {DESCRIPTORS_MAX} file descriptors"
             )));
         }
         self.arrived.add(words, descriptor);

@@ -38,11 +38,11 @@ impl Place {
         let changes = [
             (self.listen != next.listen, "[node] listen has changed"),
             (self.tun != next.tun, "[tun] name has changed"),
-            (self.address != next.address, "the gateway's address has changed"),
+            (self.address != next.address, "the gateway address has changed"),
             (self.offload != next.offload, "[tun] offload has changed"),
             (
                 self.anycast != next.anycast,
-                "[anycast] has other addresses or another table",
+                "[anycast] addresses or table has changed",
             ),
         ];
         changes

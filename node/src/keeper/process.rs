@@ -63,7 +63,7 @@ pub fn end() -> io::Result<bool> {
     };
     let (word, kept) = line.ask(SHOW, &Kept::default())?;
     if word == ATTENDED {
-        return Err(io::Error::other("the node runs; stop it first"));
+        return Err(io::Error::other("the daemon is running; stop it first"));
     }
     line.end().map(|()| !kept.is_empty())
 }
@@ -74,11 +74,11 @@ pub(super) fn spawn() -> io::Result<()> {
     let first = if is_child { parent_id() } else { std::process::id() };
     if first == 1 {
         return Err(io::Error::other(
-            "no other container of its network runs \"holdfast keeper\"",
+            "no keeper found; run \"holdfast keeper\" in a second container in the same network namespace",
         ));
     }
     if std::env::var("SYSTEMD_EXEC_PID") == Ok(first.to_string()) {
-        return Err(io::Error::other("holdfast-keeper.service does not run"));
+        return Err(io::Error::other("holdfast-keeper.service is not running"));
     }
     let mut command = Command::new("/proc/self/exe");
     command
@@ -127,13 +127,13 @@ impl Keeper {
             self.accept();
             if !self.is_attended() {
                 match () {
-                    () if is_stopped => self.let_go("the keeper is stopped"),
-                    () if taken_at.is_none() => self.let_go("the data folder was removed"),
+                    () if is_stopped => self.let_go("the keeper is shutting down"),
+                    () if taken_at.is_none() => self.let_go("the data directory was removed"),
                     () if taken_at != self.taken_at && self.lines.is_empty() => {
-                        self.let_go("another program has taken the data folder")
+                        self.let_go("another process has locked the data directory")
                     }
                     () if clock::since_boot() >= self.kept.lease() => {
-                        self.let_go("the node has not come back")
+                        self.let_go("the daemon did not restart in time")
                     }
                     () => {}
                 }
@@ -173,7 +173,8 @@ impl Keeper {
         if self.lines.len() > LINES_MAX {
             self.turned_away += self.lines.drain(LINES_MAX..).count();
             say(format_args!(
-                "{LINES_MAX} processes are connected to the keeper, and {} more were turned away; end those that hang",
+                "the keeper has reached its limit of {LINES_MAX} connections and has refused {} more; stop \
+                 any hung processes that are connected to it",
                 self.turned_away
             ));
         }
@@ -192,7 +193,7 @@ impl Keeper {
                 }
                 let seconds = self.kept.lease().saturating_sub(clock::since_boot()).as_secs();
                 say(format_args!(
-                    "the node is gone; the kernel goes on forwarding for {seconds} s"
+                    "the daemon has exited; the fast path keeps forwarding for {seconds} s"
                 ));
             }
         }
@@ -207,7 +208,7 @@ impl Keeper {
             SHOW => {}
             KEEP if is_anothers => return line.say(TAKEN, &Kept::default()),
             KEEP => self.kept = given,
-            END => self.let_go("it was told to"),
+            END => self.let_go("requested by the daemon or an operator"),
             _ => return Err(io::ErrorKind::InvalidData.into()),
         }
         self.taken_at = self.kept.taken_at();
@@ -222,12 +223,12 @@ impl Keeper {
         if self.kept.is_empty() {
             return;
         }
-        say(format_args!("the kernel stops forwarding: {why}"));
+        say(format_args!("stopping the fast path: {why}"));
         // Another program may be about to ask for the port, and the disk takes its time.
         self.kept.0.retain(|(label, _)| label != SOCKET);
         if let Err(error) = std::mem::take(&mut self.kept).close() {
             say(format_args!(
-                "what was counted since the node's last checkpoint is lost: {error}"
+                "cannot save the traffic counted since the daemon's last checkpoint: {error}"
             ));
         }
     }

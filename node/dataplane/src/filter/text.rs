@@ -103,7 +103,10 @@ fn end(words: &mut Words<'_>, subscribers: bool) -> Result<End, String> {
         "any" if !except => None,
         "assigned" if !except && subscribers => None,
         "assigned" => {
-            return Err("has \"assigned\" where the other end of the subscriber's flow stands".to_owned());
+            return Err(
+                "has \"assigned\" on the remote side; it is valid only for the subscriber side of the rule"
+                    .to_owned(),
+            );
         }
         address => Some(net(address)?),
     };
@@ -126,7 +129,7 @@ fn net(word: &str) -> Result<IpNet, String> {
         Ok(net)
     } else {
         Err(format!(
-            "has \"{word}\", which has bits beyond its length; the prefix is \"{}\"",
+            "has \"{word}\", which has host bits set; the prefix is \"{}\"",
             net.trunc()
         ))
     }
@@ -158,7 +161,12 @@ fn options(words: &mut Words<'_>) -> Result<Options, String> {
             "setup" => options.setup = true,
             "frag" => options.fragment = true,
             "icmptypes" => options.icmp_types = ranges(words.next().unwrap_or_default(), "a type")?,
-            other => return Err(expected("established, setup, frag, icmptypes or the end", other)),
+            other => {
+                return Err(expected(
+                    "established, setup, frag, icmptypes or the end of the rule",
+                    other,
+                ));
+            }
         }
     }
     Ok(options)
@@ -175,7 +183,7 @@ fn consistent(rule: &Rule) -> Result<(), String> {
     } = rule;
     let has = |needed: &[u8]| protocol.is_some_and(|protocol| needed.contains(&protocol));
     let needs = |used: bool, what: &str, needed: &[u8], names: &str| match used && !has(needed) {
-        true => Err(format!("has {what}, which {names} alone has")),
+        true => Err(format!("has {what}, which requires protocol {names}")),
         false => Ok(()),
     };
     let with_ports = !(from.ports.is_empty() && to.ports.is_empty());
@@ -195,7 +203,7 @@ fn consistent(rule: &Rule) -> Result<(), String> {
         .chain((*protocol == Some(ICMPV6)).then_some(false))
         .collect();
     match families.iter().any(|is_ipv4| *is_ipv4 != families[0]) {
-        true => Err("is about IPv4 and IPv6 at once: no packet fits".to_owned()),
+        true => Err("mixes IPv4 and IPv6, so no packet can match".to_owned()),
         false => Ok(()),
     }
 }
@@ -255,11 +263,11 @@ mod tests {
             ("permit in ip from any to", "ends where any, assigned"),
             (
                 "permit in ip from any to assigned",
-                "\"assigned\" where the other end",
+                "\"assigned\" on the remote side",
             ),
             (
                 "permit out ip from assigned to any",
-                "\"assigned\" where the other end",
+                "\"assigned\" on the remote side",
             ),
             (
                 "permit in ip from any to 192.0.2.1/24",
@@ -275,19 +283,19 @@ mod tests {
             ("permit in tcp from any to any 65536", "a port, a range"),
             (
                 "permit in ip from any to any 80",
-                "a port, which tcp or udp alone has",
+                "a port, which requires protocol tcp or udp",
             ),
             (
                 "permit in udp from any to any setup",
-                "setup, which tcp alone has",
+                "setup, which requires protocol tcp",
             ),
             (
                 "permit in udp from any to any established",
-                "established, which tcp",
+                "established, which requires protocol tcp",
             ),
             (
                 "permit in tcp from any to any icmptypes 8",
-                "icmptypes, which icmp",
+                "icmptypes, which requires protocol icmp",
             ),
             ("permit in icmp from any to any icmptypes 256", "a type, a range"),
             ("permit in icmp from any to any icmptypes", "ends where a type"),
@@ -295,15 +303,9 @@ mod tests {
                 "permit in ip from any to any tcpflags syn",
                 "\"tcpflags\" where established",
             ),
-            (
-                "permit in ip from 10.0.0.1 to 2001:db8::1",
-                "IPv4 and IPv6 at once",
-            ),
-            ("permit in icmp from any to 2001:db8::1", "IPv4 and IPv6 at once"),
-            (
-                "permit in ipv6-icmp from any to 192.0.2.1",
-                "IPv4 and IPv6 at once",
-            ),
+            ("permit in ip from 10.0.0.1 to 2001:db8::1", "mixes IPv4 and IPv6"),
+            ("permit in icmp from any to 2001:db8::1", "mixes IPv4 and IPv6"),
+            ("permit in ipv6-icmp from any to 192.0.2.1", "mixes IPv4 and IPv6"),
         ] {
             let error = text.parse::<Rule>().expect_err(text);
             assert!(error.contains(why), "{text}: {error}");

@@ -120,8 +120,8 @@ impl SendBatch {
         if sockets.iter().any(|socket| socket.segments == 1) {
             SAID.call_once(|| {
                 tracing::warn!(
-                    "this kernel has no UDP segmentation offload (Linux 4.18 has it): each packet to a subscriber is sent by \
-                     itself, which costs several times as much CPU"
+                    "the kernel does not support UDP segmentation offload (added in Linux 4.18): downstream \
+                     packets are sent one at a time, which uses several times as much CPU"
                 );
             });
         }
@@ -267,7 +267,7 @@ impl SendBatch {
                 at += result as usize;
             } else {
                 let error = io::Error::last_os_error();
-                tracing::trace!(to = %bursts[0].destination.to, %error, "not sent");
+                tracing::trace!(to = %bursts[0].destination.to, %error, "cannot send a UDP datagram");
                 self.refused(at, &error, &sockets[socket], &mut flushed);
                 at += 1;
             }
@@ -316,8 +316,8 @@ impl SendBatch {
                     socket = %socket.address,
                     to = %burst.destination.to,
                     %error,
-                    "the kernel does not take several datagrams at once for this destination: each packet to a subscriber is sent \
-                     by itself for a while, which costs several times as much CPU"
+                    "the kernel rejected UDP segmentation offload for this destination: downstream packets \
+                     are temporarily sent one at a time, which uses several times as much CPU"
                 );
             }
         }

@@ -75,7 +75,7 @@ fn usable(interface: u32, links: &[Link], unfit: impl Fn(&Link) -> Option<String
     if let Some(link) = on_the_way.find(|link| shapes(link)) {
         let Link { name, queueing, .. } = link;
         return Err(format!(
-            "{name}: tc shapes what leaves there ({queueing}); the fast path would pass it by"
+            "{name}: the fast path would bypass the tc qdisc ({queueing}) that shapes its traffic"
         ));
     }
     match unfit(card) {
@@ -91,28 +91,28 @@ fn usable(interface: u32, links: &[Link], unfit: impl Fn(&Link) -> Option<String
 pub fn below(interface: u32, links: &[Link]) -> Result<&Link, String> {
     let find = |index: u32| links.iter().find(|link| link.index == index);
     let Some(link) = find(interface) else {
-        return Err("an interface has just gone".to_owned());
+        return Err("an interface was just removed".to_owned());
     };
     let refuse = |why: &str| Err(format!("{}: {why}", link.name));
     if link.address.is_none() {
-        return refuse("it is no Ethernet");
+        return refuse("not an Ethernet interface");
     }
     let Some(vlan) = link.vlan else {
         return match link.kind.as_str() {
-            "bridge" => refuse("it is a bridge"),
+            "bridge" => refuse("bridges are not supported"),
             _ => Ok(link),
         };
     };
     if !vlan.is_plain {
-        return refuse("it is a VLAN of IEEE 802.1ad");
+        return refuse("IEEE 802.1ad VLANs are not supported");
     }
     if vlan.has_priorities {
-        return refuse("it gives frames priorities (egress-qos-map)");
+        return refuse("VLANs with an egress-qos-map are not supported");
     }
     match link.below.and_then(find) {
-        None => refuse("the card below it is in another network namespace"),
-        Some(card) if card.vlan.is_some() => refuse("it is a VLAN in a VLAN"),
-        Some(card) if card.kind == "bridge" => refuse("it is a VLAN of a bridge"),
+        None => refuse("the VLAN's parent interface is in another network namespace"),
+        Some(card) if card.vlan.is_some() => refuse("stacked VLANs (QinQ) are not supported"),
+        Some(card) if card.kind == "bridge" => refuse("VLANs on a bridge are not supported"),
         Some(card) => Ok(card),
     }
 }
@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn cards_are_those_below_the_routes_of_both_sides() {
         let unfit = |link: &Link| (link.index == 3).then(|| "it is old".to_owned());
-        const SHAPED: &str = "vlan50: tc shapes what leaves there (htb); the fast path would pass it by";
+        const SHAPED: &str = "vlan50: the fast path would bypass the tc qdisc (htb) that shapes its traffic";
         type Case<'a> = (&'a [u32], &'a [u32], Result<&'a [u32], &'a str>);
         let cases: [Case<'_>; 10] = [
             (&[2], &[12], Err(SHAPED)),
@@ -228,8 +228,8 @@ mod tests {
             (&[], &[2], Err("there is no route to a LAC")),
             (&[2], &[], Err("there is no route to the internet")),
             (&[2], &[3], Err("eth2: it is old")),
-            (&[1], &[2], Err("lo: it is no Ethernet")),
-            (&[2], &[4], Err("br0: it is a bridge")),
+            (&[1], &[2], Err("lo: not an Ethernet interface")),
+            (&[2], &[4], Err("br0: bridges are not supported")),
         ];
         for (lacs, core, expected) in cases {
             let chosen = choose(&sides(lacs, core), &links(), unfit);
@@ -242,13 +242,13 @@ mod tests {
     fn what_is_no_plain_vlan_on_a_card_is_none() {
         let links = links();
         let why = |interface: u32| below(interface, &links).expect_err("it cannot");
-        assert_eq!(why(7), "vlan21: it is a VLAN in a VLAN");
+        assert_eq!(why(7), "vlan21: stacked VLANs (QinQ) are not supported");
         assert_eq!(
             why(8),
-            "vlan30: the card below it is in another network namespace"
+            "vlan30: the VLAN's parent interface is in another network namespace"
         );
-        assert_eq!(why(9), "vlan40: it is a VLAN of a bridge");
-        assert_eq!(why(99), "an interface has just gone");
+        assert_eq!(why(9), "vlan40: VLANs on a bridge are not supported");
+        assert_eq!(why(99), "an interface was just removed");
         let exits: Vec<_> = exits(2, &links)
             .iter()
             .map(|exit| (exit.interface, exit.vlan))

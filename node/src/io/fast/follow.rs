@@ -47,12 +47,12 @@ impl fmt::Display for Standing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let why = self.why.as_deref();
         match (self.cards.is_empty(), why) {
-            (true, why) => write!(f, "off: {}", why.unwrap_or("no card has been tried yet")),
-            (false, None) => write!(f, "the kernel forwards by {}", self.cards.join(", ")),
+            (true, why) => write!(f, "off: {}", why.unwrap_or("no interface has been tested yet")),
+            (false, None) => write!(f, "active on {}", self.cards.join(", ")),
             (false, Some(why)) => {
                 write!(
                     f,
-                    "the kernel forwards by {}, but not by all: {why}",
+                    "active on {}, but not on all interfaces: {why}",
                     self.cards.join(", ")
                 )
             }
@@ -128,18 +128,21 @@ impl Follower {
 
     fn settle(&mut self, callers: &Callers) -> Option<Standing> {
         if self.named.is_empty() && callers.subscribers.is_empty() {
-            return Some(self.close_all("nobody has dialled in yet".to_owned()));
+            return Some(self.close_all("no subscriber has connected yet".to_owned()));
         }
         let around =
             Surroundings::look(callers, self.tun_index).and_then(|around| Ok((around, self.obstacle()?)));
         self.blind = if around.is_err() { self.blind + 1 } else { 0 };
         let judged = match around {
             Ok((_, Some(obstacle))) => Err(format!(
-                "{obstacle}; the fast path would pass it by, as it does between interfaces that [tun] fast_path names"
+                "{obstacle}; the fast path would bypass this (to enable it anyway, list the interfaces in \
+                 [tun] fast_path)"
             )),
             Ok((around, None)) => self.choose(&around).map(|chosen| (around, chosen)),
             Err(_) if self.blind < BLIND_LOOKS => return None,
-            Err(error) => Err(format!("the kernel does not tell its routes: {error}")),
+            Err(error) => Err(format!(
+                "cannot read the network configuration from the kernel: {error}"
+            )),
         };
         let (around, (wanted, mut why)) = match judged {
             Ok(judged) => judged,
@@ -192,7 +195,7 @@ impl Follower {
         for name in &self.named {
             let link = links.iter().find(|link| link.name == *name);
             let card = link.map_or_else(
-                || Err(format!("{name}: there is no such interface")),
+                || Err(format!("{name}: no such interface")),
                 |link| cards::below(link.index, links),
             );
             let fit = card.and_then(|card| match self.unfit(card) {
@@ -211,7 +214,7 @@ impl Follower {
     fn unfit(&self, card: &Link) -> Option<String> {
         let has_ours = self.ports.has(card.index) || self.ports.left_at(card.index).is_some();
         if card.program != 0 && !has_ours {
-            return Some("another program sees its packets".to_owned());
+            return Some("another XDP program is attached".to_owned());
         }
         // Of others it is known when they have the program.
         if (has_ours || card.kind == "veth") && features::sends_redirected(card.index) == Some(false) {
@@ -252,12 +255,12 @@ impl Follower {
 
     fn take(&mut self, link: &Link, links: &[Link]) -> Result<(), String> {
         let ears = cards::ears(link, links);
-        let address = link.address.ok_or("it is no Ethernet")?;
+        let address = link.address.ok_or("not an Ethernet interface")?;
         if !self.ports.has(link.index) {
             let attached = self.ports.attach(link.index, ears, address);
             attached.map_err(|why| match link.mtu > PLAIN_MTU {
                 true => format!(
-                    "{why}; its MTU is {}, and some drivers take no program beyond {PLAIN_MTU}",
+                    "{why}; the MTU is {}, and some drivers do not support XDP above {PLAIN_MTU}",
                     link.mtu
                 ),
                 false => why,
@@ -299,7 +302,7 @@ impl Follower {
             let Err(error) = sent else {
                 continue;
             };
-            let why = format!("the kernel sends no probes: {error}");
+            let why = format!("cannot send ARP probes: {error}");
             if error.kind() == io::ErrorKind::PermissionDenied {
                 tracing::info!("fast path: {why}");
                 self.no_probes = Some(why.clone());
@@ -384,7 +387,9 @@ impl Follower {
 
 fn does_not_send(card: &Link) -> String {
     match card.kind.as_str() {
-        "veth" => "its other end takes nothing that a program sends (it needs GRO: ethtool -K)".to_owned(),
-        _ => "its driver does not send what a program forwards to it".to_owned(),
+        "veth" => "the veth peer does not accept XDP-redirected frames (enable GRO on the peer: \
+                   ethtool -K PEER gro on)"
+            .to_owned(),
+        _ => "the driver cannot transmit XDP-redirected frames".to_owned(),
     }
 }

@@ -103,7 +103,8 @@ const _: () = assert!(size_of::<Slot>() == size_of::<Way>() && size_of::<Way>() 
 pub enum FastError {
     /// The kernel does not take the program, or we may not load it.
     #[error(
-        "the kernel does not take the program: {0} (it needs Linux 6.1, CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN)"
+        "cannot load the XDP program: {0} (the fast path requires Linux 6.1 or later, CAP_BPF, CAP_PERFMON \
+         and CAP_NET_ADMIN)"
     )]
     Load(String),
     /// We may not ask it.

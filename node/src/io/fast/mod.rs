@@ -361,7 +361,7 @@ impl State {
                 return;
             }
             if let Err(error) = self.kernel.carry_out(&change) {
-                tracing::error!(%error, "the fast path is off: the kernel refused a change of its maps");
+                tracing::error!(%error, "the fast path is off: the kernel rejected an eBPF map update");
                 self.is_broken = true;
                 let _ = self.kernel.set_lease(0);
                 return;

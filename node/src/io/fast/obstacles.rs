@@ -12,7 +12,7 @@ pub fn find(tun: &str) -> io::Result<Option<String>> {
     let filtering = ask(libc::NETLINK_NETFILTER, |netlink| netlink.filtering(tun))?.flatten();
     if let Some(filtering) = filtering {
         return Ok(Some(format!(
-            "the host filters or translates what it forwards, {filtering}"
+            "the host applies firewall or NAT rules to forwarded packets ({filtering})"
         )));
     }
     let policies = ask(libc::NETLINK_XFRM, Netlink::ipsec_policies)?.unwrap_or_default();

@@ -95,7 +95,11 @@ impl Ports {
             if !self.has(hook.card) {
                 hook.release();
             } else if let Err(error) = hook.switch_to(self.descriptor()) {
-                tracing::warn!(card = hook.card, %error, "fast path: a card does not change programs; it is tried anew");
+                tracing::warn!(
+                    card = hook.card,
+                    %error,
+                    "fast path: cannot replace the XDP program on an interface; attaching it again"
+                );
                 refusing.push(hook.card);
             }
         }
@@ -255,9 +259,12 @@ fn forget(
 /// Why a card does not take the program.
 fn why_not(error: io::Error) -> String {
     match error.raw_os_error() {
-        Some(libc::EBUSY | libc::EEXIST) => "another program sees its packets".to_owned(),
-        Some(libc::EOPNOTSUPP) => "its driver takes no program".to_owned(),
-        _ => format!("its driver takes no program: {}", in_words(error)),
+        Some(libc::EBUSY | libc::EEXIST) => "another XDP program is attached".to_owned(),
+        Some(libc::EOPNOTSUPP) => "the driver does not support native XDP".to_owned(),
+        _ => format!(
+            "cannot attach the XDP program in native mode: {}",
+            in_words(error)
+        ),
     }
 }
 

@@ -48,10 +48,10 @@ impl Trial {
         let has_answered = self.silent.is_some_and(|silent| silent < SILENT_LOOKS);
         match asked {
             _ if has_answered => Ok(()),
-            Asked::Somebody(first) => Err(format!("{first} has not answered a packet that a program sent")),
+            Asked::Somebody(first) => Err(format!("{first} has not answered the ARP probe sent through XDP")),
             _ if sends == Some(true) => Ok(()),
-            Asked::Nobody => Err("it cannot be tried, since no neighbour there has IPv4".to_owned()),
-            Asked::Refused(why) => Err(format!("it cannot be tried: {why}")),
+            Asked::Nobody => Err("cannot test the interface: it has no IPv4 neighbour to probe".to_owned()),
+            Asked::Refused(why) => Err(format!("cannot test the interface: {why}")),
         }
     }
 }

@@ -54,16 +54,16 @@ pub enum Answer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoAnswer {
     /// No server has answered.
-    #[error("no RADIUS server has answered")]
+    #[error("no RADIUS server answered")]
     Silence,
     /// Answers came, but none passed verification.
     #[error("{0}")]
     Discarded(Discarded),
     /// Too many questions.
-    #[error("too many questions wait for RADIUS servers")]
+    #[error("too many RADIUS requests are pending")]
     Busy,
     /// The same one has asked again; that question is answered.
-    #[error("asked again")]
+    #[error("superseded by a newer request")]
     Superseded,
     /// See there.
     #[error(transparent)]
@@ -262,7 +262,11 @@ impl Worker {
                     self.lines.remove(&(endpoint, socket));
                     let mut client = lock(&self.client);
                     if let Some(settings) = client.endpoint(endpoint) {
-                        throttled!(warn, server = %settings.address, "the TLS connection to a RADIUS server is over: {why}");
+                        throttled!(
+                            warn,
+                            server = %settings.address,
+                            "the TLS connection to a RADIUS server failed or was closed: {why}"
+                        );
                     }
                     client.handle_disconnected(now, endpoint, socket);
                 }
@@ -324,7 +328,12 @@ impl Worker {
                 Output::Unwanted { token } => drop(self.takers.remove(&token)),
                 Output::Redial { endpoint, socket } => {
                     if let Some(settings) = lock(&self.client).endpoint(endpoint) {
-                        throttled!(warn, server = %settings.address, "a RADIUS server is silent on its TLS connection: the next request makes a new one");
+                        throttled!(
+                            warn,
+                            server = %settings.address,
+                            "a RADIUS server is unresponsive on its TLS connection; reconnecting with the \
+                             next request"
+                        );
                     }
                     self.lines.remove(&(endpoint, socket));
                 }
@@ -352,7 +361,11 @@ impl Worker {
             match Line::open(&settings, place, self.next_line, self.arrivals.clone()) {
                 Ok(line) => drop(self.lines.insert(place, line)),
                 Err(error) => {
-                    throttled!(warn, server = %settings.address, "no socket for a RADIUS server: {error}");
+                    throttled!(
+                        warn,
+                        server = %settings.address,
+                        "cannot open a socket to a RADIUS server: {error}"
+                    );
                     self.metrics.count(Counter::RadiusNotSent);
                     return;
                 }

@@ -52,11 +52,12 @@ impl ServerCertVerifier for Verifier {
         }
         let names = match (presented.is_empty(), common_name) {
             (true, Some(name)) => format!("{name:?}"),
-            (true, None) => "nobody".to_owned(),
+            (true, None) => "an empty name".to_owned(),
             (false, _) => presented.join(", "),
         };
         Err(Error::General(format!(
-            "the server's certificate is for {names}, not for {:?}: set server_name of this [[radius]] to the name in the certificate",
+            "the server's certificate is for {names}, not for {:?}; set server_name in this [[radius]] \
+             section to the name in the certificate",
             self.name
         )))
     }

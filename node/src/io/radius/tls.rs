@@ -79,10 +79,10 @@ pub(super) async fn carry(
     let ended = match connected {
         Ok(Ok(stream)) => exchange(stream, &mut packets, (endpoint, socket), &arrivals).await,
         Ok(Err(error)) => Err(error),
-        Err(_) => Err(io::Error::other("it did not come up in time")),
+        Err(_) => Err(io::Error::other("timed out while connecting")),
     };
     let why = match ended {
-        Ok(()) => "the server has closed it".to_owned(),
+        Ok(()) => "the server closed the connection".to_owned(),
         Err(error) => error.to_string(),
     };
     let ended = Arrival::Ended {
@@ -158,7 +158,7 @@ async fn read_packet(reader: &mut (impl tokio::io::AsyncRead + Unpin)) -> io::Re
     let length = usize::from(u16::from_be_bytes([octets[2], octets[3]]));
     if !(HEADER..=LONGEST).contains(&length) {
         return Err(io::Error::other(format!(
-            "a packet says that it has {length} octets"
+            "received a RADIUS packet with an invalid length of {length} octets"
         )));
     }
     octets.resize(length, 0);

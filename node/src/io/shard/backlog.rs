@@ -45,8 +45,8 @@ impl Worker {
             stalled_ms = stalled.as_millis() as u64,
             datagrams,
             tun_packets,
-            "the packet thread did not run for at least this long; what waited for it was thrown away (is the host short \
-             of CPU, or was it suspended?)"
+            "the packet thread did not run for at least stalled_ms milliseconds and dropped the packets \
+             that queued up; check whether the host is short of CPU or was suspended"
         );
         // The clearing is not itself a stall, or a flood could keep the thread at it.
         let now = clock::since_boot();

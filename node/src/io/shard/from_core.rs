@@ -45,7 +45,7 @@ impl Worker {
                 Err(Errno::EAGAIN) => return,
                 Err(Errno::EINVAL) => self.shard.counters.count_drop(DropReason::MalformedIp),
                 Err(error) => {
-                    tracing::trace!(%error, "TUN");
+                    tracing::trace!(%error, "cannot read from the TUN device");
                     return;
                 }
             }

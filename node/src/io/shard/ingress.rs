@@ -27,7 +27,7 @@ impl Worker {
         let count = match receive.receive(&self.shard.sockets[socket]) {
             Ok(count) => count,
             Err(error) => {
-                tracing::trace!(%error, "receive");
+                tracing::trace!(%error, "cannot receive from the UDP socket");
                 return;
             }
         };
@@ -124,8 +124,8 @@ impl Worker {
             self.shard.counters.count_fallbacks(1);
             tracing::info!(
                 shard = self.shard.policy.shard,
-                "the kernel does not take writes to the TUN by io_uring (Linux 6.4 does): packets of many flows to the core cost a \
-                 system call each"
+                "the kernel does not support io_uring writes to the TUN device (added in Linux 6.4): \
+                 upstream packets of different flows need one system call each"
             );
         }
     }

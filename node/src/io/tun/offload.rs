@@ -30,8 +30,8 @@ pub(super) fn negotiate(wanted: bool, header: bool, set: impl Fn(c_uint) -> io::
     }
     if !header {
         tracing::warn!(
-            "this kernel's TUN has no virtio header: each packet to or from the core costs a system call of its own, and TCP \
-             runs at less than half the speed"
+            "the kernel's TUN driver does not support the virtio header: each packet to or from the core \
+             needs its own system call, which more than halves TCP throughput"
         );
         return Offload {
             lacks: 3,
@@ -50,15 +50,15 @@ pub(super) fn negotiate(wanted: bool, header: bool, set: impl Fn(c_uint) -> io::
     (offload.udp, offload.lacks) = (false, 1);
     match set(TCP) {
         Ok(()) => tracing::info!(
-            "this kernel's TUN has no UDP segmentation offload (Linux 6.2 has it): bursts of UDP from the core cost a system \
-             call a packet; TCP does not"
+            "the kernel's TUN driver does not support UDP segmentation offload (added in Linux 6.2): \
+             downstream UDP bursts need one system call per packet; TCP is not affected"
         ),
         Err(error) => {
             (offload.tcp, offload.lacks) = (false, 2);
             tracing::warn!(
                 %error,
-                "this kernel's TUN has no segmentation offload: each packet from the core costs a system call of its own, and \
-                 TCP to subscribers runs at less than half the speed"
+                "the kernel's TUN driver does not support segmentation offload: each downstream packet \
+                 needs its own system call, which more than halves downstream TCP throughput"
             );
         }
     }

@@ -74,8 +74,9 @@ impl WriteRing {
                 SAID.call_once(|| {
                     tracing::info!(
                         %error,
-                        "no io_uring (the kernel, kernel.io_uring_disabled or the container forbids it): packets of many flows to \
-                         the core cost a system call each"
+                        "io_uring is not available (not supported by the kernel, or blocked by \
+                         kernel.io_uring_disabled or the container): upstream packets of different flows \
+                         need one system call each"
                     );
                 });
             })

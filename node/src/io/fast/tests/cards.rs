@@ -158,7 +158,7 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
 fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
     let (far, fast) = begin(&["lac", "isp"]);
     let said = wait_for(&fast, "idle", |standing| standing.why.is_some());
-    assert_eq!(said, "off: nobody has dialled in yet");
+    assert_eq!(said, "off: no subscriber has connected yet");
     dial_in(&fast);
     wait_for(&fast, "on", is_whole);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
@@ -272,7 +272,7 @@ fn a_card_whose_other_end_swallows_frames_stays_closed() {
     });
     // Linux tells from 6.3 on, and where it does not the trial shows it.
     let reasons = [
-        "core: its other end takes nothing",
+        "core: the veth peer does not accept",
         "core: 203.0.113.2 has not answered",
     ];
     assert!(reasons.iter().any(|reason| said.contains(reason)), "{said}");
@@ -294,7 +294,7 @@ fn who_is_not_root_takes_iptables_for_an_obstacle_only_where_it_may_have_tables(
     assert!(
         found
             .as_ref()
-            .is_none_or(|why| may_have && why.contains("perhaps")),
+            .is_none_or(|why| may_have && why.contains("assumed")),
         "{found:?}"
     );
 }
