@@ -36,7 +36,7 @@ pub(super) fn accounting(mut s: Section<'_>) -> AccountingConfig {
         let [given, least] = [interim_interval, INTERIM_MIN].map(duration::format);
         s.mistake(
             "interim_interval",
-            format!("{given} is too short: {least} at least, or \"0s\" for none"),
+            format!("{given} is too short; use at least {least}, or \"0s\" to disable Interim-Updates"),
         );
     }
     s.finish();

@@ -37,8 +37,9 @@ impl Scalar for AddressConflict {
 impl Scalar for Route {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
-        let wrong =
-            || format!("must be a prefix and perhaps a metric, such as \"192.0.2.0/28 5\", not \"{text}\"");
+        let wrong = || {
+            format!("must be a prefix with an optional metric, such as \"192.0.2.0/28 5\", not \"{text}\"")
+        };
         let mut words = text.split_ascii_whitespace();
         let net: IpNet = words
             .next()
@@ -50,7 +51,7 @@ impl Scalar for Route {
         }
         if net.trunc() != net {
             return Err(format!(
-                "\"{net}\" has bits beyond its length; the prefix is \"{}\"",
+                "\"{net}\" has host bits set; the prefix is \"{}\"",
                 net.trunc()
             ));
         }
@@ -71,14 +72,14 @@ pub fn check_pools(config: &Config, reader: &Reader) {
             } else if let Some(name) = nobodys(&net) {
                 reader.mistake(
                     &key,
-                    format!("{prefix} reaches into what nobody can have: {name}"),
+                    format!("{prefix} cannot be used for subscribers: it overlaps {name}"),
                 );
             }
         }
         if let Some((address, what)) = own.within(&IpNet::from(std::net::IpAddr::V4(pool.gateway))) {
             reader.mistake(
                 &format!("pool[{index}].gateway"),
-                format!("{address} is {what} already"),
+                format!("{address} is already {what}"),
             );
         }
     }
@@ -90,16 +91,16 @@ pub fn check_user(own: &Own, index: usize, user: &UserConfig, reader: &Reader) {
         && let Some(why) = own.forbids(&IpNet::from(std::net::IpAddr::V4(address)))
     {
         let key = format!("user[{index}].address");
-        reader.mistake(&key, format!("{address} cannot be a user's: {why}"));
+        reader.mistake(&key, format!("{address} cannot be assigned to a user: {why}"));
     }
     if user.routes.len() > ROUTES_MAX {
         let key = format!("user[{index}].routes");
-        reader.mistake(&key, format!("more than {ROUTES_MAX} are not taken"));
+        reader.mistake(&key, format!("has more than {ROUTES_MAX} routes"));
     }
     for (position, route) in user.routes.iter().enumerate().take(ROUTES_MAX) {
         let key = format!("user[{index}].routes[{position}]");
         if let Some(why) = own.forbids(&route.net) {
-            reader.mistake(&key, format!("{} cannot be a user's: {why}", route.net));
+            reader.mistake(&key, format!("{} cannot be assigned to a user: {why}", route.net));
         }
         if user.routes[..position]
             .iter()
@@ -153,15 +154,15 @@ mod tests {
         for (route, text) in [
             (
                 "192.0.2.1/28",
-                "has bits beyond its length; the prefix is \"192.0.2.0/28\"",
+                "has host bits set; the prefix is \"192.0.2.0/28\"",
             ),
             ("192.0.2.0/28 x", "must be a prefix"),
             ("192.0.2.0/28 1 2", "must be a prefix"),
             ("", "must be a prefix"),
-            ("0.0.0.0/0", "it is the way to everywhere"),
+            ("0.0.0.0/0", "it is the default route"),
             (
                 "100.64.0.0/16",
-                "it holds 100.64.0.1, our own address in the pool \"p\"",
+                "it contains 100.64.0.1, the gateway of the pool \"p\"",
             ),
         ] {
             let text_of =
@@ -183,6 +184,6 @@ mod tests {
         assert!(error.contains("the loopback"), "{error}");
         let anycast = with("[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"100.64.0.8\"]\n");
         let error = parse(&anycast).expect_err("a router's");
-        assert!(error.contains("a router of anycast.neighbours"), "{error}");
+        assert!(error.contains("a router in anycast.neighbours"), "{error}");
     }
 }

@@ -28,11 +28,11 @@ pub fn check(config: &Config, reader: &Reader) {
     if config.api.socket.as_os_str().as_bytes().len() > SOCKET_PATH {
         reader.mistake(
             "api.socket",
-            format!("is longer than the {SOCKET_PATH} octets that a socket's path may have"),
+            format!("is longer than {SOCKET_PATH} bytes, the limit for a Unix socket path"),
         );
     }
     if config.l2tp.retransmit_cap < config.l2tp.first_retransmit {
-        reader.mistake("l2tp.retransmit_cap", "is shorter than first_retransmit");
+        reader.mistake("l2tp.retransmit_cap", "must not be shorter than first_retransmit");
     }
     unique("pool", config.pools.iter().map(|pool| pool.name.as_str()), reader);
     unique("lac", config.lacs.iter().map(|lac| lac.name.as_str()), reader);
@@ -114,7 +114,7 @@ fn listen(config: &Config, reader: &Reader) {
     if listen.is_empty() {
         reader.mistake(
             "node.listen",
-            "needs one address at least, such as \"0.0.0.0:1701\"",
+            "needs at least one address, such as \"0.0.0.0:1701\"",
         );
     }
     once_each("node.listen", listen, reader);
@@ -135,12 +135,15 @@ fn anycast(config: &Config, reader: &Reader) {
         return;
     };
     if anycast.addresses.is_empty() {
-        reader.mistake("anycast.addresses", "needs one address at least: what LACs dial");
+        reader.mistake(
+            "anycast.addresses",
+            "needs at least one address for LACs to connect to",
+        );
     }
     if config.tun.enabled == TunMode::Never {
         reader.mistake(
             "tun.enabled",
-            "is \"never\", but the anycast address is put on that interface",
+            "is \"never\", but [anycast] needs the TUN interface to hold the anycast address",
         );
     }
     let listened: HashSet<IpAddr> = config.node.listen.iter().map(SocketAddr::ip).collect();
@@ -157,7 +160,7 @@ fn anycast(config: &Config, reader: &Reader) {
         } else if !listened.contains(address) && !listened.contains(&any) {
             reader.mistake(
                 &key,
-                format!("nobody listens there: node.listen has no \"{address}\""),
+                format!("the node does not listen on {address}; add the address to node.listen"),
             );
         }
         if gateways.contains(address) {
@@ -171,13 +174,14 @@ fn anycast(config: &Config, reader: &Reader) {
     let neighbours: HashSet<&IpAddr> = anycast.neighbours.iter().collect();
     for (key, side) in sides {
         for router in side.iter().filter(|router| !neighbours.contains(router)) {
-            reader.mistake(key, format!("{router} is not one of anycast.neighbours"));
+            reader.mistake(key, format!("{router} is not listed in anycast.neighbours"));
         }
     }
     if anycast.local_as == anycast.neighbour_as {
         reader.mistake(
             "anycast.neighbour_as",
-            "is our own: routers of the same system would not pass on what they hear from us (use eBGP)",
+            "must differ from local_as (use eBGP): routers do not re-advertise iBGP routes to their other \
+             iBGP peers",
         );
     }
 }
@@ -188,7 +192,10 @@ fn unique<'c>(list: &str, names: impl Iterator<Item = &'c str>, reader: &Reader)
     for (index, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
         if let Some(first) = seen.insert(name, index) {
             seen.insert(name, first);
-            let text = format!("\"{name}\" is taken by the [[{list}]] number {} above", first + 1);
+            let text = format!(
+                "\"{name}\" is already used by [[{list}]] number {} above",
+                first + 1
+            );
             reader.mistake(&format!("{list}[{index}].name"), text);
         }
     }
@@ -198,7 +205,7 @@ fn pools(config: &Config, reader: &Reader) {
     if config.pools.is_empty() {
         reader.mistake(
             "pool",
-            "there must be one [[pool]] at least, for subscribers' addresses",
+            "at least one [[pool]] is required for subscriber addresses",
         );
     }
     let mut earlier = NetIndex::default();
@@ -207,14 +214,14 @@ fn pools(config: &Config, reader: &Reader) {
         let lists = ["prefixes", "link_prefixes", "delegated_prefixes"];
         let wrong = |list| reader.is_wrong(&format!("pool[{index}].{list}"));
         if pool.prefixes.is_empty() && pool.ipv6.is_empty() && !lists.into_iter().any(wrong) {
-            reader.mistake(&key, "needs one prefix at least");
+            reader.mistake(&key, "needs at least one prefix");
         }
         for (position, prefix) in pool.prefixes.iter().enumerate() {
             let key = format!("{key}[{position}]");
             if prefix.prefix_len() < SHORTEST_PREFIX {
                 reader.mistake(
                     &key,
-                    format!("{prefix} is too large; the shortest prefix is /{SHORTEST_PREFIX}"),
+                    format!("{prefix} is too large; the shortest allowed prefix is /{SHORTEST_PREFIX}"),
                 );
             }
             if let Some((other, name)) = earlier.overlapping(*prefix).next() {
@@ -237,7 +244,10 @@ fn gateway(index: usize, pool: &PoolConfig, reader: &Reader) {
     let inside = prefixes.iter().any(|prefix| is_host(*prefix, gateway));
     let counts = inside && !pool.skips(gateway);
     if !prefixes.is_empty() && unusable(gateway) {
-        reader.mistake(&key, format!("{gateway} cannot be our own address in a session"));
+        reader.mistake(
+            &key,
+            format!("{gateway} cannot be a gateway: it is not a unicast address"),
+        );
     } else if prefixes.iter().any(|prefix| prefix.contains(&gateway)) && !inside {
         reader.mistake(
             &key,
@@ -246,7 +256,7 @@ fn gateway(index: usize, pool: &PoolConfig, reader: &Reader) {
     } else if !prefixes.is_empty() && pool.hosts() <= u64::from(counts) {
         reader.mistake(
             &key,
-            "leaves no address for subscribers: use a larger prefix, or a gateway outside it",
+            "leaves no address for subscribers; use a larger prefix, or a gateway outside the prefix",
         );
     }
 }
@@ -276,10 +286,14 @@ fn users(config: &Config, reader: &Reader) {
             reader.mistake(&key, text);
         }
         if let Some(other) = fixed.insert(address, &user.name) {
-            reader.mistake(&key, format!("{address} belongs to the user \"{other}\" already"));
+            reader.mistake(
+                &key,
+                format!("{address} is already assigned to the user \"{other}\""),
+            );
         }
         if user.max_sessions.is_some_and(|sessions| sessions > 1) {
-            let text = "a user with a fixed address has one session; remove this or the address";
+            let text =
+                "a user with a fixed address can have only one session; remove max_sessions or address";
             reader.mistake(&format!("user[{index}].max_sessions"), text);
         }
     }
@@ -297,7 +311,7 @@ fn fixed_address(
     };
     if wanted.is_some_and(|wanted| wanted != *pool) {
         return Err(format!(
-            "{address} lies in the pool \"{pool}\", not in the user's"
+            "{address} belongs to the pool \"{pool}\", but this user's pool key names a different pool"
         ));
     }
     if !is_host(prefix, address) {

@@ -95,7 +95,7 @@ pub fn check(config: &Config, reader: &Reader) {
             && let Some(first) = ids.insert(member.id, index)
         {
             let text = format!(
-                "{} is taken by the [[member]] number {} above",
+                "{} is already used by [[member]] number {} above",
                 member.id,
                 first + 1
             );
@@ -107,7 +107,7 @@ pub fn check(config: &Config, reader: &Reader) {
         let key = format!("member[{index}].address");
         if let Some(first) = addresses.insert(&member.address, index) {
             let text = format!(
-                "{} is taken by the [[member]] number {} above",
+                "{} is already used by [[member]] number {} above",
                 member.address,
                 first + 1
             );
@@ -118,12 +118,15 @@ pub fn check(config: &Config, reader: &Reader) {
             .ip()
             .filter(|ip| ip.is_unspecified() || ip.is_multicast())
         {
-            reader.mistake(&key, format!("{ip} is no address that others can reach"));
+            reader.mistake(
+                &key,
+                format!("{ip} is not a unicast address that other members can connect to"),
+            );
         }
     }
     let Some(cluster) = &config.cluster else {
         if !members.is_empty() {
-            reader.mistake("member[0]", "there are members but no [cluster]");
+            reader.mistake("member[0]", "[[member]] sections require a [cluster] section");
         }
         return;
     };
@@ -131,13 +134,13 @@ pub fn check(config: &Config, reader: &Reader) {
     if members.len() > MEMBERS_MAX {
         reader.mistake(
             &format!("member[{MEMBERS_MAX}]"),
-            format!("there may be {MEMBERS_MAX} members at most"),
+            format!("a cluster can have at most {MEMBERS_MAX} members"),
         );
     }
     if !members.is_empty() && members.iter().all(|member| member.witness) {
         reader.mistake(
             "member[0].witness",
-            "all members are witnesses; one at least must serve",
+            "all members are witnesses; at least one member must serve subscribers",
         );
     }
 }
@@ -149,7 +152,8 @@ fn this_node(config: &Config, cluster: &ClusterConfig, reader: &Reader) {
         return;
     }
     let Some(own) = config.members.iter().find(|member| member.id == id) else {
-        let text = format!("there is no [[member]] with id = {id}, which is this node's ([node] id)");
+        let text =
+            format!("there is no [[member]] for this node; add one with id = {id}, or correct [node] id");
         reader.mistake("cluster", text);
         return;
     };
@@ -161,14 +165,14 @@ fn this_node(config: &Config, cluster: &ClusterConfig, reader: &Reader) {
     let elsewhere = own.address.ip().is_some_and(is_other);
     if elsewhere || listen.port() != own.address.port() {
         let text = format!(
-            "{listen} is not where the others look for this node: its [[member]] says {}",
+            "{listen} does not match this node's [[member]] address {}, which the other members connect to",
             own.address
         );
         reader.mistake("cluster.listen", text);
     }
     for (index, address) in config.node.listen.iter().enumerate() {
         if *address == listen {
-            let text = format!("{address} is listened on for peers ([cluster] listen)");
+            let text = format!("{address} is already used for cluster traffic ([cluster] listen)");
             reader.mistake(&format!("node.listen[{index}]"), text);
         }
     }
@@ -199,7 +203,8 @@ impl Scalar for ClusterId {
             Ok(Self(text))
         } else {
             Err(format!(
-                "must have letters, digits, \"-\", \".\" and \"_\" only, for it stands in the certificates; not \"{text}\""
+                "must contain only letters, digits, \"-\", \".\" and \"_\" (the ID is part of the \
+                 certificates), not \"{text}\""
             ))
         }
     }

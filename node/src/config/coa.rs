@@ -104,7 +104,10 @@ pub fn check(config: &Config, reader: &Reader) {
     for (index, address) in listen.iter().enumerate() {
         let key = format!("coa.listen[{index}]");
         if of_l2tp.contains(address) {
-            reader.mistake(&key, format!("{address} is where L2TP listens"));
+            reader.mistake(
+                &key,
+                format!("{address} is already used for L2TP ([node] listen)"),
+            );
         }
     }
     let clients = &policy.clients;
@@ -116,7 +119,10 @@ pub fn check(config: &Config, reader: &Reader) {
         }
     }
     if !listen.is_empty() && clients.is_empty() {
-        reader.mistake("coa.listen", "there is no [[coa_client]] that could be heard");
+        reader.mistake(
+            "coa.listen",
+            "is set, but there is no [[coa_client]]; add the RADIUS servers that may send requests",
+        );
     }
 }
 

@@ -115,13 +115,10 @@ impl fmt::Display for DialIn {
         };
         let port = self.listen.port();
         let password = String::from_utf8_lossy(self.password.expose());
-        writeln!(f, "Development mode: for trying out, not for subscribers.")?;
+        writeln!(f, "Development mode: for testing only, not for production.")?;
         writeln!(f, "  listening on  {}", self.listen)?;
         writeln!(f, "  user          {DEMO}, password {password}")?;
-        writeln!(
-            f,
-            "  pool          100.64.0.0/24; ping 100.64.0.1 once you are in"
-        )?;
+        writeln!(f, "  pool          100.64.0.0/24; ping 100.64.0.1 once connected")?;
         writeln!(f, "  data          {}", self.data_dir.display())?;
         writeln!(
             f,
@@ -129,24 +126,27 @@ impl fmt::Display for DialIn {
             self.socket.display()
         )?;
         writeln!(f)?;
-        writeln!(f, "To dial in with xl2tpd, /etc/xl2tpd/xl2tpd.conf:")?;
+        writeln!(f, "To connect with xl2tpd, put this in /etc/xl2tpd/xl2tpd.conf:")?;
         writeln!(f, "  [global]")?;
         // Two daemons on one host cannot share a port.
         writeln!(
             f,
-            "  port = {}          ; any but ours, where both run on one host",
+            "  port = {}          ; must not be Holdfast's port on the same host",
             if port == 1702 { 1703 } else { 1702 }
         )?;
         writeln!(f, "  [lac holdfast]")?;
         writeln!(f, "  lns = {target}:{port}")?;
         writeln!(f, "  pppoptfile = /etc/ppp/options.holdfast")?;
-        writeln!(f, "and /etc/ppp/options.holdfast:")?;
+        writeln!(f, "Put this in /etc/ppp/options.holdfast:")?;
         for option in ["noauth", "noipdefault", "nodefaultroute", "mtu 1492", "mru 1492"] {
             writeln!(f, "  {option}")?;
         }
         writeln!(f, "  user {DEMO}")?;
         writeln!(f, "  password {password}")?;
-        write!(f, "then: echo 'c holdfast' > /var/run/xl2tpd/l2tp-control")
+        write!(
+            f,
+            "Then start xl2tpd and run: echo 'c holdfast' > /var/run/xl2tpd/l2tp-control"
+        )
     }
 }
 

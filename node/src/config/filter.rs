@@ -159,12 +159,13 @@ impl Scalar for Portal {
         match after {
             Some(rest) if !rest.is_empty() && !rest.starts_with(['/', '?', '#']) && is_plain(rest) => {
                 if text.len() > LOCATION_MAX {
-                    return Err(format!("is longer than {LOCATION_MAX} octets"));
+                    return Err(format!("is longer than {LOCATION_MAX} bytes"));
                 }
                 Ok(Self(text.to_owned()))
             }
             _ => Err(format!(
-                "must be an address such as \"http://portal.example.net/\", other characters as %XX, not \"{}\"",
+                "must be a URL such as \"http://portal.example.net/\", with special characters encoded as \
+                 %XX, not \"{}\"",
                 text.escape_default()
             )),
         }
@@ -174,7 +175,7 @@ impl Scalar for Portal {
 pub(super) fn filter(mut s: Section<'_>) -> FilterConfig {
     let name: Name<253> = s.required("name");
     if !s.has("rules") {
-        s.mistake("rules", "is missing; [] lets everything pass");
+        s.mistake("rules", "is missing; use [] to permit all traffic");
     }
     let rules: Vec<Rule> = s.list("rules").unwrap_or_default();
     let has_answer = s.has("answer");
@@ -183,13 +184,14 @@ pub(super) fn filter(mut s: Section<'_>) -> FilterConfig {
     if rules.len() > RULES_MAX {
         s.mistake(
             "rules",
-            format!("has {} rules; {RULES_MAX} are the most", rules.len()),
+            format!("has {} rules; the limit is {RULES_MAX}", rules.len()),
         );
     }
     if has_answer && portal.is_some() {
         s.mistake(
             "answer",
-            "is of no use with a portal: pages are answered by it, the rest by ICMP",
+            "has no effect with a portal: denied HTTP requests are redirected, and other denied packets get \
+             an ICMP error",
         );
     }
     s.finish();
@@ -210,7 +212,8 @@ pub(super) fn check(config: &Config, reader: &Reader) {
             reader.mistake(
                 &format!("filter[{index}].name"),
                 format!(
-                    "there is a [[policy]] \"{}\" too: which does a Filter-Id mean?",
+                    "a [[policy]] is also named \"{}\", so a Filter-Id would be ambiguous; rename one of \
+                     them",
                     filter.name
                 ),
             );
@@ -220,7 +223,8 @@ pub(super) fn check(config: &Config, reader: &Reader) {
             reader.mistake(
                 &format!("filter[{index}].portal"),
                 format!(
-                    "port {} of {} is denied by the rules, in or out: nobody sees that page",
+                    "port {} of {} is denied by the rules, so subscribers cannot reach the portal; permit \
+                     it in both directions",
                     server.1, server.0
                 ),
             );
@@ -231,7 +235,7 @@ pub(super) fn check(config: &Config, reader: &Reader) {
             if !filters.contains(name) {
                 reader.mistake(
                     &format!("policy[{index}].filters[{position}]"),
-                    format!("there is no [[filter]] \"{name}\""),
+                    format!("there is no [[filter]] named \"{name}\""),
                 );
             }
         }
@@ -282,19 +286,19 @@ mod tests {
             ),
             (
                 "[[filter]]\nname = \"f\"\nrules = []\nanswer = \"icmp\"\nportal = \"http://a/\"\n",
-                "filter[0].answer: is of no use with a portal",
+                "filter[0].answer: has no effect with a portal",
             ),
             (
                 "[[filter]]\nname = \"f\"\nrules = []\nportal = \"a.example\"\n",
-                "filter[0].portal: must be an address",
+                "filter[0].portal: must be a URL",
             ),
             (
                 "[[filter]]\nname = \"f\"\nrules = []\nportal = \"http://a/\\r\\nx\"\n",
-                "filter[0].portal: must be an address",
+                "filter[0].portal: must be a URL",
             ),
             (
                 "[[filter]]\nname = \"f\"\nrules = []\n[[policy]]\nname = \"f\"\n",
-                "filter[0].name: there is a [[policy]] \"f\" too",
+                "filter[0].name: a [[policy]] is also named \"f\"",
             ),
             (
                 "[[filter]]\nname = \"f\"\nrules = []\n[[filter]]\nname = \"f\"\nrules = []\n",
@@ -302,7 +306,7 @@ mod tests {
             ),
             (
                 "[[policy]]\nname = \"p\"\nfilters = [\"gone\"]\n",
-                "policy[0].filters[0]: there is no [[filter]] \"gone\"",
+                "policy[0].filters[0]: there is no [[filter]] named \"gone\"",
             ),
             (
                 "[[filter]]\nname = \"f\"\nportal = \"https://192.0.2.80/\"\nrules = [\"permit both tcp from any to 192.0.2.80 80\"]\n",

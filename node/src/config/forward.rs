@@ -38,7 +38,7 @@ pub struct ForwardConfig {
 /// Tunnels that RADIUS servers order are called so, or so with a colon and a name of theirs behind it.
 pub const BY_RADIUS: &str = "radius";
 /// Why nothing else may be.
-pub(super) const OF_RADIUS: &str = "is kept for tunnels that RADIUS servers order: choose another one";
+pub(super) const OF_RADIUS: &str = "is reserved for tunnels that RADIUS servers request; choose another name";
 
 /// Whether a tunnel that a RADIUS server orders may have this name.
 pub(super) fn is_of_radius(name: &str) -> bool {
@@ -50,9 +50,12 @@ impl Scalar for Endpoint {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         text.parse().map_err(|bad| match bad {
-            BadEndpoint::NoDestination => format!("\"{text}\" cannot be dialled: use the LNS's unicast address and a port above 0"),
+            BadEndpoint::NoDestination => {
+                format!("\"{text}\" cannot be dialled; use the LNS's unicast address and a port above 0")
+            }
             BadEndpoint::Syntax => format!(
-                "must be an address or a DNS name, such as \"192.0.2.7\" or \"lns.example.net:1701\", not \"{text}\""
+                "must be an address or a DNS name, such as \"192.0.2.7\" or \"lns.example.net:1701\", not \
+                 \"{text}\""
             ),
         })
     }
@@ -63,19 +66,22 @@ pub(super) fn forward(mut s: Section<'_>) -> ForwardConfig {
     let name: Name<64> = s.required("name");
     let realms: Vec<String> = s.list("realms").unwrap_or_default();
     if realms.iter().any(|realm| realm.contains('@') || realm.is_empty()) {
-        s.mistake("realms", "are what follows the @, without it");
+        s.mistake(
+            "realms",
+            "each realm must be the part of a user name after the @, without the @",
+        );
     }
     let lacs: Vec<String> = s.list("lacs").unwrap_or_default();
     let users: Vec<Pattern> = s.list("users").unwrap_or_default();
     if realms.is_empty() && users.is_empty() && lacs.is_empty() {
         s.mistake(
             "realms",
-            "is missing, and so are users and lacs: whose sessions are meant?",
+            "is missing; set realms, users or lacs to select the sessions to switch",
         );
     }
     let endpoints: Vec<Endpoint> = s.list("endpoints").unwrap_or_default();
     if !(1..=ENDPOINTS_MAX).contains(&endpoints.len()) {
-        s.mistake("endpoints", "names from 1 to 16 LNSs");
+        s.mistake("endpoints", "must list from 1 to 16 LNSs");
     }
     let config = ForwardConfig {
         name: name.0,
@@ -105,7 +111,7 @@ pub(super) fn check(config: &Config, reader: &Reader) {
             if !lacs.contains(name) {
                 reader.mistake(
                     &format!("forward[{index}].lacs"),
-                    format!("there is no [[lac]] with the name \"{name}\""),
+                    format!("there is no [[lac]] named \"{name}\""),
                 );
             }
         }
@@ -113,7 +119,7 @@ pub(super) fn check(config: &Config, reader: &Reader) {
         if let Some(own) = addresses.find(|address| listen.contains(address)) {
             reader.mistake(
                 &format!("forward[{index}].endpoints"),
-                format!("{own} is this node itself: its sessions would go round for ever"),
+                format!("{own} is this node's own listen address, so switched sessions would loop"),
             );
         }
     }
@@ -200,12 +206,12 @@ mod tests {
                 .unwrap_err()
         };
         for (keys, said) in [
-            ("endpoints = [\"192.0.2.7\"]", "whose sessions are meant"),
+            ("endpoints = [\"192.0.2.7\"]", "set realms, users or lacs"),
             ("realms = [\"a\"]", "from 1 to 16 LNSs"),
             ("realms = [\"a\"]\nendpoints = [\"0.0.0.0\"]", "cannot be dialled"),
             (
                 "lacs = [\"a\"]\nendpoints = [\"192.0.2.7\"]",
-                "no [[lac]] with the name \"a\"",
+                "no [[lac]] named \"a\"",
             ),
             (
                 "realms = [\"a\"]\nendpoints = [\"0.0.0.0:1701\"]",

@@ -31,7 +31,7 @@ pub fn http(mut s: Section<'_>) -> HttpConfig {
     let listen = s.list("listen").unwrap_or_else(|| vec![LISTEN]);
     for (one, other) in [("certificate", "key"), ("key", "certificate")] {
         if s.has(one) && !s.has(other) {
-            s.mistake(other, format!("is missing: {one} is of no use without it"));
+            s.mistake(other, format!("is missing; it is required when {one} is set"));
         }
     }
     let certificate: Option<PathBuf> = s.optional("certificate");

@@ -71,7 +71,8 @@ fn foreign_character(line: &str) -> Option<String> {
         };
         let column = line[..at].chars().count() + 1;
         Some(format!(
-            "has the character U+{:04X} in column {column}, which looks like {plain}; write that",
+            "has the character U+{:04X} in column {column}, which only looks like {plain}; replace it with \
+             the ASCII character",
             u32::from(c)
         ))
     })

@@ -164,7 +164,10 @@ fn merge(
     file.retain(|key, _| {
         let is_name = is_name(key);
         if !is_name {
-            reader.mistake(key, "unknown key; none has such characters");
+            reader.mistake(
+                key,
+                "unknown key; a key can contain only letters, digits, \"_\" and \"-\"",
+            );
         }
         is_name
     });
@@ -221,7 +224,7 @@ fn overrides(
             format!("[[{section}]] is a list of tables and can only be set in the file")
         } else if !SECTIONS.contains(&section.as_str()) {
             format!(
-                "there is no section [{section}]; there are {}",
+                "there is no section [{section}]; valid sections: {}",
                 SECTIONS.join(", ")
             )
         } else if key.is_empty()

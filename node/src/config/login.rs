@@ -112,7 +112,10 @@ pub(super) fn login(mut s: Section<'_>) -> LoginConfig {
         default_realm: s.optional::<Name<253>>("default_realm").map(|name| name.0),
     };
     if !config.ipv4 && !config.ipv6 {
-        s.mistake("ipv4", "is false, and so is ipv6: no subscriber could get online");
+        s.mistake(
+            "ipv4",
+            "ipv4 and ipv6 are both false, so no subscriber could get online",
+        );
     }
     if config.shared_users.len() > SHARED_USERS_MAX {
         s.mistake("shared_users", format!("has more than {SHARED_USERS_MAX} names"));
@@ -120,7 +123,7 @@ pub(super) fn login(mut s: Section<'_>) -> LoginConfig {
     if config.default_realm.iter().any(|realm| realm.contains('@')) {
         s.mistake(
             "default_realm",
-            "must not contain an @; write only what follows it",
+            "must not contain an @; write only the part after the @",
         );
     }
     s.finish();

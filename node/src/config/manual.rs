@@ -237,7 +237,7 @@ fn every_section_and_key_is_there_and_no_other() {
         let wrong = samples(&section, "qqqqqqqqqqqqqqqqqqqqqqqq", Some("1"));
         let mistakes = parse(&wrong[0]).expect_err("no such key");
         let known = mistakes
-            .split("known here: ")
+            .split("valid keys: ")
             .nth(1)
             .unwrap_or_else(|| panic!("{section}: {mistakes}"));
         let mut known: Vec<&str> = known.lines().next().unwrap_or_default().split(", ").collect();

@@ -71,7 +71,8 @@ impl fmt::Display for LoadError {
             Self::Read { path, source } if source.kind() == io::ErrorKind::NotFound => {
                 write!(
                     f,
-                    "there is no file {0}; \"holdfast init {0}\" writes one to start from",
+                    "the configuration file {0} does not exist; run \"holdfast init {0}\" to create a \
+                     starter file",
                     path.display()
                 )
             }
@@ -79,7 +80,8 @@ impl fmt::Display for LoadError {
                 let path = path.display();
                 write!(
                     f,
-                    "cannot read {path}: {source}; it has to belong to the user that runs this: chown USER {path}"
+                    "cannot read {path}: {source}; the file must belong to the user that runs holdfast: \
+                     chown USER {path}"
                 )
             }
             Self::Read { path, source } => write!(f, "cannot read {}: {source}", path.display()),

@@ -25,16 +25,16 @@ pub const OUTSIDE_MAX: usize = 16_384;
 
 /// What no host in the Internet may have (RFC 6890), with its name.
 const NOBODYS: [(&str, &str); 10] = [
-    ("0.0.0.0/8", "this network"),
-    ("127.0.0.0/8", "the loopback"),
-    ("169.254.0.0/16", "link-local"),
-    ("224.0.0.0/4", "multicast"),
-    ("240.0.0.0/4", "reserved"),
-    ("::/127", "unspecified and the loopback"),
-    ("::ffff:0:0/96", "IPv4 in IPv6"),
-    ("fe80::/10", "link-local"),
-    ("ff00::/8", "multicast"),
-    ("fec0::/10", "reserved"),
+    ("0.0.0.0/8", "the reserved range 0.0.0.0/8"),
+    ("127.0.0.0/8", "the loopback range"),
+    ("169.254.0.0/16", "the link-local range"),
+    ("224.0.0.0/4", "the multicast range"),
+    ("240.0.0.0/4", "a reserved range"),
+    ("::/127", "the unspecified and loopback addresses"),
+    ("::ffff:0:0/96", "the IPv4-mapped range"),
+    ("fe80::/10", "the link-local range"),
+    ("ff00::/8", "the multicast range"),
+    ("fec0::/10", "a reserved range"),
 ];
 
 /// How many of our addresses within one network are compared to choose the one that an error names.
@@ -48,7 +48,7 @@ pub struct Own(BTreeMap<IpAddr, (usize, String)>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misfit {
     /// An address, a prefix or a route.
-    #[error("may not have {net}: {why}")]
+    #[error("cannot assign {net} to the subscriber: {why}")]
     Network {
         /// Which.
         net: IpNet,
@@ -56,10 +56,10 @@ pub enum Misfit {
         why: String,
     },
     /// More than [`ROUTES_MAX`].
-    #[error("has {0} routes, the most is {ROUTES_MAX}")]
+    #[error("the subscriber has {0} routes; the limit is {ROUTES_MAX}")]
     Routes(usize),
     /// [`OUTSIDE_MAX`] is reached.
-    #[error("brings networks outside all pools, of which there are {OUTSIDE_MAX} already")]
+    #[error("the subscriber's networks would exceed the limit of {OUTSIDE_MAX} networks outside all pools")]
     Outside,
 }
 
@@ -68,7 +68,7 @@ impl Own {
     pub fn of(config: &Config) -> Self {
         let mut own = Self::but_gateways(config);
         for pool in &config.pools {
-            let text = format!("our own address in the pool \"{}\"", pool.name);
+            let text = format!("the gateway of the pool \"{}\"", pool.name);
             own = own.and(pool.gateway.into(), &text);
         }
         own
@@ -84,20 +84,20 @@ impl Own {
             }
         };
         for listen in &config.node.listen {
-            note(listen.ip(), "our own address of node.listen".to_owned());
+            note(listen.ip(), "this node's address in node.listen".to_owned());
         }
         if let Some(anycast) = &config.anycast {
             for address in &anycast.addresses {
                 note(*address, "the anycast address".to_owned());
             }
             for address in &anycast.neighbours {
-                note(*address, "a router of anycast.neighbours".to_owned());
+                note(*address, "a router in anycast.neighbours".to_owned());
             }
         }
         if let Some(cluster) = &config.cluster {
             note(
                 cluster.listen.ip(),
-                "our own address of cluster.listen".to_owned(),
+                "this node's address in cluster.listen".to_owned(),
             );
         }
         for member in &config.members {
@@ -125,15 +125,15 @@ impl Own {
     /// Why no subscriber may have the network.
     pub fn forbids(&self, net: &IpNet) -> Option<String> {
         if net.prefix_len() == 0 {
-            return Some("it is the way to everywhere".to_owned());
+            return Some("it is the default route".to_owned());
         }
         if let Some((address, what)) = self.within(net) {
             return Some(match net.addr() == address && is_host(net) {
                 true => format!("it is {what}"),
-                false => format!("it holds {address}, {what}"),
+                false => format!("it contains {address}, {what}"),
             });
         }
-        nobodys(net).map(|name| format!("it is {name}"))
+        nobodys(net).map(|name| format!("it overlaps {name}"))
     }
 }
 
@@ -210,23 +210,26 @@ mod tests {
     #[test]
     fn nobody_gets_what_is_ours_or_nobodys() {
         for (net, why) in [
-            ("192.0.2.0/24", "it holds 192.0.2.1, the anycast address"),
+            ("192.0.2.0/24", "it contains 192.0.2.1, the anycast address"),
             ("192.0.2.1/32", "it is the anycast address"),
-            ("128.0.0.0/1", "it holds 192.0.2.1, the anycast address"),
-            ("0.0.0.0/0", "it is the way to everywhere"),
-            ("::/0", "it is the way to everywhere"),
-            ("0.0.0.0/1", "it is this network"),
-            ("127.0.0.1/32", "it is the loopback"),
-            ("169.254.7.0/24", "it is link-local"),
-            ("239.1.0.0/16", "it is multicast"),
-            ("255.255.255.255/32", "it is reserved"),
-            ("2001:db8::/32", "it holds 2001:db8::1, the anycast address"),
-            ("::1/128", "it is unspecified and the loopback"),
-            ("fe80::/64", "it is link-local"),
-            ("ff02::/16", "it is multicast"),
+            ("128.0.0.0/1", "it contains 192.0.2.1, the anycast address"),
+            ("0.0.0.0/0", "it is the default route"),
+            ("::/0", "it is the default route"),
+            ("0.0.0.0/1", "it overlaps the reserved range 0.0.0.0/8"),
+            ("127.0.0.1/32", "it overlaps the loopback range"),
+            ("169.254.7.0/24", "it overlaps the link-local range"),
+            ("239.1.0.0/16", "it overlaps the multicast range"),
+            ("255.255.255.255/32", "it overlaps a reserved range"),
+            ("2001:db8::/32", "it contains 2001:db8::1, the anycast address"),
+            ("::1/128", "it overlaps the unspecified and loopback addresses"),
+            ("fe80::/64", "it overlaps the link-local range"),
+            ("ff02::/16", "it overlaps the multicast range"),
         ] {
             let error = check(&with_route(net), &own()).expect_err(net);
-            assert_eq!(error.to_string(), format!("may not have {net}: {why}"));
+            assert_eq!(
+                error.to_string(),
+                format!("cannot assign {net} to the subscriber: {why}")
+            );
         }
         for net in ["192.0.2.2/32", "198.51.100.0/24", "10.0.0.0/8", "2001:db8:1::/48"] {
             assert_eq!(check(&with_route(net), &own()), Ok(()), "{net}");

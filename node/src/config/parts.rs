@@ -178,7 +178,7 @@ fn tun(mut s: Section<'_>) -> TunConfig {
 fn fast_path(s: &mut Section<'_>) -> Option<Vec<String>> {
     let names: Vec<InterfaceName> = s.list("fast_path")?;
     if names.len() > FAST_INTERFACES_MAX {
-        s.mistake("fast_path", "names more than 16 interfaces");
+        s.mistake("fast_path", "lists more than 16 interfaces");
     }
     Some(names.into_iter().map(|name| name.0).collect())
 }
@@ -249,12 +249,12 @@ fn ppp(mut s: Section<'_>) -> PppConfig {
         address_conflict: s.value("address_conflict", d.address_conflict),
     };
     if config.dns.len() > 2 {
-        s.mistake("dns", "IPCP carries two name servers at most");
+        s.mistake("dns", "has more than 2 DNS servers, the limit of IPCP");
     }
     if config.dns6.len() > prefixes::NAME_SERVERS_MAX {
         s.mistake(
             "dns6",
-            format!("more than {} are not told", prefixes::NAME_SERVERS_MAX),
+            format!("has more than {} DNS servers", prefixes::NAME_SERVERS_MAX),
         );
     }
     s.finish();
@@ -264,11 +264,11 @@ fn ppp(mut s: Section<'_>) -> PppConfig {
 fn auth(s: &mut Section<'_>) -> Option<Vec<AuthMethod>> {
     let methods: Vec<AuthMethod> = s.list("auth")?;
     if methods.is_empty() {
-        s.mistake("auth", "needs one method at least: anyone could be anybody");
+        s.mistake("auth", "needs at least one method; subscribers must authenticate");
     }
     for (index, method) in methods.iter().enumerate() {
         if methods[..index].contains(method) {
-            s.mistake("auth", format!("names \"{}\" twice", method.name()));
+            s.mistake("auth", format!("lists \"{}\" twice", method.name()));
         }
     }
     Some(methods)
@@ -283,7 +283,7 @@ fn pool(mut s: Section<'_>) -> PoolConfig {
     if !named {
         s.mistake(
             "prefixes",
-            "is missing, and so are link_prefixes and delegated_prefixes",
+            "is missing; a pool needs prefixes, link_prefixes or delegated_prefixes",
         );
     }
     let prefixes = listed.unwrap_or_default();
@@ -310,7 +310,7 @@ fn lac(mut s: Section<'_>) -> LacConfig {
     if host_name.is_none() && addresses.is_empty() {
         s.mistake(
             "host_name",
-            "is missing, and so is addresses: which LACs are meant? \"*\" fits any name",
+            "is missing; set host_name or addresses to select the LACs (host_name = \"*\" matches any LAC)",
         );
     }
     let secret = s.secret("secret", "secret_file");
@@ -318,7 +318,7 @@ fn lac(mut s: Section<'_>) -> LacConfig {
     if require_challenge == Some(true) && secret.is_none() {
         s.mistake(
             "require_challenge",
-            "needs a secret to check the LAC's response with",
+            "needs a secret to verify the LAC's challenge response",
         );
     }
     let config = LacConfig {
@@ -360,7 +360,10 @@ fn user(mut s: Section<'_>) -> UserConfig {
         ipv6: prefixes::user(&mut s),
     };
     if !config.ipv4 && !config.ipv6.enabled {
-        s.mistake("ipv4", "is false, and so is ipv6: nothing is left for the user");
+        s.mistake(
+            "ipv4",
+            "ipv4 and ipv6 are both false, so the user would get no address",
+        );
     }
     s.finish();
     config

@@ -20,8 +20,8 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&octets).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
-        Ok(_) => Err(format!("{} holds no certificate (PEM)", path.display())),
-        Err(error) => Err(format!("{} is no PEM: {error}", path.display())),
+        Ok(_) => Err(format!("{} contains no PEM certificate", path.display())),
+        Err(error) => Err(format!("{} is not a valid PEM file: {error}", path.display())),
     }
 }
 
@@ -36,10 +36,10 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
         let path = path.display();
         match is_encrypted {
             true => format!(
-                "{path} is encrypted, and nobody could give the password when the node starts: decrypt it (\"openssl pkey -in {path} -out \
-                 NEW\"), and keep it readable by holdfast alone"
+                "{path} is encrypted, and the node cannot ask for a passphrase at startup; decrypt the key \
+                 (\"openssl pkey -in {path} -out NEW\") and make it readable only by the holdfast user"
             ),
-            false => format!("{path} holds no private key (PEM)"),
+            false => format!("{path} contains no PEM private key"),
         }
     })
 }

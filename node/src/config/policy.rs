@@ -59,11 +59,11 @@ impl Scalar for Rate {
         match rate {
             Some(rate) if is_rate(rate) => Ok(Self(rate)),
             Some(rate) if (1..RATE_MIN).contains(&rate) => Err(format!(
-                "is {rate} bit/s: is a unit missing (\"512k\", \"10M\")? 1k is the least"
+                "is {rate} bit/s, below the minimum of 1k; add a unit, as in \"512k\" or \"10M\""
             )),
-            Some(0) => Err("is 0: leave it out for no limit".to_owned()),
+            Some(0) => Err("must not be 0; omit the key for no rate limit".to_owned()),
             Some(_) => Err(format!(
-                "is above {} Gbit/s: leave it out for no limit",
+                "is above {} Gbit/s; omit the key for no rate limit",
                 RATE_MAX / 1_000_000_000
             )),
             None => Err(format!(
@@ -91,7 +91,7 @@ pub(super) fn policy(mut s: Section<'_>) -> PolicyConfig {
         (burst_down, "burst_down", rate_down),
     ] {
         if burst > 0 && rate == 0 {
-            s.mistake(key, "is of no use without a rate");
+            s.mistake(key, "has no effect without a rate limit in the same direction");
         }
     }
     for (timeout, key) in [
@@ -99,14 +99,14 @@ pub(super) fn policy(mut s: Section<'_>) -> PolicyConfig {
         (idle_timeout, "idle_timeout"),
     ] {
         if timeout.subsec_nanos() > 0 {
-            s.mistake(key, "must be whole seconds");
+            s.mistake(key, "must be a whole number of seconds");
         }
     }
     let filters: Vec<String> = s.list("filters").unwrap_or_default();
     if filters.len() > FILTERS_MAX {
         s.mistake(
             "filters",
-            format!("has {} names; {FILTERS_MAX} are the most", filters.len()),
+            format!("has {} names; the limit is {FILTERS_MAX}", filters.len()),
         );
     }
     s.finish();
@@ -131,7 +131,7 @@ pub(super) fn check(config: &Config, reader: &Reader) {
         {
             reader.mistake(
                 &format!("user[{index}].policy"),
-                format!("there is no [[policy]] \"{name}\""),
+                format!("there is no [[policy]] named \"{name}\""),
             );
         }
     }

@@ -131,7 +131,7 @@ pub fn user(s: &mut Section<'_>) -> UserPrefixes {
         ("interface_id", config.interface_id.is_some()),
     ] {
         if set && !config.enabled {
-            s.mistake(key, "is of no use with ipv6 = false");
+            s.mistake(key, "has no effect with ipv6 = false");
         }
     }
     config
@@ -174,12 +174,12 @@ fn faults(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, length: u8) -> Vec<String> {
     let mut faults = Vec::new();
     if prefix.prefix_len() < SHORTEST_PREFIX {
         faults.push(format!(
-            "{prefix} is too large; the shortest prefix is /{SHORTEST_PREFIX}"
+            "{prefix} is too large; the shortest allowed prefix is /{SHORTEST_PREFIX}"
         ));
     }
     if prefix.prefix_len() > length {
         faults.push(format!(
-            "{prefix} is too small: a prefix of length {length} is handed out of it"
+            "{prefix} is too small: each session gets a /{length} from it"
         ));
     }
     faults.extend(not_for_subscribers(own, prefix));
@@ -189,11 +189,11 @@ fn faults(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, length: u8) -> Vec<String> {
 /// Why nobody may have the prefix, whoever says so.
 fn not_for_subscribers(own: &BTreeSet<IpAddr>, prefix: Ipv6Net) -> Option<String> {
     if !is_unicast(prefix) {
-        return Some(format!("{prefix} is not for hosts of a network"));
+        return Some(format!("{prefix} is not a global unicast or unique local prefix"));
     }
     let net = IpNet::V6(prefix);
     let address = own.range(net.network()..=net.broadcast()).next()?;
-    Some(format!("{prefix} contains our own address {address}"))
+    Some(format!("{prefix} contains this node's address {address}"))
 }
 
 fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
@@ -216,7 +216,7 @@ fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
             if let Some((_, (_, other))) = fixed.overlapping(prefix).find(anothers) {
                 reader.mistake(
                     &key,
-                    format!("{prefix} is a part of what the user \"{other}\" has"),
+                    format!("{prefix} overlaps a prefix of the user \"{other}\""),
                 );
             }
             fixed.add(prefix, (index, &user.name));
@@ -232,11 +232,11 @@ pub fn unfit(config: &Config, prefix: Ipv6Net, link: bool) -> Option<String> {
 fn unfit_beside(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, link: bool) -> Option<String> {
     let length = prefix.prefix_len();
     if link && length != LINK_LENGTH {
-        return Some(format!("{prefix} must have the length {LINK_LENGTH}"));
+        return Some(format!("{prefix} must be a /{LINK_LENGTH}"));
     }
     if !(SHORTEST_PREFIX..=LINK_LENGTH).contains(&length) {
         return Some(format!(
-            "{prefix} must have a length of {SHORTEST_PREFIX} to {LINK_LENGTH}"
+            "{prefix} must have a prefix length of {SHORTEST_PREFIX} to {LINK_LENGTH}"
         ));
     }
     not_for_subscribers(own, prefix)
@@ -247,7 +247,8 @@ fn unfit_for_pools(pools: &NetIndex<u8>, prefix: Ipv6Net) -> Option<String> {
     // Pools do not overlap, so a prefix that lies inside one touches no other.
     let (pool, length) = pools.overlapping(prefix).next()?;
     let is_whole = pool.contains(&IpNet::V6(prefix)) && prefix.prefix_len() == *length;
-    (!is_whole).then(|| format!("{prefix} is not one of the prefixes of length {length} of {pool}"))
+    (!is_whole)
+        .then(|| format!("{prefix} overlaps the pool prefix {pool} but is not one of its /{length} prefixes"))
 }
 
 fn is_unicast(prefix: Ipv6Net) -> bool {
@@ -302,19 +303,16 @@ mod tests {
                 .join("\n")
         };
         for (keys, said) in [
-            ("", "is missing, and so are"),
+            ("", "is missing; a pool needs"),
             ("link_prefixes = [\"2001:db8:9::/65\"]", "is too small"),
             ("delegated_prefixes = [\"2001:db8:9::/60\"]", "is too small"),
             ("link_prefixes = [\"2000::/8\"]", "is too large"),
-            ("link_prefixes = [\"fe80::/48\"]", "is not for hosts"),
+            ("link_prefixes = [\"fe80::/48\"]", "is not a global unicast"),
             (
                 "link_prefixes = [\"2001:db8:1::/48\"]",
-                "contains our own address",
+                "contains this node's address",
             ),
-            (
-                "link_prefixes = [\"2001:db8:9::1/48\"]",
-                "has bits beyond its length",
-            ),
+            ("link_prefixes = [\"2001:db8:9::1/48\"]", "has host bits set"),
             (
                 "link_prefixes = [\"2001:db8:9::/48\"]\ndelegated_prefixes = [\"2001:db8:8::/45\"]",
                 "overlaps 2001:db8:9::/48",
@@ -342,26 +340,26 @@ mod tests {
     #[test]
     fn mistakes_of_users() {
         for (user, said) in [
-            ("link_prefix = \"2001:db8:f::/60\"", "must have the length 64"),
+            ("link_prefix = \"2001:db8:f::/60\"", "must be a /64"),
             (
                 "delegated_prefix = \"2001:db8:200::/48\"",
-                "is not one of the prefixes",
+                "but is not one of its",
             ),
             (
                 "delegated_prefix = \"2001:db8:100::/40\"",
-                "is not one of the prefixes",
+                "but is not one of its",
             ),
-            ("delegated_prefix = \"fe80::/56\"", "is not for hosts"),
-            ("ipv6 = false\ninterface_id = \"::1\"", "of no use"),
+            ("delegated_prefix = \"fe80::/56\"", "is not a global unicast"),
+            ("ipv6 = false\ninterface_id = \"::1\"", "has no effect"),
             ("interface_id = \"::\"", "must be an interface identifier"),
             (
                 "interface_id = \"2001:db8::1\"",
                 "must be an interface identifier",
             ),
-            ("ipv4 = false\nipv6 = false", "nothing is left"),
+            ("ipv4 = false\nipv6 = false", "would get no address"),
             (
                 "delegated_prefix = \"2001:db8:f::/56\"\n[[user]]\nname = \"bob\"\npassword = \"p\"\nlink_prefix = \"2001:db8:f::/64\"",
-                "is a part of what the user",
+                "overlaps a prefix of the user",
             ),
         ] {
             let text = parse(BOTH, user).expect_err("a mistake").join("\n");

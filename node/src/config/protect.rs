@@ -29,14 +29,15 @@ pub(super) fn protect(mut s: Section<'_>) -> ProtectConfig {
         ("open", open.len(), OPEN_MAX),
     ] {
         if length > most {
-            s.mistake(key, format!("has {length} entries; {most} are the most"));
+            s.mistake(key, format!("has {length} entries; the limit is {most}"));
         }
     }
     let is_open = |rule: &Rule| rule.action == Action::Permit && rule.direction != Some(Direction::Out);
     if !open.iter().all(is_open) {
         s.mistake(
             "open",
-            "must permit what subscribers send, such as \"permit in tcp from any to 192.0.2.7 443\"",
+            "must contain only permit rules for traffic from subscribers, such as \"permit in tcp from any \
+             to 192.0.2.7 443\"",
         );
     }
     s.finish();
@@ -90,7 +91,7 @@ mod tests {
         ] {
             let error = least::parse(&format!("[protect]\nopen = [\"{rule}\"]\n")).expect_err(rule);
             assert!(
-                error.to_string().contains("must permit what subscribers send"),
+                error.to_string().contains("must contain only permit rules"),
                 "{error}"
             );
         }

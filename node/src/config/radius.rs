@@ -210,7 +210,10 @@ pub fn radius(mut s: Section<'_>, place: usize) -> RadiusConfig {
         transport: transport(&mut s, is_tls),
     };
     if auth_port == 0 && acct_port == 0 {
-        s.mistake("auth_port", "is 0, and so is acct_port: what is the server for?");
+        s.mistake(
+            "auth_port",
+            "auth_port and acct_port are both 0, so the server would never be used",
+        );
     }
     s.finish();
     config
@@ -222,7 +225,7 @@ fn status(s: &mut Section<'_>) -> Duration {
         let shortest = duration::format(SHORTEST_STATUS);
         s.mistake(
             "status_server",
-            format!("must be \"0s\" (none) or {shortest} at least"),
+            format!("must be \"0s\" (disabled) or at least {shortest}"),
         );
     }
     interval
@@ -233,7 +236,7 @@ fn transport(s: &mut Section<'_>, is_tls: bool) -> Transport {
     let keys = ["ca", "certificate", "key"];
     if !is_tls {
         for key in keys.into_iter().chain(["server_name"]).filter(|key| s.has(key)) {
-            s.mistake(key, "has no effect: transport is not \"tls\"");
+            s.mistake(key, "has no effect unless transport is \"tls\"");
         }
         let _: [Option<PathBuf>; 3] = keys.map(|key| s.optional(key));
         let _: Option<String> = s.optional("server_name");
@@ -252,7 +255,10 @@ fn transport(s: &mut Section<'_>, is_tls: bool) -> Transport {
 pub fn realm(mut s: Section<'_>) -> RealmConfig {
     let name: Name<253> = s.required("name");
     if name.0.contains('@') {
-        s.mistake("name", "is what follows the @, without it");
+        s.mistake(
+            "name",
+            "must be the part of a user name after the @, without the @",
+        );
     }
     let config = RealmConfig {
         name: name.0.to_ascii_lowercase(),
@@ -291,23 +297,27 @@ pub fn check(config: &Config, reader: &Reader) {
         if !labels.insert(&server.label) {
             reader.mistake(
                 &format!("radius[{index}].address"),
-                "this server stands in its group already, with the same ports",
+                "this server is already in its group, with the same ports",
             );
         }
     }
     if let Some(name) = &config.aaa.unknown_policy
         && !config.policies.iter().any(|policy| policy.name == *name)
     {
-        let text = format!("must be \"{REFUSE}\" or the name of a [[policy]]; there is none called {name:?}");
+        let text =
+            format!("must be \"{REFUSE}\" or the name of a [[policy]]; no [[policy]] is named {name:?}");
         reader.mistake("aaa.unknown_policy", text);
     }
     if let Some(name) = &config.aaa.default_policy
         && !config.policies.iter().any(|policy| policy.name == *name)
     {
-        reader.mistake("aaa.default_policy", format!("there is no [[policy]] {name:?}"));
+        reader.mistake(
+            "aaa.default_policy",
+            format!("there is no [[policy]] named {name:?}"),
+        );
     }
     if config.radius.is_empty() && config.aaa.local != LocalUse::Only {
-        reader.mistake("aaa.local", "there is no [[radius]] that could judge instead");
+        reader.mistake("aaa.local", "must be \"only\" when there is no [[radius]] server");
     }
 }
 
@@ -452,15 +462,15 @@ mod tests {
             "aaa.patience: 1s is out of range",
             "radius[0].address: must be an IPv4 or IPv6 address",
             "radius[0].secret: must not be empty",
-            "radius[0].status_server: must be \"0s\" (none) or 6s at least",
+            "radius[0].status_server: must be \"0s\" (disabled) or at least 6s",
             "radius[0].ca: has no effect",
             "radius[0].tries: 0 is out of range",
             "radius[1].ca: is missing",
             "radius[1].key: is missing",
             "radius[1].require_message_authenticator: must be \"yes\"",
-            "radius[2].address: this server stands in its group already",
-            "radius[3].auth_port: is 0, and so is acct_port",
-            "realm[0].name: is what follows the @",
+            "radius[2].address: this server is already in its group",
+            "radius[3].auth_port: auth_port and acct_port are both 0",
+            "realm[0].name: must be the part of a user name after the @",
         ] {
             assert!(found.contains(expected), "{expected} in\n{found}");
         }

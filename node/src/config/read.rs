@@ -309,14 +309,14 @@ impl<'r> Section<'r> {
                 .filter(|(distance, known)| *distance <= 1 + known.len() / 3);
             let hint = match likely {
                 _ if self.path.is_empty() && !is_section(value) => {
-                    "stands above all sections; put it below the one that it belongs to".to_owned()
+                    "is outside any section; move it below the header of its section".to_owned()
                 }
                 Some((_, known)) => {
                     self.reader.found_misspelt(&self.path_of(known));
                     format!("unknown key; did you mean \"{known}\"?")
                 }
                 None if self.known.is_empty() => "unknown key".to_owned(),
-                None => format!("unknown key; known here: {}", self.known.join(", ")),
+                None => format!("unknown key; valid keys: {}", self.known.join(", ")),
             };
             self.mistake(key, hint);
         }
@@ -405,8 +405,8 @@ fn is_section(value: &Value) -> bool {
 
 fn kind_name(kind: &ValueKind) -> &'static str {
     match kind {
-        ValueKind::Nil => "nothing",
-        ValueKind::Boolean(_) => "true or false",
+        ValueKind::Nil => "an empty value",
+        ValueKind::Boolean(_) => "a boolean",
         ValueKind::I64(_) | ValueKind::I128(_) | ValueKind::U64(_) | ValueKind::U128(_) => "a whole number",
         ValueKind::Float(_) => "a decimal number",
         ValueKind::String(_) => "a string",

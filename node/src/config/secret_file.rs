@@ -49,7 +49,10 @@ impl Section<'_> {
             return here;
         };
         if is_here {
-            self.mistake(file_key, format!("stands beside {key}: keep one of them"));
+            self.mistake(
+                file_key,
+                format!("cannot be set together with {key}; remove one of the two"),
+            );
             return here;
         }
         let read = self.secret_of(Path::new(&path));
@@ -66,7 +69,8 @@ fn read(path: &Path) -> Result<Secret, String> {
         .map_err(|error| format!("{shown} cannot be read: {error}"))?;
     if octets.len() as u64 > OCTETS_MAX {
         return Err(format!(
-            "{shown} has more than {OCTETS_MAX} octets: is it a secret?"
+            "{shown} is larger than {OCTETS_MAX} bytes, the limit for a secret file; check that this is the \
+             right file"
         ));
     }
     let text = octets.strip_suffix(b"\n").unwrap_or(&octets);
@@ -108,7 +112,7 @@ mod tests {
             ("secret_file = \"none\"", "none cannot be read"),
             (
                 "secret = \"a\"\nsecret_file = \"carrier\"",
-                "stands beside secret",
+                "cannot be set together with secret",
             ),
         ] {
             let Err(LoadError::Mistakes(mistakes)) = load(lac) else {

@@ -62,7 +62,7 @@ impl Config {
             (false, false) => return None,
             (false, true) => "",
             (true, false) => " unless the RADIUS server sends one",
-            (true, true) => " unless the RADIUS server sends one, and [[user]]s never do",
+            (true, true) => " unless the RADIUS server sends one, and local [[user]]s never get one",
         };
         Some(format!(
             "[ppp] {key} is not set: {who}{unless}; set it to your resolvers, such as {key} = [\"{example}\"]"
@@ -78,8 +78,9 @@ impl Config {
         let is_ignored = |name: &AttributeName| self.aaa.forward && self.aaa.attributes.ignores(name);
         let name = endpoints.into_iter().find(is_ignored)?;
         Some(format!(
-            "[aaa] ignore_attributes covers {name}: a subscriber whom RADIUS sends to another LNS with it may be served locally, \
-             whatever the password; list only the attributes or pairs that are in the way"
+            "[aaa] ignore_attributes covers {name}: a subscriber that RADIUS switches to another LNS with \
+             this attribute may be served locally without a password check; list only the specific \
+             attributes or pairs that you need to ignore"
         ))
     }
 
@@ -96,9 +97,9 @@ impl Config {
         let no_lac = match self.lacs.iter().any(|lac| lac.allowed) {
             true => None,
             false if self.lacs.is_empty() => {
-                Some("is missing: no LAC may open a tunnel; add a [[lac]] for those of your carrier")
+                Some("is missing, so no LAC can open a tunnel; add a [[lac]] profile for your carrier's LACs")
             }
-            false => Some("has no profile with allowed = true: no LAC may open a tunnel"),
+            false => Some("has no profile with allowed = true, so no LAC can open a tunnel"),
         };
         let no_lac = no_lac.map(|text| ("lac", text));
         no_lac.into_iter().chain(self.no_judge()).collect()
@@ -113,15 +114,18 @@ impl Config {
         Some(match (users, self.radius.is_empty()) {
             (false, true) => (
                 "user",
-                "is missing, and so is [[radius]]: nobody can say who may come in; add users, or the servers that know them",
+                "is missing and there is no [[radius]] server, so no subscriber can be authenticated; add a \
+                 [[user]] or a [[radius]] section",
             ),
             (true, _) => (
                 "aaa.local",
-                "has the [[user]]s count for nobody, and no RADIUS server is asked who may come in; remove it, or set it to \"only\"",
+                "disables the [[user]]s and no RADIUS server is used for authentication, so no subscriber \
+                 can log in; set it to \"only\", or enable authentication on a [[radius]] server",
             ),
             (false, false) => (
                 "radius",
-                "is not asked who may come in (local = \"only\", auth_port = 0, or an empty list of groups), and there are no [[user]]s",
+                "is not used for authentication (because of local = \"only\", auth_port = 0 or an empty \
+                 list of groups) and there are no [[user]]s, so no subscriber can log in",
             ),
         })
     }
@@ -153,13 +157,14 @@ impl Config {
         }
         if !self.users.is_empty() && !self.users_count() {
             return Some(
-                "the [[user]]s never count, because the RADIUS servers judge everybody; remove them, or set [aaa] local to \"first\" or \
-                 \"fallback\""
+                "the [[user]]s are never used, because RADIUS authenticates every subscriber; remove them, \
+                 or set [aaa] local to \"first\" or \"fallback\""
                     .to_owned(),
             );
         }
         (!self.users.is_empty() && !self.radius.is_empty() && self.aaa.local == LocalUse::Only).then(|| {
-            "the [[radius]] servers are never asked, because of [aaa] local = \"only\"; remove it to have them judge subscribers"
+            "the [[radius]] servers are never queried, because [aaa] local is \"only\"; remove that key to \
+             authenticate subscribers with RADIUS"
                 .to_owned()
         })
     }
@@ -167,7 +172,9 @@ impl Config {
     /// Orders of servers that nobody listens for.
     fn unheard_orders(&self) -> Option<String> {
         (!self.coa.policy.clients.is_empty() && self.coa.listen.is_empty()).then(|| {
-            "there are [[coa_client]]s, and [coa] listen is not set: nobody hears their orders".to_owned()
+            "[coa] listen is not set, so the node does not receive CoA-Requests or Disconnect-Requests from \
+             the [[coa_client]]s"
+                .to_owned()
         })
     }
 
@@ -188,7 +195,10 @@ impl Config {
         let odd = |(_, secret): &(String, &Secret)| secret.expose().iter().any(u8::is_ascii_control);
         let all = users.chain(lacs).chain(servers).filter(odd);
         all.map(|(whose, _)| {
-            format!("the secret of {whose} has a control character: write \\\\ for a backslash, or use single quotes")
+            format!(
+                "the secret of {whose} has a control character; write \\\\ for a backslash, or use \
+                 single quotes"
+            )
         })
         .collect()
     }
@@ -198,7 +208,8 @@ impl Config {
         let open = |lac: &&super::LacConfig| lac.allowed && lac.secret.is_none() && lac.addresses.is_empty();
         let lac = self.lacs.iter().find(open)?;
         Some(format!(
-            "the [[lac]] \"{}\" has neither secret nor addresses: whoever reaches the L2TP port may open tunnels; set one of them",
+            "the [[lac]] \"{}\" has neither secret nor addresses: any host that reaches the L2TP port can \
+             open tunnels; set at least one of the two keys",
             lac.name
         ))
     }
@@ -215,7 +226,8 @@ impl Config {
         hasty
             .map(|(key, interval, whom)| {
                 format!(
-                    "{key} = \"{}\" asks every {whom} many times a second whether he is there; \"30s\" is usual",
+                    "{key} = \"{}\" sends more than one keepalive per second to every idle {whom}; a \
+                     typical value is \"30s\"",
                     duration::format(interval)
                 )
             })
@@ -227,7 +239,8 @@ impl Config {
         let even = self.cluster.is_some() && voters > 0 && voters.is_multiple_of(2);
         even.then(|| {
             format!(
-                "{voters} members survive the loss of {}, as {} would: an even number gains nothing; add a witness",
+                "a cluster of {voters} members tolerates the loss of {} of them, the same as a cluster of \
+                 {}; add a witness to get an odd number of members",
                 (voters - 1) / 2,
                 voters - 1
             )
@@ -237,8 +250,9 @@ impl Config {
     fn no_common_nas(&self) -> Option<String> {
         let nameless = self.cluster.is_some() && !self.radius.is_empty() && self.nas_ipv4().is_none();
         nameless.then(|| {
-            "[aaa] nas_ip_address is not set, and there is no [anycast] address in its place: RADIUS servers take each node for another \
-             NAS, and keep sessions open that another node takes over; set it to the same address in the files of all members"
+            "[aaa] nas_ip_address is not set and there is no IPv4 [anycast] address to use instead: RADIUS \
+             servers treat each node as a separate NAS and keep stale sessions after a failover; set it to \
+             the same address on all members"
                 .to_owned()
         })
     }
@@ -258,9 +272,13 @@ pub fn stray_variables(environment: impl IntoIterator<Item = (String, String)>) 
         });
         Some(match section {
             Some((section, key)) => format!(
-                "environment variable {variable} sets nothing: two underscores stand between section and key, HOLDFAST_{section}__{key}"
+                "environment variable {variable} is ignored; put two underscores between section and key: \
+                 HOLDFAST_{section}__{key}"
             ),
-            None => format!("environment variable {variable} sets nothing: keys are set by HOLDFAST_SECTION__KEY"),
+            None => format!(
+                "environment variable {variable} is ignored; to set a key, use the form \
+                 HOLDFAST_SECTION__KEY"
+            ),
         })
     });
     strays.collect()
@@ -322,15 +340,15 @@ mod tests {
         warns(&[USER], "lac: is missing");
         warns(&[LAC, "allowed = false\n", USER], "lac: has no profile");
         warns(&[LAC], "user: is missing");
-        warns(&[LAC, RADIUS, "auth_port = 0\n"], "radius: is not asked");
-        warns(&[LAC, RADIUS, "[aaa]\nradius = []\n"], "radius: is not asked");
-        warns(&[LAC, "radius = []\n", RADIUS], "radius: is not asked");
+        warns(&[LAC, RADIUS, "auth_port = 0\n"], "radius: is not used");
+        warns(&[LAC, RADIUS, "[aaa]\nradius = []\n"], "radius: is not used");
+        warns(&[LAC, "radius = []\n", RADIUS], "radius: is not used");
         warns(
             &[LAC, USER, RADIUS, "auth_port = 0\n"],
-            "aaa.local: has the [[user]]s",
+            "aaa.local: disables the [[user]]s",
         );
-        warns(&[LAC, USER, RADIUS], "the [[user]]s never count");
-        warns(&[LAC, USER, RADIUS, "[aaa]\nlocal = \"only\"\n"], "never asked");
+        warns(&[LAC, USER, RADIUS], "the [[user]]s are never used");
+        warns(&[LAC, USER, RADIUS, "[aaa]\nlocal = \"only\"\n"], "never queried");
         warns(
             &["[[lac]]\nname = \"l\"\nhost_name = \"*\"\n", USER],
             "neither secret nor addresses",
@@ -353,7 +371,7 @@ mod tests {
                 USER,
                 "[[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n",
             ],
-            "nobody hears",
+            "[coa] listen is not set",
         );
         let realm = "[[realm]]\nname = \"isp.example\"\nradius = []\n";
         assert_eq!(

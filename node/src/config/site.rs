@@ -58,7 +58,7 @@ pub(super) fn site(mut s: Section<'_>) -> SiteConfig {
     let name: Name<64> = s.required("name");
     let endpoints: Vec<Endpoint> = s.list("endpoints").unwrap_or_default();
     if !(1..=ENDPOINTS_MAX).contains(&endpoints.len()) {
-        s.mistake("endpoints", "names from 1 to 16 addresses of the far end");
+        s.mistake("endpoints", "must list from 1 to 16 addresses of the remote site");
     }
     let user: Name<253> = s.required("user");
     if !s.has_secret("password", "password_file") {
@@ -68,7 +68,7 @@ pub(super) fn site(mut s: Section<'_>) -> SiteConfig {
         .secret("password", "password_file")
         .unwrap_or_else(|| Secret::new(""));
     if password.expose().len() > PASSWORD_MAX {
-        s.mistake("password", "is longer than the 255 octets that PPP can carry");
+        s.mistake("password", "is longer than 255 bytes, the limit of PPP");
     }
     let config = SiteConfig {
         name: name.0,
@@ -92,15 +92,18 @@ pub(super) fn site(mut s: Section<'_>) -> SiteConfig {
         ),
     };
     if !config.ipv4 && !config.ipv6 {
-        s.mistake("ipv4", "is false, and so is ipv6: nothing is left for the line");
+        s.mistake(
+            "ipv4",
+            "ipv4 and ipv6 are both false, so the site would carry no traffic",
+        );
     }
     if config.prefix && !config.ipv6 {
-        s.mistake("prefix", "needs ipv6");
+        s.mistake("prefix", "requires ipv6 = true");
     }
     if config.peer_user.as_ref() == Some(&config.user) {
         s.mistake(
             "peer_user",
-            "is the user as whom we dial ourselves: with two names either end knows which line is to stay",
+            "must differ from user: if both sites dial, the two names decide which tunnel is kept",
         );
     }
     s.finish();
@@ -110,7 +113,10 @@ pub(super) fn site(mut s: Section<'_>) -> SiteConfig {
 /// Notes what single values cannot show.
 pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
     if config.sites.len() > SITES_MAX {
-        reader.mistake("site", format!("more than {SITES_MAX} are not taken"));
+        reader.mistake(
+            "site",
+            format!("there are more than {SITES_MAX} [[site]] sections"),
+        );
     }
     let forwards: HashSet<&String> = config.forwards.iter().map(|forward| &forward.name).collect();
     let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
@@ -118,21 +124,24 @@ pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
     for (index, site) in config.sites.iter().enumerate() {
         let mistake = |key: &str, text: String| reader.mistake(&format!("site[{index}].{key}"), text);
         if forwards.contains(&site.name) {
-            mistake("name", format!("\"{}\" is taken by a [[forward]]", site.name));
+            mistake(
+                "name",
+                format!("\"{}\" is already used by a [[forward]]", site.name),
+            );
         }
         if super::forward::is_of_radius(&site.name) {
             mistake("name", super::forward::OF_RADIUS.to_owned());
         }
         let addresses = || site.endpoints.iter().filter_map(Endpoint::address);
         if let Some(own) = addresses().find(|end| listen.contains(end)) {
-            mistake("endpoints", format!("{own} is this node itself"));
+            mistake("endpoints", format!("{own} is this node's own listen address"));
         }
         let policy = site.policy.as_ref();
         if let Some(name) = policy.filter(|name| !policies.contains(name)) {
-            mistake("policy", format!("there is no [[policy]] \"{name}\""));
+            mistake("policy", format!("there is no [[policy]] named \"{name}\""));
         }
         if site.routes.len() > ROUTES_MAX {
-            mistake("routes", format!("more than {ROUTES_MAX} are not taken"));
+            mistake("routes", format!("has more than {ROUTES_MAX} routes"));
         }
         for (position, route) in site.routes.iter().enumerate().take(ROUTES_MAX) {
             let key = format!("routes[{position}]");
@@ -141,10 +150,10 @@ pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
                 let end = end.ip();
                 mistake(
                     &key,
-                    format!("{net} contains {end}, by which the line itself runs"),
+                    format!("{net} contains {end}, the tunnel endpoint of this site"),
                 );
             } else if let Some(why) = own.forbids(&net) {
-                mistake(&key, format!("{net} cannot lie behind another site: {why}"));
+                mistake(&key, format!("{net} cannot be routed to a remote site: {why}"));
             } else if site.routes[..position].iter().any(|earlier| earlier.net == net) {
                 mistake(&key, format!("{net} is listed twice"));
             }
@@ -188,15 +197,18 @@ mod tests {
         let end = "endpoints = [\"192.0.2.8\"]\n";
         for (keys, said) in [
             ("name = \"a\"\n".to_owned(), "from 1 to 16 addresses"),
-            (format!("name = \"taken\"\n{end}"), "is taken by a [[forward]]"),
-            (format!("name = \"radius:x\"\n{end}"), "RADIUS servers order"),
+            (
+                format!("name = \"taken\"\n{end}"),
+                "is already used by a [[forward]]",
+            ),
+            (format!("name = \"radius:x\"\n{end}"), "RADIUS servers request"),
             (
                 format!("name = \"a\"\n{end}routes = [\"192.0.2.0/24\"]\n"),
-                "by which the line itself runs",
+                "the tunnel endpoint of this site",
             ),
             (
                 format!("name = \"a\"\n{end}routes = [\"100.64.0.0/16\"]\n"),
-                "cannot lie behind another site",
+                "cannot be routed to a remote site",
             ),
             (
                 format!("name = \"a\"\n{end}policy = \"none\"\n"),
@@ -204,11 +216,11 @@ mod tests {
             ),
             (
                 format!("name = \"a\"\n{end}peer_user = \"us\"\n"),
-                "with two names",
+                "must differ from user",
             ),
             (
                 format!("name = \"a\"\n{end}ipv4 = false\nipv6 = false\n"),
-                "nothing is left",
+                "would carry no traffic",
             ),
         ] {
             let told = parse(&keys).map(|_| ()).expect_err(&keys);

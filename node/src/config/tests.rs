@@ -61,7 +61,7 @@ fn all_mistakes_are_named_with_line_and_key() {
             "h.toml:13: ppp.mru: 90 is out of range: 576 to 9000",
             "h.toml:14: ppp.auth[0]: must be \"chap-md5\", \"ms-chap-v2\" or \"pap\", not \"chap\"",
             "h.toml:15: ppp.echo_interval: needs a unit: \"30s\" or \"30ms\"",
-            "h.toml:16: ppp.bogus: unknown key; known here: mru, mtu, auth",
+            "h.toml:16: ppp.bogus: unknown key; valid keys: mru, mtu, auth",
             "h.toml:17: user[0].password: is missing",
             "h.toml:20: tun.offload: must be true or false, not a string",
             "h.toml:21: tun.offloads: unknown key; did you mean \"offload\"?",
@@ -121,7 +121,7 @@ fn a_cluster() {
     let config = parse(&format!("{BASE}{CLUSTER}{user}")).expect("no mistake");
     let warnings = config.warnings();
     assert!(
-        warnings.len() == 1 && warnings[0].starts_with("2 members survive the loss of 0"),
+        warnings.len() == 1 && warnings[0].starts_with("a cluster of 2 members tolerates the loss of 0"),
         "{warnings:?}"
     );
     let third = "[[member]]\nid = 3\naddress = \"[2001:db8::3]:1710\"\nwitness = true\n";
@@ -168,7 +168,7 @@ fn mistakes_in_a_cluster() {
     let cases = [
         (
             with("id = \"c-1\"", "id = \"c/1\""),
-            "h.toml:10: cluster.id: must have letters",
+            "h.toml:10: cluster.id: must contain only letters",
         ),
         (with("id = \"c-1\"\n", ""), "h.toml:9: cluster.id: is missing"),
         (
@@ -181,7 +181,7 @@ fn mistakes_in_a_cluster() {
         ),
         (
             with("10.0.0.1:1710", "10.0.0.3:1710"),
-            "h.toml:11: cluster.listen: 10.0.0.3:1710 is not where the others look",
+            "h.toml:11: cluster.listen: 10.0.0.3:1710 does not match this node's [[member]] address",
         ),
         (
             with("/c/ca.pem", "ca.pem"),
@@ -189,19 +189,20 @@ fn mistakes_in_a_cluster() {
         ),
         (
             with("id = 2", "id = 1"),
-            "h.toml:19: member[1].id: 1 is taken by the [[member]] number 1",
+            "h.toml:19: member[1].id: 1 is already used by [[member]] number 1",
         ),
         (
             with("10.0.0.2:1710", "10.0.0.1:1710"),
-            "h.toml:20: member[1].address: 10.0.0.1:1710 is taken by the [[member]] number 1",
+            "h.toml:20: member[1].address: 10.0.0.1:1710 is already used by [[member]] number 1",
         ),
         (
             with("10.0.0.2:1710", "0.0.0.0:1710"),
-            "h.toml:20: member[1].address: 0.0.0.0 is no address that others can reach",
+            "h.toml:20: member[1].address: 0.0.0.0 is not a unicast address that other members can connect \
+             to",
         ),
         (
             with("id = 1\n", "id = 5\n"),
-            "h.toml:9: cluster: there is no [[member]] with id = 1, which is this node's",
+            "h.toml:9: cluster: there is no [[member]] for this node; add one with id = 1",
         ),
         (with("id = 2\n", ""), "h.toml:18: member[1].id: is missing"),
         (
@@ -220,7 +221,7 @@ fn mistakes_in_a_cluster() {
         ),
         (
             "[[member]]\nid = 1\naddress = \"10.0.0.1:1710\"\n".to_owned(),
-            "h.toml:9: member[0]: there are members but no [cluster]",
+            "h.toml:9: member[0]: [[member]] sections require a [cluster] section",
         ),
     ];
     for (text, expected) in cases {
@@ -229,7 +230,7 @@ fn mistakes_in_a_cluster() {
     let file = format!("listen = [\"10.0.0.1:1710\"]\n{CLUSTER}");
     expect(
         &file,
-        &["h.toml:9: node.listen[0]: 10.0.0.1:1710 is listened on for peers"],
+        &["h.toml:9: node.listen[0]: 10.0.0.1:1710 is already used for cluster traffic"],
     );
     let variable = [("HOLDFAST_MEMBER__ID", "1")];
     let found = parse_with(&format!("{BASE}{CLUSTER}"), &variable).expect_err("a list");
@@ -243,7 +244,10 @@ fn mistakes_in_a_cluster() {
 fn accounting() {
     expect(
         "[accounting]\ninterim_interval = \"59s\"\n",
-        &["h.toml:10: accounting.interim_interval: 59s is too short: 1m at least, or \"0s\" for none"],
+        &[
+            "h.toml:10: accounting.interim_interval: 59s is too short; use at least 1m, or \"0s\" to \
+             disable Interim-Updates",
+        ],
     );
     let interval = |given: &str| {
         let text = format!("{BASE}[accounting]\ninterim_interval = \"{given}\"\n");
@@ -262,16 +266,18 @@ fn anycast() {
         "listen = [\"10.0.0.1:1701\", \"[::]:1701\"]\n[tun]\nenabled = \"never\"\n\
          [anycast]\naddresses = [\"192.0.2.1\", \"2001:db8::1\", \"2001:db8::1\"]\nlocal_as = 65000\ntable = 254\n",
         &[
-            "h.toml:11: tun.enabled: is \"never\", but the anycast address is put on that interface",
-            "h.toml:12: anycast.neighbour_as: is our own",
-            "h.toml:13: anycast.addresses[0]: nobody listens there: node.listen has no \"192.0.2.1\"",
+            "h.toml:11: tun.enabled: is \"never\", but [anycast] needs the TUN interface to hold the \
+             anycast address",
+            "h.toml:12: anycast.neighbour_as: must differ from local_as",
+            "h.toml:13: anycast.addresses[0]: the node does not listen on 192.0.2.1; add the address to \
+             node.listen",
             "h.toml:13: anycast.addresses[2]: 2001:db8::1 is listed twice",
             "h.toml:15: anycast.table: 254 is out of range",
         ],
     );
     expect(
         "[anycast]\n",
-        &["h.toml:9: anycast.addresses: needs one address at least"],
+        &["h.toml:9: anycast.addresses: needs at least one address"],
     );
 }
 
@@ -312,13 +318,15 @@ fn users() {
     expect(
         &file.concat(),
         &[
-            "h.toml:14: user[1].name: \"a\" is taken by the [[user]] number 1 above",
-            "h.toml:16: user[1].address: 100.64.0.10 belongs to the user \"a\" already",
-            "h.toml:20: user[2].address: 127.0.0.10 cannot be a user's: it is the loopback",
-            "h.toml:24: user[3].address: 100.64.0.1 cannot be a user's: it is our own address in the pool \"p\"",
+            "h.toml:14: user[1].name: \"a\" is already used by [[user]] number 1 above",
+            "h.toml:16: user[1].address: 100.64.0.10 is already assigned to the user \"a\"",
+            "h.toml:20: user[2].address: 127.0.0.10 cannot be assigned to a user: it overlaps the loopback \
+             range",
+            "h.toml:24: user[3].address: 100.64.0.1 cannot be assigned to a user: it is the gateway of the \
+             pool \"p\"",
             "h.toml:28: user[4].address: 100.64.0.255 is the network or the broadcast address",
             "h.toml:32: user[5].pool: there is no [[pool]] named \"q\"",
-            "h.toml:37: user[6].max_sessions: a user with a fixed address has one session",
+            "h.toml:37: user[6].max_sessions: a user with a fixed address can have only one session",
         ],
     );
 }
@@ -333,13 +341,13 @@ fn pools() {
          [[pool]]\nname = \"s\"\nprefixes = []\n\
          [[pool]]\nname = \"t\"\nprefixes = [\"11.0.0.0/8\"]\n",
         &[
-            "h.toml:11: pool[1].name: \"p\" is taken",
+            "h.toml:11: pool[1].name: \"p\" is already used",
             "h.toml:12: pool[1].prefixes[0]: 100.64.0.128/25 overlaps 100.64.0.0/24 of the pool \"p\"",
-            "h.toml:12: pool[1].prefixes[1]: 10.0.0.0/24 contains 10.0.0.1, our own address",
-            "h.toml:12: pool[1].prefixes[2]: \"10.1.0.1/24\" has bits beyond its length",
+            "h.toml:12: pool[1].prefixes[1]: 10.0.0.0/24 contains 10.0.0.1, this node's address",
+            "h.toml:12: pool[1].prefixes[2]: \"10.1.0.1/24\" has host bits set",
             "h.toml:16: pool[2].gateway: 10.2.0.0 is the network or the broadcast address",
             "h.toml:17: pool[3].gateway: leaves no address for subscribers",
-            "h.toml:22: pool[4].prefixes: needs one prefix at least",
+            "h.toml:22: pool[4].prefixes: needs at least one prefix",
             "h.toml:25: pool[5].prefixes[0]: 11.0.0.0/8 is too large",
         ],
     );
@@ -350,10 +358,11 @@ fn lac_profiles() {
     expect(
         "[[lac]]\nname = \"late\"\nhost_name = \"lac1\"\nsecret = \"\"\n[[lac]]\nname = \"none\"\n",
         &[
-            "h.toml:9: lac[1]: never applies: the profile \"any\" above takes every such LAC",
+            "h.toml:9: lac[1]: never applies: the earlier profile \"any\" matches every LAC that this \
+             profile matches",
             "h.toml:12: lac[1].secret: must not be empty",
             "h.toml:13: lac[2]: never applies",
-            "h.toml:13: lac[2].host_name: is missing, and so is addresses",
+            "h.toml:13: lac[2].host_name: is missing; set host_name or addresses",
         ],
     );
 }
@@ -392,7 +401,7 @@ fn paths_and_modes() {
     let long = "x".repeat(108);
     expect(
         &format!("[api]\nsocket = \"/{long}\"\n"),
-        &["h.toml:10: api.socket: is longer than the 107 octets"],
+        &["h.toml:10: api.socket: is longer than 107 bytes"],
     );
 }
 

@@ -50,8 +50,8 @@ fn utf8(octets: Vec<u8>) -> Result<String, NoText> {
         NoText {
             line: Some(1 + octets[..at].iter().filter(|octet| **octet == b'\n').count()),
             text: format!(
-                "is not UTF-8: it has the octet 0x{:02x} here, as Latin-1 does; save the file as UTF-8, or turn it into that by \
-                 \"iconv -f latin1 -t utf-8 OLD > NEW\"",
+                "is not UTF-8: this line contains the byte 0x{:02x}, which suggests Latin-1; save the file \
+                 as UTF-8, or convert it with \"iconv -f latin1 -t utf-8 OLD > NEW\"",
                 octets[at]
             ),
         }
@@ -66,7 +66,7 @@ fn utf16(octets: &[u8], number: fn([u8; 2]) -> u16) -> Result<String, NoText> {
         Ok(text) if rest.is_empty() => Ok(text),
         _ => Err(NoText {
             line: None,
-            text: "looks like UTF-16 and is damaged; save the file as UTF-8".to_owned(),
+            text: "appears to be damaged UTF-16; save the file as UTF-8".to_owned(),
         }),
     }
 }

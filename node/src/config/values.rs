@@ -19,7 +19,7 @@ impl Scalar for SocketAddr {
         match text.parse::<SocketAddr>() {
             Ok(address) if address.port() != 0 => Ok(address),
             Ok(_) => Err(format!(
-                "\"{text}\" has port 0, which no LAC could be told; L2TP uses 1701"
+                "\"{text}\" has port 0; use a fixed port (L2TP uses 1701)"
             )),
             Err(_) if text.parse::<IpAddr>().is_ok() => {
                 // "::1:1701" is an address too, and hardly meant as one.
@@ -101,7 +101,7 @@ impl Scalar for IpNet {
 }
 
 fn host_bits(text: &str, meant: impl std::fmt::Display) -> String {
-    format!("\"{text}\" has bits beyond its length; the prefix is \"{meant}\"")
+    format!("\"{text}\" has host bits set; the prefix is \"{meant}\"")
 }
 
 impl Scalar for PathBuf {
@@ -129,7 +129,7 @@ impl Scalar for Secret {
 impl Scalar for Pattern {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         match raw.text()? {
-            "" => Err("must not be empty; \"*\" fits any name".to_owned()),
+            "" => Err("must not be empty; \"*\" matches any name".to_owned()),
             text => Ok(Pattern::new(text)),
         }
     }
@@ -175,7 +175,7 @@ impl<const N: usize> Scalar for Name<N> {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         if text.is_empty() || text.len() > N || text.chars().any(char::is_control) {
-            return Err(format!("must have 1 to {N} octets and no control characters"));
+            return Err(format!("must be 1 to {N} bytes long, without control characters"));
         }
         Ok(Self(text.to_owned()))
     }
@@ -208,7 +208,7 @@ impl Scalar for SocketMode {
         match u32::from_str_radix(text, 8) {
             Ok(mode) if mode & !0o660 == 0 && mode & 0o600 == 0o600 => Ok(Self(mode)),
             _ => Err(format!(
-                "must be \"0600\" (the owner alone) or \"0660\" (the group too), not \"{text}\""
+                "must be \"0600\" (owner only) or \"0660\" (owner and group), not \"{text}\""
             )),
         }
     }

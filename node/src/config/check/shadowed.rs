@@ -28,7 +28,7 @@ pub(super) fn check(lacs: &[LacConfig], reader: &Reader) {
             .min()
         {
             let text = format!(
-                "never applies: the profile \"{}\" above takes every such LAC",
+                "never applies: the earlier profile \"{}\" matches every LAC that this profile matches",
                 lacs[first].name
             );
             reader.mistake(&format!("lac[{index}]"), text);
