@@ -233,6 +233,6 @@ mod tests {
     #[test]
     fn the_chart_has_the_schema_of_this_manual() {
         let file = include_str!("../../../helm/values.schema.json");
-        assert_eq!(file, text(), "write it anew: cargo testbed chart-schema");
+        assert_eq!(file, text(), "regenerate it: cargo testbed chart-schema");
     }
 }
