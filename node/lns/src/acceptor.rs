@@ -76,7 +76,7 @@ pub fn read(
         return Err(Rejection::Drop("not a control message"));
     };
     if packet.is_zlb() {
-        return Err(Rejection::Drop("a ZLB for no tunnel"));
+        return Err(Rejection::Drop("ZLB with tunnel ID 0"));
     }
     // Two passes: the secret that unhides AVPs is found by the host name, which is never hidden.
     let known = Sccrq::peek_host_name(packet.body).and_then(profile);
@@ -92,9 +92,9 @@ pub fn read(
         Ok(Message::Sccrq(sccrq)) => sccrq,
         Ok(Message::StopCcn(stop)) => {
             let named = stop.assigned_tunnel_id.map(First::Stop);
-            return named.ok_or(Rejection::Drop("StopCCN that names no tunnel"));
+            return named.ok_or(Rejection::Drop("StopCCN without an Assigned Tunnel ID"));
         }
-        Ok(_) => return Err(Rejection::Drop("tunnel id 0, but no SCCRQ")),
+        Ok(_) => return Err(Rejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
         Err(fault) => {
             let refusal = Refusal::of_fault(local, &fault);
             return Err(refusal.map_or(Rejection::Drop("malformed SCCRQ"), Rejection::Refused));

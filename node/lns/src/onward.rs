@@ -177,7 +177,7 @@ impl<T> PassedOn<T> {
             None => self.find_tunnel(),
             Some(tunnel) => {
                 self.commands.push_back(Command::GiveUp(tunnel));
-                let reason = reason::of(Why::OnwardSilent, "it did not answer in time");
+                let reason = reason::of(Why::OnwardSilent, "the LNS did not answer in time");
                 self.try_next(Arc::new(reason), true);
             }
         }

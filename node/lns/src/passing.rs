@@ -167,23 +167,23 @@ impl Moved {
 /// Why a tunnel to another LNS is down, in words.
 pub fn tunnel_end(closed: &CloseReason) -> Vec<u8> {
     let (what, said) = match closed {
-        CloseReason::NoAnswer => ("it does not answer", Vec::new()),
+        CloseReason::NoAnswer => ("the LNS does not answer", Vec::new()),
         CloseReason::Local(result) if result.text == NOT_IN_TIME.as_bytes() => {
-            ("it does not answer", Vec::new())
+            ("the LNS does not answer", Vec::new())
         }
         CloseReason::Local(result) if result.result == stop_result::NOT_AUTHORIZED => (
             "tunnel authentication failed: the secret is wrong or missing",
             Vec::new(),
         ),
-        CloseReason::Local(result) => ("we closed the tunnel", result.text.clone()),
-        CloseReason::TieLost => ("it opened a tunnel to us at the same time", Vec::new()),
+        CloseReason::Local(result) => ("this node closed the tunnel", result.text.clone()),
+        CloseReason::TieLost => ("the LNS opened a tunnel at the same time", Vec::new()),
         CloseReason::Peer(result) => {
             let is_refusal = result
                 .as_ref()
                 .is_some_and(|result| result.result == stop_result::NOT_AUTHORIZED);
             let what = match is_refusal {
-                true => "it refused our tunnel secret or host name",
-                false => "it closed the tunnel",
+                true => "the LNS rejected the tunnel secret or host name",
+                false => "the LNS closed the tunnel",
             };
             (what, reason::of_tunnel(closed, Reason::default()).detail)
         }
@@ -213,7 +213,7 @@ pub fn end(reason: &Reason) -> End {
     let reason = match cause.filter(|_| reason.why() == Why::OnwardCleared) {
         Some(cause @ (Cause::Terminated(_) | Cause::EchoTimeout)) => reason::of_link(cause),
         Some(Cause::AuthFailed(_)) => {
-            let detail = [&b"authentication failed there: "[..], &reason.detail].concat();
+            let detail = [&b"authentication failed at the next LNS: "[..], &reason.detail].concat();
             reason::of(Why::OnwardCleared, detail)
         }
         _ => reason::of(reason.why(), &reason.detail),
@@ -243,7 +243,7 @@ pub fn cdn(reason: &Reason) -> Cdn {
         Why::OnwardSilent => ResultCode::with_error(
             call_result::GENERAL_ERROR,
             error_code::TRY_ANOTHER,
-            "no LNS to pass it on to",
+            "tunnel switching failed: no LNS available",
         ),
         _ => ResultCode::with_error(
             call_result::ADMINISTRATIVE,

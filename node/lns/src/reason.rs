@@ -93,7 +93,7 @@ pub fn of_link(cause: Cause) -> Reason {
             Why::NoAddressesAgreed,
             ncp.map_or_else(
                 || "no address was assigned".to_owned(),
-                |ncp| format!("the router rejected or closed {}", ncp_name(ncp)),
+                |ncp| format!("the CPE rejected or closed {}", ncp_name(ncp)),
             ),
         ),
         Cause::NoAgreement(ncp, _) => (
@@ -102,7 +102,7 @@ pub fn of_link(cause: Cause) -> Reason {
         ),
         Cause::AddressRefused(ncp) => (
             Why::NoAddressesAgreed,
-            format!("the router insists on another address in {}", ncp_name(ncp)),
+            format!("the CPE insists on a different address in {}", ncp_name(ncp)),
         ),
     };
     of(why, detail)
@@ -152,11 +152,11 @@ pub fn of_call(end: &CallEnd, was_connected: bool) -> Reason {
                 .find(|text| !text.is_empty());
             of(why, said_by_lac(&cdn.result, text.unwrap_or_default()))
         }
-        CallEnd::Peer(None) => of(Why::LacCleared, "its message could not be read"),
+        CallEnd::Peer(None) => of(Why::LacCleared, "the CDN could not be parsed"),
         CallEnd::Local(result) if !result.text.is_empty() => of(Why::Protocol, &result.text),
         CallEnd::Local(_) if !was_connected => of(Why::NotConnected, ""),
         CallEnd::Local(result) => of(Why::Protocol, said_by_lac(result, b"")),
-        CallEnd::Replaced => of(Why::LacCleared, "it gave the call's id to a new one"),
+        CallEnd::Replaced => of(Why::LacCleared, "the peer reused the session ID for a new call"),
     }
 }
 

@@ -536,10 +536,12 @@ impl Session {
     pub fn reason(&self, cause: Cause) -> Reason {
         let reason = match (&self.reason, cause) {
             (Some(reason), _) => reason.clone(),
-            (None, Cause::AuthTimeout(_)) if self.is_judged => reason::of(Why::RadiusSilent, "not in time"),
+            (None, Cause::AuthTimeout(_)) if self.is_judged => {
+                reason::of(Why::RadiusSilent, "authentication timed out")
+            }
             (None, Cause::NcpTimeout(_)) if !self.asked.is_empty() => reason::of(
                 Why::Internal,
-                "the session table did not take him in: is there a quorum?",
+                "the session table did not commit the session in time; check that the cluster has a quorum",
             ),
             (None, cause) if self.is_own_line() => reason::of_own_link(cause),
             (None, cause) => reason::of_link(cause),

@@ -201,14 +201,15 @@ fn rows(name: &str, counts: &Counts) -> [CounterRow; 3] {
     let filter = ("filter", name.to_owned());
     let denied = |direction: &str, value: &AtomicU64| {
         let labels = [filter.clone(), ("direction", direction.to_owned())];
-        let help = "Packets that a filter has denied; one that several filters deny is the first one's.";
+        let help = "Packets denied by a filter. A packet that several filters deny is counted for the \
+            first filter.";
         CounterRow::new("filter_denied_packets_total", &labels, value.load(Relaxed), help)
     };
     let redirects = CounterRow::new(
         "filter_redirects_total",
         std::slice::from_ref(&filter),
         counts.redirected.load(Relaxed),
-        "Requests for pages that were answered with the portal's address.",
+        "HTTP requests that were redirected to the filter's portal.",
     );
     [
         denied("in", &counts.denied_up),

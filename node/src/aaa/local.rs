@@ -50,7 +50,7 @@ pub enum Rejection {
     #[error("wrong password")]
     WrongPassword,
     /// The password was right.
-    #[error("has {open} sessions already, max_sessions is {limit}")]
+    #[error("the user already has {open} sessions, and max_sessions is {limit}")]
     TooManySessions {
         /// Sessions that the user has.
         open: u32,

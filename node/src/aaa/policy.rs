@@ -22,7 +22,8 @@ pub struct Policies {
 /// A session would be held to something that is not there: better none than one without limits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "there is no [[policy]] or [[filter]] {0:?} in the configuration; write one, or name a policy for such subscribers: [aaa] unknown_policy"
+    "the configuration has no [[policy]] or [[filter]] {0:?}; add it, or set a fallback policy in [aaa] \
+     unknown_policy"
 )]
 pub struct UnknownPolicy(pub String);
 

@@ -45,8 +45,8 @@ pub const REST: Duration = Duration::from_millis(ADDRESS_REST_MS + 2 * TABLE_TIM
 pub const RESERVATION_LIFE: Duration = Duration::from_secs(11 * 60);
 
 /// Of addresses that have rested and that nobody gets yet.
-const WAITING: &str = ", or longer, until every member has applied their release or must have passed its isolation limit: start or \
-                       remove the member that is down (\"holdfast cluster status\")";
+const WAITING: &str = ", which a member that is down extends until its isolation limit (start or remove \
+    that member, see \"holdfast cluster status\")";
 
 /// All pools of the node and who has which address. Every `now` is a time since one arbitrary fixed origin.
 #[derive(Debug, Default)]
@@ -133,8 +133,8 @@ struct Released {
 pub enum PickError {
     /// Every address is taken or rests.
     #[error(
-        "the pool \"{pool}\" has no free address: all of its {size} are in use or rest for 30 s after use{}; \
-         give it another prefix and reload",
+        "the pool \"{pool}\" has no free address: all {size} are in use or in the 30 s hold-down{}; \
+         add a prefix to the pool and reload",
         if *waiting { WAITING } else { "" }
     )]
     Exhausted {
@@ -149,7 +149,7 @@ pub enum PickError {
     #[error("the pool \"{0}\" is being drained (drain = true)")]
     Draining(String),
     /// A reload has removed it.
-    #[error("there is no pool \"{0}\"")]
+    #[error("the pool \"{0}\" does not exist")]
     NoPool(String),
     /// The fixed address is in a session that the policy does not replace.
     #[error("the address {address} is in use by \"{user}\"")]
@@ -161,8 +161,8 @@ pub enum PickError {
     },
     /// The fixed address was somebody else's, for whom a member may still forward.
     #[error(
-        "the address {address} was in use by \"{user}\" until a moment ago and rests, for 30 s at most: not every member has applied its \
-         release yet"
+        "the address {address} was just released by \"{user}\" and is in hold-down for up to 30 s, until \
+         every member has applied the release"
     )]
     Resting {
         /// The address.

@@ -90,7 +90,7 @@ struct Released {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PrefixError {
     /// Every one is taken or rests.
-    #[error("the pool \"{pool}\" has no free prefix of length {length}: give it another and reload")]
+    #[error("the pool \"{pool}\" has no free prefix of length {length}; add a prefix to the pool and reload")]
     Exhausted {
         /// Name of the pool.
         pool: String,
@@ -98,11 +98,11 @@ pub enum PrefixError {
         length: u8,
     },
     /// The pool that was named has none for this use, or there is no such pool.
-    #[error("there is no pool \"{0}\" with such prefixes")]
+    #[error("the pool \"{0}\" does not exist or has no prefixes of this kind")]
     NoPool(String),
     /// The fixed prefix, or a part of it, is somebody else's.
     #[error(
-        "the prefix {prefix}, or a part of it, is in use by \"{user}\": correct one of the two assignments"
+        "the prefix {prefix}, or a part of it, is in use by \"{user}\"; correct one of the two assignments"
     )]
     Taken {
         /// The prefix.
@@ -111,11 +111,12 @@ pub enum PrefixError {
         user: String,
     },
     /// The table has refused the fixed prefix to this session before.
-    #[error("the session table refuses the prefix {0}")]
+    #[error("the session table rejected the prefix {0}")]
     Refused(Ipv6Net),
     /// The fixed prefix, or a part of it, was somebody's until a moment ago.
     #[error(
-        "the prefix {prefix}, or a part of it, was in use by \"{user}\" until a moment ago and rests, for 30 s at most"
+        "the prefix {prefix}, or a part of it, was just released by \"{user}\" and is in hold-down for up \
+         to 30 s"
     )]
     Resting {
         /// The prefix.

@@ -32,7 +32,8 @@ impl UnknownNames {
     /// One row a name.
     pub fn counters(&self) -> Vec<CounterRow> {
         let row = |(name, times): (&String, &u64)| {
-            let help = "Logins and changes for which a RADIUS server named a policy or filter that the configuration does not have.";
+            let help = "Logins and CoA-Requests in which RADIUS named a policy or filter that is not in \
+                the configuration.";
             CounterRow::new(
                 "policy_unknown_name_total",
                 &[("name", name.clone())],
@@ -58,8 +59,9 @@ impl UnknownNames {
         };
         (!shown.is_empty()).then(|| {
             format!(
-                "RADIUS names policies or filters that are not in the configuration, with the number of logins: {}{more}; \
-                 write a [[policy]] or [[filter]] for each, or see [aaa] unknown_policy",
+                "RADIUS names policies or filters that are not in the configuration (number of logins in \
+                 parentheses): {}{more}; add a [[policy]] or [[filter]] for each name, or set [aaa] \
+                 unknown_policy",
                 shown.join(", ")
             )
         })

@@ -154,7 +154,10 @@ impl Checkpoint {
             Ok::<(), io::Error>(())
         });
         if let Ok(Err(error)) = written.await {
-            tracing::warn!(%error, "cannot write the counters' checkpoint: the counters shown stand still");
+            tracing::warn!(
+                %error,
+                "cannot write the traffic counter checkpoint; the displayed counters are not updated"
+            );
         }
     }
 
@@ -247,13 +250,20 @@ fn read<T>(path: &Path, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
         Ok(text) => {
             let parsed = parse(&text);
             if parsed.is_none() {
-                tracing::warn!(path = %path.display(), "the counters' checkpoint is damaged: counters start at zero");
+                tracing::warn!(
+                    path = %path.display(),
+                    "the traffic counter checkpoint is corrupt; counters start at zero"
+                );
             }
             parsed
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "cannot read the counters' checkpoint: counters start at zero");
+            tracing::warn!(
+                path = %path.display(),
+                %error,
+                "cannot read the traffic counter checkpoint; counters start at zero"
+            );
             None
         }
     }

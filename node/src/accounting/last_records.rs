@@ -54,7 +54,8 @@ pub async fn tell_servers(common: &Common, radius: &Arc<Radius>, others: Duratio
             let records = left.own_records;
             tracing::warn!(
                 records,
-                "accounting records are not confirmed by any server; they are kept for the next start"
+                "no server has acknowledged the pending accounting records; they are kept for the next \
+                 start"
             );
         }
         return;
@@ -95,10 +96,10 @@ async fn say_off(common: &Common, radius: &Arc<Radius>) {
     for group in servers.groups() {
         let outcome = servers.deliver(&group, Request::Off { unix_s }).await;
         match outcome {
-            Outcome::Confirmed => tracing::info!(group, "the accounting servers know that nothing goes on"),
-            Outcome::Impossible(why) => tracing::warn!(group, "the Accounting-Off cannot be sent: {why}"),
+            Outcome::Confirmed => tracing::info!(group, "Accounting-Off acknowledged"),
+            Outcome::Impossible(why) => tracing::warn!(group, "cannot send the Accounting-Off: {why}"),
             Outcome::Unanswered | Outcome::Cancelled => {
-                tracing::warn!(group, "no server has confirmed the Accounting-Off")
+                tracing::warn!(group, "no server acknowledged the Accounting-Off")
             }
         }
     }

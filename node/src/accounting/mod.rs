@@ -127,7 +127,10 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
             () = common.table.published().accounting.news() => keeper.has_news = true,
             Some(done) = keeper.work.join_next() => match done {
                 Ok(done) => keeper.on_done(done),
-                Err(error) => tracing::error!(%error, "a task of accounting panicked; what it had to do is done again after a restart"),
+                Err(error) => tracing::error!(
+                    %error,
+                    "an accounting task panicked; its work is retried after the node restarts"
+                ),
             },
             () = tokio::time::sleep(wait) => {}
         }
@@ -262,7 +265,8 @@ impl Keeper {
                 error,
                 dropped = new,
                 bound = OUTBOX_MAX,
-                "accounting records are lost: no server has taken them for so long that there is no room for all; lines that owe most lose theirs first"
+                "accounting records are lost: the queue is full because no server has acknowledged them; \
+                 the subscriber lines with the most pending records lose their oldest records first"
             );
         }
     }
@@ -445,7 +449,7 @@ impl Keeper {
                         Key::Interim(_) => "Interim-Update",
                     },
                     %why,
-                    "an accounting record cannot be written, and is passed over"
+                    "cannot encode an accounting record; the record is skipped"
                 );
                 self.sender.answered(now, key);
             }
@@ -473,7 +477,8 @@ impl Keeper {
         self.sender.take_notices().iter().for_each(log_left_out);
         if tally.on_given_up > 0 {
             tracing::warn!(
-                "no server has confirmed the Accounting-On before the first session: sessions of an earlier cluster may still count at it"
+                "no server acknowledged the Accounting-On before the first session opened; the server may \
+                 still list sessions of an earlier cluster as active"
             );
         }
         let silent: Vec<String> = self.sender.silent().map(str::to_owned).collect();
@@ -481,11 +486,11 @@ impl Keeper {
             tracing::warn!(
                 group,
                 records = self.sender.waiting(),
-                "no accounting server of the group answers; its records are kept and tried again"
+                "no accounting server of the group answers; the pending records are kept and retried"
             );
         }
         for group in self.silent.iter().filter(|group| !silent.contains(group)) {
-            tracing::info!(group, "accounting servers of the group answer again");
+            tracing::info!(group, "the accounting servers of the group answer again");
         }
         self.silent = silent;
     }
@@ -506,14 +511,16 @@ fn log_left_out(notice: &Notice) {
             %user,
             %group,
             kind,
-            "the accounting servers of the group answer others and have not answered this record for {lasted}; it is tried again"
+            "an accounting record has been unanswered for {lasted}, although the servers of the group \
+             answer other records; retrying"
         ),
         true => tracing::error!(
             %session,
             %user,
             %group,
             kind,
-            "an accounting record is given up: for {lasted} the servers of the group have answered others, and never this one"
+            "an accounting record is discarded: it was unanswered for {lasted}, although the servers of \
+             the group answered other records"
         ),
     }
 }

@@ -370,7 +370,8 @@ fn reject(shard: &Rc<ShardContext>, from: SocketAddr, to: SocketAddr, rejection:
                 of Some(from.ip()) => warn,
                 %from,
                 host_name = %Escaped(&host_name),
-                "unknown LAC refused: no [[lac]] section with its host_name and address allows it; add one and reload"
+                "unknown LAC refused: no [[lac]] section allows this host name and address; add a section \
+                 and reload"
             );
             turned_away(
                 &shard.shared,

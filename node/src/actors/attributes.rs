@@ -28,7 +28,8 @@ pub fn report(shared: &Shared, findings: &[Finding<'_>], user: &[u8], server: &s
     let user = Escaped(user);
     if let Some(what) = ignored.text() {
         // Not throttled, since it is not repeated. The table of counts bounds the number of these lines.
-        tracing::warn!(%user, server, "RADIUS attributes ignored: {what}. This is logged once; \"holdfast status\" counts them, and [aaa] ignore_attributes silences them");
+        tracing::warn!(%user, server, "RADIUS attributes ignored: {what}. Each attribute is logged once \
+            and counted in \"holdfast status\"; list it in [aaa] ignore_attributes to suppress this warning");
     }
     if let Some(what) = invalid.text() {
         shared.metrics.count(Counter::RadiusPassedOver);

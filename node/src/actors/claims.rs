@@ -90,7 +90,7 @@ fn fits(shared: &Shared, ids: SessionIds, profile: &mut Profile) -> Result<(), M
     if let Some(tunnel) = shared.directory.tunnel(ids.0) {
         own = own.and(tunnel.peer.ip(), "the LAC's address");
         if let Some(local) = tunnel.local {
-            own = own.and(local.ip(), "our own address in the tunnel");
+            own = own.and(local.ip(), "the local address of the tunnel");
         }
     }
     let network = profile.network.take();

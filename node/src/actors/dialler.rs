@@ -215,10 +215,9 @@ pub fn cached(shared: &Shared, endpoint: &Endpoint) -> Resolved {
     let addresses: Vec<_> = usable.map(|ip| SocketAddr::new(ip, endpoint.port())).collect();
     let none_usable = addresses.is_empty() && !answer.is_pending;
     let error = match answer.error {
-        Some(error) => Some(format!("the DNS name cannot be resolved: {error}")),
-        None => {
-            none_usable.then(|| "the DNS name has no address of an IP version in [node] listen".to_owned())
-        }
+        Some(error) => Some(format!("cannot resolve the DNS name: {error}")),
+        None => none_usable
+            .then(|| "the DNS name has no address of an IP version that [node] listen uses".to_owned()),
     };
     Resolved {
         addresses,
@@ -247,7 +246,12 @@ fn finish_lookup(shared: &Shared, host: &str, result: Result<Vec<IpAddr>, String
         // A site that is down asks every few seconds.
         let is_new = endpoints(shared).names.answer(now, host).error.as_ref() != Some(error);
         if is_new {
-            throttled!(warn, host, %error, "the DNS name of another LNS cannot be resolved: check the name and this host's DNS servers");
+            throttled!(
+                warn,
+                host,
+                %error,
+                "cannot resolve the DNS name of another LNS; check the name and this host's DNS servers"
+            );
         }
     }
     endpoints(shared).names.handle_result(now, host, result);
@@ -399,9 +403,10 @@ pub fn on_closed(shared: &Shared, tunnel: TunnelId, name: &str, peer: SocketAddr
         CloseReason::Peer(Some(result)) | CloseReason::Local(result)
             if result.result == stop_result::NOT_AUTHORIZED =>
         {
-            ": give it the same secret as the [[forward]], [[site]] or Tunnel-Password here, and have it allow our host name"
+            ": authorization failed; check that the other LNS has the same secret as the local \
+             [[forward]], [[site]] or Tunnel-Password, and that it allows this node's host name"
         }
-        _ if is_silent => ": it does not answer: see that it runs, and that it may be reached by UDP",
+        _ if is_silent => ": the LNS does not answer; check that it is running and reachable over UDP",
         _ => "",
     };
     throttled!(of Some(endpoint.ip()) => warn, name, %endpoint, %cause, "the tunnel to another LNS is down{remedy}");

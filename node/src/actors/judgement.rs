@@ -197,7 +197,7 @@ fn not_asked(shared: &Shared, why: Unaskable) -> Denial {
     Denial::new(
         FAILED,
         Why::Misconfigured,
-        format!("no server can be asked: {why}"),
+        format!("cannot build the Access-Request: {why}"),
     )
 }
 

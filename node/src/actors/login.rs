@@ -51,7 +51,7 @@ pub fn admit(
             open => {
                 let rejection = Rejection::TooManySessions { open, limit: 1 };
                 claims::count_rejection(shared, &rejection);
-                let detail = "this user is online already, and [login] duplicate is \"refuse\"";
+                let detail = "this user is already online, and [login] duplicate is \"refuse\"";
                 Err(Denial::new(rejection.message(), Why::TooManySessions, detail))
             }
         },

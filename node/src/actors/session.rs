@@ -323,7 +323,7 @@ impl SessionActor {
     fn on_panic(&mut self, ctx: &mut Context<Self>) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::SessionActorRestarts);
-        tracing::error!("the session's actor panicked; it is born again from its row");
+        tracing::error!("session actor restarted from the session table after a panic");
         self.given_up |= self.panics.panicked(self.shard.now().monotonic);
         if self.given_up {
             self.wait_for_tunnel();
@@ -388,7 +388,7 @@ impl SessionActor {
                 self.shard.shared.metrics.count(Counter::Ipv6TooNarrow);
                 throttled!(
                     of self.shard.shared.lac(self.tunnel) => warn,
-                    "no IPv6: the link carries packets of {mtu} octets, and IPv6 needs {}",
+                    "no IPv6: the session's MTU is {mtu} bytes, and IPv6 requires at least {}",
                     crate::lns::ipv6::MIN_MTU
                 );
             }
@@ -452,12 +452,13 @@ impl SessionActor {
             of self.shard.shared.lac(self.tunnel) => warn,
             user = %Escaped(&request.name),
             calling = %Escaped(&row.calling_number),
-            "this line dials without end: authentication is delayed by {:.1} s; check the router, and why its earlier calls failed",
+            "this subscriber line redials too often: authentication is delayed by {:.1} s; check the CPE, \
+             and why its earlier calls failed",
             seconds
         );
         self.trace(|| {
-            let text = "too many tries in a row from this line";
-            Said::Words(format!("{text}: the answer is held back for {seconds:.1} s"))
+            let text = "too many consecutive login attempts from this line";
+            Said::Words(format!("{text}: authentication is delayed by {seconds:.1} s"))
         });
         ctx.run_later(wait, move |actor, ctx| {
             actor.settle_earlier(ctx, number, request);
@@ -497,7 +498,7 @@ impl SessionActor {
         let ids = (self.tunnel, self.id);
         let decision = judgement::begin(&self.shard.shared, ids, question, &row, request, || self.span());
         if decision.is_none() {
-            self.trace(|| Said::Words("RADIUS is asked".to_owned()));
+            self.trace(|| Said::Words("waiting for RADIUS".to_owned()));
             self.watch_radius(ctx, number, Duration::ZERO);
         }
         if let Some(decision) = decision {

@@ -310,7 +310,7 @@ impl ShardActor {
                 // A new one whose id or key somebody else was given meanwhile, or a life that is over already.
                 Some(refusal) => {
                     self.context.shared.metrics.count(Counter::TunnelsNotBorn);
-                    tracing::debug!(%tunnel, %refusal, "the tunnel was not born");
+                    tracing::debug!(%tunnel, %refusal, "the session table rejected the new tunnel");
                 }
             },
         }
@@ -418,7 +418,7 @@ pub async fn bear_all(shared: &Arc<Shared>, index: usize, reclaim: bool) {
     if asked.await.is_none() {
         tracing::error!(
             shard = index,
-            "the session table does not answer: the shard's tunnels cannot be born"
+            "cannot restore this shard's tunnels: the session table does not answer"
         );
     }
 }

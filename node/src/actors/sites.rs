@@ -150,7 +150,7 @@ fn unresolved(shared: &Shared, site: &SiteConfig) -> Option<String> {
         let why = match resolved.addresses.as_slice() {
             [] => resolved.error?,
             all if all.iter().any(|address| is_dialable(shared, site, *address)) => return None,
-            _ => "its address is this node's own, or lies in the site's routes".to_owned(),
+            _ => "the address belongs to this node, or is within the site's routes".to_owned(),
         };
         Some(format!("{endpoint}: {why}"))
     };
@@ -168,10 +168,10 @@ fn next_endpoint(all: &[SocketAddr], last: Option<SocketAddr>) -> Option<SocketA
 /// Why this node dials nobody.
 fn hindrance(shared: &Shared) -> Option<&'static str> {
     if shared.table.published().version() < SITES_FROM {
-        return Some("a member of the cluster runs an older program, which does not know it");
+        return Some("a cluster member runs an older version that does not support site-to-site tunnels");
     }
     let is_closed = shared.all_calls_refused().next().is_some();
-    is_closed.then_some("this node takes no calls: see \"holdfast status\"")
+    is_closed.then_some("this node does not accept calls; see \"holdfast status\"")
 }
 
 /// The same, if it is this node that is to dial this site.
@@ -259,7 +259,13 @@ pub fn link_config(config: &Config, name: &str) -> LinkConfig {
 /// What a line is held to.
 pub fn grant(shared: &Shared, name: &str) -> Result<Grant, Denial> {
     let config = shared.config.load();
-    let gone = || Denial::new("", Why::Misconfigured, "there is no such [[site]] any more");
+    let gone = || {
+        Denial::new(
+            "",
+            Why::Misconfigured,
+            "the [[site]] was removed from the configuration",
+        )
+    };
     let site = config.site(name).ok_or_else(gone)?;
     let mut profile = Profile {
         user: listed_as(name),
@@ -282,7 +288,7 @@ pub fn grant(shared: &Shared, name: &str) -> Result<Grant, Denial> {
 /// Says that a line is up. Why it ends says the history.
 pub fn log_up(shared: &Shared, tunnel: TunnelId, name: &str) {
     if let Some(tunnel) = shared.directory.tunnel(tunnel) {
-        tracing::info!(site = name, endpoint = %tunnel.peer, "the line to another site is up");
+        tracing::info!(site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");
     }
 }
 

@@ -141,7 +141,8 @@ fn complete(
         let _span = span();
         count(&unknown);
         let fallback = &granted.service.policy;
-        throttled!(warn, user = %Escaped(name), "there is no [[policy]] or [[filter]] {unknown:?}: the subscriber has {fallback:?}");
+        throttled!(warn, user = %Escaped(name), "the configuration has no [[policy]] or [[filter]] \
+            {unknown:?}; the subscriber gets the fallback policy {fallback:?}");
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ impl Said<'_> {
     /// The link has ended.
     pub fn over(reason: &Reason) -> Self {
         Self::Words(format!(
-            "PPP is over: {}",
+            "PPP ended: {}",
             words::cause(reason.why(), &reason.detail)
         ))
     }
@@ -152,7 +152,7 @@ pub fn note_missed(shared: &Shared, packets: u64) {
         at_us: clock::unix().as_micros() as u64,
         node: shared.config.load().node.id.get(),
         who: "-".to_owned(),
-        text: format!("{packets} packets more came than a trace takes"),
+        text: format!("{packets} packets not shown: they arrived faster than the trace can record them"),
         ..Line::default()
     };
     shared.table.published().tracer.tell_of_packets(&line);

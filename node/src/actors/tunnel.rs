@@ -230,7 +230,7 @@ impl TunnelActor {
     fn on_panic(&mut self, ctx: &mut Context<Self>) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::TunnelActorRestarts);
-        tracing::error!("the tunnel's actor panicked; it is born again from its row");
+        tracing::error!("tunnel actor restarted from the session table after a panic");
         self.give_up |= self.panics.panicked(self.shard.now().monotonic);
         // The supervisor calls `restarting`.
         ctx.stop();
@@ -284,7 +284,7 @@ impl TunnelActor {
                 self.shard.shared.metrics.count(Counter::TunnelRebirths);
                 tracing::warn!(
                     refusal,
-                    "a change was refused; the tunnel is born again from its row"
+                    "tunnel actor restarted because the session table rejected a change"
                 );
                 self.core = None;
                 ctx.stop();
@@ -302,7 +302,7 @@ impl TunnelActor {
             of self.shard.shared.lac(self.id) => warn,
             session = %refused.session,
             user = %Escaped(&refused.user),
-            "the session table refuses what was wanted for a subscriber: {}",
+            "the session table rejected a change to a subscriber's session: {}",
             refused.refusal
         );
         session::refused(&self.shard, self.id, refused);
@@ -322,8 +322,8 @@ impl TunnelActor {
                 throttled!(
                     of self.shard.shared.lac(self.id) => warn,
                     profile = self.profile,
-                    "wrong tunnel secret: the LAC's answer to our challenge is not right; give the LAC and the [[lac]] section \
-                     of its profile the same secret"
+                    "wrong tunnel secret: the LAC's challenge response is incorrect; configure the same \
+                     secret on the LAC and in its [[lac]] section"
                 );
                 self.turned_away(reason::of(Why::LacSecret, ""));
             }
@@ -331,9 +331,13 @@ impl TunnelActor {
                 throttled!(
                     of self.shard.shared.lac(self.id) => warn,
                     profile = self.profile,
-                    "the LAC does not authorize us: give it and the [[lac]] section of its profile the same secret"
+                    "the LAC does not authorize us: configure the same secret on the LAC and in its \
+                     [[lac]] section"
                 );
-                self.turned_away(reason::of(Why::LacSecret, "it does not authorize us"));
+                self.turned_away(reason::of(
+                    Why::LacSecret,
+                    "the LAC refused to authorize this LNS",
+                ));
             }
             CloseReason::Local(_) | CloseReason::Peer(_) | CloseReason::TieLost => {}
         }
@@ -418,7 +422,8 @@ impl TunnelActor {
             row.peer.as_ref().and_then(|a| a.to_std()),
             row.local.as_ref().and_then(|a| a.to_std()),
         ) else {
-            tracing::error!(tunnel = %self.id, "the tunnel's row names no peer; it stays unborn");
+            tracing::error!(tunnel = %self.id, "cannot start the tunnel actor: the tunnel's row in the \
+                session table has no peer address");
             return;
         };
         self.peer = peer;
@@ -691,7 +696,7 @@ impl TunnelActor {
             }
             TunnelOrder::ClearRefused(session, user) => {
                 let text = "no address available";
-                let detail = "the session table refused the subscriber's addresses repeatedly";
+                let detail = "the session table repeatedly rejected the subscriber's addresses";
                 let end = End {
                     terminate_cause: terminate_cause::NAS_ERROR,
                     reason: reason::of_user(reason::of(Why::AddressInUse, detail), &user),

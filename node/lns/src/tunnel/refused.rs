@@ -93,7 +93,7 @@ impl Tunnel {
                 self.beginning_anew.insert(session);
             }
             None => {
-                let text = "the call cannot be kept";
+                let text = "cannot store the session";
                 let result =
                     ResultCode::with_error(call_result::GENERAL_ERROR, error_code::NO_RESOURCES, text);
                 // A full queue keeps the CDN back; the LAC clears the call when its own timers run out.

@@ -134,13 +134,16 @@ impl CallRefusal {
     pub(super) const fn answer(self) -> (u16, &'static str) {
         match self {
             Self::ShuttingDown => (error_code::TRY_ANOTHER, "shutting down"),
-            Self::NoTun => (error_code::TRY_ANOTHER, "no way to the core"),
-            Self::NotAllowed => (error_code::TRY_ANOTHER, "calls of this LAC belong to another LNS"),
+            Self::NoTun => (error_code::TRY_ANOTHER, "no route to the core"),
+            Self::NotAllowed => (
+                error_code::TRY_ANOTHER,
+                "this LNS does not accept calls from this LAC",
+            ),
             Self::DiskFull => (error_code::NO_RESOURCES, "disk full"),
             Self::NodeSessions => (error_code::NO_RESOURCES, "session limit of the cluster reached"),
             Self::ProfileSessions => (error_code::NO_RESOURCES, "session limit of the LAC reached"),
             Self::TunnelSessions => (error_code::NO_RESOURCES, "session limit of the tunnel reached"),
-            Self::NoSessionId => (error_code::NO_RESOURCES, "no free session id"),
+            Self::NoSessionId => (error_code::NO_RESOURCES, "no free session ID"),
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::lns::change::Change;
 /// Class attributes that a session may have; a request with more is refused.
 const CLASSES_MAX: usize = 16;
 
-const UNCHANGEABLE: &str = "cannot be changed in an open session";
+const UNCHANGEABLE: &str = "cannot be changed in an active session";
 const OTHER_SERVICE: &str = "must be Framed-User";
 
 /// A request that was read.
@@ -54,7 +54,7 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
         Some(refusal) => Err(refusal),
         None if change.is_empty() => Err(Refusal::new(
             ErrorCause::MissingAttribute,
-            "no attribute says what is to change",
+            "the request has no attribute that changes the session",
         )),
         None => Ok(change),
     };
@@ -135,7 +135,7 @@ fn take(change: &mut Change, a: &Attribute<'_>, kind: Session) -> Result<Outcome
             let classes = change.classes.get_or_insert_default();
             classes.push(a.value.to_vec());
             if classes.len() > CLASSES_MAX {
-                return Err(a.wrong("a session may have 16"));
+                return Err(a.wrong("a session may have at most 16 Class attributes"));
             }
         }
         _ => return Err(a.wrong(UNCHANGEABLE)),

@@ -123,7 +123,7 @@ pub fn wanted(packet: &Packet<'_>, nas: &NasIdentity, addressed: IpAddr) -> Resu
     for a in packet.attributes() {
         if is_of_nas(a.kind) {
             if !is_ours(&a, nas, addressed).map_err(malformed)? {
-                let why = format!("{} is another's", name(a.kind, None));
+                let why = format!("{} identifies a different NAS", name(a.kind, None));
                 return Err(Refusal::new(ErrorCause::NasIdentificationMismatch, why));
             }
         } else if is_of_session(a.kind) {
@@ -131,7 +131,7 @@ pub fn wanted(packet: &Packet<'_>, nas: &NasIdentity, addressed: IpAddr) -> Resu
         }
     }
     if criteria.is_empty() {
-        let why = "no attribute says which session is meant";
+        let why = "the request has no attribute that identifies a session";
         return Err(Refusal::new(ErrorCause::MissingAttribute, why));
     }
     Ok(Wanted(criteria))
@@ -165,7 +165,7 @@ impl Criterion {
             attribute::CHARGEABLE_USER_IDENTITY => Self::ChargeableUser(value()),
             attribute::FRAMED_INTERFACE_ID => Self::InterfaceId(
                 <[u8; 8]>::try_from(a.value)
-                    .map_err(|_| a.wrong("must have 8 octets"))?
+                    .map_err(|_| a.wrong("must be 8 octets long"))?
                     .to_vec(),
             ),
             attribute::FRAMED_IPV6_PREFIX => {

@@ -41,7 +41,8 @@ impl Replaced {
         if let Some(rules) = change.rules.as_mut().filter(|_| !self.rules.is_empty()) {
             self.keep_rules(rules, &current.rules);
             if rules.iter().map(String::len).sum::<usize>() > RULES_BYTES_MAX {
-                let why = "the session's access lists would be too long; send those of both directions, or use a [[filter]]";
+                let why = "the session's access lists would be too long; send the lists of both \
+                    directions, or use a [[filter]]";
                 return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
             }
         }

@@ -43,28 +43,28 @@ impl Policy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Dropped {
     /// The source address is no client's.
-    #[error("its source is no [[coa_client]]")]
+    #[error("the source address matches no [[coa_client]]")]
     UnknownClient,
     /// It is no packet, or none that is expected here.
-    #[error("it is no CoA-Request or Disconnect-Request")]
+    #[error("the packet is not a valid CoA-Request or Disconnect-Request")]
     Malformed,
     /// The Request Authenticator or the Message-Authenticator is wrong.
-    #[error("its authenticator is wrong: is the secret the same on both sides?")]
+    #[error("the authenticator is wrong; check that both sides use the same secret")]
     Unverified,
     /// It has no Message-Authenticator, which is required.
-    #[error("it has no Message-Authenticator, which [coa] requires")]
+    #[error("the request has no Message-Authenticator, which [coa] requires")]
     MessageAuthenticatorMissing,
     /// It has no Event-Timestamp, or several, or one of a wrong length.
     #[error(
-        "it has no Event-Timestamp, which [coa] requires. FreeRADIUS adds it if its site originate-coa has \"update proxy-request {{ \
-         Event-Timestamp := \"%l\" }}\" in pre-proxy"
+        "the request has no Event-Timestamp, which [coa] requires. In FreeRADIUS, add \"update \
+         proxy-request {{ Event-Timestamp := \"%l\" }}\" to pre-proxy in the site originate-coa"
     )]
     TimestampMissing,
     /// Its Event-Timestamp is too far from now.
-    #[error("its Event-Timestamp is too far from now: a replay, or clocks that differ")]
+    #[error("the Event-Timestamp is outside [coa] window: the request is a replay, or the clocks differ")]
     OutOfWindow,
     /// The first copy has no answer yet; that one will do.
-    #[error("the same request is being carried out")]
+    #[error("the same request is already in progress")]
     UnderWay,
 }
 

@@ -459,7 +459,7 @@ fn what_waits_for_a_member_is_said() {
         };
         full.to_string()
     };
-    assert!(text(true).contains("until every member has applied their release"));
+    assert!(text(true).contains("a member that is down extends until its isolation limit"));
     assert!(!text(false).contains("member"));
 }
 

@@ -37,7 +37,7 @@ impl<'a> Attribute<'a> {
 
     /// Four octets.
     pub fn u32(&self) -> Result<u32, WrongValue> {
-        self.fixed("must have 4 octets").map(u32::from_be_bytes)
+        self.fixed("must be 4 octets long").map(u32::from_be_bytes)
     }
 
     /// An IPv4 address.
@@ -366,7 +366,7 @@ mod tests {
         assert_eq!(attribute(&[0, 0]).prefix(), Ok(Ipv6Net::default()));
         assert_eq!(
             Attribute::new(27, &[1]).u32().unwrap_err().to_string(),
-            "Session-Timeout: must have 4 octets"
+            "Session-Timeout: must be 4 octets long"
         );
         let of_vendor = Attribute {
             vendor: Some(14988),

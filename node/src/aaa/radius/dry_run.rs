@@ -146,7 +146,7 @@ fn of_refusal(packet: &Packet<'_>) -> Vec<Line> {
         let outcome = match (item.whole.vendor, item.whole.kind) {
             (None, attribute::REPLY_MESSAGE | attribute::MESSAGE_AUTHENTICATOR) => Outcome::Applied,
             (Some(MICROSOFT), microsoft::MS_CHAP_ERROR) => Outcome::Applied,
-            _ => Outcome::Ignored("has no effect in a refusal"),
+            _ => Outcome::Ignored("has no effect in a reply that rejects the login"),
         };
         line(&Finding { item, outcome }, None)
     };

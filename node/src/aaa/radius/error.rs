@@ -8,10 +8,10 @@ use crate::attributes::AttributeName;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// Less than a header.
-    #[error("{0} octets are no RADIUS packet")]
+    #[error("the packet has only {0} octets, less than a RADIUS header")]
     Short(usize),
     /// The Length field is outside 20..=4096, or says more than there is.
-    #[error("the packet says {length} octets, {received} are there")]
+    #[error("invalid Length field: {length} octets declared, {received} received")]
     Length {
         /// As the packet has it.
         length: u16,
@@ -19,7 +19,7 @@ pub enum Malformed {
         received: usize,
     },
     /// An attribute's length is below 2 or passes the end of the packet.
-    #[error("{} at octet {offset} says {length} octets", name(*kind, None))]
+    #[error("{} at offset {offset} has an invalid length of {length} octets", name(*kind, None))]
     Attribute {
         /// Its type.
         kind: u8,
@@ -37,22 +37,22 @@ pub enum Unverified {
     #[error(transparent)]
     Malformed(#[from] Malformed),
     /// A code that cannot be checked in this direction.
-    #[error("the code {0} is not expected here")]
+    #[error("unexpected packet code {0}")]
     Code(u8),
     /// The Request or Response Authenticator is wrong: another secret, or a forgery.
-    #[error("the authenticator is wrong: is the secret the same on both sides?")]
+    #[error("the authenticator is wrong; check that both sides use the same secret")]
     Authenticator,
     /// Message-Authenticator is wrong, has a wrong length or comes twice.
     #[error("the Message-Authenticator is wrong")]
     MessageAuthenticator,
     /// Message-Authenticator is required and missing.
     #[error(
-        "there is no Message-Authenticator. FreeRADIUS before 3.2.5 adds it if its site has \"update reply {{ Message-Authenticator := 0x00 }}\" in \
-         post-auth and in Post-Auth-Type REJECT"
+        "the packet has no Message-Authenticator. In FreeRADIUS before 3.2.5, add \"update reply {{ \
+         Message-Authenticator := 0x00 }}\" to post-auth and to Post-Auth-Type REJECT"
     )]
     MessageAuthenticatorMissing,
     /// A reply carries Proxy-State, which we never sent (CVE-2024-3596 uses it).
-    #[error("the reply carries a Proxy-State that was never sent")]
+    #[error("the reply has a Proxy-State that was not in the request")]
     ProxyState,
 }
 
@@ -82,7 +82,7 @@ impl std::error::Error for WrongValue {}
 
 /// What was to be sent does not fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{} does not fit: 253 octets a value, 4096 a packet", name(*.0, None))]
+#[error("{} is too long: the limits are 253 octets per value and 4096 octets per packet", name(*.0, None))]
 pub struct TooLong(pub u8);
 
 /// The attribute's name, or its numbers if it has none here.

@@ -12,7 +12,7 @@ const FASTEST: u64 = 400_000_000_000;
 /// bit/s.
 pub const KILO: u64 = 1_000;
 const SEPARATORS: [char; 3] = ['/', '\\', ':'];
-const NO_RATE: &str = "must be a rate between 1 kbit/s and 400 Gbit/s, or 0 for none";
+const NO_RATE: &str = "must be a rate between 1 kbit/s and 400 Gbit/s, or 0 for no limit";
 
 type Parsed<T> = Result<T, &'static str>;
 

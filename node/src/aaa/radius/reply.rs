@@ -27,7 +27,7 @@ const LONGEST_MESSAGE: usize = 255;
 /// MS-MPPE-Encryption-Policy: Encryption-Allowed (RFC 2548 §2.4.4).
 const ENCRYPTION_ALLOWED: u32 = 1;
 
-const SWITCHED: &str = "the session is switched, so its service is up to the other LNS";
+const SWITCHED: &str = "the session is switched, so the next LNS provides its service";
 const OTHER_SERVICE: &str = "accepted for a Service-Type other than Framed";
 const OTHER_PROTOCOL: &str = "accepted for a Framed-Protocol other than PPP";
 
@@ -171,7 +171,7 @@ fn decide(packet: &Packet<'_>, asked: &Asked<'_>, profile: Profile, findings: &[
     match refused {
         Some(decision) => decision,
         None if lacks_proof => {
-            Decision::Unusable("MS-CHAP2-Success: is missing, and MS-CHAPv2 needs it".to_owned())
+            Decision::Unusable("MS-CHAP2-Success: missing, but required for MS-CHAPv2".to_owned())
         }
         None => Decision::Accept(Box::new(profile)),
     }
@@ -240,9 +240,9 @@ fn unsupported(item: &Item<'_>, kind: Unsupported) -> Outcome {
     let (text, number) = (item.value.text(), item.value.u32());
     match kind {
         Unsupported::Vrf if matches!(text, Ok("default" | "default:default")) => {
-            Outcome::Ignored("it names the main routing table")
+            Outcome::Ignored("names the main routing table")
         }
-        Unsupported::Quota if number == Ok(0) => Outcome::Ignored("0 is no limit"),
+        Unsupported::Quota if number == Ok(0) => Outcome::Ignored("0 means no limit"),
         Unsupported::Encryption
             if number == Ok(ENCRYPTION_ALLOWED) || text.is_ok_and(|text| !text.contains("required")) =>
         {

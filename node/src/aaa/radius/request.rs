@@ -161,7 +161,7 @@ pub enum Unaskable {
     #[error("no credentials")]
     NoCredentials,
     /// User-Password holds no more (RFC 2865 §5.2).
-    #[error("the password is longer than {} octets", authenticator::LONGEST_PASSWORD)]
+    #[error("the password is longer than {} bytes", authenticator::LONGEST_PASSWORD)]
     Password,
     /// The name or something else does not fit.
     #[error(transparent)]

@@ -19,7 +19,7 @@ use crate::lns::profile::Service;
 
 /// The policy that `throttle=yes` selects; the importer for l2tpns writes it.
 const THROTTLED: &str = "throttled";
-const NOT_CONFIGURED: &str = "there is no [[filter]] or [[policy]] of this name";
+const NOT_CONFIGURED: &str = "no [[filter]] or [[policy]] has this name";
 
 /// What the configuration says about reading attributes.
 #[derive(Clone, Copy, Debug)]

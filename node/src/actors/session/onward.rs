@@ -194,10 +194,7 @@ impl SessionActor {
     fn pass_on_from_here(&mut self, targets: Vec<Target>, request: &AuthRequest, terms: Terms) {
         self.trace(|| {
             let endpoints: Vec<_> = targets.iter().map(ToString::to_string).collect();
-            Said::Words(format!(
-                "the session is to be switched to {}",
-                endpoints.join(" or ")
-            ))
+            Said::Words(format!("switching the session to {}", endpoints.join(" or ")))
         });
         let Some(core) = &self.core else { return };
         let row = core.row().clone();
@@ -220,9 +217,9 @@ impl SessionActor {
             false => ONWARD_FROM,
         };
         let hindrance = if shared.directory.passes().is_loop(row) {
-            Some("the call is in a loop: the same call has come back from another LNS twice")
+            Some("switching loop: the same call has come back from another LNS twice")
         } else if shared.table.published().version() < least {
-            Some("a member of the cluster runs an older program, which does not know it")
+            Some("a cluster member runs an older version that cannot switch this session")
         } else {
             None
         };
@@ -364,7 +361,7 @@ impl SessionActor {
             forward = target.name,
             endpoint = %target,
             why = %Escaped(&reason.detail),
-            "an LNS does not take a session that is to be passed on; the next one is tried"
+            "an LNS did not accept a switched session; trying the next endpoint"
         );
     }
 
@@ -399,7 +396,7 @@ impl SessionActor {
             calling = %Escaped(&passed.row.calling_number),
             forward = &*next.profile,
             endpoint = %next.peer,
-            "subscriber passed on"
+            "subscriber switched to the next LNS"
         );
         let onward = Onward {
             name: next.profile.to_string(),

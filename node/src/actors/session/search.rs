@@ -13,8 +13,7 @@ use crate::actors::dialler::{self, Found, Target};
 use crate::lns::onward::PassedOn;
 use crate::lns::reason;
 
-const LOOP: &str =
-    "the call would run in a loop: the next LNS is this one, or the LAC that the call came from";
+const LOOP: &str = "switching loop: the next LNS is this LNS, or the LAC that the call came from";
 
 /// What the search remembers between attempts.
 #[derive(Debug)]
@@ -186,7 +185,7 @@ fn failure(target: &Target, reason: &Reason) -> Reason {
     let refused = if reason.cdn.is_empty() {
         ""
     } else {
-        "it refused the call: "
+        "the LNS refused the call: "
     };
     let detail = [format!("{target}: {refused}").as_bytes(), &reason.detail].concat();
     Reason {

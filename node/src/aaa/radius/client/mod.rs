@@ -79,10 +79,10 @@ impl Ask {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
     /// [`EXCHANGES_MAX`] are under way.
-    #[error("{EXCHANGES_MAX} RADIUS requests are under way already")]
+    #[error("{EXCHANGES_MAX} RADIUS requests are already in progress")]
     TooMany,
     /// No server of these groups is asked for this.
-    #[error("no RADIUS server is configured for this")]
+    #[error("no RADIUS server is configured for this request")]
     NoServer,
     /// It does not fit into a packet.
     #[error(transparent)]

@@ -20,7 +20,7 @@ pub const USER_PICKS: Ipv4Addr = Ipv4Addr::BROADCAST;
 /// Framed-IP-Address: the session has IPv6 only.
 const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
-const NOT_A_HOST: &str = "must be an address that a host can have";
+const NOT_A_HOST: &str = "must be a valid host address";
 const MISFIT: &str =
     "must agree with Framed-IPv6-Prefix and Framed-Interface-Id, and its last 64 bits must not be zero";
 
@@ -104,7 +104,7 @@ impl Network {
             Some((NO_IPV4, place)) => {
                 if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() {
                     findings[place].outcome =
-                        Outcome::Rejected("is 0.0.0.0, no IPv4, and there is no IPv6 either");
+                        Outcome::Rejected("is 0.0.0.0 (no IPv4), and the reply assigns no IPv6 prefix");
                 }
                 None
             }
@@ -117,7 +117,7 @@ impl Network {
                 Ok(net) => {
                     profile.network = Some(net.trunc()).filter(|net| (1..32).contains(&net.prefix_len()))
                 }
-                Err(_) => findings[place].outcome = Outcome::Invalid("must be a netmask, ones before zeros"),
+                Err(_) => findings[place].outcome = Outcome::Invalid("must be a contiguous netmask"),
             }
         }
     }
@@ -143,7 +143,7 @@ fn set_address6(profile: &mut Profile, address: Ipv6Addr) -> bool {
 fn set_prefix(into: &mut Option<PrefixAssignment>, net: Ipv6Net) -> Outcome {
     match into {
         Some(PrefixAssignment::Fixed(first)) if *first != net => {
-            Outcome::Ignored("a session has one such prefix, and the first applies")
+            Outcome::Ignored("a session has only one prefix of this kind, and the first one applies")
         }
         _ => {
             *into = Some(PrefixAssignment::Fixed(net));
@@ -154,7 +154,7 @@ fn set_prefix(into: &mut Option<PrefixAssignment>, net: Ipv6Net) -> Outcome {
 
 fn add_route(profile: &mut Profile, a: &Attribute<'_>, route: Route) -> Result<(), WrongValue> {
     if profile.routes.len() >= ROUTES_MAX {
-        return Err(a.wrong("a subscriber may have 64 routes"));
+        return Err(a.wrong("a subscriber may have at most 64 routes"));
     }
     profile.routes.push(route);
     Ok(())

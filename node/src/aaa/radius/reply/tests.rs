@@ -294,9 +294,12 @@ fn a_limit_that_makes_no_sense_refuses_him_by_name() {
     let cases: [Complaint<'_>; 5] = [
         (
             &|b| _ = b.octets(27, &[0; 3]),
-            "Session-Timeout: must have 4 octets",
+            "Session-Timeout: must be 4 octets long",
         ),
-        (&|b| _ = b.octets(28, &[0; 3]), "Idle-Timeout: must have 4 octets"),
+        (
+            &|b| _ = b.octets(28, &[0; 3]),
+            "Idle-Timeout: must be 4 octets long",
+        ),
         (&|b| _ = b.text(11, "10/"), "Filter-Id: must be a rate"),
         (
             &|b| _ = b.vendor(14988, 8, b"fast"),
@@ -367,15 +370,15 @@ fn what_does_no_harm_is_passed_over_by_name() {
     );
     begins(
         wrong(&|b| b.ipv4(8, [127, 0, 0, 1].into())),
-        "Framed-IP-Address: must be an address",
+        "Framed-IP-Address: must be a valid host address",
     );
     begins(
         wrong(&|b| b.ipv4(8, [224, 0, 0, 1].into())),
-        "Framed-IP-Address: must be an address",
+        "Framed-IP-Address: must be a valid host address",
     );
     begins(
         wrong(&|b| b.ipv4(8, [10, 0, 0, 1].into()).ipv4(9, [255, 0, 255, 0].into())),
-        "Framed-IP-Netmask: must be a netmask",
+        "Framed-IP-Netmask: must be a contiguous netmask",
     );
     begins(wrong(&|b| b.u32(12, 63)), "Framed-MTU: must be 64");
     begins(wrong(&|b| b.u32(12, 65_536)), "Framed-MTU: must be 64");
@@ -395,7 +398,7 @@ fn what_does_no_harm_is_passed_over_by_name() {
             }
             b
         }),
-        "Framed-Route: a subscriber may have 64 routes",
+        "Framed-Route: a subscriber may have at most 64 routes",
     );
 }
 
@@ -414,7 +417,7 @@ fn ms_chap_needs_its_proof() {
     };
     assert_eq!(profile.ms_chap_success, Some(proof.into_bytes()));
     let missing = decide(Code::ACCESS_ACCEPT, &ms_chap, |_| {});
-    assert!(missing.expect_err("no proof").contains("is missing"));
+    assert!(missing.expect_err("no proof").contains("missing, but required"));
     let broken = decide(Code::ACCESS_ACCEPT, &ms_chap, |b| {
         b.vendor(311, 26, b"\x07S=xyz");
     });
@@ -538,7 +541,7 @@ fn ipv6_alone_and_ipv4_alone() {
     assert_eq!((delegated.ipv4, delegated.link_prefix), (None, None));
     let nothing = accept(|b| _ = b.ipv4(8, none)).expect_err("nothing is left");
     assert!(
-        nothing.contains("Framed-IP-Address") && nothing.contains("no IPv6 either"),
+        nothing.contains("Framed-IP-Address") && nothing.contains("assigns no IPv6 prefix"),
         "{nothing}"
     );
     // Without a word of IPv6 there is none.

@@ -39,7 +39,7 @@ impl Access {
         }
         match self.names.len() <= NAMES_MAX {
             true => Ok(()),
-            false => Err("a session may have 16 filters"),
+            false => Err("a session may have at most 16 filters"),
         }
     }
 
@@ -55,7 +55,7 @@ impl Access {
             return Ok(());
         };
         if self.lists.values().map(Vec::len).sum::<usize>() == ENTRIES_MAX {
-            return Err("the access lists of a session may have 128 entries");
+            return Err("the access lists of a session may have at most 128 entries");
         }
         let entries = self.lists.entry(list).or_default();
         let before = entries.last().map_or(0, |(sequence, _)| *sequence);
@@ -96,7 +96,8 @@ impl Access {
                 Vec::new()
             }),
             (false, false) => {
-                let why = "cannot be combined with NAS-Filter-Rule, since a session has one list of rules";
+                let why = "cannot be combined with NAS-Filter-Rule, because a session has only one list of \
+                    rules";
                 correct(self.last_entry, Outcome::Rejected(why));
                 Vec::new()
             }
@@ -145,6 +146,6 @@ fn filter_rules(bytes: &[u8]) -> Result<Vec<String>, &'static str> {
     match rules.len() {
         0 => Err("has no rule"),
         1..=FILTER_RULES_MAX => Ok(rules),
-        _ => Err("a subscriber may have 64 rules"),
+        _ => Err("a subscriber may have at most 64 rules"),
     }
 }

@@ -5,8 +5,9 @@ use crate::aaa::radius::rate::{self, CiscoLimit, Limit, Traffic};
 use crate::attributes::Direction::{self, Down, Up};
 
 const WIDENED: &str = "Holdfast has no rate limits per access group, so this one applies to all traffic";
-const NOT_BINDING: &str = "a rate limit for a part of the traffic has no effect above that of the whole line";
-const FOR_A_PART: &str = "Holdfast cannot limit the rate of a part of a subscriber's traffic";
+const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
+    so it has no effect";
+const FOR_A_PART: &str = "Holdfast cannot rate-limit only part of a subscriber's traffic";
 
 const OVERRIDDEN: &str = "another attribute of the packet sets this rate limit";
 
