@@ -93,7 +93,7 @@ pub static TABLE: &[Row] = rows! {
     Action::Session(Session::ChargeableUser), "repeated in accounting": standard(a::CHARGEABLE_USER_IDENTITY);
     Action::Session(Session::State), "stored with the session": standard(a::STATE);
     Action::Session(Session::ReplyMessage), "text of the PAP Ack or CHAP Success": standard(a::REPLY_MESSAGE);
-    Action::Session(Session::MsChapSuccess), "the server's proof, which MS-CHAPv2 requires":
+    Action::Session(Session::MsChapSuccess), "the authenticator response, which MS-CHAPv2 requires":
         vsa(MICROSOFT, microsoft::MS_CHAP2_SUCCESS, "MS-CHAP2-Success");
     Action::Session(Session::TerminationAction), "a session always ends at its timeout; a request to reauthenticate is reported":
         standard(a::TERMINATION_ACTION);
@@ -154,11 +154,11 @@ pub static TABLE: &[Row] = rows! {
     Action::Service(S::Acl(Down, V6)), "access list for IPv6 to the subscriber":
         pair("ipv6:outacl"), vsa(CISCO, 62, "Cisco-IPv6-Out-ACL");
     Action::Service(S::AccessGroup(V6)), "IPv6 access list for one direction": command!("ipv6 traffic-filter"), command!("ipv6 access-group");
-    Action::Service(S::Policy(Up)), "name of a policy; for the upload only if the download has its own":
+    Action::Service(S::Policy(Up)), "name of a policy; limited to the upload when the download has its own policy":
         vsa(CISCO, 37, "Cisco-Policy-Up"), vsa(CISCO, 55, "Cisco-Sub-QoS-Pol-In"), pair("ip:sub-qos-policy-in"),
         vsa(ERX, 26, "ERX-Qos-Profile-Name"), vsa(NOKIA, 13, "Alc-SLA-Prof-Str"), vsa(HUAWEI, 31, "Huawei-Qos-Profile-Name"),
         vsa(REDBACK, 87, "Qos-Policing-Profile-Name");
-    Action::Service(S::Policy(Down)), "name of a policy; for the download only if the upload has its own":
+    Action::Service(S::Policy(Down)), "name of a policy; limited to the download when the upload has its own policy":
         vsa(CISCO, 38, "Cisco-Policy-Down"), vsa(CISCO, 56, "Cisco-Sub-QoS-Pol-Out"), pair("ip:sub-qos-policy-out"),
         vsa(HUAWEI, 182, "Huawei-Down-QOS-Profile-Name"), vsa(REDBACK, 88, "Qos-Metering-Profile-Name");
     Action::Service(S::ServicePolicy), "name of a policy for one direction, or a rate limit in kbit/s": command!("service-policy");
@@ -173,9 +173,9 @@ pub static TABLE: &[Row] = rows! {
     Action::Service(S::Rate(Down, KBIT)), "download rate limit in kbit/s":
         vsa(ROARING_PENGUIN, 2, "RP-Downstream-Speed-Limit"), vsa(CHILLISPOT, 5, "ChilliSpot-Bandwidth-Max-Down"),
         unassigned(231, "PPPD-Downstream-Speed-Limit");
-    Action::Service(S::PeakRate(Up)), "upload rate limit in bit/s, if nothing else sets that": vsa(HUAWEI, 3, "Huawei-Input-Peak-Rate");
-    Action::Service(S::PeakRate(Down)), "download rate limit in bit/s, if nothing else sets that": vsa(HUAWEI, 6, "Huawei-Output-Peak-Rate");
-    Action::Service(S::AscendDataRate), "upload rate limit in bit/s; also the download's if nothing else sets that":
+    Action::Service(S::PeakRate(Up)), "upload rate limit in bit/s, unless another attribute sets it": vsa(HUAWEI, 3, "Huawei-Input-Peak-Rate");
+    Action::Service(S::PeakRate(Down)), "download rate limit in bit/s, unless another attribute sets it": vsa(HUAWEI, 6, "Huawei-Output-Peak-Rate");
+    Action::Service(S::AscendDataRate), "upload rate limit in bit/s; also for the download, unless another attribute sets it":
         vsa(ASCEND, 197, "Ascend-Data-Rate"), unassigned(197, "X-Ascend-Data-Rate");
     Action::Service(S::MikrotikRate), "rate limits as UP/DOWN in bit/s": vsa(MIKROTIK, 8, "Mikrotik-Rate-Limit");
     Action::Service(S::RateLimit), "rate limit in bit/s for one direction": command!("rate-limit");
