@@ -1,6 +1,6 @@
 apiVersion: v2
 name: holdfast
-description: An L2TP Network Server (LNS) for internet providers, as a cluster behind one anycast address
+description: A high-availability L2TP Network Server (LNS) for internet providers, run as a cluster behind one anycast address
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

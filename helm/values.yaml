@@ -1,14 +1,16 @@
-# Members of the cluster, one on each Kubernetes node: an odd number, 9 at most.
+# Number of cluster members, each on its own Kubernetes node. Use an odd number, at most 9.
 replicas: 3
-# Ids of members that vote and serve nobody: the pod NAME-0 is member 1.
+# IDs of the members that are witnesses: they vote but serve no subscribers. Pod NAME-0 is member 1.
 witnesses: []
-# Kubernetes nodes that are gone for good, their disks with them: their members begin anew on others. Take a name
-# out before a node of that name is back.
+# Kubernetes nodes that are permanently lost, including their disks. Their members restart on other nodes with empty
+# volumes. Remove a name from this list before a node with that name rejoins Kubernetes.
 lostNodes: []
 
-# Holdfast's configuration: sections and keys are those of the manual's page "Configuration". The chart adds [cluster] and the [[member]]s.
+# Holdfast's configuration. See docs/configuration.md for the sections and keys. The chart adds the [cluster] and
+# [[member]] sections.
 config:
-  # What LACs dial, and the routers that the nodes speak BGP with. Without addresses there is no BIRD, and each node is dialled at its own.
+  # The anycast addresses that the LACs connect to, and the routers that the members peer with over BGP. Without
+  # addresses, the chart does not run BIRD, and the LACs must connect to each member's own address.
   anycast: {}
   #   addresses: ["192.0.2.1"]
   #   neighbours: ["10.1.1.1", "10.2.1.1"]
@@ -23,39 +25,45 @@ config:
   #   - address: "10.0.0.6"
   #     secret_file: radius
 
-# Name of a Secret of yours. Each of its keys is a file beside the configuration: "secret_file: carrier" is its key "carrier".
+# Name of an existing Secret. Each key is mounted as a file next to the configuration file, so "secret_file: carrier"
+# refers to the key "carrier".
 secrets: ""
 
-# How members know each other. "job" makes a CA and certificates once; "cert-manager" asks an issuer of yours; "secret" takes a Secret that
-# exists, with ca.pem, and node-1.pem and node-1.key for each member.
+# Certificates with which the members authenticate each other. Values of `source`:
+# "job": a Job creates a CA and the certificates once.
+# "cert-manager": your cert-manager issuer signs the certificates.
+# "secret": an existing Secret contains ca.pem, and node-N.pem and node-N.key for each member N.
 certificates:
   source: job
-  # Name of the Secret [default: the release's, with "-certificates"]
+  # Name of the Secret with the certificates [default: RELEASE-certificates]
   secret: ""
-  # For cert-manager: the issuer, a CA that is used for nothing else.
+  # The cert-manager issuer. Use a CA that signs nothing else.
   issuer:
     name: ""
     kind: Issuer
-  # The name that stands in the certificates, and in [cluster] id [default: namespace and release]. Never change it.
+  # Cluster ID, used in the certificates and as [cluster] id. Never change it after the installation.
+  # [default: NAMESPACE.RELEASE]
   clusterId: ""
 
 image:
   repository: holdfast
   # [default: the chart's appVersion]
   tag: ""
-  # Wins over the tag.
+  # If set, the digest takes precedence over the tag.
   digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The session table: a volume for each member that outlives its pod, and honours fdatasync.
+# Each member stores its session table on a persistent volume. The storage must honour fdatasync.
 storage:
-  # [default: the cluster's own]
+  # [default: the default storage class of the Kubernetes cluster]
   class: ""
   size: 10Gi
 
-# "host": the pods are in the network of their Kubernetes nodes. "pod": in networks of their own; name those of Multus, by which LACs, core and
-# routers are reached, in podAnnotations, and have the kubelets allow the sysctl net.ipv4.ip_forward.
+# "host": the pods use the host network of their Kubernetes nodes.
+# "pod": each pod has its own network namespace. List the Multus networks that lead to the LACs, the core and the
+# routers in podAnnotations, and allow the sysctls net.ipv4.ip_forward and net.ipv6.conf.all.forwarding in the
+# kubelets.
 network: host
 podAnnotations: {}
 podLabels: {}
@@ -64,44 +72,46 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
-# Members are spread over these.
+# Node label for the topology spread constraint of the members.
 topologyKey: topology.kubernetes.io/zone
 
 resources:
   requests:
     cpu: "1"
     memory: 1Gi
-# Of each small container beside a member: BIRD, its watch, the keeper.
+# Resources of each sidecar container: bird, watch and keeper.
 birdResources:
   requests:
     cpu: 50m
     memory: 64Mi
 
-# Has Helm check the configuration in a Job before it changes anything. Switch it off where the Secret `secrets` comes with the same application, as by
-# an ExternalSecret under Argo CD.
+# Validate the configuration in a Job before Helm changes anything. Disable this if the Secret named in `secrets` is
+# deployed by the same application, for example by an ExternalSecret under Argo CD.
 check: true
 
-# A new release goes to the members with this number in their pod's name and higher ones alone: with 2 of three members to lns-2.
+# Canary upgrades: only pods with this ordinal or a higher one are updated. With three members, 2 updates only lns-2.
 partition: 0
 
-# How long a member that is to stop may wait until the others can do without it, and 30 s for the rest.
+# Time for a member to stop. The member waits until the other members can run without it, but at most this time minus
+# 30 seconds. The last 30 seconds are reserved for the shutdown.
 terminationGracePeriodSeconds: 150
 
-# For the Prometheus Operator, and Grafana's sidecar.
+# Create a ServiceMonitor and alert rules for the Prometheus Operator, and a dashboard for the Grafana sidecar.
 monitoring:
   serviceMonitor: false
   alerts: false
   dashboard: false
   labels: {}
 
-# `helm test` dials in as this subscriber, from within the cluster. That needs a LAC profile that fits:
+# `helm test` places a call as this subscriber from inside the Kubernetes cluster. The call needs a matching profile
+# in config.lac:
 #   - name: test
 #     host_name: holdfast-call
 #     secret_file: test
 test:
   user: ""
-  # Keys of the Secret `secrets`: his password, and the secret of that profile.
+  # Keys in the Secret named in `secrets`: the subscriber's password, and the tunnel secret of the LAC profile.
   passwordKey: ""
   lacSecretKey: ""
-  # Addresses in the core that have to answer him; otherwise the gateway alone.
+  # Addresses in the core that must answer the subscriber's pings. If empty, only the gateway is pinged.
   ping: []

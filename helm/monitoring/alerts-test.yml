@@ -2,7 +2,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
-  - name: a healthy cluster is silent
+  - name: a healthy cluster raises no alert
     interval: 1m
     input_series:
       - {series: 'up{job="holdfast", instance="a"}', values: '1x30'}
@@ -23,7 +23,7 @@ tests:
       - {eval_time: 20m, alertname: HoldfastPoolNearlyFull}
       - {eval_time: 20m, alertname: HoldfastPoolFull}
 
-  - name: a LAC falls silent, the sum hardly moves
+  - name: a small LAC loses all sessions while the total barely changes
     interval: 1m
     input_series:
       - {series: 'holdfast_sessions{instance="a", lac="large"}', values: '5000x40'}
@@ -34,11 +34,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, lac: small}
             exp_annotations:
-              summary: "No subscriber is left behind LAC small"
-              description: "Ask the carrier. holdfast tunnels shows whether its tunnels stand."
+              summary: "LAC small has lost all its sessions"
+              description: "Run holdfast tunnels to see whether the LAC's tunnels are up, and contact the carrier."
       - {eval_time: 24m, alertname: HoldfastManySubscribersGone}
 
-  - name: sessions that another node takes over are not gone
+  - name: a failover raises no alert about lost sessions
     interval: 1m
     input_series:
       - {series: 'holdfast_sessions{instance="a", lac="carrier"}', values: '1000x19 0x20'}
@@ -47,7 +47,7 @@ tests:
       - {eval_time: 22m, alertname: HoldfastManySubscribersGone}
       - {eval_time: 24m, alertname: HoldfastLacGone}
 
-  - name: half of the subscribers fall
+  - name: half of the sessions are lost
     interval: 1m
     input_series:
       - {series: 'holdfast_sessions{instance="a", lac="carrier"}', values: '1000x19 500x20'}
@@ -57,10 +57,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "A fifth of all subscribers or more are gone since five minutes ago"
-              description: "Look at the sessions by LAC: one that fell to nothing is the carrier's; all at once are ours."
+              summary: "The number of sessions fell by more than 20% in five minutes"
+              description: "Check the sessions per LAC. If one LAC fell to zero, the fault is probably at the carrier. If all LACs fell at once, it is probably local."
 
-  - name: a node loses its way to the core
+  - name: a node loses its route to the core
     interval: 1m
     input_series:
       - {series: 'holdfast_hindered{instance="a", reason="no_way_to_core"}', values: '0x9 1x20'}
@@ -71,13 +71,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, reason: no_way_to_core}
             exp_annotations:
-              summary: "a can do only part of its work: no_way_to_core"
-              description: "Its page /ready and holdfast status say what to do."
+              summary: "a is degraded: no_way_to_core"
+              description: "The node's /ready endpoint and holdfast status give the remedy."
       - {eval_time: 12m, alertname: HoldfastNotReady}
       - eval_time: 16m
         alertname: HoldfastNotReady
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "a does not serve new calls"
-              description: "Its page /ready says why, and what to do."
+              summary: "a is not ready for new calls"
+              description: "The node's /ready endpoint gives the reason and the remedy."

@@ -1,4 +1,4 @@
-# Alerts on what a Holdfast node exports. For Prometheus: rule_files, or a PrometheusRule's groups.
+# Prometheus alerts for Holdfast. Load this file with rule_files, or use it as the spec of a PrometheusRule.
 groups:
   - name: holdfast
     rules:
@@ -7,44 +7,44 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "In a cluster the others have its subscribers by now. See whether the machine and the service run: journalctl -u holdfast."
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          description: "In a cluster, its tunnels fail over to the other nodes if the node is down. Check that the host and the service are running: journalctl -u holdfast."
       - alert: HoldfastNotReady
         expr: holdfast_ready == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not serve new calls"
-          description: "Its page /ready says why, and what to do."
+          summary: "{{ $labels.instance }} is not ready for new calls"
+          description: "The node's /ready endpoint gives the reason and the remedy."
       - alert: HoldfastHindered
         expr: holdfast_hindered == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} can do only part of its work: {{ $labels.reason }}"
-          description: "Its page /ready and holdfast status say what to do."
+          summary: "{{ $labels.instance }} is degraded: {{ $labels.reason }}"
+          description: "The node's /ready endpoint and holdfast status give the remedy."
       - alert: HoldfastNoLeader
         expr: max by (namespace, service) (holdfast_table_has_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Nobody leads the session table: open sessions go on, and no call comes up"
-          description: "Start the other members, or mend the network between them. LACs give their tunnels up after about 30 s."
+          summary: "The cluster has no leader: established sessions continue, but new calls fail"
+          description: "Start the other members, or repair the network between the members. LACs give up their tunnels after about 31 seconds."
       - alert: HoldfastMemberSilent
         expr: min by (namespace, service, member) (holdfast_member_up) == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Member {{ $labels.member }} is not heard by all others"
-          description: "holdfast cluster status says by whom, and why. How many more may fail stands there too."
+          summary: "Member {{ $labels.member }} is unreachable from at least one other member"
+          description: "Run holdfast cluster status to see which members cannot reach it, why, and how many more failures the cluster tolerates."
       - alert: HoldfastManySubscribersGone
         expr: >-
           sum by (namespace, service) (holdfast_sessions) < 0.8 * sum by (namespace, service) (holdfast_sessions offset 5m)
           and sum by (namespace, service) (holdfast_sessions offset 5m) > 100
         labels: {severity: critical}
         annotations:
-          summary: "A fifth of all subscribers or more are gone since five minutes ago"
-          description: "Look at the sessions by LAC: one that fell to nothing is the carrier's; all at once are ours."
+          summary: "The number of sessions fell by more than 20% in five minutes"
+          description: "Check the sessions per LAC. If one LAC fell to zero, the fault is probably at the carrier. If all LACs fell at once, it is probably local."
       - alert: HoldfastLacGone
         expr: >-
           (sum by (namespace, service, lac) (holdfast_sessions offset 10m) > 10)
@@ -52,66 +52,66 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No subscriber is left behind LAC {{ $labels.lac }}"
-          description: "Ask the carrier. holdfast tunnels shows whether its tunnels stand."
+          summary: "LAC {{ $labels.lac }} has lost all its sessions"
+          description: "Run holdfast tunnels to see whether the LAC's tunnels are up, and contact the carrier."
       - alert: HoldfastPoolNearlyFull
         expr: max by (namespace, service, pool) (holdfast_pool_addresses_in_use / holdfast_pool_addresses) > 0.9
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Pool {{ $labels.pool }} is {{ $value | humanizePercentage }} full"
-          description: "Add a prefix to the [[pool]] in the files of all nodes, and reload."
+          description: "Add a prefix to the [[pool]] in the configuration file of every node, then reload."
       - alert: HoldfastPoolFull
         expr: increase(holdfast_pool_exhausted_total[5m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Subscribers are refused for want of an address"
-          description: "Add a prefix to the [[pool]] in the files of all nodes, and reload."
+          summary: "Subscribers are rejected because an address pool is exhausted"
+          description: "Add a prefix to the [[pool]] in the configuration file of every node, then reload."
       - alert: HoldfastRadiusServerDown
         expr: holdfast_radius_up == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} hears nothing of RADIUS server {{ $labels.server }} ({{ $labels.purpose }})"
-          description: "See whether the server runs, and whether it knows this node's address and secret."
+          summary: "RADIUS server {{ $labels.server }} does not answer {{ $labels.instance }} ({{ $labels.purpose }})"
+          description: "Check that the RADIUS server is running and has this node's address and shared secret in its client list."
       - alert: HoldfastNoRadius
         expr: max by (instance, group, purpose) (holdfast_radius_up) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "No RADIUS server of group {{ $labels.group }} answers {{ $labels.instance }} ({{ $labels.purpose }})"
-          description: "Without access nobody comes in; accounting is kept until a server answers."
+          description: "Without an authentication server, RADIUS logins fail. Without an accounting server, records are queued until a server answers."
       - alert: HoldfastAccountingWaits
         expr: holdfast_limit_current{limit="accounting_outbox"} / holdfast_limit{limit="accounting_outbox"} > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Half of the room for accounting records is used"
-          description: "Bring the accounting servers back before records are lost."
+          summary: "The queue of pending accounting records is more than half full"
+          description: "Restore the RADIUS accounting servers before the queue overflows and records are lost."
       - alert: HoldfastAccountingLost
         expr: increase(holdfast_accounting_dropped_total[10m]) + increase(holdfast_accounting_given_up_total[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Accounting records are lost"
-          description: "No server has taken them for too long. Bring the accounting servers back."
+          summary: "Accounting records were lost"
+          description: "The queue overflowed, or no RADIUS server acknowledged the records for 24 hours. Check the accounting servers."
       - alert: HoldfastDiskLow
         expr: holdfast_limit_current{limit="free_space_min"} < holdfast_limit{limit="free_space_min"}
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value }} MiB left"
-          description: "Free some space on the volume of the data folder: once it is full the node refuses new calls."
+          description: "Free up space on the volume of the data directory. When the volume is full, the node refuses new calls."
       - alert: HoldfastCertificateEnds
         expr: holdfast_certificate_ends_soon == 1
-        # cert-manager renews at the very day on which it begins.
+        # cert-manager renews a certificate at the time when this condition starts, so allow time for the renewal.
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The cluster's certificate of {{ $labels.instance }} ends within a month"
-          description: "Without it the node is alone. holdfast cluster certificate --replace makes a new one."
+          summary: "The cluster certificate of {{ $labels.instance }} expires within 30 days or is invalid"
+          description: "Without a valid certificate, the node cannot connect to the other members. Renew it with holdfast cluster certificate --replace."
       - alert: HoldfastPanics
         expr: increase(holdfast_session_actor_restarts_total[15m]) + increase(holdfast_tunnel_actor_restarts_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Holdfast has met a mistake of its own on {{ $labels.instance }}"
-          description: "Nobody was disconnected by it. Please report the lines around \"panicked\" in the log."
+          summary: "Holdfast recovered from an internal error (panic) on {{ $labels.instance }}"
+          description: "The affected session or tunnel actor was restarted, which normally disconnects no subscriber. Please report the bug with the log lines around \"panicked\"."

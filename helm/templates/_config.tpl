@@ -26,7 +26,7 @@
 {{- end }}
 
 {{- define "holdfast.toml" -}}
-# Made from the values of the Helm release {{ .Release.Name }}: change those.
+# Generated from the values of the Helm release {{ .Release.Name }}. Change the values, not this file.
 {{- range $section, $content := include "holdfast.sections" . | fromJson }}
 {{- if kindIs "map" $content }}
 
@@ -54,13 +54,13 @@ witness = true
 {{- end }}
 {{ end }}
 
-{{- /* What a reload does not take: if it changes, the pods are restarted one by one. */ -}}
+{{- /* Settings that a reload cannot apply. If they change, the pods restart one at a time. */ -}}
 {{- define "holdfast.restartKeys" -}}
 {{- $all := include "holdfast.sections" . | fromJson }}
 {{- pick $all "node" "tun" "api" "anycast" "cluster" "http" | toJson }}{{ ($all.coa).listen }}{{ ($all.log).format }}
 {{- end }}
 
-{{- /* The first member that is no witness: as that one the configuration is checked whole. */ -}}
+{{- /* The first member that is not a witness. The check runs with its ID, so that it covers the whole configuration. */ -}}
 {{- define "holdfast.firstServing" -}}
 {{- $witnesses := list }}
 {{- range .Values.witnesses }}{{ $witnesses = append $witnesses (int .) }}{{ end }}

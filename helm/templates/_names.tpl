@@ -73,7 +73,7 @@ template:
     tolerations: {{- toYaml . | nindent 6 }}
     {{- end }}
     {{- with .Values.lostNodes }}
-    # Kubernetes takes a while to see that they are gone.
+    # Avoid the lost nodes: Kubernetes takes a while to notice that they are down.
     affinity:
       nodeAffinity:
         requiredDuringSchedulingIgnoredDuringExecution:

@@ -1,5 +1,5 @@
-{{- /* Before anything is changed: the configuration is checked, so that a mistake is told by Helm and not by a pod that does not start; and the
-certificates are made, once. */ -}}
+{{- /* Hooks that run before Helm changes anything. One validates the configuration, so that Helm reports an error
+instead of a pod failing to start. Another creates the certificates, once. */ -}}
 {{- $name := include "holdfast.name" . }}
 {{- if .Values.check }}
 ---
@@ -44,7 +44,7 @@ spec:
               {{- with .Values.secrets }}
               - secret:
                   name: {{ . }}
-                  # Should it be missing, the check says which file it lacks.
+                  # If the Secret is missing, the check reports which file it cannot read.
                   optional: true
               {{- end }}
 {{- end }}

@@ -1,6 +1,6 @@
 {{- $name := include "holdfast.certificates" . }}
 {{- if eq .Values.certificates.source "cert-manager" }}
-{{- /* For all members there may ever be, so that growing restarts nobody. */ -}}
+{{- /* Certificates for all 9 possible members, so that scaling up restarts no pod. */ -}}
 {{- range $member := untilStep 1 10 1 }}
 ---
 apiVersion: cert-manager.io/v1

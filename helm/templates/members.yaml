@@ -9,7 +9,7 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
-  # A cluster is founded by all of its members together, and one that is away must not hold up the others.
+  # All members must run to form a new cluster, and a member that is down must not block the other pods.
   podManagementPolicy: Parallel
   updateStrategy:
     rollingUpdate:
@@ -20,7 +20,7 @@ spec:
     metadata:
       labels: {{- merge (include "holdfast.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
-        # Everything else is taken over by the running members.
+        # Covers only the settings that need a restart. The running members reload all other settings.
         checksum/configuration: {{ include "holdfast.restartKeys" . | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
@@ -100,7 +100,7 @@ spec:
               containerPort: 1710
             - name: http
               containerPort: 9701
-          # A member that waits for others, or reads a long table, is not to be killed for it.
+          # Do not kill a member that is waiting for other members or loading a large session table.
           startupProbe:
             httpGet:
               path: /live
@@ -125,7 +125,7 @@ spec:
             preStop:
               exec:
                 command: [/usr/bin/holdfast, cluster, turn, --patience={{ $patience }}s]
-          # BPF and PERFMON are for the fast path alone.
+          # Only the fast path needs BPF and PERFMON.
           securityContext:
             {{- include "holdfast.noPrivileges" . | nindent 12 }}
               add: [NET_ADMIN, BPF, PERFMON]
@@ -144,7 +144,7 @@ spec:
             - name: bird
               mountPath: /run/bird
             {{- end }}
-        # Has the fast path and its counters outlive a member's process.
+        # Keeps the fast path and its counters alive while the holdfast container restarts.
         - name: keeper
           {{- include "holdfast.image" . | nindent 10 }}
           args: [keeper]
@@ -157,9 +157,9 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # The routes stay until the member has handed its tunnels over.
+                # Keep the routes announced until the member has handed over its tunnels.
                 command: [/usr/bin/holdfast, shutdown, --in-turn, --patience={{ $patience }}s]
-          # BGP's port and BFD's packets are root's. It has no other right.
+          # BIRD runs as root for the BGP port and for BFD packets. It has only the capabilities listed here.
           securityContext:
             runAsUser: 0
             readOnlyRootFilesystem: true
@@ -173,7 +173,7 @@ spec:
               mountPath: /run/bird
             - name: run
               mountPath: /run/holdfast
-        # Withdraws the routes of a member that is frozen.
+        # Withdraws the routes of a frozen member.
         - name: watch
           {{- include "holdfast.image" . | nindent 10 }}
           args: [anycast, watch]

@@ -1,4 +1,5 @@
-# Members find each other by it. There is none for L2TP: LACs dial the nodes, and connection tracking would hold them to one.
+# The members find each other through this headless Service. L2TP has no Service: LACs connect directly to the nodes,
+# because connection tracking would pin each LAC to one node.
 apiVersion: v1
 kind: Service
 metadata:

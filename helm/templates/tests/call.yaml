@@ -5,7 +5,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-call
-  # Not those of the members: it is none, and may run beside one.
+  # This pod is not a member and may run next to one, so it must not have the members' labels.
   labels:
     app.kubernetes.io/component: call
   annotations:
@@ -25,7 +25,7 @@ spec:
   {{- with .Values.tolerations }}
   tolerations: {{- toYaml . | nindent 4 }}
   {{- end }}
-  # Beside a member: other nodes may have no way to what LACs dial.
+  # Run on a node that has a member: other nodes may have no route to the anycast address.
   affinity:
     podAffinity:
       requiredDuringSchedulingIgnoredDuringExecution:

@@ -270,7 +270,7 @@ impl Chart {
             ("test=null", &["missing propert", "test"]),
             ("config.http.listen={0.0.0.0:80}", &["/config", "http"]),
             ("fullname=x", &["fullname"]),
-            ("witnesses={7}", &["there is no member 7"]),
+            ("witnesses={7}", &["member 7 does not exist"]),
             ("lostNodes={lns 2}", &["/lostNodes/0", "lns 2"]),
             ("secrets=", &["`secrets` is empty", "config.lac[0].secret_file"]),
             (
