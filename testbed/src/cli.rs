@@ -10,7 +10,7 @@ use holdfast_testbed::{
     suites, test_command,
 };
 
-/// Everything that attacks Holdfast: the tests, a demonstration, benchmarks, a LAC and subscriber simulator.
+/// Test tool for Holdfast: demo, benchmarks, LAC simulator, fault injection and test suites.
 #[derive(Debug, Parser)]
 #[command(name = "holdfast-testbed", version, about)]
 pub struct Cli {
@@ -20,33 +20,38 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Subscribers dial in, a node is killed with -9 and started again: see what they notice. As root: of a cluster.
+    /// Run a demo: kill a node while simulated subscribers are online
+    ///
+    /// As root, the demo shows a failover in a three-node cluster. Without root, it kills and restarts a
+    /// standalone node.
     Demo(demo::Options),
-    /// Sessions a second, and what a session costs.
+    /// Benchmark packet forwarding, session setup rate and memory use
+    ///
+    /// Without `--setup`, `--hold`, `--cluster` or `--outage`, this command benchmarks packet forwarding.
     Bench(bench::Options),
-    /// Kills and restarts the node at random and at the worst moments; no session may be lost.
+    /// Kill and restart a standalone node repeatedly, and check that no session is lost
     Restart(restart::Options),
-    /// Panics, orders to stop, hostile peers, broken disks, wrong starts: what a node must bear.
+    /// Inject faults into a node: panics, shutdowns, hostile peers, disk and startup errors
     Faults(faults::Options),
-    /// Real nodes behind real routers: killed, hung, cut off, restarted, while subscribers watch (as root).
+    /// Kill, freeze and partition the nodes of a cluster behind BGP routers (needs root)
     Chaos(chaos::Options),
-    /// Simulates a whole cluster with its LACs on virtual time, with faults, and checks what must always hold.
+    /// Simulate a cluster and its LACs in virtual time, inject faults and check invariants
     Sim(sim::Options),
-    /// Dials simulated subscribers and prints what became of them, as JSON.
+    /// Connect simulated LACs and subscribers to an LNS and print the result as JSON
     Simulate(Box<load_generator::command_line::Options>),
-    /// Installs what the tests need and runs every test there is (as root).
+    /// Install the test dependencies and run the test suites (needs root)
     Test(test_command::Arguments),
-    /// Checks or writes the table of scenarios and their tests.
+    /// Check or regenerate testbed/scenarios.md, which maps scenarios to tests
     Scenarios(suites::scenarios::Arguments),
-    /// Builds the container images, of Holdfast and of BIRD beside it, without Docker.
+    /// Build the container image with Holdfast and BIRD, without Docker
     Image(image::Options),
-    /// Has a chart's release served on a real Kubernetes, and does to it what operators do (as root).
+    /// Test the Helm chart on a real Kubernetes cluster (needs root)
     Kubernetes(Box<kubernetes::Options>),
-    /// Writes the schema of the chart's values, helm/values.schema.json.
+    /// Regenerate helm/values.schema.json, the schema of the chart's values
     ChartSchema,
-    /// Builds the Debian package.
+    /// Build the Debian package
     Package(package::Options),
-    /// Fuzzes the decoders.
+    /// Fuzz the decoders
     Fuzz(suites::fuzz::Arguments),
 }
 

@@ -25,18 +25,18 @@ const EXCERPT_LINES: usize = 10;
 
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Run this suite alone; may be given several times.
+    /// Run only this suite; may be repeated
     #[arg(long, value_name = "SUITE")]
     only: Vec<String>,
-    /// Of the laboratory tests run those whose name contains this.
+    /// Run only the lab tests whose name contains this text
     #[arg(long, value_name = "TEXT", default_value = "")]
     filter: String,
-    /// Play every scenario there is and look at more seeds: hours instead of minutes.
+    /// Run all scenarios and more seeds; takes hours instead of minutes
     #[arg(long)]
     long: bool,
     #[command(flatten)]
     kubernetes: kubernetes::Place,
-    /// Name the suites and end.
+    /// List the suites and exit
     #[arg(long)]
     list: bool,
 }
@@ -54,7 +54,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         .iter()
         .find(|name| suites::ALL.iter().all(|suite| suite.name != **name))
     {
-        eprintln!("there is no suite {unknown:?}; --list names them");
+        eprintln!("unknown suite {unknown:?}; --list shows all suites");
         return ExitCode::from(2);
     }
     if let Err(message) = prepare() {
@@ -83,11 +83,12 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         .map(|suite| run_suite(suite, &context))
         .collect();
     if arguments.only.is_empty() && !arguments.long {
-        println!("\nOne scenario of each kind was played; `--long` plays all.");
+        println!("\nOnly one scenario of each kind was run. Use `--long` to run all scenarios.");
     }
     if arguments.only.is_empty() && arguments.kubernetes.context.is_none() {
         println!(
-            "The chart was not installed anywhere: `--context NAME` names a Kubernetes whose nodes may be destroyed."
+            "The kubernetes suite was skipped. To run it, use `--context NAME` with a Kubernetes cluster \
+             whose nodes may be destroyed."
         );
     }
     summarize(&results)
@@ -95,9 +96,9 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 
 fn prepare() -> Result<(), String> {
     if !nix::unistd::Uid::effective().is_root() {
-        return Err("the tests make network namespaces and install packages: run them as root".to_owned());
+        return Err("the tests create network namespaces and install packages; run them as root".to_owned());
     }
-    cleanup::install().map_err(|error| format!("cannot watch for signals: {error}"))?;
+    cleanup::install().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     apt::install_missing(NEEDED).map_err(|error| error.to_string())
 }
 

@@ -39,39 +39,44 @@ const LACS: u16 = 8;
 pub struct Options {
     #[command(flatten)]
     path: PathOptions,
-    /// Sets `--sessions` sessions up at full speed.
+    /// Measure the setup rate: establish `--sessions` sessions as fast as possible
     #[arg(long)]
     setup: bool,
-    /// Has a RADIUS server on loopback judge the subscribers, and account for them.
+    /// Use a RADIUS server on loopback for authentication and accounting
     #[arg(long, requires = "setup")]
     radius: bool,
-    /// Holds so many sessions and measures the node's memory, then releases them and measures set-up again.
+    /// Measure memory with N sessions, then close them and measure the setup rate again
     #[arg(long, value_name = "N")]
     hold: Option<u32>,
-    /// Sets `--sessions` sessions up on three nodes behind routers, then holds so many and measures each node's memory (root).
+    /// Measure the setup rate of a three-node cluster, then its memory with N sessions (needs root)
     #[arg(long, value_name = "N")]
     cluster: Option<u32>,
-    /// Has so many sessions and their tunnels come up at once, as after an outage: first a tenth, then all on a fresh node.
+    /// Connect N sessions and their tunnels at once, as after an outage
+    ///
+    /// The benchmark runs first with a tenth of the sessions, then with all sessions on a fresh node.
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
     outage: Option<u32>,
-    /// LACs that come back; absent: one for each 20 tunnels.
+    /// Number of LACs that reconnect [default: one per 20 tunnels]
     #[arg(long, value_name = "N", requires = "outage")]
     outage_lacs: Option<u32>,
-    /// Sessions of a set-up measurement.
+    /// Number of sessions in a setup rate measurement
     #[arg(long, default_value_t = 10_000)]
     sessions: u32,
+    /// Number of tunnels
     #[arg(long, default_value_t = 100)]
     tunnels: u32,
-    /// Calls on their way at once.
+    /// Maximum number of calls in setup at the same time
     #[arg(long, default_value_t = 400)]
     concurrency: u32,
-    /// Seconds for which all sessions of `--hold` are held.
+    /// How long `--hold` keeps the sessions up, in seconds
     #[arg(long, default_value_t = 30)]
     seconds: u64,
-    /// The `holdfast` program; absent: built from this workspace.
+    /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
-    /// Prints one JSON object a measurement instead of lines for people; of the data path, writes all to this file as well.
+    /// Print one JSON object per measurement instead of text
+    ///
+    /// The forwarding benchmark also writes all results to FILE, if given.
     #[arg(long, value_name = "FILE", num_args = 0..=1)]
     json: Option<Option<PathBuf>>,
 }

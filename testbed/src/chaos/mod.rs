@@ -64,47 +64,49 @@ const WITH_WITNESS: u8 = 3;
 /// Options of `chaos`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// What to do; `--list` names the scenarios.
+    /// Scenarios to run; see `--list`
     #[arg(value_name = "SCENARIO", required_unless_present_any = ["list", "all"])]
     scenario: Vec<String>,
-    /// Names the scenarios.
+    /// List the scenarios and exit
     #[arg(long)]
     list: bool,
-    /// Plays every one.
+    /// Run all scenarios
     #[arg(long, conflicts_with = "scenario")]
     all: bool,
-    /// Repeats the random choices of an earlier run; absent: new ones.
+    /// Random seed, to reproduce an earlier run [default: a new seed]
     #[arg(long)]
     seed: Option<u64>,
-    /// Prints one JSON object as the last line.
+    /// Print the result as one JSON object on the last line
     #[arg(long)]
     json: bool,
+    /// Number of sessions
     #[arg(long, default_value_t = 1000)]
     sessions: u32,
+    /// Number of tunnels
     #[arg(long, default_value_t = 20)]
     tunnels: u32,
-    /// A single node is no cluster: it is started again right after it is killed.
+    /// Number of nodes; with 1, the standalone node is restarted right after each kill
     #[arg(long, default_value_t = 3)]
     nodes: u8,
-    /// Milliseconds between two BFD packets; a neighbour is gone after three.
+    /// BFD interval in milliseconds; the detection multiplier is 3
     #[arg(long, default_value_t = 100)]
     bfd_ms: u32,
-    /// What runs on the two routers.
+    /// Routing daemon on the two routers
     #[arg(long, value_enum, default_value_t)]
     routers: Program,
-    /// Failures that `links` makes up.
+    /// Number of random failures in the `links` scenario
     #[arg(long, default_value_t = ROUNDS)]
     rounds: u32,
-    /// In `power` the disks are lost too: it must fail then, or it finds nothing.
+    /// Also erase the disks in the `power` scenario, to check that the test detects lost sessions
     #[arg(long)]
     sabotage: bool,
-    /// The LACs demand numbers in data messages, which only a session's owner may give.
+    /// Make the LACs require sequence numbers in data messages
     #[arg(long)]
     sequencing: bool,
-    /// Leaves out the real client, a guest with xl2tpd and pppd.
+    /// Do not start the real client (a virtual machine with xl2tpd and pppd)
     #[arg(long)]
     without_client: bool,
-    /// The `holdfast` program; absent: built from this workspace.
+    /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -138,7 +140,7 @@ impl Options {
         let upgrade = chosen.iter().any(|scenario| scenario.needs == Needs::Upgrade);
         let next_program = if upgrade {
             println!(
-                "building the stand-in for a later release: one field more in its rows, its table one version higher"
+                "building a simulated later release, with one more field and a higher session table version"
             );
             Some(node_program::build_next()?)
         } else {
@@ -210,7 +212,7 @@ impl Options {
         }
         let find = |name: &String| {
             let known = scenarios::ALL.iter().find(|scenario| scenario.name == *name);
-            let known = known.ok_or_else(|| format!("there is no scenario {name}; see --list"))?;
+            let known = known.ok_or_else(|| format!("unknown scenario {name}; see --list"))?;
             let fitting = Some(*known).filter(|scenario| fits(&scenario));
             fitting.ok_or_else(|| format!("{name} needs more than one node"))
         };
@@ -224,7 +226,7 @@ impl Options {
 /// Without root, and if a package cannot be installed.
 pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
     if !nix::unistd::Uid::effective().is_root() {
-        return Err("the lab is made of network namespaces: run this as root".into());
+        return Err("the lab uses network namespaces; run this command as root".into());
     }
     cleanup::install()?;
     apt::install_missing(NEEDED)?;

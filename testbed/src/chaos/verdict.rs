@@ -145,14 +145,14 @@ impl Verdict {
             (self.sessions_lost, "established sessions lost"),
             (self.sessions_renegotiated, "sessions renegotiated"),
             (self.control_channels_stuck, "control channels stuck"),
-            (self.addresses_duplicated, "addresses given twice"),
+            (self.addresses_duplicated, "addresses assigned twice"),
             (
                 self.data_numbers_wrong,
-                "data messages numbered twice or not at all",
+                "data messages with a duplicate or missing sequence number",
             ),
-            (self.sessions_silent, "sessions silent"),
-            (self.lines_lost, "lines of the cluster's own lost"),
-            (self.lines_renegotiated, "lines of its own renegotiated"),
+            (self.sessions_silent, "sessions unresponsive"),
+            (self.lines_lost, "site-to-site tunnels lost"),
+            (self.lines_renegotiated, "site-to-site tunnels renegotiated"),
             (disturbed, "real client disturbed"),
         ];
         let counted = counts

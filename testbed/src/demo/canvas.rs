@@ -155,7 +155,7 @@ impl Canvas {
             .map(|member| member.groups.to_string())
             .collect();
         format!(
-            "{bars}  {} up, {} lost, {} renegotiated; groups {}",
+            "{bars}  {} sessions up, {} lost, {} renegotiated; groups per node: {}",
             report.sessions_open,
             report.sessions_lost,
             report.sessions_renegotiated,
@@ -167,11 +167,11 @@ impl Canvas {
         let (bars, marks) = self.bars(WIDTH);
         let mut lines = vec![
             String::new(),
-            "  pings answered, a bar for each 100 ms".into(),
+            "  ping replies, one bar per 100 ms (K: kill, S: start, U: undrain)".into(),
             format!("  {bars}"),
             format!("  {marks}"),
             format!(
-                "  {} sessions up, {} lost, {} renegotiated; {} of {} tunnels",
+                "  {} sessions up, {} lost, {} renegotiated; {} of {} tunnels up",
                 report.sessions_open,
                 report.sessions_lost,
                 report.sessions_renegotiated,
@@ -180,10 +180,10 @@ impl Canvas {
             ),
         ];
         for member in &view.nodes {
-            let leads = if member.id == view.leader { "leads" } else { "" };
+            let leads = if member.id == view.leader { "leader" } else { "" };
             let groups = "■".repeat(member.groups.div_ceil(GROUPS_PER_CHARACTER) as usize);
             lines.push(format!(
-                "  node {}  {:<6} {leads:<5}  {:>3} groups  {groups}",
+                "  node {}  {:<6} {leads:<6}  {:>3} groups  {groups}",
                 member.id, member.state, member.groups
             ));
         }

@@ -68,7 +68,8 @@ impl Show {
         let full_rate = f64::from(sessions) * 1000.0 / f64::from(interval_ms);
         let mut canvas = Canvas::new(screen, full_rate);
         canvas.say(&format!(
-            "building the lab: {NODES} nodes that announce {ANYCAST}, two routers with BIRD, LACs, a host in the core"
+            "building the lab: {NODES} nodes with anycast address {ANYCAST}, two BIRD routers, LACs and \
+             a core host"
         ));
         let setting = chaos::Setting {
             sessions,
@@ -90,7 +91,7 @@ impl Show {
         })?;
         let tunnels = setting.tunnels;
         canvas.say(&format!(
-            "{sessions} subscribers dial in through {tunnels} tunnels"
+            "connecting {sessions} subscribers over {tunnels} L2TP tunnels"
         ));
         let mut stage = Stage::open(bed, setting, None)?;
         stage.begin()?;
@@ -103,9 +104,12 @@ impl Show {
         let report = stage.simulator.report()?;
         canvas.begin(&report);
         canvas.say(&format!(
-            "all are in, half of them within {:.0} ms; each pings {CORE} every {interval_ms} ms",
+            "all subscribers are online (median setup time {:.0} ms); each pings {CORE} every \
+             {interval_ms} ms",
             report.setup_p50_ms
         ));
+        canvas
+            .say("the bars show ping replies; tunnels are divided into groups, and one node owns each group");
         let view = Mutex::new(stage.bed.view()?);
         Ok(Self {
             stage,
@@ -134,20 +138,20 @@ impl Show {
     fn kill(&mut self, node: u8, dead: Duration) -> Result<Seen> {
         let groups = groups(&self.stage.bed.view()?, node);
         let pid = self.stage.bed.node(node)?.pid().unwrap_or_default();
-        let news = format!("kill -9 {pid}: node {node}, the owner of {groups} groups, is gone");
+        let news = format!("kill -9 {pid}: node {node}, which owns {groups} tunnel groups, is down");
         self.event('K', &news, |bed, view| {
             bed.node(node)?.kill()?;
             look(bed, view, dead)
         })?;
         let left: Vec<_> = self.view().nodes.iter().map(owned).collect();
         self.canvas
-            .say(&format!("the others took over: {}", left.join(", ")));
+            .say(&format!("tunnel groups after the failover: {}", left.join(", ")));
         self.seen("kill", node)
     }
 
     /// Starts the node again and waits until it has caught up.
     fn start(&mut self, node: u8) -> Result<Seen> {
-        let news = format!("node {node} is started again");
+        let news = format!("restarting node {node}");
         self.event('S', &news, |bed, view| {
             bed.node(node)?.start()?;
             bed.wait_routes()?;
@@ -160,13 +164,13 @@ impl Show {
     /// Orders the groups' return.
     fn give_back(&mut self, node: u8, watched: Duration) -> Result<Seen> {
         let id = node.to_string();
-        let news = format!("holdfast cluster undrain {id}: the node gets its share back");
+        let news = format!("holdfast cluster undrain {id}: node {id} gets its share of the groups back");
         self.event('U', &news, |bed, view| {
             bed.node(node)?.ask(&["cluster", "undrain", &id])?;
             agree(bed, view, |view| groups(view, node) > 0)?;
             look(bed, view, watched)
         })?;
-        self.seen("return", node)
+        self.seen("undrain", node)
     }
 
     /// Does something and waits until every tunnel has been answered since.
@@ -240,7 +244,7 @@ impl Seen {
         );
         let silent = self.since.control_gaps_ms.len() - answered.len();
         if silent > 0 {
-            text += &format!(", {silent} tunnels without an answer");
+            text += &format!(", {silent} tunnels got no reply");
         }
         text
     }
@@ -263,7 +267,7 @@ fn agree(bed: &Bed, view: &Mutex<View>, wanted: impl Fn(&View) -> bool) -> Resul
         if Instant::now() > deadline {
             let last = lock(view).clone();
             return Err(Error::Unmet(format!(
-                "the cluster does not agree within {} s: {last:?}",
+                "the cluster did not converge within {} s: {last:?}",
                 AGREE_LIMIT.as_secs()
             )));
         }
@@ -304,9 +308,11 @@ fn owned(member: &chaos::Member) -> String {
 /// The end: what the subscribers saw.
 fn summary(sessions: u32, report: &Report, verdict: &Verdict, seen: &[Seen]) {
     println!();
-    println!(
-        "What the {sessions} subscribers saw; in slow motion: pings answered, a bar for each 20 ms, from 100 ms before"
-    );
+    println!("Results for {sessions} subscribers");
+    println!("  data gap: longest time without a ping reply, per session");
+    println!("  control gap: time until an L2TP HELLO is acknowledged, per tunnel");
+    println!("  bars: ping replies, one bar per 20 ms, starting 100 ms before the event");
+    println!();
     for seen in seen {
         println!("  {}", seen.gaps());
         if let Some(bars) = &seen.slow_motion {
@@ -318,13 +324,13 @@ fn summary(sessions: u32, report: &Report, verdict: &Verdict, seen: &[Seen]) {
         report.pings_answered, report.pings_sent
     );
     println!("  sessions up            {}", report.sessions_open);
-    println!("  sessions silent        {}", verdict.sessions_silent);
+    println!("  sessions unresponsive  {}", verdict.sessions_silent);
     println!("  control channels stuck {}", verdict.control_channels_stuck);
     for (reason, count) in verdict.losses.iter().chain(&verdict.failures) {
         println!("  {count} x {reason}");
     }
     for violation in verdict.violations() {
-        println!("  must not be: {violation}");
+        println!("  check failed: {violation}");
     }
     if let Some(evidence) = &verdict.evidence {
         println!("  data and logs are kept in {}", evidence.display());

@@ -18,22 +18,22 @@ use crate::{cleanup, lab, node_program};
 /// Options of `demo`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Shows one node, for which no privilege is needed, instead of three behind an anycast address, for which root is.
+    /// Use a standalone node instead of a three-node cluster; does not need root
     #[arg(long)]
     one: bool,
-    /// Subscribers; absent: 200 of the cluster, 20 of one node.
+    /// Number of subscribers [default: 200 for the cluster, 20 for a standalone node]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     sessions: Option<u32>,
-    /// Seconds of pinging before the kill, and again after the restart.
+    /// How long to ping before the kill and after the restart, in seconds
     #[arg(long, default_value_t = 4)]
     seconds: u64,
-    /// Seconds that the node stays dead.
+    /// How long the killed node stays down, in seconds
     #[arg(long, default_value_t = 2)]
     dead: u64,
-    /// Shows one node and leaves it running, to be dialled into.
+    /// Use a standalone node and leave it running, so that you can connect your own LAC
     #[arg(long)]
     keep: bool,
-    /// The `holdfast` program; absent: built from this workspace.
+    /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -66,17 +66,18 @@ impl Options {
             lab::apt::install_missing(crate::chaos::NEEDED)?;
         }
         if !privileged {
-            screen.say("one node; run as root to see a cluster of three behind an anycast address");
+            screen.say("using a standalone node; run as root to see a failover in a three-node cluster");
         }
         if self.program.is_none() {
-            screen.say("building the node");
+            screen.say("building holdfast");
         }
         let program = node_program::find_or_build(self.program.as_deref())?;
         let unnoticed = if alone {
             one::play(&setting, &program, self.keep, screen)?
         } else {
-            cluster::play(&setting, &program, screen)
-                .map_err(|error| format!("{error}\n(`demo --one` shows one node and needs no namespaces)"))?
+            cluster::play(&setting, &program, screen).map_err(|error| {
+                format!("{error}\n(`demo --one` uses a standalone node and needs no network namespaces)")
+            })?
         };
         Ok(if unnoticed {
             ExitCode::SUCCESS

@@ -64,7 +64,7 @@ impl Demo {
         let mut node = Daemon::new(program, arguments, address, folder.path().join("log"));
         node.start()?;
         screen.say(&format!(
-            "node started: process {}, UDP {address}, data in {}",
+            "node started: PID {}, listening on UDP {address}, data directory {}",
             node.pid().unwrap_or_default(),
             data.display()
         ));
@@ -90,15 +90,15 @@ impl Demo {
         let all = u64::from(sessions);
         let report = self
             .simulator
-            .wait_until("everybody up", DIAL_TIMEOUT, |report| {
+            .wait_until("all sessions up", DIAL_TIMEOUT, |report| {
                 report.sessions_open + report.sessions_failed == all
             })?;
         self.screen.say(&format!(
-            "{} of {sessions} subscribers are in, through {} tunnels; half of them within {:.0} ms",
+            "{} of {sessions} subscribers are online over {} tunnels; median setup time {:.0} ms",
             report.sessions_open, report.tunnels_open, report.setup_p50_ms
         ));
         for (reason, count) in &report.failures {
-            self.screen.say(&format!("  {count} were refused: {reason}"));
+            self.screen.say(&format!("  {count} calls failed: {reason}"));
         }
         let interval_ms = u64::try_from(PING_INTERVAL.as_millis()).expect("short");
         self.simulator.ask(&crate::load_generator::Command::Ping {
@@ -108,7 +108,7 @@ impl Demo {
             fast_interval_us: 0,
         })?;
         self.screen
-            .say("each pings the node's own address inside its session, ten times a second");
+            .say("each subscriber pings the node through its PPP session 10 times per second");
         Ok(())
     }
 
@@ -128,12 +128,12 @@ impl Demo {
     fn restart(&mut self, dead: Duration) -> Result<(), Error> {
         let pid = self.node.pid().unwrap_or_default();
         self.node.kill()?;
-        self.screen.say(&format!("kill -9 {pid}: the node is gone"));
+        self.screen.say(&format!("kill -9 {pid}: the node is down"));
         self.watch(dead)?;
         let begun = Instant::now();
         self.node.start()?;
         self.screen.say(&format!(
-            "node started again on the same data: process {}, listening after {} ms",
+            "node restarted with the same data directory: PID {}, listening after {} ms",
             self.node.pid().unwrap_or_default(),
             begun.elapsed().as_millis()
         ));
@@ -155,11 +155,11 @@ impl Demo {
         let folder = cleanup::keep_folder(self.folder);
         let pid = self.node.leave_running().unwrap_or_default();
         self.screen.say(&format!(
-            "the node stays: process {pid}, log {}",
+            "the node keeps running: PID {pid}, log file {}",
             folder.join("log").display()
         ));
         self.screen.say(&format!(
-            "stop it by: kill {pid}; then remove {}",
+            "to stop the node, run \"kill {pid}\"; then remove {}",
             folder.display()
         ));
         for line in dial_in(&printed) {

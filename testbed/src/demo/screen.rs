@@ -26,23 +26,24 @@ impl Screen {
     pub fn line(&self, report: &Report) {
         let missing = report.pings_sent - report.pings_answered;
         self.say(&format!(
-            "{:>4} up, {:>6} pings answered, {missing:>4} not, longest gap {:>5} ms, {} lost, {} renegotiated",
+            "{:>4} sessions up, {} lost, {} renegotiated; {:>6} pings answered, {missing:>4} unanswered, \
+             longest gap {:>5} ms",
             report.sessions_open,
-            report.pings_answered,
-            report.longest_gap_ms,
             report.sessions_lost,
-            report.sessions_renegotiated
+            report.sessions_renegotiated,
+            report.pings_answered,
+            report.longest_gap_ms
         ));
     }
 
     /// The end: what the subscribers saw.
     pub fn summary(&self, sessions: u32, report: &Report, checked: &Checked) {
         println!();
-        println!("What the {sessions} subscribers saw");
+        println!("Results for {sessions} subscribers");
         println!("  sessions up            {}", report.sessions_open);
         println!("  sessions lost          {}", report.sessions_lost);
         println!("  sessions renegotiated  {}", report.sessions_renegotiated);
-        println!("  sessions silent        {}", checked.sessions_silent());
+        println!("  sessions unresponsive  {}", checked.sessions_silent());
         println!(
             "  control channels stuck {}",
             checked.control_channels_stuck(report)
@@ -52,7 +53,7 @@ impl Screen {
             report.pings_answered, report.pings_sent
         );
         println!(
-            "  longest gap            {:.1} s",
+            "  longest traffic gap    {:.1} s",
             report.longest_gap_ms as f64 / 1000.0
         );
         for (reason, count) in report.losses.iter().chain(&report.failures) {

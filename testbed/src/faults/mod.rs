@@ -36,7 +36,7 @@ type Scenario = (&'static str, &'static str, fn(&Setting) -> Result<Outcome, Err
 const SCENARIOS: &[Scenario] = &[
     (
         "panics",
-        "20 panics each in a session, a tunnel and a shard disturb nobody",
+        "20 panics each in a session, a tunnel and a shard do not affect any subscriber",
         panics::twenty_each,
     ),
     (
@@ -46,65 +46,65 @@ const SCENARIOS: &[Scenario] = &[
     ),
     (
         "shards",
-        "each tunnel's uplink stays on its shard; 100 tunnels spread evenly over 4",
+        "each tunnel's upstream traffic stays on one shard; 100 tunnels spread evenly over 4 shards",
         shards::spread,
     ),
     (
         "sigterm",
-        "SIGTERM again and again while calls arrive loses no session",
+        "repeated SIGTERM while calls arrive loses no session",
         stopping::sigterm_storm,
     ),
     (
         "disconnect",
-        "disconnect and shutdown --disconnect tell every subscriber and leave no session behind",
+        "disconnect and shutdown --disconnect notify every subscriber and leave no session behind",
         stopping::disconnect,
     ),
     (
         "stall",
-        "a node that stood still throws away what waited for it; sessions stay",
+        "a node that was suspended discards the packets queued in the meantime; sessions stay up",
         stall::thrice,
     ),
     (
         "frozen",
-        "a server frozen with its parent process is taken off the network by the watch beside BIRD",
+        "the daemon and its parent process freeze; `holdfast anycast watch` withdraws the routes",
         frozen::with_its_parent,
     ),
     ("secret", "a wrong tunnel secret", peers::wrong_secret),
     ("lac", "a LAC that no profile allows", peers::unknown_lac),
     (
         "garbage",
-        "malformed packets from the tunnels' own address",
+        "malformed packets from the address of a connected LAC",
         peers::garbage,
     ),
-    ("pool", "a full pool", peers::full_pool),
+    ("pool", "an exhausted address pool", peers::full_pool),
     (
         "address",
-        "the pools hand out addresses that are in use; the session table refuses them",
+        "the pools hand out addresses that are in use; the session table rejects them",
         peers::address_in_use,
     ),
     (
         "flood-one",
-        "half-open tunnels from one source; others still come in",
+        "half-open tunnels from one source; other LACs can still connect",
         flood::one_source,
     ),
     (
         "flood-many",
-        "half-open tunnels from a hundred sources; calls still come in",
+        "half-open tunnels from 100 sources; new calls still succeed",
         flood::many_sources,
     ),
     (
         "flood-forged",
-        "half-open tunnels with the address of a LAC; it opens its own all the same",
+        "half-open tunnels with a LAC's spoofed address; the real LAC can still connect",
         flood::forged_lac,
     ),
     (
         "redial",
-        "thousands of tunnels end and come back at once, again and again",
+        "thousands of tunnels close and reconnect at once, repeatedly",
         redial::waves,
     ),
     (
         "redial-endless",
-        "a router with a wrong name dials without end; others still come in",
+        "a CPE with a wrong user name redials endlessly; other subscribers can still log in",
         redial::endless,
     ),
     (
@@ -112,58 +112,58 @@ const SCENARIOS: &[Scenario] = &[
         "a full disk under load, with a restart in between",
         disk::full,
     ),
-    (
-        "disk-read-only",
-        "a data folder that cannot be written",
-        disk::read_only,
-    ),
-    ("core", "a core dump of its memory", startup::without_core_dumps),
+    ("disk-read-only", "a read-only data directory", disk::read_only),
+    ("core", "core dumps are disabled", startup::without_core_dumps),
     ("port", "a port in use", startup::port_in_use),
     (
         "second",
-        "a second daemon on the same data",
+        "a second daemon on the same data directory",
         startup::second_daemon,
     ),
     (
         "tun-denied",
-        "no right to make the TUN device",
+        "no permission to create the TUN device",
         startup::tun_denied,
     ),
     ("tun-missing", "no /dev/net/tun", startup::tun_missing),
     (
         "log-damaged",
-        "an octet of the durable log has flipped",
+        "a corrupt byte in the Raft log",
         stored_log::damaged,
     ),
     (
         "log-torn",
-        "a torn write behind the durable log",
+        "a torn write at the end of the Raft log",
         stored_log::torn,
     ),
     (
         "stored",
-        "what earlier releases have stored opens whole",
+        "data directories of earlier releases load completely",
         stored::earlier_releases,
     ),
-    ("log-newer", "a log of a newer version", stored_log::newer),
+    (
+        "log-newer",
+        "a Raft log written by a newer version",
+        stored_log::newer,
+    ),
 ];
 
 /// Options of `faults`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Plays these alone; absent: all of them.
+    /// Run only this scenario; may be repeated [default: all]
     #[arg(long, value_name = "NAME")]
     scenario: Vec<String>,
-    /// Lists the scenarios.
+    /// List the scenarios and exit
     #[arg(long)]
     list: bool,
-    /// Repeats the random choices of an earlier run; absent: new ones.
+    /// Random seed, to reproduce an earlier run [default: a new seed]
     #[arg(long)]
     seed: Option<u64>,
-    /// Keeps data and logs of the nodes.
+    /// Keep the data directories and logs of the nodes
     #[arg(long)]
     keep: bool,
-    /// The `holdfast` program; absent: built from this workspace.
+    /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -190,7 +190,7 @@ impl Options {
         }
         let known = |name: &String| SCENARIOS.iter().any(|(known, ..)| known == name);
         if let Some(name) = self.scenario.iter().find(|name| !known(name)) {
-            return Err(format!("there is no scenario {name}; see --list").into());
+            return Err(format!("unknown scenario {name}; see --list").into());
         }
         let setting = Setting {
             program: node_program::find_or_build(self.program.as_deref())?,

@@ -26,13 +26,13 @@ const BIRD: &str = "/usr/sbin/bird";
 /// Options of `image`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// The file to write; absent: `image/holdfast.tar` beside the builds
+    /// File to write [default: image/holdfast.tar in Cargo's target directory]
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Its name and tag [default: holdfast, with the version of Cargo.toml]
+    /// Name and tag of the image [default: holdfast, tagged with the version in Cargo.toml]
     #[arg(long, value_name = "NAME:TAG", default_value = concat!("holdfast:", env!("CARGO_PKG_VERSION")), hide_default_value = true)]
     name: String,
-    /// The `holdfast` program; absent: built from this workspace
+    /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -62,7 +62,7 @@ pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
     let created = run(Command::new("date").args(["-u", "-d", &format!("@{time}"), "+%Y-%m-%dT%H:%M:%SZ"]))?;
     let seconds = time
         .parse()
-        .map_err(|_| LabError::unmet(format!("SOURCE_DATE_EPOCH: {time:?} is no number")))?;
+        .map_err(|_| LabError::unmet(format!("SOURCE_DATE_EPOCH: {time:?} is not a number")))?;
     let about = About {
         name,
         title: "Holdfast",

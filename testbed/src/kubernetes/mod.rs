@@ -28,13 +28,13 @@ pub const LABEL: &str = "holdfast.test/destroy=yes";
 /// Where the cluster is, and what only its owner can do.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Place {
-    /// The context of the kubeconfig. Nodes labelled holdfast.test/destroy=yes are drained and destroyed
+    /// Context in the kubeconfig; nodes labelled holdfast.test/destroy=yes are drained and destroyed
     #[arg(long, value_name = "NAME")]
     pub context: Option<String>,
-    /// Runs the command behind it on a router between the nodes, as root; empty: this host is one
+    /// Prefix that runs a command as root on a router between the nodes; empty if this host is the router
     #[arg(long, value_name = "COMMAND", default_value = "", requires = "context")]
     pub router: String,
-    /// Gives the image archive whose name is put behind it to all nodes
+    /// Command that loads an image archive on all nodes; the file name is appended
     #[arg(
         long,
         value_name = "COMMAND",
@@ -42,10 +42,12 @@ pub struct Place {
         requires = "context"
     )]
     pub load: String,
-    /// Of the members' volumes; empty: the cluster's own
+    /// Storage class of the members' volumes; empty for the default storage class
     #[arg(long, value_name = "NAME", default_value = "", requires = "context")]
     pub storage_class: String,
-    /// Has the node whose name is put behind it fail for good; without it none does
+    /// Command that permanently destroys a node; the node name is appended
+    ///
+    /// Without this option, no node is destroyed.
     #[arg(long, value_name = "COMMAND", requires = "context")]
     pub destroy: Option<String>,
 }
@@ -53,17 +55,18 @@ pub struct Place {
 /// Options of `kubernetes`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// What to do; `--list` names the scenarios, and without any all are played
+    /// Scenarios to run; see `--list` [default: all]
     #[arg(value_name = "SCENARIO")]
     scenario: Vec<String>,
-    /// Names the scenarios
+    /// List the scenarios and exit
     #[arg(long)]
     list: bool,
     #[command(flatten)]
     place: Place,
+    /// Number of sessions
     #[arg(long, default_value_t = 200)]
     sessions: u32,
-    /// The `holdfast` program; absent: built from this workspace
+    /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -93,7 +96,7 @@ pub fn play(place: &Place, program: &std::path::Path, sessions: u32, names: &[St
     let chosen = scenarios::named(names).map_err(LabError::unmet)?;
     let context = place.context.as_deref().ok_or_else(|| {
         LabError::unmet(format!(
-            "--context NAME is missing: this destroys nodes, those labelled {LABEL}"
+            "--context NAME is required, because this command destroys the nodes labelled {LABEL}"
         ))
     })?;
     apt::install_missing(&[("bird", "bird2"), ("ip", "iproute2")])?;
@@ -109,7 +112,7 @@ pub fn play(place: &Place, program: &std::path::Path, sessions: u32, names: &[St
 /// As the manual has it.
 pub fn table(seen: &[Seen]) -> String {
     let mut text =
-        "| what is done | sessions lost | renegotiated | longest gap | it took |\n|---|---|---|---|---|\n"
+        "| Operation | Sessions lost | Renegotiated | Longest gap | Duration |\n|---|---|---|---|---|\n"
             .to_owned();
     for one in seen {
         text += &format!(

@@ -22,7 +22,7 @@ pub struct Scenario {
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "call",
-        about: "`helm test` dials a call from within",
+        about: "`helm test` places a call from inside the cluster",
         play: |stage| stage.watch("`helm test`", |stage| stage.release.test()),
     },
     Scenario {
@@ -32,7 +32,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "rollback",
-        about: "`helm rollback` to the one before",
+        about: "`helm rollback` to the previous release",
         play: |stage| {
             stage.watch("rollback", |stage| {
                 stage.release.roll_back().and_then(|()| stage.release.settle(3))
@@ -41,37 +41,37 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "pod",
-        about: "a pod is deleted, once in order and once by force",
+        about: "delete a pod, once gracefully and once by force",
         play: pods,
     },
     Scenario {
         name: "configuration",
-        about: "`helm upgrade` with another pool, which a reload takes, and with a key that needs restarts",
+        about: "`helm upgrade` with a changed pool (reload), then with a key that needs a restart",
         play: configuration,
     },
     Scenario {
         name: "secret",
-        about: "a subscriber's password changes in the Secret",
+        about: "change a subscriber's password in the Secret",
         play: secret,
     },
     Scenario {
         name: "drain",
-        about: "each Kubernetes node with a member is drained in turn",
+        about: "drain each Kubernetes node that runs a member, one at a time",
         play: drain,
     },
     Scenario {
         name: "grow",
-        about: "from three members to five, and back",
+        about: "scale from three members to five and back",
         play: grow,
     },
     Scenario {
         name: "node",
-        about: "a Kubernetes node fails for good, its disk with it, and is replaced",
+        about: "lose a Kubernetes node and its disk permanently, then replace the node",
         play: node,
     },
     Scenario {
         name: "witness",
-        about: "the last member becomes one that only votes, and serves again",
+        about: "turn the last member into a witness and back",
         play: witness,
     },
 ];
@@ -80,7 +80,7 @@ pub const ALL: &[Scenario] = &[
 pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, String> {
     let find = |name: &String| {
         let scenario = ALL.iter().find(|scenario| scenario.name == *name);
-        scenario.ok_or_else(|| format!("there is no scenario {name}; see --list"))
+        scenario.ok_or_else(|| format!("unknown scenario {name}; see --list"))
     };
     match names {
         [] => Ok(ALL.iter().collect()),
@@ -205,7 +205,7 @@ fn node(stage: &mut Stage) -> Result<()> {
         println!("  not played: --destroy COMMAND is missing");
         return Ok(());
     };
-    stage.watch("a node is lost for good", |stage| {
+    stage.watch("a node is lost permanently", |stage| {
         let node = stage.release.node_of(2)?;
         run(&mut outside::command(&destroy, &node))?;
         stage

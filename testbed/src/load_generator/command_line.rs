@@ -14,16 +14,16 @@ const SETTLE: Duration = Duration::from_secs(120);
 /// Options of `simulate`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Reads the plan (first line) and commands from standard input, one JSON object a line.
+    /// Read the plan (first line) and commands from standard input, one JSON object per line
     #[arg(long)]
     commands: bool,
-    /// Seconds to stay once everybody has dialled.
+    /// How long to stay connected after all subscribers have dialled, in seconds
     #[arg(long, default_value_t = 10)]
     stay: u64,
-    /// Calls a second; absent: as fast as they come up.
+    /// Calls per second [default: as fast as the LNS accepts them]
     #[arg(long)]
     rate: Option<f64>,
-    /// Calls on their way at once.
+    /// Maximum number of calls in setup at the same time
     #[arg(long)]
     concurrency: Option<u32>,
     #[command(flatten)]

@@ -18,16 +18,16 @@ const MAX_DELAYED: usize = 65_536;
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, clap::Args)]
 #[serde(default, deny_unknown_fields)]
 pub struct Impairment {
-    /// Datagrams lost, percent.
+    /// Percentage of datagrams to drop
     #[arg(long, default_value_t = 0.0)]
     pub loss: f64,
-    /// Datagrams delivered twice, percent.
+    /// Percentage of datagrams to duplicate
     #[arg(long, default_value_t = 0.0)]
     pub duplication: f64,
-    /// Datagrams delayed and thereby overtaken, percent.
+    /// Percentage of datagrams to reorder by delaying them
     #[arg(long, default_value_t = 0.0)]
     pub reordering: f64,
-    /// The longest such delay, milliseconds.
+    /// Maximum delay of a reordered datagram, in milliseconds
     #[arg(long, default_value_t = 20)]
     pub delay_ms: u64,
 }

@@ -11,73 +11,73 @@ use super::ppp::{Authentication, Login};
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
-    /// The LNS.
+    /// Address and port of the LNS
     #[arg(long, default_value = "127.0.0.1:1701")]
     pub target: SocketAddr,
-    /// LACs, each with a socket of its own.
+    /// Number of LACs, each with its own socket
     #[arg(long, default_value_t = 1)]
     pub lacs: u16,
     /// Source address of the first LAC.
     #[arg(long, default_value = "127.0.0.1")]
     pub source: IpAddr,
-    /// Gives each LAC the address after that of the one before.
+    /// Give the LACs consecutive source addresses
     #[arg(long)]
     pub many_sources: bool,
-    /// Source port of every LAC; 0 takes any.
+    /// Source port of every LAC; 0 picks a free port
     #[arg(long, default_value_t = 0)]
     pub source_port: u16,
-    /// Tunnels, spread evenly over the LACs.
+    /// Number of tunnels, spread evenly over the LACs
     #[arg(long, default_value_t = 1)]
     pub tunnels: u32,
-    /// Subscribers, spread evenly over the tunnels.
+    /// Number of subscribers, spread evenly over the tunnels
     #[arg(long, default_value_t = 1)]
     pub sessions: u32,
-    /// User name; `%` stands for the subscriber's number.
+    /// User name; `%` is replaced by the subscriber's number
     #[arg(long, default_value = "demo")]
     pub user: String,
-    /// Password; `%` stands for the subscriber's number.
+    /// Password; `%` is replaced by the subscriber's number
     #[arg(long, default_value = "demo")]
     pub password: String,
-    /// The authentication that subscribers agree to.
+    /// Authentication method that the subscribers accept
     #[arg(long, value_enum, default_value_t)]
     pub authentication: Authentication,
-    /// Tunnel secret: challenges the LNS and answers its challenge.
+    /// Tunnel secret; the LACs challenge the LNS and answer its challenge
     #[arg(long)]
     pub secret: Option<String>,
-    /// The LACs answer the LNS's challenge and do not challenge it: a wrong secret is for it to find out.
+    /// Answer the LNS's challenge but do not send one, so that only the LNS can detect a wrong secret
     #[arg(long)]
     pub trusting: bool,
-    /// Host Name of the LACs; `%` stands for the LAC's number.
+    /// Host Name of the LACs; `%` is replaced by the LAC's number
     #[arg(long, default_value = "lac%")]
     pub host_name: String,
-    /// The LAC negotiates LCP and authenticates on the client's behalf and passes that on in the ICCN.
+    /// Send proxy LCP and proxy authentication in the ICCN
     #[arg(long)]
     pub proxy: bool,
-    /// The LAC requires sequence numbers in data messages.
+    /// Require sequence numbers in data messages
     #[arg(long)]
     pub sequencing: bool,
-    /// The clients speak first, as soon as the call is up; else they leave the LNS a second to do so.
+    /// Start LCP as soon as the call is up, instead of waiting one second for the LNS to start
     #[arg(long)]
     pub eager: bool,
-    /// MRU that the clients ask for.
+    /// MRU that the clients request
     #[arg(long)]
     pub mru: Option<u16>,
-    /// The clients want IPv6, too.
+    /// Also negotiate IPv6
     #[arg(long)]
     pub ipv6: bool,
-    /// Receive window of the LACs.
+    /// Receive window size of the LACs
     #[arg(long, default_value_t = 32)]
     pub receive_window: u16,
-    /// Seconds of silence on a tunnel before a LAC sends a HELLO; 0 for none.
+    /// Idle time of a tunnel before the LAC sends a HELLO, in seconds; 0 disables HELLOs
     #[arg(long, default_value_t = 60)]
     pub hello_interval: u64,
-    /// Milliseconds between pings inside each session; 0 for none.
+    /// Ping interval in each session, in milliseconds; 0 disables pings
     #[arg(long, default_value_t = 0)]
     pub ping_interval_ms: u64,
-    /// Host to ping; the LNS's own address inside the session if absent.
+    /// Host to ping [default: the LNS's address inside the session]
     #[arg(long)]
     pub ping_host: Option<Ipv4Addr>,
-    /// Everything random follows from it.
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// What the network does.

@@ -16,12 +16,12 @@ const COPYRIGHT: &str = "\
 Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/
 Upstream-Name: Holdfast
 Source: https://github.com/holdfast-lns/holdfast
-Comment: The program contains libraries of others; LICENCES.gz beside this file has their terms.
+Comment: The binary contains third-party libraries. See LICENCES.gz in this directory for their licences.
 
 Files: *
 Copyright: 2026 the authors of Holdfast
 License: Apache-2.0
- /usr/share/common-licenses/Apache-2.0 has the text.
+ The full text is in /usr/share/common-licenses/Apache-2.0.
 ";
 
 /// Of `cargo metadata`.
@@ -94,7 +94,7 @@ pub fn texts(libraries: &[Package]) -> String {
             texts.entry(text).or_default().push(name.clone());
         }
     }
-    let mut all = format!("Libraries that the program contains, and their licences:\n\n{list}");
+    let mut all = format!("Third-party libraries in the binary, and their licences:\n\n{list}");
     for (text, names) in texts {
         all += &format!("\n{}\n{}:\n\n{}\n", "=".repeat(80), names.join(", "), text.trim());
     }

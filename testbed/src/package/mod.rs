@@ -19,13 +19,13 @@ const OLDEST_LIBRARY: (u32, u32) = (2, 36);
 /// Options of `package`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Folder for the package; absent: `package` beside the builds
+    /// Output directory [default: package in Cargo's target directory]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
-    /// Its version, for a build between two releases, such as 1.2.0~git20261201 [default: that of Cargo.toml]
+    /// Package version, such as 1.2.0~git20261201 [default: the version in Cargo.toml]
     #[arg(long = "as-version", value_name = "VERSION", default_value = env!("CARGO_PKG_VERSION"), hide_default_value = true)]
     version: String,
-    /// The `holdfast` program; absent: built from this workspace
+    /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -89,10 +89,11 @@ fn libraries(work: &Path, program: &Path) -> Result<String> {
         .arg(program)
         .current_dir(work))?;
     let depends = said.lines().find_map(|line| line.strip_prefix("shlibs:Depends="));
-    let depends = depends.ok_or_else(|| LabError::unmet("dpkg-shlibdeps names no package"))?;
+    let depends = depends.ok_or_else(|| LabError::unmet("dpkg-shlibdeps reported no dependencies"))?;
     match library_version(depends) {
         Some(version) if version > OLDEST_LIBRARY => println!(
-            "note: this build needs libc6 {}.{}, which Debian 12 lacks; build the package there, and it installs on later ones too",
+            "note: this build needs libc6 {}.{}, which Debian 12 does not have; build the package on \
+             Debian 12 so that it installs there and on later releases",
             version.0, version.1
         ),
         _ => {}

@@ -23,43 +23,45 @@ use crate::node_program;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Scenario {
     All,
-    /// Many sessions, new calls all the time, kills at random moments.
+    /// Kill at random times, with many sessions and a steady stream of new calls
     Storm,
-    /// Between receiving messages and acknowledging them.
+    /// Kill after the node receives control messages and before it acknowledges them
     Unacknowledged,
-    /// Right after acknowledging a HELLO.
+    /// Kill right after the node acknowledges a HELLO
     Hello,
-    /// Within 200 calls placed in 0.1 s.
+    /// Kill during a burst of 200 calls in 0.1 s
     Burst,
-    /// While clients hold their Configure-Ack, and while the node holds its own.
+    /// Kill while the clients or the node delay their IPCP Configure-Ack
     Held,
-    /// Right after a client has seen IPCP open.
+    /// Kill right after IPCP opens at a client
     Opened,
 }
 
 /// Options of `restart`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
+    /// Scenario to run
     #[arg(long, value_enum, default_value = "all")]
     scenario: Scenario,
-    /// Repeats the random choices of an earlier run; absent: new ones.
+    /// Random seed, to reproduce an earlier run [default: a new seed]
     #[arg(long)]
     seed: Option<u64>,
-    /// Kills in a row [default: 20 in the storm, 10 at each hard moment].
+    /// Number of kills [default: 20 for storm, 10 for the other scenarios]
     #[arg(long)]
     rounds: Option<u32>,
-    /// Sessions established before the first kill [default: 1000 in the storm, 200 at each hard moment].
+    /// Number of sessions before the first kill [default: 1000 for storm, 200 for the other scenarios]
     #[arg(long)]
     sessions: Option<u32>,
+    /// Number of tunnels
     #[arg(long, default_value_t = 20)]
     tunnels: u32,
-    /// The `holdfast` program; absent: built from this workspace.
+    /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
-    /// Removes the node's data before each start: every scenario must fail then, or it finds nothing.
+    /// Erase the node's data before each start, to check that every scenario detects lost sessions
     #[arg(long)]
     sabotage: bool,
-    /// Prints one JSON object a scenario instead of lines for people.
+    /// Print one JSON object per scenario instead of text
     #[arg(long)]
     json: bool,
 }

@@ -52,10 +52,10 @@ impl Verdict {
         [
             (self.sessions_lost, "established sessions lost"),
             (self.sessions_renegotiated, "sessions renegotiated"),
-            (self.sessions_silent, "sessions silent"),
+            (self.sessions_silent, "sessions unresponsive"),
             (self.control_channels_stuck, "control channels stuck"),
-            (self.addresses_duplicated, "addresses given twice"),
-            (self.calls_pending, "calls neither up nor failed"),
+            (self.addresses_duplicated, "addresses assigned twice"),
+            (self.calls_pending, "calls stuck in setup"),
         ]
         .into_iter()
         .filter(|(count, _)| *count > 0)
@@ -80,7 +80,7 @@ impl fmt::Display for Verdict {
             self.seed
         )?;
         if self.moments_missed > 0 {
-            write!(f, ", {} moments missed", self.moments_missed)?;
+            write!(f, ", {} kills missed their trigger", self.moments_missed)?;
         }
         for violation in self.violations() {
             write!(f, "\n     {violation}")?;

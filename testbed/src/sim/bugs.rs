@@ -5,51 +5,51 @@
 /// A planted mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Bug {
-    /// What a change holds back leaves when the change is proposed.
+    /// Packets that must wait for a commit are sent when the change is proposed
     OutputBeforeAcceptance,
-    /// A refused change counts as accepted.
+    /// A rejected change is treated as accepted
     RefusalIgnored,
-    /// The disk says that it has synced, and has not.
+    /// The disk reports a sync that it did not perform
     FsyncSkipped,
-    /// A deposed owner goes on and proposes under the life of its successor.
+    /// A former owner keeps running and proposes changes with its successor's generation
     EpochUnchecked,
-    /// A change is accepted whatever its revision.
+    /// A change is accepted regardless of its revision
     RevisionUnchecked,
-    /// A process that starts again calls itself by its predecessor's incarnation.
+    /// A restarted process reuses the incarnation number of its predecessor
     IncarnationKept,
-    /// The next Ns expected of the peer stays out of the row.
+    /// The next Ns expected from the peer is not replicated
     NrNotReplicated,
-    /// The subscriber's interface is let come up before the row is open.
+    /// The IPCP Configure-Ack is sent before the open session is committed
     ConfigureAckEarly,
-    /// An open link is left without a word to the table.
+    /// A session leaves the open state without waiting for the commit
     LeavingOpenNotCommitted,
-    /// A node that was not the owner's relays what was relayed to it.
+    /// A node that is not the owner relays an already relayed message again
     RelayedTwice,
-    /// PPP frames leave, however long ago the leader was heard.
+    /// An owner sends PPP frames although it is out of sync with the leader
     StaleOwnerSpeaks,
-    /// The LNS never asks a silent LAC whether it is still there.
+    /// The LNS never sends a HELLO to an idle LAC
     NeverAsks,
-    /// A change that nobody answered is not proposed again.
+    /// A change that got no response is not proposed again
     NoResubmission,
-    /// A new owner does not take over what its predecessor had not got acknowledged.
+    /// A new owner does not retransmit the previous owner's unacknowledged messages
     UnacknowledgedForgotten,
-    /// All nodes pick addresses from the same slice, and the table gives them without a look.
+    /// All nodes allocate addresses from the same slice, and the session table does not check them
     BlockLeasedTwice,
-    /// An accounting record is taken off the table, whether the server has received it or not.
+    /// A pending accounting record is removed even if the RADIUS server did not receive it
     AccountingSettledUnseen,
-    /// A Stop says what its present owner knows of the traffic, not what the table says.
+    /// An Accounting Stop reports the current owner's traffic counters instead of the replicated ones
     StopsDiffer,
-    /// A process that starts does not read what its predecessors and the others have counted.
+    /// A starting process does not load the traffic counters of its predecessors and of other nodes
     CountersForgotten,
-    /// Whom a server has let in once is let in again without asking.
+    /// A subscriber that RADIUS accepted once is accepted again without an Access-Request
     AcceptRemembered,
-    /// A subscriber whom a server refuses is let in.
+    /// A subscriber is accepted despite an Access-Reject
     RejectIgnored,
-    /// A node that has lost a way does not say so.
+    /// A node does not report that it lost its route to the LACs or to the core
     LostWayUnsaid,
-    /// A node is sure of its ways until they are lost, and again from the first look on that finds them.
+    /// A node never reports its reachability as uncertain
     DoubtUnsaid,
-    /// A node without a way to the core announces as if it had one.
+    /// A node without a route to the core announces its routes as if it had one
     AnnouncedRegardless,
 }
 

@@ -14,28 +14,28 @@ use super::setup::Setup;
 /// Options of `sim`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Options {
-    /// How many seeds to run.
+    /// Number of seeds to run
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// The first seed, or with `--seeds 1` the only one; absent: one that nobody has run before.
+    /// First seed to run; add `--seeds 1` to run only this seed [default: a new seed]
     #[arg(long)]
     seed: Option<u64>,
-    /// Nodes of the cluster when it begins; absent: as the seed has it.
+    /// Initial number of nodes [default: derived from the seed]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     nodes: Option<u64>,
-    /// Minutes of virtual time with faults; two quiet ones follow.
+    /// Minutes of virtual time with faults; two minutes without faults follow
     #[arg(long, default_value_t = 3)]
     minutes: u64,
-    /// Plants a mistake, which the run has to find.
+    /// Inject a known bug, to check that the simulation detects it
     #[arg(long, value_enum)]
     bug: Option<Bug>,
-    /// Prints what happens between two times of the virtual clock, in seconds: `--trace 35-41`.
+    /// Print the events in a range of virtual time, in seconds, such as `--trace 35-41`
     #[arg(long, value_parser = parse_trace)]
     trace: Option<Range<Duration>>,
-    /// Threads; each runs a seed of its own.
+    /// Number of threads; each thread runs one seed at a time
     #[arg(long, default_value_t = 2)]
     threads: usize,
-    /// Stops after so many seconds, however many seeds are left.
+    /// Stop after this many seconds, even if seeds remain
     #[arg(long)]
     seconds: Option<u64>,
 }

@@ -53,13 +53,13 @@ const INSTRUMENTATION: &[&str] = &[
 
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Executions of each target, instead of a time.
+    /// Number of executions per target, instead of a time limit
     #[arg(long)]
     runs: Option<u64>,
-    /// Seconds for each target.
+    /// Time limit per target, in seconds
     #[arg(long, default_value_t = SECONDS_IN_CI)]
     seconds: u32,
-    /// Fuzz this target alone; may be given several times.
+    /// Fuzz only this target; may be repeated
     #[arg(long, value_name = "TARGET")]
     only: Vec<String>,
 }

@@ -47,47 +47,47 @@ pub const KUBERNETES: &str = "kubernetes";
 pub const ALL: &[Suite] = &[
     Suite {
         name: "fmt",
-        about: "the sources are formatted",
+        about: "source code formatting (rustfmt)",
         run: cargo::fmt,
     },
     Suite {
         name: "purity",
-        about: "pure crates are pure, unsafe code is where it may be, no room looks up",
+        about: "architecture rules: no I/O in pure crates, unsafe code, module dependencies",
         run: purity::run,
     },
     Suite {
         name: "clippy",
-        about: "no warning",
+        about: "lints (clippy)",
         run: cargo::clippy,
     },
     Suite {
         name: "dependencies",
-        about: "licences allow it, and no crate is there twice without need",
+        about: "dependency licences and duplicate crates",
         run: dependencies::run,
     },
     Suite {
         name: "unit",
-        about: "the tests of all crates",
+        about: "unit and integration tests of all crates",
         run: unit::run,
     },
     Suite {
         name: "kernel",
-        about: "the fast path on Debian 12's own kernel, in an emulated machine",
+        about: "the fast path on the Debian 12 kernel, in an emulated machine",
         run: kernel::run,
     },
     Suite {
         name: "scenarios",
-        about: "the table of scenarios agrees with the tests",
+        about: "testbed/scenarios.md matches the tests",
         run: scenarios::run,
     },
     Suite {
         name: "no-protoc",
-        about: "the build needs no protoc",
+        about: "the build works without protoc",
         run: protoc::run,
     },
     Suite {
         name: "lab",
-        about: "the lab with a known LNS in place of Holdfast",
+        about: "self-test of the lab, with a known LNS in place of Holdfast",
         run: lab::run,
     },
     Suite {
@@ -97,12 +97,12 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "radius",
-        about: "FreeRADIUS, and a server that does what no good one does",
+        about: "RADIUS against FreeRADIUS and against a misbehaving server",
         run: radius::run,
     },
     Suite {
         name: "monitoring",
-        about: "alerts, dashboard and metrics fit together",
+        about: "the alerts and the dashboard match the exported metrics",
         run: monitoring::run_all,
     },
     Suite {
@@ -112,62 +112,62 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "package",
-        about: "the Debian package on a fresh Debian 12 with systemd: from install to purge",
+        about: "the Debian package on a fresh Debian 12 with systemd, from install to purge",
         run: package::run,
     },
     Suite {
         name: "image",
-        about: "the container image under runc: a read-only root, no root's rights",
+        about: "the container image under runc, with a read-only root and a non-root user",
         run: image::run,
     },
     Suite {
         name: "chart",
-        about: "the Helm chart: what it renders, and what it says of mistakes",
+        about: "the Helm chart: rendered manifests and error messages for invalid values",
         run: chart::run,
     },
     Suite {
         name: KUBERNETES,
-        about: "the chart on a real Kubernetes: an upgrade, and a pod lost, under 200 subscribers",
+        about: "the Helm chart on a real Kubernetes cluster: upgrade and pod loss with 200 sessions",
         run: kubernetes::run,
     },
     Suite {
         name: "demo",
-        about: "the demonstration",
+        about: "the demo, with a standalone node and with a cluster",
         run: commands::demo,
     },
     Suite {
         name: "sim",
-        about: "a few hundred new seeds of the simulated cluster",
+        about: "cluster simulation with a few hundred new seeds",
         run: commands::sim,
     },
     Suite {
         name: "restart",
-        about: "killed again and again under 1,000 simulated sessions",
+        about: "repeated kills and restarts with 1,000 simulated sessions",
         run: commands::restart,
     },
     Suite {
         name: "keeper",
-        about: "killed and upgraded while the kernel forwards: every packet numbered, every octet counted",
+        about: "kill and upgrade while the fast path forwards; checks every packet and byte count",
         run: keeper::run,
     },
     Suite {
         name: "faults",
-        about: "panics, hostile peers, broken disks, wrong starts",
+        about: "panics, hostile peers, disk errors and startup errors",
         run: commands::faults,
     },
     Suite {
         name: "chaos",
-        about: "three nodes behind real routers: killed, cut off, without power",
+        about: "three nodes behind real routers: kills, partitions and power loss",
         run: commands::chaos,
     },
     Suite {
         name: "bench",
-        about: "the data path beside l2tpns, and the fast path, without a threshold",
+        about: "forwarding benchmarks (against l2tpns, and the fast path), with no pass threshold",
         run: bench::run,
     },
     Suite {
         name: "fuzz",
-        about: "every family of decoders",
+        about: "fuzzing of all decoders",
         run: fuzz::run,
     },
 ];

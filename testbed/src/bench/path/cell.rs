@@ -23,9 +23,9 @@ impl fmt::Display for Direction {
 /// The kind of load; never two in one cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Sending {
-    /// Single datagrams, as a router sends them, each of the next session.
+    /// Single datagrams, as a router sends them; each belongs to the next session
     Plain,
-    /// Bursts by UDP_SEGMENT, each of one session, the next of the next one.
+    /// Bursts sent with UDP_SEGMENT; each burst belongs to the next session
     Gso,
 }
 

@@ -36,26 +36,27 @@ const FULL: Times = Times {
 /// See the module.
 #[derive(Clone, Debug, clap::Args)]
 pub struct PathOptions {
-    /// Eight cells of the data path instead of all: 64 and 1400 octets, TCP and the fast path, each up and down.
+    /// Run only eight forwarding cases: 64 and 1400 bytes, TCP and fast path, upstream and downstream
     #[arg(long)]
     pub quick: bool,
-    /// Of the data path only the cells whose name contains one of these, between commas.
+    /// Run only the forwarding cases whose name contains one of these comma-separated patterns
     #[arg(long, value_name = "PATTERN", default_value = "", value_delimiter = ',')]
     pub only: Vec<String>,
-    /// Times that each server is measured, in turn.
+    /// Number of measurements of each LNS; the LNSs take turns
     #[arg(long, default_value_t = 2)]
     pub rounds: usize,
-    /// The load of the quick cells.
+    /// Type of load for the `--quick` cases
     #[arg(long, value_enum, default_value_t = Sending::Plain)]
     pub load: Sending,
-    /// LACs over which 1,000 sessions are spread; up to 100 always come from one.
+    /// Number of LACs for cases with 1,000 sessions; cases with up to 100 sessions use one LAC
     #[arg(long, default_value_t = 10)]
     pub lacs: u16,
-    /// Datagrams that reach the server's interface back to back in plain load, as from a network card that interrupts once for
-    /// so many; 1: each by itself.
+    /// Number of datagrams that arrive back to back under plain load
+    ///
+    /// This imitates interrupt coalescing in a NIC. With 1, each datagram arrives separately.
     #[arg(long, default_value_t = 16)]
     pub train: usize,
-    /// Measure this server alone; may be given twice.
+    /// Measure only this LNS; may be repeated
     #[arg(long, value_enum, value_name = "SERVER")]
     pub server: Vec<Kind>,
 }

@@ -52,7 +52,7 @@ pub enum Kind {
     /// No LNS: the kernel routes the bare packets.
     #[value(skip)]
     Kernel,
-    /// No LNS: the bench's own forwarder between a TUN and a socket, which shows what offload alone allows.
+    /// A minimal forwarder between a TUN device and a socket, which shows the limit of the offloads
     Bare,
 }
 

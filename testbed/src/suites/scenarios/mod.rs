@@ -25,7 +25,7 @@ const HEAD: &str = "# Which test proves which case\n\n\
 
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Write the table instead of checking it.
+    /// Regenerate the table instead of checking it
     #[arg(long)]
     write: bool,
 }

@@ -26,7 +26,7 @@ const MS_CHAP_VALUE: &[u8] = &[0xc2, 0x23, 0x81];
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Authentication {
-    /// Whatever the server asks for.
+    /// Any method that the LNS requests
     #[default]
     Any,
     Pap,
