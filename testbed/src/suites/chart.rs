@@ -231,10 +231,9 @@ impl Chart {
                 .env("HOLDFAST_CLUSTER__LISTEN", "10.0.0.5:1710")
                 .stdin(Stdio::null()),
         )?;
-        expect_that(
-            check.contains("no mistakes") && check.contains("5 members"),
-            || check,
-        )
+        expect_that(check.contains("no errors") && check.contains("5 members"), || {
+            check
+        })
     }
 
     /// What the manual has its readers begin with.

@@ -18,7 +18,7 @@ use crate::lab::process::{ProcessGroup, run as finish};
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What a node says of its fast path while the kernel looks at the program.
-const NOT_LOADED: &str = "off: no card has been tried yet";
+const NOT_LOADED: &str = "off: no interface has been tested yet";
 
 /// What a container has, and what its fast path says then.
 struct Case {
@@ -32,7 +32,7 @@ const LEAST: Case = Case {
 };
 const CHARTS: Case = Case {
     capabilities: &["CAP_NET_ADMIN", "CAP_BPF", "CAP_PERFMON"],
-    fast_path: "nobody has dialled in yet",
+    fast_path: "no subscriber has connected yet",
 };
 
 pub fn run(context: &Context) -> Outcome {

@@ -51,7 +51,8 @@ fn set_up(host: &Guest) -> Result<String> {
     host.check("systemctl is-active holdfast-keeper && holdfast keeper --end")?;
     let warnings = host.check("holdfast status --json")?;
     expect_that(
-        warnings.contains("\"warnings\":[]") || !warnings.contains("TUN"),
+        warnings.contains("\"warnings\":[]")
+            || !(warnings.contains("TUN") || warnings.contains("/dev/net/tun")),
         || format!("not all is well:\n{warnings}"),
     )?;
     host.check("cat /etc/holdfast/holdfast.toml")

@@ -33,7 +33,8 @@ systemctl daemon-reload
 "#;
 const BEYOND_SYSTEMDS_PATIENCE: Duration = Duration::from_secs(18);
 const WAITS: &str = "systemctl show -P StatusText holdfast | grep 'waits for its turn to stop: .*node 3 '";
-const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && $4 > 0 { found = 1 } END { exit !found }'";
+const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && match($0, / [0-9]+ +[0-9]+ /) \
+                         { found = substr($0, RSTART) + 0 > 0 } END { exit !found }'";
 
 /// The upgrade comes while another member is away.
 pub fn waits(packages: &[PathBuf]) -> Result<()> {

@@ -129,8 +129,8 @@ fn journey(site: &Site, new: &Holdfast) -> Result<()> {
     expect_refused(&mut moved)?;
     let said = new.command(&["disconnect", "--lac", "north", "--rate", "20/s"])?;
     expect_that(
-        said.contains("4 sessions in 1 tunnel; at 20/s")
-            && said.contains("4 sessions ended, and 1 tunnel behind"),
+        said.contains("4 sessions in 1 tunnel; disconnecting them at 20/s")
+            && said.contains("4 sessions disconnected, 1 tunnel closed"),
         || said,
     )?;
     until_gone(&mut moved)?;

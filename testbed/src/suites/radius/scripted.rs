@@ -98,7 +98,10 @@ fn forgeries(program: &Path) -> Result<()> {
     stage.expect(stage.counter("radius_dropped_total")? > 0, || {
         "forgeries are counted".into()
     })?;
-    stage.expect_logged(&["reply of a RADIUS server dropped", "is the secret the same"])?;
+    stage.expect_logged(&[
+        "reply of a RADIUS server dropped",
+        "check that both sides use the same secret",
+    ])?;
     stage.expect_refused("wait", "the true answer")
 }
 
@@ -175,7 +178,7 @@ fn truncated(program: &Path) -> Result<()> {
     }
     stage.expect_logged(&[
         "reply of a RADIUS server dropped",
-        "Framed-IP-Address at octet 20",
+        "Framed-IP-Address at offset 20",
     ])
 }
 
