@@ -153,7 +153,7 @@ pub fn read_only(setting: &Setting) -> Result<Outcome, Error> {
             &[
                 &data.display().to_string(),
                 "Read-only file system",
-                "another folder",
+                "another directory",
             ],
         )?;
         disk.set_read_only(false)?;

@@ -62,7 +62,7 @@ fn play(setting: &Setting) -> Result<Outcome, Error> {
     site.node().daemon.start()?;
     until(&watch, "the node announces", announces)?;
     until(&watch, "the watch hears the server", || {
-        says(&watch, "hearing", 1)
+        says(&watch, "receiving heartbeats", 1)
     })?;
     for round in 1..=ROUNDS {
         let processes = processes(&site.node().daemon)?;
@@ -73,7 +73,7 @@ fn play(setting: &Setting) -> Result<Outcome, Error> {
         })?;
         signal(&processes, Signal::SIGCONT)?;
         until(&watch, "a server that goes on announces again", || {
-            Ok(is_up()? && announces()? && says(&watch, "beats again", round)?)
+            Ok(is_up()? && announces()? && says(&watch, "heartbeats resumed", round)?)
         })?;
     }
     let [_, server] = processes(&site.node().daemon)?;
@@ -82,14 +82,17 @@ fn play(setting: &Setting) -> Result<Outcome, Error> {
     ensure(gone, || "the parent process outlives its child".into())?;
     site.node().daemon.start()?;
     until(&watch, "the watch hears the next server", || {
-        Ok(announces()? && says(&watch, "hearing", 2)?)
+        Ok(announces()? && says(&watch, "receiving heartbeats", 2)?)
     })?;
     let status = watch.terminate()?;
     ensure(status.success(), || {
         format!("the watch ended with {status} on SIGTERM")
     })?;
     until(&watch, "a node without a watch announces", announces)?;
-    ensure_says(&watch.printed()?, &["watching over", "silent for", DEVICE])?;
+    ensure_says(
+        &watch.printed()?,
+        &["waiting for heartbeats", "silent for", DEVICE],
+    )?;
     Ok(Outcome::Held(format!(
         "{ROUNDS} times the link was set down and came back; the next server was heard too"
     )))

@@ -51,7 +51,7 @@ pub fn second_daemon(setting: &Setting) -> Result<Outcome, Error> {
     let said = Site::new(setting, &same_data)?.refused()?;
     ensure_says(
         &said,
-        &[&data.display().to_string(), "in use", &pid, "another folder"],
+        &[&data.display().to_string(), "in use", &pid, "another directory"],
     )?;
     let address = first.node().daemon.address();
     let same_port = Settings {
@@ -115,7 +115,7 @@ fn without_tun(setting: &Setting, launcher: &[&str], why: &str) -> Result<Outcom
     simulator.dial(20, None)?;
     let report = simulator.wait_until("the refusals", PATIENCE, |report| report.sessions_failed == 20)?;
     let reasons: Vec<_> = report.failures.keys().cloned().collect();
-    ensure_says(&reasons.join(", "), &["no way to the core"])?;
+    ensure_says(&reasons.join(", "), &["no route to the core"])?;
     let printed = site.printed()?;
     let lines: Vec<_> = printed.lines().filter(|line| line.contains("TUN")).collect();
     ensure(lines.len() == 1 && lines[0].contains(why), || {

@@ -100,7 +100,7 @@ pub fn disconnect(setting: &Setting) -> Result<Outcome, Error> {
         setting,
         &socket,
         &["shutdown", "--disconnect"],
-        &format!("{rest} sessions ended"),
+        &format!("{rest} sessions disconnected"),
     )?;
     let ended = site.node().daemon.wait_end(PATIENCE)?;
     ensure(ended.is_some_and(|status| status.success()), || {

@@ -103,7 +103,7 @@ pub fn newer(setting: &Setting) -> Result<Outcome, Error> {
         setting,
         |_| VERSION,
         |octet| octet + 1,
-        &["version 2", "Start the version that wrote it"],
+        &["version 2", "run the Holdfast version that wrote the file"],
     )
 }
 
@@ -120,8 +120,7 @@ pub fn torn(setting: &Setting) -> Result<Outcome, Error> {
     ensure_says(
         &printed,
         &[
-            "torn",
-            "cut off",
+            "discarded an incomplete, unsynced write",
             &segment.display().to_string(),
             &format!("offset={used}"),
         ],
@@ -129,7 +128,7 @@ pub fn torn(setting: &Setting) -> Result<Outcome, Error> {
     // What was cut must not come back.
     site.restart()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
-    let cuts = site.printed()?.matches("cut off").count();
+    let cuts = site.printed()?.matches("incomplete, unsynced write").count();
     ensure(cuts == 1, || format!("cut {cuts} times"))?;
     Ok(Outcome::Held(format!(
         "cut at offset {used} and said; {SESSIONS} sessions stayed"

@@ -31,7 +31,7 @@ pub fn core_link(stage: &mut Stage) -> Result<()> {
         stage.breach(format!("without a way to the core: {cut:?}"));
     }
     let said = stage.bed.node(victim)?.unready()?;
-    if !said.contains("no way to the core") {
+    if !said.contains("no route to the core") {
         stage.breach(format!("without a way to the core /ready says: {said:?}"));
     }
     expect_avoided(stage, 1, victim)?;
@@ -74,7 +74,9 @@ fn support_knows(stage: &mut Stage) -> Result<()> {
     for node in 1..=3 {
         let said = stage.bed.node(node)?.ask(&["why", &address.to_string()])?;
         let (fault, notes) = (&said["fault"], said["notes"].to_string());
-        if fault != "our own network" || !notes.contains("no way to the core") {
+        if fault != "the provider's network (LNS, RADIUS, address pools)"
+            || !notes.contains("no route to the core")
+        {
             stage.breach(format!(
                 "without a way to the core node {node} says of {address}: {fault}, {notes}"
             ));

@@ -91,7 +91,7 @@ pub fn drain(stage: &mut Stage) -> Result<()> {
     for id in nodes {
         stage.event_under_load(CALL_RATE, |bed| order(bed, "drain", id, |groups| groups == 0))?;
         let said = stage.bed.node(id)?.unready()?;
-        if !said.contains("owns no tunnels") {
+        if !said.contains("owns no tunnel groups") {
             stage.breach(format!("node {id} is drained, and /ready says: {said:?}"));
         }
         stage.event_under_load(CALL_RATE, |bed| {
