@@ -51,14 +51,15 @@ impl fmt::Display for ClusterResult {
         writeln!(f, "  {}", self.setup)?;
         write!(
             f,
-            "  hold: {} sessions, {} lost, {} silent",
+            "  hold: {} sessions, {} lost, {} unresponsive",
             self.sessions, self.sessions_lost, self.sessions_silent
         )?;
         let mebibytes = |memory: Memory| memory.pss as f64 / f64::from(1 << 20);
         for (node, memory) in &self.memory {
             write!(
                 f,
-                "\n  node {node}: {:.1} MiB (PSS) at {FEW} sessions, {:.1} MiB at {}: {:.0} octets a session",
+                "\n  node {node}: {:.1} MiB (PSS) at {FEW} sessions, {:.1} MiB at {} sessions; \
+                 {:.0} bytes per session",
                 mebibytes(memory.few),
                 mebibytes(memory.all),
                 self.sessions,

@@ -96,7 +96,7 @@ impl fmt::Display for Spread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "median {:.2} (from {:.2} to {:.2})",
+            "median {:.2} (range {:.2} to {:.2})",
             self.median, self.minimum, self.maximum
         )
     }
@@ -116,7 +116,8 @@ impl fmt::Display for HoldResult {
         let mebibytes = |octets: u64| octets as f64 / f64::from(1 << 20);
         writeln!(
             f,
-            "hold: {} sessions over {} tunnels for {} s: {} open, {} lost, {} silent, {} control channels stuck",
+            "hold: {} sessions over {} tunnels for {} s: {} open, {} lost, {} unresponsive, \
+             {} control channels stuck",
             self.sessions,
             self.tunnels,
             self.held_seconds,
@@ -136,15 +137,19 @@ impl fmt::Display for HoldResult {
                 "  {sessions:>7} sessions: {pss:.1} MiB (PSS), {rss:.1} MiB (RSS)"
             )?;
         }
-        writeln!(f, "  slope: {:.0} octets a session", self.bytes_per_session)?;
-        writeln!(f, "  while held: {:.1} % of a core", self.cpu_percent_held)?;
+        writeln!(f, "  memory per session: {:.0} bytes", self.bytes_per_session)?;
+        writeln!(
+            f,
+            "  CPU with idle sessions: {:.1} % of one core",
+            self.cpu_percent_held
+        )?;
         for round in &self.rounds {
-            writeln!(f, "  after release {}", round.after_release)?;
-            writeln!(f, "  fresh node    {}", round.fresh)?;
+            writeln!(f, "  after releasing all sessions: {}", round.after_release)?;
+            writeln!(f, "  on a newly started node:      {}", round.fresh)?;
         }
         write!(
             f,
-            "  set-up rate after release to that of a fresh node: {} in {} rounds",
+            "  setup rate after releasing all sessions, relative to a newly started node: {} over {} rounds",
             self.rate_ratio,
             self.rounds.len()
         )

@@ -112,8 +112,9 @@ impl fmt::Display for Wave {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "  {} sessions over {} tunnels of {} LACs: {:.0} sessions/s, the last one up after {:.1} s; from ICRQ to IPCP open \
-             p50 {:.0} ms, p99 {:.0} ms; {} open, {} silent, {} failed, {} control messages repeated",
+            "  {} sessions over {} tunnels from {} LACs: {:.0} sessions/s, last session up after {:.1} s; \
+             setup time (ICRQ to IPCP open) p50 {:.0} ms, p99 {:.0} ms; {} open, {} unresponsive, {} failed, \
+             {} control messages retransmitted",
             self.sessions,
             self.tunnels,
             self.lacs,
@@ -135,8 +136,9 @@ impl fmt::Display for Wave {
         let old = &self.old;
         writeln!(
             f,
-            "    {} old sessions: {} lost, {} renegotiated, {} silent, {} control channels stuck; {} of {} pings answered, longest \
-             gap {:.0} ms at a ping a second, {:.0} ms at one each {} ms",
+            "    {} existing sessions: {} lost, {} renegotiated, {} unresponsive, {} control channels stuck; \
+             {} of {} pings answered; longest gap {:.0} ms with one ping per second, {:.0} ms with one ping \
+             every {} ms",
             old.sessions,
             old.lost,
             old.renegotiated,
@@ -153,9 +155,13 @@ impl fmt::Display for Wave {
 
 impl fmt::Display for OutageResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "after an outage")?;
+        writeln!(f, "mass reconnect after an outage")?;
         write!(f, "{}{}", self.tenth, self.all)?;
-        write!(f, "  rate of all to that of a tenth: {:.2}", self.rate_ratio)
+        write!(
+            f,
+            "  setup rate with all sessions, relative to one tenth of the sessions: {:.2}",
+            self.rate_ratio
+        )
     }
 }
 

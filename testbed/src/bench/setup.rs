@@ -48,8 +48,9 @@ impl fmt::Display for SetupResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "set-up: {} sessions over {} tunnels, {} at once: {:.0} sessions/s, p50 {:.1} ms, p99 {:.1} ms from \
-             ICRQ to IPCP open; {} open, {} silent, {} failed, {} control messages repeated",
+            "setup of {} sessions over {} tunnels, {} at a time: {:.0} sessions/s; setup time (ICRQ to IPCP \
+             open) p50 {:.1} ms, p99 {:.1} ms; {} open, {} unresponsive, {} failed, {} control messages \
+             retransmitted",
             self.sessions,
             self.tunnels,
             self.concurrency,

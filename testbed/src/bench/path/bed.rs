@@ -150,9 +150,14 @@ impl Bed {
     /// The settings that bear on the figures, one a line.
     pub fn settings(&self) -> Vec<String> {
         vec![
-            format!("server's interfaces, both sides: ethtool -K {NEAR} (as network cards have it), txqueuelen {QUEUE}"),
-            "far ends: gro off for UDP, on for TCP; what arrives is counted by the interface and dropped there".into(),
-            format!("socket buffers: net.core.{{{}}} = {SOCKET_BUFFER}", BUFFER_SETTINGS.join(",")),
+            format!("both LNS interfaces: ethtool -K {NEAR} (as on a physical NIC), txqueuelen {QUEUE}"),
+            "LAC and core interfaces: GRO off for UDP, on for TCP; UDP packets are counted by the receiving \
+             interface and then dropped"
+                .into(),
+            format!(
+                "socket buffers: net.core.{{{}}} = {SOCKET_BUFFER}",
+                BUFFER_SETTINGS.join(",")
+            ),
         ]
     }
 }

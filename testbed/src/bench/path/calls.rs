@@ -56,14 +56,14 @@ pub fn setup(plan: &Plan, bed: &Bed, cores: &Cores, kind: Kind, cell: &Cell) -> 
     let result = measure(&mut sessions.simulator, &setting).map_err(LabError::unmet)?;
     // All accept everybody; what differs is named.
     let what = match (kind, &radius) {
-        (Kind::Holdfast, None) => "local users, log synced",
-        (Kind::Holdfast, Some(_)) => "RADIUS on loopback, log synced",
-        _ => "RADIUS on loopback, nothing on disk",
+        (Kind::Holdfast, None) => "local users, Raft log synced to disk",
+        (Kind::Holdfast, Some(_)) => "RADIUS on loopback, Raft log synced to disk",
+        _ => "RADIUS on loopback, no state written to disk",
     };
     let mut notes = vec![what.to_owned()];
     if !result.is_complete() {
         notes.push(format!(
-            "{} of {SESSIONS} open, {} silent",
+            "{} of {SESSIONS} sessions open, {} unresponsive",
             result.sessions_open, result.sessions_silent
         ));
     }

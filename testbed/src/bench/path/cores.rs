@@ -38,7 +38,11 @@ impl Cores {
 
 impl fmt::Display for Cores {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "server on {:?}, the rest on {:?}", self.server, self.others)
+        write!(
+            f,
+            "LNS on cores {:?}, all other processes on cores {:?}",
+            self.server, self.others
+        )
     }
 }
 

@@ -123,7 +123,7 @@ fn readings(turned: &Turned) -> Result<Vec<Reading>> {
     })?;
     let Some(rate) = turned.rate else {
         let note = format!(
-            "a round without a figure: {} frames came through to the end",
+            "one round has no result: {} looping frames were left at its end",
             turned.left
         );
         let none = Reading {

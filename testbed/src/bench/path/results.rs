@@ -10,6 +10,15 @@ pub const FORMAT: u32 = 1;
 /// The unit of what a packet costs the server's core.
 pub const COST: &str = "ns/packet of the core";
 
+// Like `COST`, these values of `unit` and `against` are part of the JSON format.
+// `table::label` has their printed form.
+pub const RATE_EXCESS: &str = "% above the rate";
+pub const MEMORY: &str = "octets";
+pub const SESSION_MEMORY: &str = "octets/session";
+pub const WITHOUT_RATES: &str = "itself without rates";
+pub const WITHOUT_RULES: &str = "itself without rates and filters";
+pub const WITHOUT_SWITCHING: &str = "serving the sessions itself";
+
 /// What a number means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metric {
@@ -212,9 +221,8 @@ pub fn comparisons(all: &[Row]) -> Vec<Comparison> {
     });
     let against_itself = rows.iter().filter_map(|row| {
         let of = |kind| ratio(row, kind, row, Kind::Holdfast);
-        let without_rates = of(Kind::Rated).map(|ratio| ("itself without rates", ratio));
-        let (against, ratio) =
-            without_rates.or_else(|| Some(("serving the sessions itself", of(Kind::Forwarding)?)))?;
+        let without_rates = of(Kind::Rated).map(|ratio| (WITHOUT_RATES, ratio));
+        let (against, ratio) = without_rates.or_else(|| Some((WITHOUT_SWITCHING, of(Kind::Forwarding)?)))?;
         Some(Comparison {
             cell: row.cell.clone(),
             against: against.into(),
@@ -248,7 +256,7 @@ fn of_fast_path(rows: &[Row]) -> Vec<Comparison> {
         add(Kind::Fast, row, Kind::Holdfast, "its slow path");
         add(Kind::Fast, row, Kind::L2tpns, "l2tpns");
         add(Kind::Fast, row, Kind::Kernel, "a kernel that only routes");
-        add(Kind::Ruled, row, Kind::Fast, "itself without rates and filters");
+        add(Kind::Ruled, row, Kind::Fast, WITHOUT_RULES);
         let ipv4 = row.cell.replace("-ipv6", "");
         if let Some(ipv4) = rows.iter().find(|other| other.cell == ipv4 && ipv4 != row.cell) {
             add(Kind::Fast, ipv4, Kind::Fast, "itself with IPv4");

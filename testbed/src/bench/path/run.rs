@@ -14,7 +14,7 @@ use super::results::{Reading, Results};
 use super::server::{Kind, Server, policy, rules};
 use super::sessions::{Layout, Sessions};
 use super::stand::{RATE, Stand, reading, tcp_reading};
-use super::table::short;
+use super::table::{label, short};
 use super::tcp;
 use super::udp::{self, Times};
 use super::wheel::Threads;
@@ -62,7 +62,8 @@ pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
         if settings.is_empty() {
             settings = bed.settings();
             settings.push(format!(
-                "plain load: single datagrams on the veths, in trains of up to {} where they have one size and one destination",
+                "plain load: individual datagrams on the veth pairs, sent in batches of up to {} if they \
+                 have the same size and destination",
                 plan.train
             ));
             settings.iter().for_each(|line| println!("{line}"));
@@ -268,7 +269,7 @@ fn serve(
     }
     let lost = stand.sessions.lost()?;
     if lost > 0 {
-        println!("  {kind} lost {lost} sessions under the load");
+        println!("  {kind} lost {lost} sessions under load");
     }
     Ok(())
 }
@@ -299,7 +300,7 @@ fn record(results: &mut Results, cell: &str, kind: Kind, readings: Vec<Reading>)
             "  {} {kind}: {} {}{note}",
             name.trim_end(),
             short(*value),
-            metric.unit
+            label(metric.unit)
         );
     }
     results.add(cell, kind, readings);

@@ -11,7 +11,7 @@ use super::lanes::{self, Shape};
 use super::latency;
 use super::next_lns::Asleep;
 use super::rate;
-use super::results::{Better, Metric, Reading};
+use super::results::{Better, MEMORY, Metric, RATE_EXCESS, Reading, SESSION_MEMORY};
 use super::run::Plan;
 use super::server::{Kind, Server};
 use super::sessions::Sessions;
@@ -29,9 +29,9 @@ const BESIDE: (Sending, Size) = (Sending::Plain, Size::Octets(512));
 
 pub(super) const RATE: Metric = higher("", "packets/s");
 const BITS: Metric = higher("", "bit/s");
-const OFF_RATE: Metric = lower("", "% above the rate");
+const OFF_RATE: Metric = lower("", RATE_EXCESS);
 pub(super) const CALLS: Metric = higher("", "sessions/s");
-const OCTETS: Metric = lower("", "octets/session");
+const OCTETS: Metric = lower("", SESSION_MEMORY);
 
 pub(super) const fn higher(name: &'static str, unit: &'static str) -> Metric {
     Metric {
@@ -138,7 +138,7 @@ impl Stand<'_> {
             Cell::Latency { direction, beside } => self.latency(direction, beside),
             // The peer's tables are laid out at its start for all it can hold: the slope alone would not say so.
             Cell::Memory => Ok(self.memory.map_or_else(Vec::new, |(session, all)| {
-                vec![reading(OCTETS, session), reading(lower("all", "octets"), all)]
+                vec![reading(OCTETS, session), reading(lower("all", MEMORY), all)]
             })),
             Cell::Rate { direction } => self.rate(direction),
             Cell::Wheel(wheel) => fast::measure(self, &wheel),
@@ -174,7 +174,7 @@ impl Stand<'_> {
         let note = result
             .found
             .generator_bound
-            .then(|| "the generator could offer no more".to_owned());
+            .then(|| "limited by the load generator".to_owned());
         Ok(vec![
             Reading {
                 note,
@@ -245,7 +245,10 @@ impl Stand<'_> {
                 })?;
                 (
                     latency,
-                    Some(format!("beside {rate:.0} packets/s of {} octets", shape.size)),
+                    Some(format!(
+                        "background load: {rate:.0} packets/s, packet size {}",
+                        shape.size
+                    )),
                 )
             }
         };

@@ -2,7 +2,21 @@
 
 use std::fmt::Write as _;
 
-use super::results::{Comparison, Range, Row};
+use super::results::{self, Comparison, Range, Row};
+
+/// The printed form of a row's `unit` or a comparison's `against`.
+pub fn label(code: &str) -> &str {
+    match code {
+        results::COST => "ns of CPU time per packet",
+        results::RATE_EXCESS => "% above the rate limit",
+        results::MEMORY => "bytes",
+        results::SESSION_MEMORY => "bytes/session",
+        results::WITHOUT_RATES => "itself without rate limits",
+        results::WITHOUT_RULES => "itself without rate limits and filters",
+        results::WITHOUT_SWITCHING => "itself without tunnel switching",
+        other => other,
+    }
+}
 
 /// A line for each row: each server's median, and smallest, middle and largest ratio.
 pub fn render(rows: &[Row]) -> String {
@@ -13,7 +27,7 @@ pub fn render(rows: &[Row]) -> String {
         for values in &row.servers {
             let _ = write!(text, "  {} {:>7}", values.server, short(values.range.median));
         }
-        let _ = write!(text, " {}", row.unit);
+        let _ = write!(text, " {}", label(&row.unit));
         if let Some(Range {
             minimum,
             median,
@@ -41,8 +55,9 @@ pub fn render_comparisons(comparisons: &[Comparison]) -> String {
             maximum,
         } = comparison.ratio;
         format!(
-            "{}: holdfast to {}: ratio {median:.2} ({minimum:.2} to {maximum:.2})\n",
-            comparison.cell, comparison.against
+            "{}: holdfast compared with {}: ratio {median:.2} ({minimum:.2} to {maximum:.2})\n",
+            comparison.cell,
+            label(&comparison.against)
         )
     };
     comparisons.iter().map(line).collect()
