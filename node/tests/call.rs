@@ -140,9 +140,9 @@ fn a_good_call_says_what_works_and_leaves_nothing_behind() {
     let (code, said, complaints) = run(lns.call(PASSWORD, "", &[]));
     assert_eq!((code, complaints.as_str()), (Some(0), ""), "{said}");
     for part in [
-        "tunnel          up with \"",
+        "tunnel          established with \"",
         "session         ",
-        "authentication  by CHAP-MD5",
+        "authentication  accepted with CHAP-MD5",
         "address         100.64.0.",
         "gateway 100.64.0.1",
         "100.64.0.1 answered 3 of 3",
@@ -171,8 +171,8 @@ fn a_good_call_says_what_works_and_leaves_nothing_behind() {
 fn a_wrong_password_is_told_apart_and_never_shown() {
     let lns = Lns::dev();
     let expected = [
-        "authentication failed: the LNS refuses the user",
-        "check the user's name and password",
+        "authentication failed: the LNS rejected the login",
+        "check the user name and password",
     ];
     assert_fails(lns.call("hunter2", "", &[]), &expected);
     let (code, said, complaints) = run(lns.call("hunter2", "", &["--json"]));
@@ -190,11 +190,11 @@ fn a_tunnel_secret_must_be_the_right_one() {
     let (code, said, complaints) = run(lns.call(PASSWORD, "tunnel-secret", &[]));
     assert_eq!(code, Some(0), "{said}{complaints}");
     let wrong = [
-        "tunnel failed: the LNS does not prove to know the tunnel secret",
-        "compare the tunnel secret",
+        "tunnel failed: the LNS did not prove that it knows the tunnel secret",
+        "check that the tunnel secret matches",
     ];
     assert_fails(lns.call(PASSWORD, "another", &[]), &wrong);
-    let none = ["tunnel failed: the LNS wants a tunnel secret, and none was given"];
+    let none = ["tunnel failed: the LNS requires a tunnel secret, but none was given"];
     assert_fails(lns.call(PASSWORD, "", &[]), &none);
 }
 
@@ -224,8 +224,8 @@ fn nobody_listens() {
     let lns = format!("127.0.0.1:{}", free_port());
     let mut call = command(&folder, &["call", &lns, "--user", "demo"]);
     call.env("HOLDFAST_CALL_PASSWORD", PASSWORD);
-    let expected = format!("tunnel failed: nobody listens on UDP {lns}");
-    assert_fails(call, &[&expected, "check that the LNS runs"]);
+    let expected = format!("tunnel failed: nothing is listening on UDP {lns}");
+    assert_fails(call, &[&expected, "check that the LNS is running"]);
 }
 
 #[test]
@@ -233,11 +233,11 @@ fn mistakes_in_the_command_line_end_with_2() {
     let folder = tempfile::tempdir().expect("a folder");
     let many = ["--ping", "198.51.100.1"].repeat(17);
     for (more, expected) in [
-        (&[][..], "there is no password"),
+        (&[][..], "no password given"),
         (&["--password-file", "none"], "none: No such file"),
         (&["--timeout", "30"], "must be a duration"),
         (&["--password", "x"], "unexpected argument"),
-        (&many[..], "16 times at most"),
+        (&many[..], "at most 16 times"),
     ] {
         let args = ["call", "127.0.0.1", "--user", "demo"];
         let (code, _, said) = run(command(&folder, &[&args[..], more].concat()));

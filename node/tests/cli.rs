@@ -32,7 +32,7 @@ fn holdfast<S: AsRef<OsStr>>(folder: &Path, args: impl IntoIterator<Item = S>) -
 
 /// What `check` complains of, but for how large a packet this machine's own network takes.
 fn complaints(check: &Outcome) -> Vec<&str> {
-    let of_network = |line: &&str| line.contains("the default route takes packets of");
+    let of_network = |line: &&str| line.contains("the default route has an MTU of");
     check.err.lines().filter(|line| !of_network(line)).collect()
 }
 
@@ -97,11 +97,11 @@ fn init_writes_a_file_that_is_right_and_never_overwrites() {
     assert!(!text.contains('@'), "placeholders are filled in");
     let check = holdfast(folder.path(), ["check", "--config", "h.toml"]);
     assert_eq!((check.code, complaints(&check)), (Some(0), vec![NO_DNS]));
-    assert!(check.out.contains("no mistakes"));
+    assert!(check.out.contains("no errors"));
 
     let again = holdfast(folder.path(), ["init", "h.toml"]);
     assert_eq!(again.code, Some(1));
-    assert!(again.err.contains("h.toml exists"), "{}", again.err);
+    assert!(again.err.contains("h.toml already exists"), "{}", again.err);
     assert_eq!(fs::read_to_string(&file).unwrap(), text);
 
     holdfast(folder.path(), ["init", "other.toml"]);
@@ -127,13 +127,13 @@ fn cluster_init_makes_what_check_accepts_and_never_overwrites() {
         args
     };
     for (more, complaint) in [
-        (&["--witness", "3"][..], "there is no --member 3="),
+        (&["--witness", "3"][..], "needs a matching --member 3="),
         (&["--member", "1=10.0.0.3:1710"], "--member 1 is given twice"),
         (
             &["--member", "3=10.0.0.1:1710"],
-            "two members cannot have one address",
+            "two members have the same address",
         ),
-        (&["--id", "a/b"], "--id must have"),
+        (&["--id", "a/b"], "--id must consist of"),
         (&["--member", "3"], "must be ID=ADDRESS:PORT"),
     ] {
         let outcome = holdfast(folder.path(), args(more));
@@ -158,7 +158,9 @@ fn cluster_init_makes_what_check_accepts_and_never_overwrites() {
     let again = holdfast(folder.path(), args(&third));
     assert_eq!(again.code, Some(1));
     assert!(
-        again.err.contains("ca.pem exists and is left as it is"),
+        again
+            .err
+            .contains("ca.pem already exists, so nothing was written"),
         "{}",
         again.err
     );
@@ -202,7 +204,7 @@ fn check_names_every_mistake() {
     let outcome = holdfast(folder.path(), ["check", "--config", "h.toml"]);
     assert_eq!((outcome.code, outcome.out.as_str()), (Some(2), ""));
     for expected in [
-        "h.toml: pool: there must be one",
+        "h.toml: pool: at least one [[pool]] is required",
         "h.toml:2: ppp.mru: must be",
         "h.toml:3: ppp.mtv: unknown key",
     ] {
@@ -262,7 +264,7 @@ fn mistakes_on_the_command_line() {
             &["run", "--config", "h.toml", "--data", "/tmp"],
             "cannot be used with",
         ),
-        (&["run", "--dev", "--listen", "nowhere"], "not an address"),
+        (&["run", "--dev", "--listen", "nowhere"], "must be an IP address"),
         (&["run", "--dev", "--port", "0"], "0 is not in"),
         (&["disconnect", "0/7"], "neither TUNNEL nor TUNNEL/SESSION"),
         (&["frobnicate"], "unrecognized subcommand"),
@@ -302,7 +304,11 @@ fn another_lnss_configuration_becomes_ours() {
 
     let again = import("new/holdfast.toml");
     assert_eq!(again.code, Some(1));
-    assert!(again.err.contains("is left as it is"), "{}", again.err);
+    assert!(
+        again.err.contains("already exists and was not changed"),
+        "{}",
+        again.err
+    );
     let other = holdfast(folder.path(), ["import", "accel-ppp", "new/holdfast.toml"]);
     assert_eq!(other.code, Some(2), "{}", other.err);
     assert!(other.out.is_empty());
@@ -363,7 +369,10 @@ fn the_node_is_found() {
         let path = folder.path().join(socket);
         let _ = fs::remove_file(&path);
         let server = answer(&path, reply());
-        let expected = (Some(0), "tunnel 256 is being ended, with 2 sessions\n".to_owned());
+        let expected = (
+            Some(0),
+            "closing tunnel 256 and disconnecting 2 sessions\n".to_owned(),
+        );
         assert_eq!(ask(args, variable), expected, "{socket}");
         server.join().unwrap();
     }

@@ -174,7 +174,7 @@ fn reload_says_what_changed_and_survives_a_mistake() {
     for expected in [
         "log.level: info -> debug",
         "user ada: added",
-        "waits for the next start:",
+        "needs a restart:",
         "log.format: text",
     ] {
         assert!(said.contains(expected), "{said}");

@@ -59,7 +59,7 @@ fn who_has_a_full_disk_owns_nothing_and_does_not_lead_until_it_has_space() {
         assert_eq!(owned(&site, 2, 1), Some(0));
         let warnings = site.status(3)["warnings"].to_string();
         assert!(
-            warnings.contains("the disk of the data folder of node 1 is full"),
+            warnings.contains("the disk of the data directory of node 1 is full"),
             "{warnings}"
         );
         let refused = site.cluster(2, &["undrain", "1"]);

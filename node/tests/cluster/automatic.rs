@@ -38,7 +38,7 @@ fn a_cluster_founds_itself_grows_and_shrinks_by_its_files() {
     let _first = site.start(1);
     site.until("alone it waits, and says for whom", || {
         let said = text(&site.cluster(1, &["status"]).stderr);
-        said.contains("all members have to be there once: node 2, node 3 is missing")
+        said.contains("requires all members to be running: node 2, node 3 is missing")
     });
     let _others = [site.start(2), site.start(3)];
     until_members(&site, 1, &[1, 2, 3]);

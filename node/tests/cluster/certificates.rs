@@ -26,7 +26,7 @@ fn a_certificate_that_ends_soon_is_named_and_renewed_without_a_restart() {
     let warns = || {
         site.status(2)["warnings"]
             .to_string()
-            .contains("node-2.pem ends within a day of")
+            .contains("node-2.pem expires within a day of")
     };
     assert!(warns());
     // Connections that stand stay.
@@ -57,7 +57,10 @@ fn a_member_that_is_not_known_yet_gets_a_certificate_that_the_others_take() {
     assert!(init.status.success(), "{}", text(&init.stderr));
     fs::copy(site.path("other/ca.key"), site.path("pki/ca.key")).expect("copied");
     let refused = site.holdfast(&["cluster", "certificate", &folder, "--node", "5"]);
-    assert!(text(&refused.stderr).contains("is not the key of"), "{refused:?}");
+    assert!(
+        text(&refused.stderr).contains("ca.key does not match"),
+        "{refused:?}"
+    );
     assert!(!site.path("pki/node-5.pem").exists());
 }
 
@@ -71,7 +74,7 @@ fn a_stolen_certificate_is_shut_out_by_all_and_its_node_comes_back_with_a_new_on
     let revoked = site.holdfast(&["cluster", "revoke", &stolen, "--config", "1.toml"]);
     assert!(revoked.status.success(), "{}", text(&revoked.stderr));
     assert!(
-        text(&revoked.stdout).contains("the certificate of node 2 with the SHA-256"),
+        text(&revoked.stdout).contains("certificate of node 2 with SHA-256 fingerprint"),
         "{revoked:?}"
     );
     for node in 1..=3 {

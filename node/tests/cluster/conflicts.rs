@@ -191,5 +191,7 @@ fn logins_at_the_same_moment_are_repeated_once_at_most() {
         "{}",
         bed.site.logs()
     );
-    assert!(!bed.site.logs().contains("born again"));
+    let logs = bed.site.logs();
+    assert!(!logs.contains("actor restarted"), "{logs}");
+    assert_eq!(bed.counted("tunnel_rebirths_total"), 0, "{logs}");
 }

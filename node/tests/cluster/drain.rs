@@ -157,7 +157,9 @@ fn drains_at_the_same_time_are_both_carried_out() {
     for (node, order) in [2, 3].map(|node| (node, drain(&site, node, node))) {
         let status = succeeds(&site, order);
         let groups = member(&status, node, "groups").as_u64();
-        let warned = status["warnings"].to_string().contains("was given groups again");
+        let warned = status["warnings"]
+            .to_string()
+            .contains("was assigned tunnel groups during the drain");
         assert_eq!(groups > Some(0), warned, "{status}");
     }
     site.until_whole(1, &[1, 2, 3]);

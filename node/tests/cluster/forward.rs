@@ -178,7 +178,7 @@ fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
     assert!(!is_up);
     site.until("why he is not passed on to ourselves", || {
         let why = site.holdfast(&["why", &loops, "--config", "2.toml"]);
-        text(&why.stdout).contains("in a loop")
+        text(&why.stdout).contains("switching loop")
     });
     stop_all(cluster, Signal::SIGTERM);
 }

@@ -42,10 +42,10 @@ fn a_folder_of_a_node_that_was_alone_does_not_make_a_second_cluster() {
     site.configure(3, &[1, 2, 3], POOL, "");
     let log = refused(&site);
     assert!(
-        log.contains("holds the table of a cluster of node 3 alone"),
+        log.contains("holds the session table of a cluster of only node 3"),
         "{log}"
     );
-    assert!(log.contains("([node] data_dir)"), "{log}");
+    assert!(log.contains("set [node] data_dir"), "{log}");
     site.until_whole(1, &[1, 2]);
     assert_eq!(site.status(1)["term"], term, "nobody was disturbed");
 
@@ -63,7 +63,7 @@ fn a_folder_of_a_member_is_not_served_alone() {
     alone(&site);
     let log = refused(&site);
     assert!(
-        log.contains("cluster of the nodes 1, 2, 3, and the configuration has no [cluster] section"),
+        log.contains("cluster of nodes 1, 2, 3, but the configuration has no [cluster] section"),
         "{log}"
     );
     site.configure(3, &[1, 2, 3], POOL, "");
@@ -81,11 +81,11 @@ fn a_folder_of_another_member_is_refused() {
     fs::rename(site.path("2"), &own).expect("mistaken");
     let log = refused(&site);
     assert!(
-        log.contains("belongs to node 2, and the configuration is that of node 3"),
+        log.contains("belongs to node 2, but the configuration is for node 3"),
         "{log}"
     );
     assert!(
-        log.contains("name the folder of node 3 ([node] data_dir)"),
+        log.contains("set [node] data_dir to the directory of node 3"),
         "{log}"
     );
 
@@ -102,7 +102,7 @@ fn a_folder_of_another_cluster_is_refused() {
     fs::write(site.path("3/cluster"), "lab\n").expect("written");
     let log = refused(&site);
     assert!(
-        log.contains("belongs to the cluster \"lab\" and the configuration to \"test\""),
+        log.contains("belongs to the cluster \"lab\", but [cluster] id is \"test\""),
         "{log}"
     );
     site.until_whole(1, &[1, 2]);
@@ -122,7 +122,7 @@ fn a_lost_disk_is_found_out_after_a_new_election_and_at_each_start() {
         site.until_whole(1, &[1, 2]);
         let log = refused(&site);
         assert!(
-            log.contains("knows that node 3 has run before: its disk was lost"),
+            log.contains("reports that node 3 has run before, so its disk was lost"),
             "{log}"
         );
         assert!(log.contains("\"holdfast cluster remove 3\""), "{log}");

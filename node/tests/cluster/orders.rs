@@ -18,7 +18,7 @@ fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
     assert!(done.status.success(), "{}", text(&done.stderr));
     let again = site.cluster(asked, &["remove", &id]);
     assert!(
-        text(&again.stderr).contains(&format!("node {id} is no member")),
+        text(&again.stderr).contains(&format!("node {id} is not a member")),
         "{again:?}"
     );
 

@@ -59,7 +59,10 @@ fn a_forgotten_name_leaves_every_file_of_every_member_even_across_a_restart() {
     }
 
     let forget = site.holdfast(&["forget", TYPED, "--config", "1.toml"]);
-    assert!(text(&forget.stdout).contains("1 call forgotten"), "{forget:?}");
+    assert!(
+        text(&forget.stdout).contains("1 call deleted from the history"),
+        "{forget:?}"
+    );
     site.until("node 3 has the command", || !has_name(&site.path("3/history")));
     third.stop(Signal::SIGKILL);
     let _third = site.start(3);

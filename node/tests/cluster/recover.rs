@@ -48,14 +48,14 @@ fn a_survivor_serves_all_sessions_again_and_the_lost_are_added_anew() {
     assert_eq!(plan.status.code(), Some(1));
     let said = text(&plan.stdout);
     assert!(
-        said.contains("2 sessions") && said.contains("is lost") && !said.contains("Done"),
+        said.contains("2 sessions") && said.contains("are lost") && !said.contains("Recovery is complete"),
         "{said}"
     );
     assert!(text(&plan.stderr).contains("--force"), "{plan:?}");
     let done = recover(&site, survivor, &["--force"]);
     let said = text(&done.stdout);
     assert!(
-        done.status.success() && said.contains("Next:"),
+        done.status.success() && said.contains("Next steps:"),
         "{said}{}",
         text(&done.stderr)
     );
@@ -101,7 +101,10 @@ fn a_lost_majority_that_comes_back_ends_when_it_meets_the_recovered_node() {
         );
     }
     site.until_whole(1, &[1]);
-    assert!(site.log(1).contains("as it was before it was recovered"));
+    assert!(
+        site.log(1)
+            .contains("has data from before the cluster was recovered")
+    );
 
     // The old majority among themselves, and then the recovered node comes.
     first.stop(Signal::SIGTERM);
@@ -119,7 +122,7 @@ fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
     let site = Site::new();
     let nothing = recover(&site, 1, &["--force"]);
     assert!(
-        text(&nothing.stderr).contains("there is no such folder"),
+        text(&nothing.stderr).contains("the data directory does not exist"),
         "{nothing:?}"
     );
     assert!(!site.path("1").exists());
@@ -148,7 +151,7 @@ fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
     site.configure(1, &[1, 2], POOL, "");
     let nowhere = recover(&site, 1, &["--force"]);
     assert!(
-        text(&nowhere.stderr).contains("cannot look whether node 3 still runs"),
+        text(&nowhere.stderr).contains("cannot check whether node 3 is still running"),
         "{nowhere:?}"
     );
     site.configure(1, &[1, 2, 3], POOL, "");
@@ -160,7 +163,7 @@ fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
     assert!(fs::read_dir(backup).expect("kept").count() > 0);
     let again = recover(&site, 1, &["--force"]);
     assert!(
-        text(&again.stderr).contains("the only voter of its cluster already"),
+        text(&again.stderr).contains("already the only voting member of its cluster"),
         "{again:?}"
     );
 }

@@ -110,7 +110,7 @@ fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
         ids(&there_now[0]),
         "the far end has noticed nothing"
     );
-    assert!(!site.log(4).contains("renegotiat"));
+    assert_eq!(site.counter(4, "ppp_renegotiations_total"), 0);
 
     // The far end forgets everything: it is dialled anew.
     stop_all([far], Signal::SIGKILL);
@@ -137,7 +137,7 @@ fn s_211_s_215_one_line_is_enough_and_a_wrong_password_is_said() {
         let row = shown(&site, 1);
         row["last_end"]
             .as_str()
-            .is_some_and(|text| text.contains("refuses our login"))
+            .is_some_and(|text| text.contains("the remote site rejected the login"))
     });
     for node in 1..=3 {
         site.edit(node, |text| text.replace("guessed", "pw"));

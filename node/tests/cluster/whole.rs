@@ -30,7 +30,10 @@ fn a_leader_that_is_told_to_stop_passes_the_lead_on_first() {
     assert_eq!(site.leader(first), first);
     daemons.remove(usize::from(first) - 1).stop(Signal::SIGTERM);
     let log = site.log(first);
-    assert!(log.contains("passed the lead on"), "{log}");
+    assert!(
+        log.contains("transferred leadership") || log.contains("transferred the leadership"),
+        "{log}"
+    );
     let living = others(first);
     site.until_whole(living[0], &living);
     assert_ne!(site.leader(living[0]), first);
@@ -45,9 +48,12 @@ fn other_pools_are_refused_and_other_secrets_are_named() {
     site.configure(3, &[1, 2, 3], "100.64.9.0/24", "");
     assert_eq!(site.start(3).end(), Some(1));
     let log = site.log(3);
-    assert!(log.contains("has other pools: make [[pool]] name"), "{log}");
+    assert!(
+        log.contains("has different pools: use the same [[pool]] name"),
+        "{log}"
+    );
     let logged = format!("{}{}", site.log(1), site.log(2));
-    assert!(logged.contains("node 3 has other pools"), "{logged}");
+    assert!(logged.contains("node 3 has different pools"), "{logged}");
 
     site.configure(3, &[1, 2, 3], POOL, "");
     let file = site.path("3.toml");
@@ -60,13 +66,13 @@ fn other_pools_are_refused_and_other_secrets_are_named() {
     site.until_whole(3, &[1, 2, 3]);
     let named = |node: u8, of: u8| {
         let texts = member(&site.status(node), of, "disagreements").to_string();
-        texts.contains("has other LACs, policies, filters, users or secrets")
+        texts.contains("has different LACs, policies, filters, users or secrets")
     };
     site.until("all name the other secret", || {
         named(1, 3) && named(2, 3) && named(3, 1)
     });
     let shown = text(&site.cluster(1, &["status"]).stdout);
-    assert!(shown.contains("WARNING: node 3 has other LACs"), "{shown}");
+    assert!(shown.contains("WARNING: node 3 has different LACs"), "{shown}");
     assert!(!shown.contains("hunter") && !site.logs().contains("hunter"));
 
     site.configure(3, &[1, 2, 3], POOL, "");
@@ -98,7 +104,8 @@ fn a_second_process_under_one_id_is_refused_and_named() {
         });
     }
     site.until("it knows that it is refused", || {
-        site.log(4).contains("it refused us; its log says why")
+        site.log(4)
+            .contains("the peer refused this node; see the peer's log for the reason")
     });
     (1..=3).for_each(|node| site.until_whole(node, &[1, 2, 3]));
 }
@@ -111,7 +118,7 @@ fn members_come_and_go() {
     let refused = site.holdfast(&["reload", "--config", "1.toml"]);
     assert!(!refused.status.success(), "{refused:?}");
     let said = text(&refused.stderr);
-    assert!(said.contains("node 3 belongs to the cluster"), "{said}");
+    assert!(said.contains("node 3 is still a member of the cluster"), "{said}");
     assert_eq!(member(&site.status(1), 3, "connected"), true);
     assert_eq!(site.status(1)["nodes"].as_array().map(Vec::len), Some(3));
     let reload = |node: u8, members: &[u8], says: &str| {
@@ -119,7 +126,7 @@ fn members_come_and_go() {
         let reload = site.holdfast(&["reload", "--config", &format!("{node}.toml")]);
         let said = text(&reload.stdout);
         assert!(
-            said.contains(says) && !said.contains("waits for the next start"),
+            said.contains(says) && !said.contains("needs a restart"),
             "{reload:?}"
         );
     };
@@ -130,7 +137,7 @@ fn members_come_and_go() {
             .contains("holdfast cluster add 4")
     });
     let refused = site.cluster(others(site.leader(1))[0], &["add", "4"]);
-    assert!(text(&refused.stderr).contains("cannot be reached"), "{refused:?}");
+    assert!(text(&refused.stderr).contains("is unreachable"), "{refused:?}");
 
     site.configure(4, &[1, 2, 3, 4], POOL, "join = true");
     let fourth = site.start(4);

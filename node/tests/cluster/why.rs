@@ -163,11 +163,19 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     for call in 1..=LINES {
         online(&mut caller, call);
     }
-    desk.hears(2, &(1 << 8 | 1).to_string(), &["is online since", "100.64.0."]);
+    desk.hears(
+        2,
+        &(1 << 8 | 1).to_string(),
+        &["has been online since", "100.64.0."],
+    );
     desk.hears(
         3,
         "258",
-        &["is online", "walled garden by the policy unpaid", "walled-garden"],
+        &[
+            "has been online",
+            "walled garden because of the policy unpaid",
+            "walled-garden",
+        ],
     );
     refused("twin@isp.example", "pw");
     let ask = |command: &[&str]| {
@@ -186,14 +194,14 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     );
     let last = online(&mut caller, LINES + 1);
     let last_user = (1 << 8 | (LINES + 1)).to_string();
-    assert!(ask(&["disconnect", "--user", &last_user]).contains("1 session of"));
+    assert!(ask(&["disconnect", "--user", &last_user]).contains("disconnected 1 session of"));
     caller.until("it is over", |caller| caller.lac.call(last).over);
-    desk.hears(3, &last_user, &["is offline since", "ended by an operator"]);
+    desk.hears(3, &last_user, &["has been offline since", "ended by an operator"]);
     let wanted = [
         "node 1",
         "LCP Configure-Request",
         "user twin@isp.example",
-        "RADIUS is asked",
+        "waiting for RADIUS",
         "the address is in use",
     ];
     desk.traces("twin", &[], &wanted, || refused("twin@isp.example", "pw"));
@@ -220,34 +228,41 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         (
             &off,
             &[
-                "is offline since",
-                "the carrier lost the line",
+                "has been offline since",
+                "the carrier reported that the line went down",
                 "router, line or carrier",
             ],
         ),
         (
             "ada",
-            &["ada did not get in", "wrong password", "Enter the right password"],
+            &[
+                "ada failed to connect",
+                "wrong password",
+                "Enter the right password",
+            ],
         ),
-        (
-            "030-nobody",
-            &["there is no such user", "the subscriber's account"],
-        ),
+        ("030-nobody", &["unknown user name", "the subscriber's account"]),
         (
             "SUSPENDED",
-            &["refused by RADIUS: account suspended", "pay first"],
+            &["rejected by RADIUS: account suspended", "pay first"],
         ),
-        ("dead.example", &["no RADIUS server answered", "our own network"]),
-        ("late", &["no address was free", "the pool \"full\""]),
+        (
+            "dead.example",
+            &["no RADIUS server answered", "the provider's network"],
+        ),
+        ("late", &["the address pool is exhausted", "the pool \"full\""]),
         ("twin", &["the address is in use", "100.64.0.77", "\"258\""]),
-        ("stranger-9", &["no [[lac]] section allows this LAC", "Add one"]),
-        ("bng-2", &["the LAC has another tunnel secret"]),
+        (
+            "stranger-9",
+            &["no [[lac]] section allows this LAC", "Add a [[lac]] section"],
+        ),
+        ("bng-2", &["the LAC uses a different tunnel secret"]),
         (
             "never-seen",
             &[
-                "Nothing is known of \"never-seen\"",
+                "No session or past call matches \"never-seen\"",
                 "LAC stranger-9",
-                "was turned away",
+                "was refused at",
             ],
         ),
         (
@@ -272,12 +287,16 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     desk.hears(1, "ada", &["wrong password"]);
 
     assert!(ask(&["export", "ada"]).contains("\"wrong_password\""));
-    assert!(ask(&["forget", "ADA"]).contains("1 call forgotten"));
+    assert!(ask(&["forget", "ADA"]).contains("1 call deleted from the history"));
     for node in 1..=3 {
         desk.hears(node, "ada", &["ada@dead.example"]);
         desk.hears(node, "030-ada", &["ada@dead.example"]);
     }
-    assert!(desk.site.log(2).contains("an operator had forgotten"));
+    assert!(
+        desk.site
+            .log(2)
+            .contains("an operator deleted the call history of a user")
+    );
 }
 
 /// Places a call of this user from a line with a circuit ID and a remote ID.
@@ -345,13 +364,13 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
             "ann@b (line 0302) is offline",
         ],
     );
-    desk.hears(2, "olt-3 pon 1/2", &["ann@b is offline"]);
-    desk.hears(2, "DEU.X.3", &["joanna@a is online", "no DNS server"]);
+    desk.hears(2, "olt-3 pon 1/2", &["ann@b has been offline"]);
+    desk.hears(2, "DEU.X.3", &["joanna@a has been online", "no DNS server"]);
 
     let mut forged = vec![0xff, 3, 0, 0x21];
     let packet = etherparse::PacketBuilder::ipv4([192, 0, 2, 9], [192, 0, 2, 1], 64).udp(1, 1);
     packet.write(&mut forged, &[]).expect("it fits");
-    desk.hears(3, "ann@a", &["is online"]);
+    desk.hears(3, "ann@a", &["has been online"]);
     caller.send_to(&desk.site.address(3));
     caller.lac.call(ann).client.out.extend([forged]);
     caller.turn();
@@ -383,7 +402,7 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
         2,
         "zoe",
         &[
-            "zoe did not get in",
+            "zoe failed to connect",
             "discarded as unsigned",
             "require_message_authenticator",
         ],
@@ -400,7 +419,7 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
     caller.until("it is stuck", |_| since.elapsed() > Duration::from_secs(3));
     desk.hears(2, "ann@b", &["phase: IPCP"]);
     caller.hang_up(6);
-    desk.hears(2, "ann@b", &["ann@b did not get in", "ended during IPCP"]);
+    desk.hears(2, "ann@b", &["ann@b failed to connect", "ended during IPCP"]);
 
     // The LAC sends one more ICRQ, and then nothing.
     dial(&mut caller, 5, "last");

@@ -204,7 +204,7 @@ fn a_name_without_a_usable_address_clears_the_call() {
     let call = caller.place_call(1);
     caller.until("the call is cleared", |caller| caller.lac.call(call).over);
     assert!(!caller.lac.call(call).client.is_up());
-    until_why_says(&site, "in a loop");
+    until_why_says(&site, "switching loop");
     node.daemon.stop(Signal::SIGTERM);
 }
 
