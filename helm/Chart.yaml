@@ -2,8 +2,8 @@ apiVersion: v2
 name: holdfast
 description: A high-availability L2TP Network Server (LNS) for internet providers, run as a cluster behind one anycast address
 type: application
-version: 0.1.0
-appVersion: "0.1.0"
+version: 0.2.0
+appVersion: "0.2.0"
 kubeVersion: ">=1.20.0-0"
 home: https://github.com/holdfast-lns/holdfast
 sources: [https://github.com/holdfast-lns/holdfast]

@@ -465,3 +465,20 @@ fn shutdown_waits_for_the_end() {
         (Some(0), "stopped; 3 sessions kept for the next start\n")
     );
 }
+
+#[test]
+fn version_names_the_release_and_the_commit() {
+    let git = Command::new("git")
+        .args(["rev-parse", "--short=10", "HEAD"])
+        .output();
+    let head = git.ok().filter(|git| git.status.success());
+    let commit = head.map_or("unknown".to_owned(), |git| {
+        String::from_utf8_lossy(&git.stdout).trim().to_owned()
+    });
+
+    let outcome = holdfast(folder().path(), ["--version"]);
+
+    let expected = format!("holdfast {} (commit {commit})\n", env!("CARGO_PKG_VERSION"));
+    assert_eq!(outcome.out.replace("-modified", ""), expected);
+    assert_eq!(outcome.code, Some(0));
+}

@@ -39,7 +39,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::api::{ClientError, Target};
 use crate::config::{Config, LoadError, STANDARD_FILE};
@@ -368,9 +368,16 @@ pub fn command() -> clap::Command {
     Cli::command()
 }
 
-/// The whole program.
-pub fn main() -> ExitCode {
-    let result = match Cli::parse().command {
+/// Parses the command line, or exits with help, the version or a usage error.
+fn parse(commit: &str) -> Cli {
+    let version = format!("{} (commit {commit})", env!("CARGO_PKG_VERSION"));
+    let matches = command().version(&*version.leak()).get_matches();
+    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+}
+
+/// The whole program. `--version` prints `commit`.
+pub fn main(commit: &str) -> ExitCode {
+    let result = match parse(commit).command {
         None => output::print(Cli::command().render_help()),
         Some(Command::Run(args)) => return run::run(args),
         Some(Command::Init { file }) => init::init(&file),
