@@ -13,6 +13,7 @@ use super::member_address::MemberAddress;
 use super::model::{ClusterConfig, Config, MemberConfig};
 use super::read::{Raw, Reader, Scalar, Section};
 use super::values::Name;
+use super::values::WithPort;
 
 /// The port of peers' connections, by custom only.
 pub const PORT: u16 = 1710;
@@ -25,16 +26,13 @@ const ISOLATION_LIMITS_S: RangeInclusive<u64> = 60..=86_400;
 /// Stands for an address that could not be read.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-/// Where this node listens for the others.
-struct PeerAddress(SocketAddr);
-
 /// `[cluster]`; mistakes are with the section. A mistaken value leaves nothing behind, which [`check`] passes over.
 pub fn cluster(mut s: Section<'_>) -> ClusterConfig {
     let id: ClusterId = s.required("id");
     if !s.has("listen") {
         s.mistake("listen", "is missing");
     }
-    let listen: Option<PeerAddress> = s.optional("listen");
+    let listen: Option<WithPort<PORT>> = s.optional("listen");
     let (ca, certificate, key): (PathBuf, PathBuf, PathBuf) =
         (s.required("ca"), s.required("certificate"), s.required("key"));
     let automatic = s.value("automatic", false);
@@ -226,21 +224,5 @@ fn is_mistaken(address: &MemberAddress) -> bool {
 impl Scalar for MemberAddress {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         raw.text()?.parse()
-    }
-}
-
-impl Scalar for PeerAddress {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        let text = raw.text()?;
-        match text.parse::<SocketAddr>() {
-            Ok(address) if address.port() != 0 => Ok(Self(address)),
-            Ok(_) => Err(format!("\"{text}\" has port 0; use {PORT}")),
-            Err(_) => Err(match text.parse::<IpAddr>() {
-                Ok(ip) => format!("needs a port: \"{}\"", SocketAddr::new(ip, PORT)),
-                Err(_) => {
-                    format!("must be \"ADDRESS:PORT\", such as \"10.0.0.1:{PORT}\", not \"{text}\"")
-                }
-            }),
-        }
     }
 }

@@ -10,6 +10,10 @@ use super::Secret;
 use super::check::once_each;
 use super::model::Config;
 use super::read::{Reader, Section};
+use super::values::WithPort;
+
+/// RFC 5176 §2.3.
+const PORT: u16 = 3799;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// RFC 5176 §6.3.
@@ -65,7 +69,7 @@ pub struct Client {
 /// `[coa]` with its clients.
 pub fn coa(mut s: Section<'_>, clients: Vec<Section<'_>>) -> CoaConfig {
     let config = CoaConfig {
-        listen: s.list("listen").unwrap_or_default(),
+        listen: WithPort::<PORT>::addresses(s.list("listen").unwrap_or_default()),
         policy: Policy {
             clients: clients.into_iter().map(client).collect(),
             window: s.duration("window", WINDOW, SECOND..=3600 * SECOND),
@@ -142,6 +146,18 @@ mod tests {
             LoadError::Mistakes(mistakes) => mistakes.iter().map(ToString::to_string).collect(),
             LoadError::Read { .. } => unreachable!("parse reads nothing"),
         })
+    }
+
+    #[test]
+    fn a_missing_port_is_answered_with_that_of_the_service() {
+        for (section, port) in [("node", 1701), ("coa", 3799), ("http", 9701)] {
+            let errors = parse(&format!("[{section}]\nlisten = [\"10.0.0.1\"]\n")).expect_err("no port");
+            let expected = format!("{section}.listen[0]: needs a port: \"10.0.0.1:{port}\"");
+            assert!(
+                errors.iter().any(|error| error.ends_with(&expected)),
+                "{errors:?}"
+            );
+        }
     }
 
     #[test]

@@ -4,9 +4,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use super::read::Section;
+use super::values::WithPort;
+
+const PORT: u16 = 9701;
 
 /// Where it listens unless told otherwise: nobody outside needs it who has not asked for it.
-const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9701);
+const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT);
 
 /// `[http]`
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +31,9 @@ pub struct TlsFiles {
 
 /// Mistakes are with the section.
 pub fn http(mut s: Section<'_>) -> HttpConfig {
-    let listen = s.list("listen").unwrap_or_else(|| vec![LISTEN]);
+    let listen = s
+        .list("listen")
+        .map_or_else(|| vec![LISTEN], WithPort::<PORT>::addresses);
     for (one, other) in [("certificate", "key"), ("key", "certificate")] {
         if s.has(one) && !s.has(other) {
             s.mistake(other, format!("is missing; it is required when {one} is set"));

@@ -5,6 +5,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+use holdfast_protocol::iana::UDP_PORT;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use tracing_subscriber::filter::Targets;
 
@@ -13,29 +14,44 @@ use super::read::{Raw, Scalar};
 use super::{Pattern, Secret};
 use crate::logging::LogFormat;
 
-impl Scalar for SocketAddr {
+/// An address with a port. Error messages suggest `STANDARD_PORT`, the port of the service that the key configures.
+pub struct WithPort<const STANDARD_PORT: u16>(pub SocketAddr);
+
+impl<const STANDARD_PORT: u16> WithPort<STANDARD_PORT> {
+    pub fn addresses(list: Vec<Self>) -> Vec<SocketAddr> {
+        list.into_iter().map(|item| item.0).collect()
+    }
+}
+
+impl<const STANDARD_PORT: u16> Scalar for WithPort<STANDARD_PORT> {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
-        match text.parse::<SocketAddr>() {
-            Ok(address) if address.port() != 0 => Ok(address),
-            Ok(_) => Err(format!(
-                "\"{text}\" has port 0; use a fixed port (L2TP uses 1701)"
+        // "::1:1701" is a valid IPv6 address, but was probably meant as an address with a port.
+        let without_port = text.strip_suffix(&format!(":{STANDARD_PORT}"));
+        let bare = without_port
+            .into_iter()
+            .chain([text])
+            .find_map(|text| text.parse::<IpAddr>().ok());
+        match (text.parse::<SocketAddr>(), bare) {
+            (Ok(address), _) if address.port() != 0 => Ok(Self(address)),
+            (Ok(_), _) => Err(format!(
+                "\"{text}\" has port 0; use a fixed port, such as {STANDARD_PORT}"
             )),
-            Err(_) if text.parse::<IpAddr>().is_ok() => {
-                // "::1:1701" is an address too, and hardly meant as one.
-                let address = text
-                    .strip_suffix(":1701")
-                    .filter(|rest| rest.parse::<IpAddr>().is_ok());
-                let hint = address
-                    .unwrap_or(text)
-                    .parse()
-                    .map(|ip: IpAddr| SocketAddr::new(ip, 1701).to_string());
-                Err(format!("needs a port: \"{}\"", hint.unwrap_or_default()))
-            }
-            Err(_) => Err(format!(
-                "must be \"ADDRESS:PORT\", such as \"0.0.0.0:1701\" or \"[::]:1701\", not \"{text}\""
+            (Err(_), Some(ip)) => Err(format!(
+                "needs a port: \"{}\"",
+                SocketAddr::new(ip, STANDARD_PORT)
+            )),
+            (Err(_), None) => Err(format!(
+                "must be \"ADDRESS:PORT\", such as \"192.0.2.1:{STANDARD_PORT}\" or \"[2001:db8::1]:{STANDARD_PORT}\", \
+                 not \"{text}\""
             )),
         }
+    }
+}
+
+impl Scalar for SocketAddr {
+    fn from_raw(raw: &Raw) -> Result<Self, String> {
+        WithPort::<UDP_PORT>::from_raw(raw).map(|address| address.0)
     }
 }
 
