@@ -67,7 +67,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "kill-machine",
-        about: "the owner and its BIRD stop responding at the same time, as in a power failure",
+        about: "the owner's host stops responding and forwarding, as in a power failure",
         needs: Needs::Cluster,
         play: kill::machine,
     },

@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 use super::super::bed::Bed;
 use super::super::error::Result;
 use super::super::stage::Stage;
+use super::super::wall::{self, Dropped};
 
 /// A hung node stays so for this long.
 const HANG: Duration = Duration::from_secs(30);
@@ -38,11 +39,19 @@ pub fn each_then_under_load(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
-/// The process and BIRD stop running in the same instant; the links stay up, so only silence tells.
+/// The whole host stops responding while its links stay up, so only timeouts can detect the failure.
 pub fn machine(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     stage.note(format!("node {victim}"));
     stage.event(|bed| {
+        // Stopping the processes is not enough, because the fast path would keep forwarding.
+        for router in [1, 2] {
+            wall::build(
+                &bed.router(router).namespace,
+                &format!("n{victim}"),
+                Dropped::Everything,
+            )?;
+        }
         let node = bed.node(victim)?;
         node.signal_speaker(Signal::SIGSTOP)?;
         node.signal(Signal::SIGSTOP)
