@@ -76,15 +76,20 @@ pub fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()> {
     describe_commands(root)
 }
 
-/// The manual, README first, so that its links lead somewhere.
+/// All pages of the manual, with the paths that their links expect.
 fn pages(sources: &Path) -> Result<Vec<PathBuf>> {
-    let docs = sources.join("docs");
-    let listed = fs::read_dir(&docs).map_err(|source| LabError::io(&docs, source))?;
-    let pages = listed
-        .flatten()
-        .map(|entry| Path::new("docs").join(entry.file_name()));
-    let pages = pages.filter(|path| path.extension().is_some_and(|end| end == "md"));
-    Ok(std::iter::once("README.md".into()).chain(pages).collect())
+    let mut pages = Vec::new();
+    for directory in ["", "docs", "docs/design"] {
+        let path = sources.join(directory);
+        let listed = fs::read_dir(&path).map_err(|source| LabError::io(&path, source))?;
+        pages.extend(
+            listed
+                .flatten()
+                .map(|entry| Path::new(directory).join(entry.file_name())),
+        );
+    }
+    pages.retain(|path| path.extension().is_some_and(|end| end == "md"));
+    Ok(pages)
 }
 
 /// Man pages and completions, from the commands themselves.
