@@ -3,6 +3,8 @@
 mod cli;
 #[cfg(test)]
 mod manual;
+#[cfg(test)]
+mod wording;
 
 use std::process::ExitCode;
 

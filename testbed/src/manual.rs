@@ -16,9 +16,9 @@ const POOL: &str = "\n[[pool]]\nname = \"a-pool-of-the-test\"\nprefixes = [\"10.
 const LAC: &str = "\n[[lac]]\nname = \"a-lac-of-the-test\"\nhost_name = \"*\"\n";
 
 /// A page, by its path from the workspace's root.
-struct Page {
-    path: PathBuf,
-    text: String,
+pub struct Page {
+    pub path: PathBuf,
+    pub text: String,
 }
 
 /// What stands between two fences.
@@ -27,11 +27,11 @@ struct Fragment<'a> {
     text: String,
 }
 
-fn workspace() -> &'static Path {
+pub fn workspace() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }
 
-fn pages() -> Vec<Page> {
+pub fn pages() -> Vec<Page> {
     let of_folder = |folder: &str| {
         let entries = fs::read_dir(workspace().join(folder)).expect("a folder of the manual");
         let paths = entries.map(|entry| Path::new(folder).join(entry.expect("readable").file_name()));
@@ -52,12 +52,12 @@ impl Page {
         let mut fragments = Vec::new();
         let mut lines = self.text.lines();
         while let Some(line) = lines.next() {
-            let Some(language) = line.strip_prefix("```") else {
+            let Some(language) = line.trim_start().strip_prefix("```") else {
                 continue;
             };
             let inside: Vec<&str> = lines
                 .by_ref()
-                .take_while(|line| !line.starts_with("```"))
+                .take_while(|line| !line.trim_start().starts_with("```"))
                 .collect();
             let text = inside.join("\n");
             fragments.push(Fragment { language, text });
@@ -69,7 +69,7 @@ impl Page {
     fn prose(&self) -> String {
         let mut is_inside = false;
         let lines = self.text.lines().filter(|line| {
-            let is_fence = line.starts_with("```");
+            let is_fence = line.trim_start().starts_with("```");
             is_inside ^= is_fence;
             !is_inside && !is_fence
         });
@@ -226,10 +226,42 @@ fn fragments_of_other_files_hold_together() {
                     text.contains("scrape_configs:"),
                     "{place}: no configuration of Prometheus"
                 ),
-                "sh" | "toml" | "" => {}
-                other => panic!("{place}: nobody checks fragments of \"{other}\""),
+                "mermaid" => assert!(
+                    text.starts_with("sequenceDiagram") || text.starts_with("flowchart"),
+                    "{place}: unknown kind of diagram"
+                ),
+                "sh" | "toml" | "text" | "" => {}
+                other => panic!("{place}: no test checks fragments of \"{other}\""),
             }
         }
+    }
+}
+
+#[test]
+fn the_readme_links_to_every_page() {
+    let pages = pages();
+    let readme = pages.iter().find(|page| page.path == Path::new("README.md"));
+    let readme = &readme.expect("the workspace has a README").text;
+    for page in pages.iter().filter(|page| page.path != Path::new("README.md")) {
+        let link = format!("]({})", page.path.display());
+        assert!(readme.contains(&link), "README.md lacks {link}");
+    }
+}
+
+#[test]
+fn the_manual_and_the_chart_name_this_version() {
+    const VERSION: &str = env!("CARGO_PKG_VERSION");
+    let read = |path: &str| fs::read_to_string(workspace().join(path)).expect("a file of the workspace");
+    let chart = read("helm/Chart.yaml");
+    assert!(chart.contains(&format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n")));
+    assert!(read("docs/upgrade.md").contains(&format!(" to {VERSION}\n")));
+
+    let pages = pages();
+    let words = pages.iter().flat_map(|page| page.text.split_whitespace());
+    let packages: Vec<&str> = words.filter(|word| word.contains("_amd64.deb")).collect();
+    assert!(!packages.is_empty());
+    for package in packages {
+        assert!(package.contains(&format!("holdfast_{VERSION}_")), "{package}");
     }
 }
 

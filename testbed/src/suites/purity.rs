@@ -4,6 +4,7 @@
 //! clock or a file to do their work.
 
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::{Context, Outcome, rooms};
@@ -162,16 +163,17 @@ pub fn relative(workspace: &Path, path: &Path) -> String {
 }
 
 pub fn code_of(path: &Path) -> String {
-    // A module of tests in a file of its own counts as tests.
-    let is_tests = path
-        .components()
-        .filter_map(|part| part.as_os_str().to_str())
-        .any(|part| part == "tests" || part.ends_with("tests.rs"));
-    if is_tests {
+    if is_tests(path) {
         String::new()
     } else {
         strip(&fs::read_to_string(path).unwrap_or_default())
     }
+}
+
+/// Whether the file contains only tests.
+pub fn is_tests(path: &Path) -> bool {
+    let mut parts = path.components().filter_map(|part| part.as_os_str().to_str());
+    parts.any(|part| part == "tests" || part.ends_with("tests.rs"))
 }
 
 /// The lines before the module of tests, which stands last in a file.
@@ -203,22 +205,36 @@ fn find_words(code: &str, words: &[&str], place: &str) -> Vec<String> {
     found
 }
 
-/// Replaces comments and the content of string and character literals by nothing; lines stay where they are.
+/// Replaces each comment and each string or character literal with a space, and keeps the line numbers.
 fn strip(source: &str) -> String {
     let mut code = String::with_capacity(source.len());
-    let mut rest = source;
-    while let Some(character) = rest.chars().next() {
-        let skipped = skipped_length(rest, code.chars().last());
-        if skipped > 0 {
-            code.extend(rest[..skipped].chars().filter(|character| *character == '\n'));
-            code.push(' ');
-            rest = &rest[skipped..];
-        } else {
-            code.push(character);
-            rest = &rest[character.len_utf8()..];
-        }
+    let mut copied = 0;
+    for range in comments_and_literals(source) {
+        code.push_str(&source[copied..range.start]);
+        copied = range.end;
+        code.extend(source[range].matches('\n'));
+        code.push(' ');
     }
-    code
+    code + &source[copied..]
+}
+
+/// The string literals of a source file as they are written, including their quotes.
+pub fn string_literals(source: &str) -> Vec<&str> {
+    let skipped = comments_and_literals(source)
+        .into_iter()
+        .map(|range| &source[range]);
+    skipped.filter(|text| text.starts_with(['"', 'r'])).collect()
+}
+
+fn comments_and_literals(source: &str) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
+    let mut at = 0;
+    while let Some(character) = source[at..].chars().next() {
+        let length = skipped_length(&source[at..], source[..at].chars().next_back());
+        found.extend((length > 0).then_some(at..at + length));
+        at += length.max(character.len_utf8());
+    }
+    found
 }
 
 /// The length of the comment or literal at the start of `rest`; 0 if there is none.
@@ -279,6 +295,12 @@ mod tests {
             find_words(&strip(source), &["Instant"], "x.rs"),
             ["x.rs:2: Instant"]
         );
+    }
+
+    #[test]
+    fn string_literals_are_found_outside_comments() {
+        let source = "// \"a\"\nlet b = ('\"', \"b \\\" b\", r#\"c \" c\"#);";
+        assert_eq!(string_literals(source), ["\"b \\\" b\"", "r#\"c \" c\"#"]);
     }
 
     #[test]
