@@ -393,7 +393,7 @@ fn nobody_is_replaced_while_it_is_fresh() {
         }
         judged += world.judged;
     }
-    assert!(judged > 500, "the runs judged nobody: {judged}");
+    assert!(judged > 500, "too few nodes were declared dead: {judged}");
 }
 
 /// The same of those who live and have lost a way.

@@ -302,7 +302,7 @@ fn ranges_and_choices_are_those_of_the_mistakes() {
 
 #[test]
 fn a_reload_takes_what_the_manual_says() {
-    let running = parse(SAMPLE).expect("the sample has no mistake");
+    let running = parse(SAMPLE).expect("the sample is valid");
     for row in rows() {
         let name = format!("{} {}", row.section, row.key);
         let candidates = row.candidates();

@@ -65,7 +65,7 @@ pub fn mend(draft: &mut Draft, format: Format, names: &[String], target: &Path) 
                 mistakes.into_iter().map(without_value).collect()
             }
             Err(LoadError::Mistakes(mistakes)) => mistakes,
-            Err(LoadError::Read { .. }) => unreachable!("a text is judged, and no file read"),
+            Err(LoadError::Read { .. }) => unreachable!("parsing a text reads no file"),
         };
         rounds += 1;
         if rounds == ROUNDS || !take_out(draft, &mistakes) {

@@ -112,12 +112,7 @@ impl Pages for Answers {
             return watched.metrics().await;
         }
         let mut out = Exposition::default();
-        out.gauge(
-            "ready",
-            "1 if a subscriber who dials here would be served.",
-            &[],
-            0,
-        );
+        out.gauge("ready", "1 if this node is ready to accept calls.", &[], 0);
         out.text()
     }
 }

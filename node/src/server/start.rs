@@ -270,10 +270,8 @@ fn what_to_leave(
 ) -> Option<Own> {
     let own = tun.filter(|_| device::lingers(config)).and_then(|tun| {
         let own = Own::new(config, sockets, tun);
-        own.inspect_err(|error| {
-            tracing::warn!("keeper: the fast path will stop when this process exits: {error}")
-        })
-        .ok()
+        own.inspect_err(|error| tracing::warn!("keeper: the fast path stops if the daemon exits: {error}"))
+            .ok()
     });
     if own.is_none() {
         std::mem::take(claim).give_up();

@@ -71,7 +71,7 @@ impl Node {
         if self.shared.members.is_some() {
             // So that no election is needed.
             if let Some(leader) = membership::hand_over(&self.shared).await {
-                tracing::info!(leader = leader.get(), "transferred leadership");
+                tracing::info!(leader = leader.get(), "transferred the leadership");
             }
         }
         self.shared.table.stop();

@@ -30,10 +30,7 @@ fn a_leader_that_is_told_to_stop_passes_the_lead_on_first() {
     assert_eq!(site.leader(first), first);
     daemons.remove(usize::from(first) - 1).stop(Signal::SIGTERM);
     let log = site.log(first);
-    assert!(
-        log.contains("transferred leadership") || log.contains("transferred the leadership"),
-        "{log}"
-    );
+    assert!(log.contains("transferred the leadership"), "{log}");
     let living = others(first);
     site.until_whole(living[0], &living);
     assert_ne!(site.leader(living[0]), first);

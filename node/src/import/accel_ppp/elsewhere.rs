@@ -221,7 +221,7 @@ const UNUSED: &[Row] = &[
     (
         "radius",
         &["dictionary"],
-        "is not needed: docs/radius.md lists the attributes that Holdfast reads",
+        "is not needed: docs/radius-attributes.md lists the attributes that Holdfast reads",
     ),
     ("radius", &["dm_coa_secret"], "is overridden by dae-server"),
     (

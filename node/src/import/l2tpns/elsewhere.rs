@@ -145,7 +145,7 @@ const CHANGED_PLUGINS: &[Row] = &[
     (
         &["throttlectl"],
         "Holdfast has no nsctl; to throttle a session, send a CoA-Request with a rate limit (see \
-         docs/radius.md)",
+         docs/coa.md)",
     ),
 ];
 

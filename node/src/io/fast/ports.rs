@@ -53,7 +53,7 @@ struct Attached {
 impl Ports {
     /// Takes them over, with what the process before has `left`.
     pub fn take(kernel: &mut Kernel, left: Vec<Hook>) -> Result<Self, FastError> {
-        let mut program = kernel.program.take().expect("nobody has taken it yet");
+        let mut program = kernel.program.take().expect("it has not been taken yet");
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
         let [own, ports, exits, answers]: [Map; 4] = ["own", "ports", "exits", "answers"].map(&mut take);
         Ok(Self {

@@ -199,7 +199,9 @@ impl World {
                     (&owed.session, ('-', owed.sequence, traffic.input_octets))
                 }
                 Request::Interim(interim) => (&interim.session, ('=', 0, interim.traffic.input_octets)),
-                Request::On { .. } | Request::Off { .. } => unreachable!("nobody announces here"),
+                Request::On { .. } | Request::Off { .. } => {
+                    unreachable!("the simulation sends no Accounting-On or -Off")
+                }
             };
             self.heard
                 .entry(name.acct_session_id.clone())
