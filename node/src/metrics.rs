@@ -414,7 +414,7 @@ limits! {
     HttpConnections => "http_connections", "connections",
         "HTTP connections for health checks and metrics; at the limit, the oldest is closed.";
     ApiConnections => "api_connections", "connections",
-        "Connections to the operator socket; excess connections get an error and are closed.";
+        "Connections to the control socket; excess connections get an error and are closed.";
 }
 
 /// The counters and limits of one process. Its own value rather than a global, so that tests do not share one.

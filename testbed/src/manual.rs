@@ -159,6 +159,7 @@ fn commands_in_short_are_there() {
                     let has_it = command
                         .get_arguments()
                         .any(|argument| argument.get_long() == Some(flag));
+                    let has_it = has_it || (flag == "version" && command.get_version().is_some());
                     assert!(has_it, "{place} is no flag");
                 } else if command.has_subcommands() {
                     let found = command.find_subcommand(word).cloned();
@@ -310,7 +311,8 @@ fn what_is_named_of_the_code_is_there() {
         .collect();
     let is_path = |span: &str| {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-./".contains(c);
-        span.contains('/') && !span.starts_with(['/', '.']) && span.chars().all(is_plain)
+        // A rate such as `20/s` begins with a digit.
+        span.contains('/') && span.starts_with(|c: char| c.is_ascii_lowercase()) && span.chars().all(is_plain)
     };
     let (mut paths, mut counters, mut missing) = (0, 0, Vec::new());
     for page in pages() {

@@ -95,7 +95,8 @@ fn prose(text: &str) -> String {
 
 /// The non-standard words of a text, each with its replacement.
 fn findings(text: &str) -> Vec<String> {
-    let prose = prose(text);
+    // A comma separates phrases: "name, server" is not "name server".
+    let prose = prose(text).replace(',', " _ ");
     let words = prose.split(|c: char| !c.is_alphanumeric() && c != '_');
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     let spaced = format!(" {} ", words.join(" "));
@@ -217,6 +218,7 @@ fn non_standard_words_are_found_in_prose_only() {
         ("A half-dead node", 1),
         ("Who is back has its share.", 1),
         ("It shows who is online.", 0),
+        ("the fields name, server and address", 0),
         ("Use this header; recommend nothing.", 0),
         ("Run as `nobody`, and read takeovers_total.", 0),
         ("cannot open {folder}: {error:?}", 0),

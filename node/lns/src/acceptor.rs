@@ -97,7 +97,10 @@ pub fn read(
         Ok(_) => return Err(Rejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
         Err(fault) => {
             let refusal = Refusal::of_fault(local, &fault);
-            return Err(refusal.map_or(Rejection::Drop("malformed SCCRQ"), Rejection::Refused));
+            return Err(refusal.map_or(
+                Rejection::Drop("malformed SCCRQ; if the LAC hides AVPs, check the tunnel secret"),
+                Rejection::Refused,
+            ));
         }
     };
     match known.filter(|profile| profile.allowed) {

@@ -45,8 +45,8 @@ pub const REST: Duration = Duration::from_millis(ADDRESS_REST_MS + 2 * TABLE_TIM
 pub const RESERVATION_LIFE: Duration = Duration::from_secs(11 * 60);
 
 /// Of addresses that have rested and that nobody gets yet.
-const WAITING: &str = ", which a member that is down extends until its isolation limit (start or remove \
-    that member, see \"holdfast cluster status\")";
+const WAITING: &str = " (up to isolation_limit while a member is down: start or remove that member, see \
+    \"holdfast cluster status\")";
 
 /// All pools of the node and who has which address. Every `now` is a time since one arbitrary fixed origin.
 #[derive(Debug, Default)]

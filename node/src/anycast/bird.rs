@@ -250,8 +250,8 @@ mod tests {
         let error = configuration(&lonely, "syslog").expect_err("no IPv6 router");
         assert_eq!(
             error.to_string(),
-            "anycast.neighbours has no IPv6 router to announce 2001:db8::1 to; add the router's IPv6 address, or leave \
-             out 2001:db8::1"
+            "anycast.neighbours has no IPv6 router to announce 2001:db8::1 to; add the router's IPv6 address, or \
+             remove 2001:db8::1"
         );
     }
 

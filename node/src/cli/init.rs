@@ -23,7 +23,8 @@ pub fn init(file: &Path) -> Result<(), CliError> {
         "Created {shown} with random secrets, readable only by its owner.\n\
          Edit the file, then run:\n  \
          holdfast check --config {shown}\n  \
-         holdfast run --config {shown}"
+         holdfast run --config {shown}\n\
+         With the Debian package, start the service instead: systemctl enable --now holdfast"
     ))
 }
 

@@ -33,6 +33,11 @@ pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliErro
 fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     let table = &report.table;
     let uptime = human::duration(report.uptime_seconds);
+    let leadership = match (table.role.as_str(), table.leader_id.get()) {
+        ("leader", _) => "this node is the leader".to_owned(),
+        (role, 0) => format!("{role}, no leader"),
+        (role, leader) => format!("{role}, node {leader} is the leader"),
+    };
     output.line(format_args!(
         "holdfast {}, node {} (ID {}, PID {}), up {uptime}",
         report.version, report.node, report.node_id, report.pid
@@ -40,9 +45,7 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     output.line(format_args!("listening  {}", report.listen.join(", ")))?;
     output.line(format_args!("data       {}", report.data_dir))?;
     output.line(format_args!(
-        "table      {}, leader {}, term {}, applied {} of {}, log {}, snapshot {}",
-        table.role,
-        table.leader_id,
+        "table      {leadership}, term {}, applied {} of {}, log {}, snapshot {}",
         table.term,
         table.applied_index,
         table.commit_index,

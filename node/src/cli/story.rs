@@ -348,9 +348,7 @@ fn site_down(site: &SiteInfo, report: &WhyReport) -> Story {
     let connecting = report.sessions.first().map(|session| {
         format!(
             "Phase: {}.",
-            phase(session)
-                .0
-                .replace("the subscriber's router", "the remote site")
+            phase(session).0.replace("the CPE", "the remote site")
         )
     });
     findings.extend(connecting.map(Finding::caveat));
@@ -406,8 +404,7 @@ fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
         };
         format!("{who} failed to connect at {when}{again}: {cause}.")
     } else if is_quiet {
-        let remedy = "Restart the subscriber's router. If no new call arrives, report a line fault to the \
-            carrier.";
+        let remedy = "Restart the CPE. If no new call arrives, report a line fault to the carrier.";
         let is_subscriber = newest.site.is_empty() && report.elsewhere.is_empty();
         findings.extend(
             (is_subscriber && !is_explained)
@@ -427,7 +424,7 @@ fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
     Story::new(
         headline,
         findings,
-        "not known yet; the subscriber's router should redial within a few minutes",
+        "not known yet; the CPE should redial within a few minutes",
     )
 }
 
@@ -460,7 +457,7 @@ fn unknown(who: &str, report: &WhyReport, clock: Clock) -> Story {
         fault: "the spelling of the search text".to_owned(),
         remedy: "Try part of the user name, the calling number, the circuit ID or the address. If this node \
             joined the cluster recently, try another node. If nothing matches, no call was recorded: \
-            check the subscriber's router, the line and the carrier."
+            check the CPE, the line and the carrier."
             .to_owned(),
         notes: Vec::new(),
     }

@@ -106,7 +106,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     if lines == 0 && !json {
         output::complain(
             "no matching packets arrived; if the subscriber tried to connect, the fault is in the \
-             subscriber's router, on the line or at the carrier",
+             CPE, on the line or at the carrier",
         );
     }
     Ok(())

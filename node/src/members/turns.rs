@@ -237,7 +237,7 @@ mod tests {
         three[2].lacks = Some("does not answer");
         assert_eq!(
             goes(&three, 1),
-            Err("the others cannot do without this node: node 3 does not answer".into())
+            Err("the cluster cannot operate without this node: node 3 does not answer".into())
         );
         let mut five = voters(5);
         five[2].lacks = Some("does not answer");

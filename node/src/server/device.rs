@@ -117,7 +117,7 @@ pub fn start_routes(
 
 pub fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
     match tun {
-        Ok(_) => format!("{} is up, MTU {}", config.tun.name, config.tun.mtu),
+        Ok(_) => format!("up, MTU {}", config.tun.mtu),
         Err(why) if config.tun.enabled == TunMode::Auto => format!("calls are refused: {why}"),
         Err(why) => format!("subscriber traffic is not forwarded: {why}"),
     }

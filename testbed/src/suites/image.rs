@@ -32,7 +32,7 @@ const LEAST: Case = Case {
 };
 const CHARTS: Case = Case {
     capabilities: &["CAP_NET_ADMIN", "CAP_BPF", "CAP_PERFMON"],
-    fast_path: "no subscriber has connected yet",
+    fast_path: "no subscriber is online",
 };
 
 pub fn run(context: &Context) -> Outcome {

@@ -459,7 +459,7 @@ fn what_waits_for_a_member_is_said() {
         };
         full.to_string()
     };
-    assert!(text(true).contains("a member that is down extends until its isolation limit"));
+    assert!(text(true).contains("up to isolation_limit while a member is down"));
     assert!(!text(false).contains("member"));
 }
 

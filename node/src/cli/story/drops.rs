@@ -38,7 +38,7 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
         Some(R::SourceAddress) => (
             "by the source address check",
             ROUTER,
-            "The subscriber's router sends from addresses that are not assigned to it: check its NAT, or \
+            "The CPE sends from addresses that are not assigned to it: check its NAT, or \
              add a route for the subscriber's network.",
         ),
         Some(R::Filter | R::FilterAnswerRate) => (
@@ -55,7 +55,7 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
             "as too big for the MTU",
             "the MTU",
             "If large transfers stall, the sender is not receiving Holdfast's ICMP errors: check [ppp] \
-             mss_clamp and the MTU of the subscriber's router.",
+             mss_clamp and the MTU of the CPE.",
         ),
         Some(R::RateUp) => ("by the upstream rate limit", RATE_LIMIT, AT_RATE_LIMIT),
         Some(R::RateDown) => ("by the downstream rate limit", RATE_LIMIT, AT_RATE_LIMIT),
@@ -63,23 +63,20 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
         Some(R::NotOpen) => (
             "because IPCP or IPV6CP was not open",
             ROUTER,
-            "Check that the subscriber's router negotiates each IP version that it uses.",
+            "Check that the CPE negotiates each IP version that it uses.",
         ),
-        Some(R::MalformedIp | R::EmptyPpp) => (
-            "as malformed",
-            ROUTER,
-            "Restart the subscriber's router, or update its firmware.",
-        ),
+        Some(R::MalformedIp | R::EmptyPpp) => {
+            ("as malformed", ROUTER, "Restart the CPE, or update its firmware.")
+        }
         Some(R::Recursion) => (
             "because they were L2TP packets sent to this LNS from inside the session",
             ROUTER,
-            "Check the VPN settings on the devices behind the subscriber's router.",
+            "Check the VPN settings on the devices behind the CPE.",
         ),
         Some(R::Guard) => (
             "because they were IPv6 router or DHCPv6 server messages",
             ROUTER,
-            "Turn off router advertisements and the DHCPv6 server on the WAN interface of the subscriber's \
-             router.",
+            "Turn off router advertisements and the DHCPv6 server on the WAN interface of the CPE.",
         ),
         Some(R::LinkScope) => (
             "as link-local, multicast or self-addressed, which is normal",

@@ -49,8 +49,7 @@ pub fn of(session: &SessionInfo) -> Vec<Finding> {
         true => Some(Finding::fault(
             "IPCP is not open, so the subscriber has IPv6 only and does not use the IPv4 address.".to_owned(),
             drops::ROUTER,
-            "Check that IPv4 is enabled on the subscriber's router; \"holdfast trace\" shows the \
-             negotiation.",
+            "Check that IPv4 is enabled on the CPE; \"holdfast trace\" shows the negotiation.",
         )),
         false => without_dns(session),
     });
@@ -207,7 +206,7 @@ fn without_dns(session: &SessionInfo) -> Option<Finding> {
     let is_served_here = session.site.is_empty() && session.onward.is_empty() && session.diagnosis.is_some();
     (is_served_here && session.dns_servers.is_empty()).then(|| {
         let text = "The subscriber was given no DNS server, so names resolve only if one is configured in \
-            the subscriber's router.";
+            the CPE.";
         Finding::fault(
             text.to_owned(),
             PROVIDER,
@@ -224,7 +223,7 @@ pub fn phase(key: &str) -> (&'static str, &'static str) {
             CARRIER,
         ),
         "lcp" => (
-            "LCP, waiting for the subscriber's router to negotiate the link",
+            "LCP, waiting for the CPE to negotiate the link",
             "router, line or carrier",
         ),
         "authentication" => (
@@ -237,7 +236,7 @@ pub fn phase(key: &str) -> (&'static str, &'static str) {
         ),
         "radius" => ("authentication, waiting for RADIUS", PROVIDER),
         "ncp" => (
-            "IPCP or IPV6CP, authenticated and waiting for the subscriber's router to accept its address",
+            "IPCP or IPV6CP, authenticated and waiting for the CPE to accept its address",
             drops::ROUTER,
         ),
         "switching" => ("tunnel switching, waiting for the next LNS", "the next LNS"),

@@ -136,7 +136,7 @@ fn switched_sessions_and_sites_need_no_dns_server_from_us() {
     assert_says(&story, "the next LNS", "1 unacknowledged control message");
     let story = of_changed(|session, _| (session.site, session.dns_servers) = ("hq".to_owned(), Vec::new()));
     assert!(
-        story.headline.starts_with("Site hq is online") && story.notes.is_empty(),
+        story.headline.starts_with("Site hq has been online") && story.notes.is_empty(),
         "{story:?}"
     );
     let site = SiteInfo {

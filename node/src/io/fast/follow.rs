@@ -128,7 +128,7 @@ impl Follower {
 
     fn settle(&mut self, callers: &Callers) -> Option<Standing> {
         if self.named.is_empty() && callers.subscribers.is_empty() {
-            return Some(self.close_all("no subscriber has connected yet".to_owned()));
+            return Some(self.close_all("no subscriber is online".to_owned()));
         }
         let around =
             Surroundings::look(callers, self.tun_index).and_then(|around| Ok((around, self.obstacle()?)));

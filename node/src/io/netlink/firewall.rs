@@ -46,7 +46,7 @@ pub enum Filtering {
 impl fmt::Display for Filtering {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Chain(table, chain) => write!(f, "nftables chain {chain} of table {table}"),
+            Self::Chain(table, chain) => write!(f, "nftables chain \"{chain}\" of table \"{table}\""),
             Self::Legacy => f.write_str("iptables-legacy"),
             Self::Unknown => f.write_str("assumed: iptables-legacy may be in use, and only root can check"),
         }

@@ -158,7 +158,7 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
 fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
     let (far, fast) = begin(&["lac", "isp"]);
     let said = wait_for(&fast, "idle", |standing| standing.why.is_some());
-    assert_eq!(said, "off: no subscriber has connected yet");
+    assert_eq!(said, "off: no subscriber is online");
     dial_in(&fast);
     wait_for(&fast, "on", is_whole);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
@@ -308,7 +308,10 @@ fn rules_of_a_firewall_keep_it_off() {
     let said = wait_for(&fast, "off", |standing| {
         standing.why.as_ref().is_some_and(|why| why.contains("nftables"))
     });
-    assert!(said.contains("chain in of table holdfast-elsewhere"), "{said}");
+    assert!(
+        said.contains("chain \"in\" of table \"holdfast-elsewhere\""),
+        "{said}"
+    );
     drop(rules);
     wait_for(&fast, "on", is_whole);
     drop(own);
