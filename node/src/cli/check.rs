@@ -128,7 +128,7 @@ fn summary(file: &Path, config: &Config) -> String {
         count(config.node.listen.len(), "listener"),
         count(config.pools.len(), "pool"),
         count(config.lacs.len(), "LAC profile"),
-        count(config.users.len(), "user"),
+        count(config.users.len(), "local user"),
     )
 }
 

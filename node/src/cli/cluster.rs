@@ -35,7 +35,7 @@ pub enum ClusterCommand {
     ///
     /// Run this command in a pod. Existing Secrets are not changed.
     Secrets(SecretsArgs),
-    /// Recreate members whose Kubernetes nodes are permanently lost (used by the Helm chart)
+    /// Kubernetes only: recreate members whose worker hosts are gone (used by the Helm chart)
     ///
     /// Run this command in a pod. It deletes the members' pods and the claims for volumes on the lost nodes,
     /// so that Kubernetes starts the members on other nodes.
@@ -70,7 +70,7 @@ pub enum ClusterCommand {
     /// certificate and close the connections that use it. Give the node a new certificate first; otherwise it
     /// is isolated from the cluster.
     Revoke(RevokeArgs),
-    /// Wait until the cluster can run without this node, but do not stop it
+    /// Wait until this node can be stopped safely, and leave it running
     ///
     /// Use this command in a rolling restart before another tool stops the node. The node keeps serving
     /// subscribers while it waits. To wait and then stop the node, use `holdfast shutdown --in-turn`.
@@ -80,7 +80,7 @@ pub enum ClusterCommand {
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Distribute the tunnels evenly across the running nodes
+    /// Redistribute the tunnel groups over all running nodes, in roughly equal shares
     Rebalance(Asked),
     /// Turn a stopped node into a one-member cluster after the quorum is permanently lost
     ///
@@ -361,7 +361,8 @@ fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
         )
         .expect("a String takes everything");
     }
-    text + "Append node-N.toml to the configuration file of node N, then run: holdfast check --config FILE\n\
+    text + "Append node-N.toml to the configuration file of node N, and set [node] id = N there.\n\
+        Then run: holdfast check --config FILE\n\
         Do not copy ca.key to the members: anyone who has this key can issue member certificates."
 }
 

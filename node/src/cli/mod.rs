@@ -107,10 +107,10 @@ enum Command {
     /// Set up, inspect and manage a cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Set up BIRD to announce the anycast address that the nodes share
+    /// Generate BIRD's configuration for the anycast address, or watch for a frozen daemon
     #[command(subcommand)]
     Anycast(AnycastCommand),
-    /// Keep the fast path (XDP) forwarding while the daemon is not running
+    /// Keep the fast path (XDP) forwarding while the daemon is down (normally started for you)
     ///
     /// The package runs the keeper as holdfast-keeper.service, and a node that you start manually starts its
     /// own keeper. If the node runs in a container, run the keeper in a second container with the same
@@ -184,7 +184,7 @@ enum Command {
     },
     /// Show a subscriber's L2TP and PPP negotiation live, on all nodes
     Trace(trace::TraceArgs),
-    /// Print all data stored about a user, as JSON
+    /// Print the personal data stored about a user, as JSON
     Export {
         /// Full user name
         #[arg(value_parser = name_argument())]
@@ -237,7 +237,7 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Stop the node without disconnecting its sessions
+    /// Stop the node; its sessions move to other nodes, or resume after a prompt restart
     ///
     /// A standalone node restores its sessions at the next start. A cluster member first hands its sessions
     /// over to the other members. The command returns when the daemon has exited.

@@ -118,7 +118,7 @@ fn pools(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     table.finish(output)?;
     match report.outside_pools {
         0 => Ok(()),
-        outside => output.line(format_args!("{outside} addresses in use are outside all pools")),
+        outside => output.line(format_args!("Addresses in use outside all pools: {outside}")),
     }
 }
 

@@ -135,7 +135,7 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
 
 fn table(report: &WhyReport, clock: Clock, output: &mut Output) -> Result<(), CliError> {
     let mut table = Table::new([
-        ("UNTIL", Left),
+        ("ENDED", Left),
         ("ONLINE", Right),
         ("WHAT HAPPENED", Left),
         ("USER", Left),

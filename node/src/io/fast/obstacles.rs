@@ -11,9 +11,7 @@ use crate::io::netlink::Netlink;
 pub fn find(tun: &str) -> io::Result<Option<String>> {
     let filtering = ask(libc::NETLINK_NETFILTER, |netlink| netlink.filtering(tun))?.flatten();
     if let Some(filtering) = filtering {
-        return Ok(Some(format!(
-            "the host applies firewall or NAT rules to forwarded packets ({filtering})"
-        )));
+        return Ok(Some(filtering.to_string()));
     }
     let policies = ask(libc::NETLINK_XFRM, Netlink::ipsec_policies)?.unwrap_or_default();
     Ok((policies > 0).then(|| "the host has IPsec policies".to_owned()))

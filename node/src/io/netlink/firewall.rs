@@ -45,10 +45,15 @@ pub enum Filtering {
 
 impl fmt::Display for Filtering {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const APPLIES: &str = "the host applies firewall or NAT rules to forwarded packets";
         match self {
-            Self::Chain(table, chain) => write!(f, "nftables chain \"{chain}\" of table \"{table}\""),
-            Self::Legacy => f.write_str("iptables-legacy"),
-            Self::Unknown => f.write_str("assumed: iptables-legacy may be in use, and only root can check"),
+            Self::Chain(table, chain) => {
+                write!(f, "{APPLIES} (nftables chain \"{chain}\" of table \"{table}\")")
+            }
+            Self::Legacy => write!(f, "{APPLIES} (iptables-legacy)"),
+            Self::Unknown => {
+                f.write_str("iptables-legacy rules are assumed to exist, because only root can list them")
+            }
         }
     }
 }
