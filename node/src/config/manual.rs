@@ -42,12 +42,12 @@ address = "10.0.0.1:1710"
 id = 2
 address = "10.0.0.2:1710"
 [[pool]]
-name = "q"
+name = "business"
 prefixes = ["10.8.0.0/24"]
 link_prefixes = ["2001:db8:800::/48"]
 delegated_prefixes = ["2001:db8:900::/40"]
 [[pool]]
-name = "p"
+name = "standard"
 prefixes = ["100.64.0.0/24"]
 [[lac]]
 name = "near"
