@@ -10,6 +10,8 @@
 #define AF_INET 2
 #define AF_INET6 10
 #define VLAN_HEADER 4
+/* The index of the loopback interface in every network namespace. */
+#define LOOPBACK 1
 #define L2TP_HEADER 6
 #define PPP_HEADER 4
 #define PPP_IPV4 0x21
@@ -174,7 +176,19 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 	return datagram->octets < datagram->lead + PPP_HEADER ? FORM : FAST;
 }
 
-/* As `ask_route`, of a peer over IPv4. All packets of thousands of sessions go to a few peers, so an answer serves for a tick. */
+/* The route to a peer as the slow path gets it: a datagram from a socket is routed as if it had come from the loopback interface, whatever
+ * `ip rule iif` says about the interface on which the packet inside arrived. */
+static __always_inline enum outcome ask_own_route(struct xdp_md *ctx, struct hop *hop)
+{
+	struct bpf_fib_lookup ingress = { .family = hop->fib.family, .ifindex = ctx->ingress_ifindex };
+
+	/* Forwarding must still be enabled on that interface. */
+	if (bpf_fib_lookup(ctx, &ingress, sizeof(ingress), BPF_FIB_LOOKUP_DIRECT) == BPF_FIB_LKUP_RET_FWD_DISABLED)
+		return ROUTE;
+	return ask_route(ctx, hop, LOOPBACK);
+}
+
+/* As `ask_own_route`, of a peer over IPv4. All packets of thousands of sessions go to a few peers, so an answer serves for a tick. */
 static __always_inline enum outcome recall_route(struct xdp_md *ctx, struct hop *hop, struct recent *recent)
 {
 	__u32 card = ctx->ingress_ifindex, octets = hop->fib.tot_len, marks = hop->fib.dport << 8 | hop->fib.tos;
@@ -187,7 +201,7 @@ static __always_inline enum outcome recall_route(struct xdp_md *ctx, struct hop 
 		__builtin_memcpy(hop->fib.dmac, known->dmac, ETH_ALEN);
 		return leave_by(hop, &known->exit);
 	}
-	why = ask_route(ctx, hop, card);
+	why = ask_own_route(ctx, hop);
 	if (why == FAST) {
 		*known = (struct recent_hop){ .tick = recent->tick, .ends = ends, .rest = rest, .octets = octets, .exit = hop->exit };
 		__builtin_memcpy(known->smac, hop->fib.smac, ETH_ALEN);
@@ -220,7 +234,7 @@ static __always_inline enum outcome find_peer(struct xdp_md *ctx, struct hop *ho
 	hop->fib.flowinfo = bpf_htonl((__u32)tos << 20);
 	__builtin_memcpy(hop->fib.ipv6_src, ends->lns, 16);
 	__builtin_memcpy(hop->fib.ipv6_dst, ends->lac, 16);
-	return ask_route(ctx, hop, ctx->ingress_ifindex);
+	return ask_own_route(ctx, hop);
 }
 
 /* As the socket of the slow path writes it: may be cut on its way, without a checksum of UDP. `octets`: of the whole datagram. Ids are random,

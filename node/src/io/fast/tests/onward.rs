@@ -40,7 +40,8 @@ fn frames_go_from_tunnel_to_tunnel_as_they_are() {
             let start = header::write_data(&mut expected, DATA_LEAD, to.peer_tunnel.get(), session, None);
             let mut back = to.clone();
             (back.peer, back.local) = (to.local.expect("an address"), Some(to.peer));
-            let expected = from_lac(&back, 0x49, &expected[start..]);
+            let mut expected = from_lac(&back, 0x49, &expected[start..]);
+            expected.resize(expected.len().max(LEAST_FRAME), 0);
             // Identification, DF and the checksums are its own.
             let same = |frame: &[u8]| [&frame[14..18], &frame[22..24], &frame[26..40], &frame[42..]].concat();
             assert_eq!(same(&out), same(&expected));

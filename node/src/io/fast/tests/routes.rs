@@ -37,6 +37,47 @@ fn a_recalled_route_serves_no_larger_packet_and_not_for_long() {
     assert!(is_forgotten);
 }
 
+/// One session, in a tunnel over IPv4 or IPv6.
+fn bed_over(v6: bool) -> Bed {
+    let mut entry = tunnel(4);
+    if v6 {
+        entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
+        entry.local = Some("[2001:db8:1::9]:1701".parse().expect("an address"));
+    }
+    Bed::new(&[entry], &[session(4, 11, [10, 0, 0, 1])])
+}
+
+#[test]
+fn the_route_to_a_lac_is_that_of_a_local_socket() {
+    let frame = ethernet(&turned(&udp(false, 4000, 7, 100)));
+    for (v6, router) in [(false, "203.0.113.2"), (true, "2001:db8::2")] {
+        for (interface, next_hop) in [("core", LAC), ("lo", ROUTER)] {
+            let mut bed = bed_over(v6);
+            let ip = if v6 { "ip -6" } else { "ip -4" };
+            shell(&format!(
+                "{ip} route add default via {router} dev core table 100; {ip} rule add iif {interface} lookup 100"
+            ));
+            let (verdict, out) = bed.kernel.try_out("core", &frame);
+            assert_eq!(
+                (verdict, &out[..6]),
+                (REDIRECT, &next_hop[..]),
+                "{ip}, iif {interface}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_interface_that_does_not_forward_reaches_no_subscriber() {
+    let frame = ethernet(&turned(&udp(false, 4000, 7, 100)));
+    for (v6, family) in [(false, "ipv4"), (true, "ipv6")] {
+        let mut bed = bed_over(v6);
+        shell(&format!("echo 0 >/proc/sys/net/{family}/conf/access/forwarding"));
+        let verdicts = ["access", "core"].map(|interface| bed.kernel.try_out(interface, &frame).0);
+        assert_eq!(verdicts, [PASS, REDIRECT], "{family}");
+    }
+}
+
 #[test]
 fn what_is_for_this_host_goes_to_no_subscriber_who_has_a_network_around_it() {
     let mut around = session(4, 11, [10, 0, 1, 1]);
@@ -135,4 +176,15 @@ fn a_program_outlives_its_fast_path_and_gives_way_to_the_next() {
     assert_eq!(forwarded(), Some(0));
     next.take_over();
     assert_eq!(forwarded(), Some(1));
+}
+
+#[test]
+fn a_short_packet_leaves_in_a_padded_frame() {
+    let mut bed = bed_over(false);
+    // An IPsec NAT keepalive has 29 bytes.
+    let packet = udp(false, 4500, 4500, 1);
+    let frame = from_lac(&tunnel(4), 0, &limits::message(&packet));
+    let (verdict, out) = bed.kernel.try_out("access", &frame);
+    assert_eq!((packet.len(), verdict, out.len()), (29, REDIRECT, LEAST_FRAME));
+    assert_eq!(out[ETHERNET + 20..], [&packet[20..], &[0; 17]].concat());
 }

@@ -150,7 +150,9 @@ impl Bed {
             "the slow path drops what is marked"
         );
         one_hop_less(packet);
-        prop_assert_eq!(&out[ETHERNET..], &*packet);
+        let mut padded = packet.to_vec();
+        padded.resize(packet.len().max(LEAST_FRAME - ETHERNET), 0);
+        prop_assert_eq!(&out[ETHERNET..], padded);
         let is_for_lac = packet[0] >> 4 == 4 && packet[16..20] == [192, 0, 2, 1];
         prop_assert_eq!(&out[..6], if is_for_lac { LAC } else { ROUTER });
         Ok(true)
