@@ -22,7 +22,7 @@ use ipnet::IpNet;
 use socket2::{Domain, Protocol, Socket, Type};
 
 pub use firewall::Filtering;
-pub use links::{Link, Vlan};
+pub use links::{Bond, Link, Vlan};
 pub(in crate::io) use lookup::attribute;
 pub use lookup::{Found, Hop, INTERNET, INTERNET6};
 pub use neighbours::Neighbour;

@@ -4,6 +4,7 @@
 //! `sh` and `ip`. Nothing is installed here but the emulator.
 
 use std::fs::{self, Permissions};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -29,11 +30,20 @@ const PACKAGES: &[&str] = &[
     "libgcc-s1",
     "libmd0",
     "libmnl0",
+    "libxtables12",
     "zlib1g",
 ];
-/// Of the kernel, each behind those that it needs: pairs of interfaces, and rules of a firewall.
+/// Kernel modules, each after those that it needs: veth, bonds, VLANs, a shaping qdisc and the firewall.
 const MODULES: &[&str] = &[
     "drivers/net/veth",
+    "net/tls/tls",
+    "drivers/net/bonding/bonding",
+    "net/llc/llc",
+    "net/802/stp",
+    "net/802/garp",
+    "net/802/mrp",
+    "net/8021q/8021q",
+    "net/sched/sch_tbf",
     "lib/libcrc32c",
     "net/netfilter/nfnetlink",
     "net/netfilter/nf_tables",
@@ -64,6 +74,13 @@ busybox poweroff -f
 /// kernel would find the timer broken.
 const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check";
 
+/// The name changes with [`PACKAGES`], so that a cached tree never lacks a package.
+fn root_name() -> String {
+    let mut hasher = DefaultHasher::new();
+    PACKAGES.hash(&mut hasher);
+    format!("emulated-root-{:x}", hasher.finish())
+}
+
 /// A kernel and what a program needs beside it, unpacked.
 #[derive(Debug)]
 pub struct Machine {
@@ -91,7 +108,7 @@ impl Machine {
         Ok(Self {
             kernel: tree.join("boot").join(format!("vmlinuz-{version}")),
             modules: tree.join("lib/modules").join(version).join("kernel"),
-            root: apt::unpacked("emulated-root", PACKAGES)?,
+            root: apt::unpacked(&root_name(), PACKAGES)?,
         })
     }
 

@@ -106,7 +106,8 @@ impl Program {
         command
             .args(["-n", niceness])
             .arg(&self.file)
-            .arg("--include-ignored")
+            // The suite `kernel` runs the tests that need modules of Debian's kernel.
+            .args(["--include-ignored", "--skip", "::debian_kernel::"])
             .current_dir(&self.folder)
             .env("CARGO_MANIFEST_DIR", &self.folder);
         transcribe(&mut command, LIMIT)

@@ -2,11 +2,29 @@
 
 use std::collections::BTreeSet;
 
-use crate::io::netlink::{Hop, Link};
+use crate::io::netlink::{Bond, Hop, Link};
 
-/// Queueing disciplines by which an operator holds traffic to a rate or an order. The others spread it fairly, which needs no orders.
-const SHAPING: [&str; 10] = [
-    "cake", "cbq", "drr", "ets", "hfsc", "htb", "netem", "prio", "qfq", "tbf",
+/// Qdiscs that enforce no rate or priority, so the fast path may bypass them. Any other kind counts as shaping.
+const NOT_SHAPING: &[&str] = &[
+    "bfifo",
+    "choke",
+    "clsact",
+    "codel",
+    "fq",
+    "fq_codel",
+    "fq_pie",
+    "hhf",
+    "ingress",
+    "mq",
+    "noop",
+    "noqueue",
+    "pfifo",
+    "pfifo_fast",
+    "pfifo_head_drop",
+    "pie",
+    "red",
+    "sfb",
+    "sfq",
 ];
 
 /// Where packets come from and go to.
@@ -69,14 +87,8 @@ pub fn choose(
 
 fn usable(interface: u32, links: &[Link], unfit: impl Fn(&Link) -> Option<String>) -> Result<u32, String> {
     let card = below(interface, links)?;
-    let mut on_the_way = links
-        .iter()
-        .filter(|link| [interface, card.index].contains(&link.index));
-    if let Some(link) = on_the_way.find(|link| shapes(link)) {
-        let Link { name, queueing, .. } = link;
-        return Err(format!(
-            "{name}: the fast path would bypass the tc qdisc ({queueing}) that shapes its traffic"
-        ));
+    if let Some(shaping) = shaping(interface, links) {
+        return Err(format!("{shaping}; the fast path would bypass this"));
     }
     match unfit(card) {
         Some(why) => Err(format!("{}: {why}", card.name)),
@@ -100,7 +112,7 @@ pub fn below(interface: u32, links: &[Link]) -> Result<&Link, String> {
     let Some(vlan) = link.vlan else {
         return match link.kind.as_str() {
             "bridge" => refuse("bridges are not supported"),
-            _ => Ok(link),
+            _ => bond_problem(link, false).map_or(Ok(link), Err),
         };
     };
     if !vlan.is_plain {
@@ -113,13 +125,63 @@ pub fn below(interface: u32, links: &[Link]) -> Result<&Link, String> {
         None => refuse("the VLAN's parent interface is in another network namespace"),
         Some(card) if card.vlan.is_some() => refuse("stacked VLANs (QinQ) are not supported"),
         Some(card) if card.kind == "bridge" => refuse("VLANs on a bridge are not supported"),
-        Some(card) => Ok(card),
+        Some(card) => bond_problem(card, true).map_or(Ok(card), Err),
     }
 }
 
-/// Whether an operator has given orders for what leaves there.
-pub fn shapes(link: &Link) -> bool {
-    SHAPING.contains(&link.queueing.as_str())
+/// Why frames that XDP sends cannot use a bond, or cannot use all of its members.
+fn bond_problem(card: &Link, is_tagged: bool) -> Option<String> {
+    let (Bond { mode, hash_policy }, name) = (card.bond?, &card.name);
+    let change_policy = |problem: &str, policy: &str| {
+        Some(format!(
+            "with xmit_hash_policy {hash_policy}, {problem}; run: ip link set {name} type bond xmit_hash_policy {policy}"
+        ))
+    };
+    // The XDP program writes the VLAN tag into the frame, and only the encap policies look behind a tag.
+    const ONE_MEMBER: &str = "the fast path would send all VLAN traffic for a router through one member";
+    let problem = match (mode, hash_policy) {
+        ("balance-rr" | "active-backup", _) => None,
+        ("802.3ad" | "balance-xor", "vlan+srcmac") => {
+            change_policy("a bond does not support XDP", "encap3+4")
+        }
+        ("802.3ad" | "balance-xor", "layer3+4") if is_tagged => change_policy(ONE_MEMBER, "encap3+4"),
+        ("802.3ad" | "balance-xor", "layer2+3") if is_tagged => change_policy(ONE_MEMBER, "encap2+3"),
+        ("802.3ad" | "balance-xor", _) => None,
+        _ => Some(format!(
+            "a bond in mode {mode} does not support XDP; use 802.3ad or active-backup"
+        )),
+    };
+    problem.map(|problem| format!("{name}: {problem}"))
+}
+
+/// Describes a qdisc that shapes what leaves by an interface: on the interface itself, on its VLAN parent, or on
+/// a bond member below them.
+pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
+    let link = links.iter().find(|link| link.index == interface)?;
+    if let Some(qdisc) = link
+        .qdiscs
+        .iter()
+        .find(|qdisc| !NOT_SHAPING.contains(&qdisc.as_str()))
+    {
+        return Some(format!(
+            "a tc qdisc ({qdisc}) shapes the traffic of {}",
+            link.name
+        ));
+    }
+    let lower = match (link.vlan, link.bond) {
+        (Some(_), _) => link.below.into_iter().collect(),
+        (None, Some(_)) => ears(link, links),
+        (None, None) => Vec::new(),
+    };
+    lower.into_iter().find_map(|lower| shaping(lower, links))
+}
+
+/// Why a VLAN on a card is not among its [`exits`], if there is such a VLAN.
+pub fn unusable_vlan(card: u32, links: &[Link]) -> Option<String> {
+    let mut vlans = links
+        .iter()
+        .filter(|link| link.vlan.is_some() && link.below == Some(card));
+    vlans.find_map(|vlan| below(vlan.index, links).err())
 }
 
 /// The ways out by a card: itself, and the VLANs on it.
@@ -194,7 +256,7 @@ mod tests {
             member,
             link(11, "bond0", "bond"),
             Link {
-                queueing: "htb".into(),
+                qdiscs: ["htb".into()].into(),
                 ..vlan(12, 50, 2)
             },
         ]
@@ -217,7 +279,7 @@ mod tests {
     #[test]
     fn cards_are_those_below_the_routes_of_both_sides() {
         let unfit = |link: &Link| (link.index == 3).then(|| "it is old".to_owned());
-        const SHAPED: &str = "vlan50: the fast path would bypass the tc qdisc (htb) that shapes its traffic";
+        const SHAPED: &str = "a tc qdisc (htb) shapes the traffic of vlan50; the fast path would bypass this";
         type Case<'a> = (&'a [u32], &'a [u32], Result<&'a [u32], &'a str>);
         let cases: [Case<'_>; 10] = [
             (&[2], &[12], Err(SHAPED)),
@@ -254,6 +316,57 @@ mod tests {
             .map(|exit| (exit.interface, exit.vlan))
             .collect();
         assert_eq!(exits, [(2, None), (5, Some(10)), (6, Some(20)), (12, Some(50))]);
+    }
+
+    /// `bond0` (11) with the member `eth5` (10) and the VLAN 60 (13).
+    fn bonded(mode: &'static str, hash_policy: &'static str) -> Vec<Link> {
+        let mut links = links();
+        links[10].bond = Some(Bond { mode, hash_policy });
+        links.push(vlan(13, 60, 11));
+        links
+    }
+
+    #[test]
+    fn a_bond_is_used_only_if_xdp_can_use_all_its_members() {
+        // The remedy, without and with a VLAN.
+        let cases = [
+            ("802.3ad", "layer2", [None, None]),
+            ("802.3ad", "encap3+4", [None, None]),
+            ("802.3ad", "layer3+4", [None, Some("xmit_hash_policy encap3+4")]),
+            (
+                "balance-xor",
+                "layer2+3",
+                [None, Some("xmit_hash_policy encap2+3")],
+            ),
+            ("802.3ad", "vlan+srcmac", [Some("xmit_hash_policy encap3+4"); 2]),
+            ("active-backup", "layer3+4", [None, None]),
+            ("balance-alb", "layer2", [Some("use 802.3ad or active-backup"); 2]),
+        ];
+        for (mode, policy, remedies) in cases {
+            let links = bonded(mode, policy);
+            for (interface, remedy) in [11, 13].into_iter().zip(remedies) {
+                match (below(interface, &links), remedy) {
+                    (Ok(card), None) => assert_eq!(card.index, 11),
+                    (Err(why), Some(remedy)) => assert!(why.ends_with(remedy), "{why}"),
+                    (found, _) => panic!("{mode} {policy} {interface}: {found:?}"),
+                }
+            }
+            assert_eq!(unusable_vlan(11, &links).is_some(), remedies[1].is_some());
+        }
+    }
+
+    #[test]
+    fn shaping_is_found_on_a_bond_member_below_a_vlan() {
+        let mut links = bonded("802.3ad", "encap3+4");
+        links[9].qdiscs = ["clsact".into(), "fq_codel".into(), "mq".into()].into();
+        assert_eq!(shaping(13, &links), None);
+        links[9].qdiscs.insert("taprio".into());
+        let found = shaping(13, &links);
+        assert_eq!(
+            found.as_deref(),
+            Some("a tc qdisc (taprio) shapes the traffic of eth5")
+        );
+        assert_eq!(shaping(2, &links), None);
     }
 
     #[test]

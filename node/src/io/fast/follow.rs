@@ -130,8 +130,8 @@ impl Follower {
         if self.named.is_empty() && callers.subscribers.is_empty() {
             return Some(self.close_all("no subscriber is online".to_owned()));
         }
-        let around =
-            Surroundings::look(callers, self.tun_index).and_then(|around| Ok((around, self.obstacle()?)));
+        let around = Surroundings::look(callers, self.tun_index)
+            .and_then(|around| self.obstacle(&around.links).map(|obstacle| (around, obstacle)));
         self.blind = if around.is_err() { self.blind + 1 } else { 0 };
         let judged = match around {
             Ok((_, Some(obstacle))) => Err(format!(
@@ -173,9 +173,9 @@ impl Follower {
     }
 
     /// What forwarded packets would miss. Who has named his cards knows.
-    fn obstacle(&self) -> io::Result<Option<String>> {
+    fn obstacle(&self, links: &[Link]) -> io::Result<Option<String>> {
         match self.named.is_empty() {
-            true => obstacles::find(&self.tun),
+            true => Ok(obstacles::find(&self.tun)?.or_else(|| cards::shaping(self.tun_index, links))),
             false => Ok(None),
         }
     }
@@ -203,7 +203,10 @@ impl Follower {
                 None => Ok(card.index),
             });
             match fit {
-                Ok(card) => drop(found.insert(card)),
+                Ok(card) => {
+                    found.insert(card);
+                    why = why.or_else(|| cards::unusable_vlan(card, links));
+                }
                 Err(refusal) => drop(why.get_or_insert(refusal)),
             }
         }
@@ -241,9 +244,7 @@ impl Follower {
         let mut exits = cards::exits(index, &around.links);
         let passed = match self.named.is_empty() {
             true => {
-                let shaped = around.links.iter().filter(|link| cards::shapes(link));
-                let shaped: BTreeSet<u32> = shaped.map(|link| link.index).collect();
-                exits.retain(|exit| !shaped.contains(&exit.interface));
+                exits.retain(|exit| cards::shaping(exit.interface, &around.links).is_none());
                 self.try_out(link, &exits, around)
             }
             false => Ok(()),

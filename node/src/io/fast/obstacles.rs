@@ -13,6 +13,12 @@ pub fn find(tun: &str) -> io::Result<Option<String>> {
     if let Some(filtering) = filtering {
         return Ok(Some(filtering.to_string()));
     }
+    // The slow path sends to LACs as the daemon's user, but the XDP program looks up routes as root.
+    if Netlink::open()?.routes_by_user(nix::unistd::geteuid().as_raw())? {
+        return Ok(Some(
+            "an ip rule with uidrange routes the daemon's packets differently from root's".to_owned(),
+        ));
+    }
     let policies = ask(libc::NETLINK_XFRM, Netlink::ipsec_policies)?.unwrap_or_default();
     Ok((policies > 0).then(|| "the host has IPsec policies".to_owned()))
 }

@@ -260,9 +260,10 @@ fn forget(
 fn why_not(error: io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::EBUSY | libc::EEXIST) => "another XDP program is attached".to_owned(),
-        Some(libc::EOPNOTSUPP) => "the driver does not support native XDP".to_owned(),
+        // The kernel does not return the driver's explanation for a BPF link, and drivers use any error code.
         _ => format!(
-            "cannot attach the XDP program in native mode: {}",
+            "cannot attach the XDP program in native mode: {}; either the driver lacks XDP, or LRO, hardware GRO, \
+             SR-IOV or the number of queues prevents it (see dmesg and docs/fast-path.md)",
             in_words(error)
         ),
     }

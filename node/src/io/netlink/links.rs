@@ -1,5 +1,6 @@
 //! The interfaces of this host.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::lookup::{attribute, word};
@@ -16,6 +17,10 @@ const PROGRAM_ID: u16 = 4;
 const VLAN_ID: u16 = 1;
 const VLAN_PRIORITIES: u16 = 3;
 const VLAN_PROTOCOL: u16 = 5;
+const BOND_MODE: u16 = 1;
+const BOND_HASH_POLICY: u16 = 14;
+/// `struct tcmsg` in bytes: family, padding, interface index, handle, parent, info.
+const QDISC_HEADER: usize = 20;
 
 /// An interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,8 +41,10 @@ pub struct Link {
     pub master: Option<u32>,
     /// What it is on the interface below.
     pub vlan: Option<Vlan>,
-    /// Who puts its packets in order before they leave (tc-qdisc(8)), such as `fq_codel` or `htb`.
-    pub queueing: String,
+    /// Its settings, if it is a bond.
+    pub bond: Option<Bond>,
+    /// The kinds of all its qdiscs at any depth, such as `mq` and `tbf` (tc(8)).
+    pub qdiscs: BTreeSet<String>,
     /// The number of the XDP program that sees its packets; 0: none.
     pub program: u32,
 }
@@ -51,6 +58,15 @@ pub struct Vlan {
     pub is_plain: bool,
     /// Whether its frames have priorities by what is in them.
     pub has_priorities: bool,
+}
+
+/// How a bond spreads frames over its members, by the names of ip-link(8).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bond {
+    /// Such as `802.3ad`.
+    pub mode: &'static str,
+    /// Its `xmit_hash_policy`, such as `layer3+4`.
+    pub hash_policy: &'static str,
 }
 
 impl Netlink {
@@ -68,8 +84,35 @@ impl Netlink {
                 links.extend(link(message));
             }
         })?;
+        self.add_qdiscs(&mut links)?;
         Ok(links)
     }
+
+    /// A link message names only the root qdisc, which on a multiqueue NIC is usually `mq`.
+    fn add_qdiscs(&mut self, links: &mut [Link]) -> io::Result<()> {
+        let mut by_index: BTreeMap<u32, &mut Link> =
+            links.iter_mut().map(|link| (link.index, link)).collect();
+        let mut question = Request::new(libc::RTM_GETQDISC, libc::NLM_F_DUMP);
+        question.octets(&[0; QDISC_HEADER]);
+        let asked = self.ask_for(question, |_, message| {
+            if let Some((index, kind)) = qdisc(message)
+                && let Some(link) = by_index.get_mut(&index)
+            {
+                link.qdiscs.insert(kind);
+            }
+        });
+        match asked {
+            // A kernel without traffic control.
+            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
+            asked => asked,
+        }
+    }
+}
+
+/// The interface index and the kind of a qdisc.
+fn qdisc(message: &[u8]) -> Option<(u32, String)> {
+    let kind = attribute(message.get(QDISC_HEADER..)?, libc::TCA_KIND)?;
+    Some((word(&message[4..8])?, text(kind)))
 }
 
 fn link(message: &[u8]) -> Option<Link> {
@@ -88,12 +131,13 @@ fn link(message: &[u8]) -> Option<Link> {
         index: word(&head[4..8])?,
         name: text(of(libc::IFLA_IFNAME)?),
         vlan: (kind == "vlan").then(|| vlan(data)).flatten(),
+        bond: (kind == "bond").then(|| bond(data)),
         kind,
         address: address.filter(|_| is_ethernet),
         mtu: number(libc::IFLA_MTU).unwrap_or_default(),
         below: number(libc::IFLA_LINK).filter(|_| of(LINK_NAMESPACE).is_none()),
         master: number(libc::IFLA_MASTER),
-        queueing: of(libc::IFLA_QDISC).map(text).unwrap_or_default(),
+        qdiscs: BTreeSet::new(),
         program: of(PROGRAM)
             .and_then(|program| attribute(program, PROGRAM_ID).and_then(word))
             .unwrap_or_default(),
@@ -108,6 +152,36 @@ fn vlan(data: &[u8]) -> Option<Vlan> {
         is_plain: protocol.is_none_or(|protocol| protocol == (libc::ETH_P_8021Q as u16).to_be_bytes()),
         has_priorities: attribute(data, VLAN_PRIORITIES).is_some(),
     })
+}
+
+fn bond(data: &[u8]) -> Bond {
+    // In the order of their numbers in if_bonding.h.
+    const MODES: &[&str] = &[
+        "balance-rr",
+        "active-backup",
+        "balance-xor",
+        "broadcast",
+        "802.3ad",
+        "balance-tlb",
+        "balance-alb",
+    ];
+    const HASH_POLICIES: &[&str] = &[
+        "layer2",
+        "layer3+4",
+        "layer2+3",
+        "encap2+3",
+        "encap3+4",
+        "vlan+srcmac",
+    ];
+    let name = |kind, names: &[&'static str]| {
+        let number = attribute(data, kind).and_then(<[u8]>::first);
+        let name = number.and_then(|number| names.get(usize::from(*number)));
+        name.copied().unwrap_or("unknown")
+    };
+    Bond {
+        mode: name(BOND_MODE, MODES),
+        hash_policy: name(BOND_HASH_POLICY, HASH_POLICIES),
+    }
 }
 
 /// Texts end with a zero.
@@ -148,7 +222,6 @@ mod tests {
             (libc::IFLA_ADDRESS, &[2, 0, 0, 0, 0, 9]),
             (libc::IFLA_MTU, &1500u32.to_ne_bytes()),
             (libc::IFLA_LINK, &3u32.to_ne_bytes()),
-            (libc::IFLA_QDISC, b"htb\0"),
             (PROGRAM, &program),
             (libc::IFLA_LINKINFO, &info),
         ]));
@@ -170,7 +243,8 @@ mod tests {
                 is_plain: true,
                 has_priorities: false,
             }),
-            queueing: "htb".into(),
+            bond: None,
+            qdiscs: BTreeSet::new(),
             program: 5,
         };
         let message_of = message(libc::ETH_P_8021Q, &[]);

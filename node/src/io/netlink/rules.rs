@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::lookup::attribute;
+use super::lookup::{attribute, word};
 use super::{Netlink, Request};
 
 /// `struct fib_rule_hdr` in octets.
@@ -10,6 +10,7 @@ const RULE_HEADER: usize = 12;
 /// fib_rules.h, where libc has none of them.
 const INPUT_INTERFACE: u16 = 3;
 const VRF: u16 = 19;
+const UID_RANGE: u16 = 20;
 
 impl Netlink {
     /// Whether a packet's route may depend on the interface by which it came.
@@ -17,12 +18,32 @@ impl Netlink {
     /// # Errors
     /// The question could not be asked, or was not answered.
     pub fn routes_by_interface(&mut self) -> io::Result<bool> {
+        self.any_rule(|rule| {
+            [INPUT_INTERFACE, VRF]
+                .iter()
+                .any(|kind| attribute(rule, *kind).is_some())
+        })
+    }
+
+    /// Whether the packets that `user` sends may be routed differently from root's.
+    ///
+    /// # Errors
+    /// The question could not be asked, or was not answered.
+    pub fn routes_by_user(&mut self, user: u32) -> io::Result<bool> {
+        let range = |rule: &[u8]| {
+            let (first, last) = attribute(rule, UID_RANGE)?.split_at_checked(4)?;
+            Some(word(first)?..=word(last)?)
+        };
+        self.any_rule(|rule| range(rule).is_some_and(|range| range.contains(&user) != range.contains(&0)))
+    }
+
+    /// Whether the attributes of any rule satisfy `matches`.
+    fn any_rule(&mut self, matches: impl Fn(&[u8]) -> bool) -> io::Result<bool> {
         let mut question = Request::new(libc::RTM_GETRULE, libc::NLM_F_DUMP);
         question.octets(&[0; RULE_HEADER]);
         let mut is_so = false;
         let asked = self.ask_for(question, |_, rule| {
-            let has = |kind| attribute(rule.get(RULE_HEADER..).unwrap_or_default(), kind).is_some();
-            is_so |= has(INPUT_INTERFACE) || has(VRF);
+            is_so |= matches(rule.get(RULE_HEADER..).unwrap_or_default());
         });
         match asked {
             // A kernel without rules.

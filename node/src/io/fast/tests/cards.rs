@@ -15,7 +15,7 @@ use super::limits::message;
 use super::*;
 use crate::io::fast::ports::Ports;
 use crate::io::fast::{FastPath, Standing, probe};
-use crate::io::netlink::Untracked;
+use crate::io::netlink::{Netlink, Untracked};
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
 
@@ -79,7 +79,8 @@ pub(super) fn shell(script: &str) {
 /// An interface here, and its other end there.
 fn pair(far: &Far, near: &str, other: &str, address: &str) {
     shell(&format!(
-        "ip link add {near} address 02:00:00:00:00:09 type veth peer name {other} address {address}
+        "ip link add {near} address 02:00:00:00:00:09 numtxqueues 2 numrxqueues 2 type veth \
+            peer name {other} address {address} numtxqueues 2 numrxqueues 2
         ip link set {other} netns {}",
         far.thread
     ));
@@ -119,7 +120,7 @@ pub(super) fn dial_in(fast: &FastPath) {
 }
 
 /// Waits until the fast path is as expected; what it says then.
-fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&Standing) -> bool) -> String {
+pub(super) fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&Standing) -> bool) -> String {
     let until = Instant::now() + PATIENCE;
     loop {
         let standing = fast.standing();
@@ -315,6 +316,40 @@ fn rules_of_a_firewall_keep_it_off() {
     drop(rules);
     wait_for(&fast, "on", is_whole);
     drop(own);
+}
+
+#[test]
+fn shaping_below_the_root_qdisc_or_on_the_tun_keeps_it_off() {
+    const TBF: &str = "tbf rate 1gbit burst 100000 latency 50ms";
+    let (_far, fast) = begin(&["lac", "isp"]);
+    let wait_until_off = |interface: &str| {
+        let expected = format!("a tc qdisc (tbf) shapes the traffic of {interface}");
+        wait_for(&fast, &expected, |standing| {
+            is_off(standing) && standing.why.as_ref().is_some_and(|why| why.contains(&expected))
+        })
+    };
+    shell(&format!(
+        "tc qdisc add dev core root handle 1: mq; tc qdisc add dev core parent 1:1 {TBF}"
+    ));
+    dial_in(&fast);
+    wait_until_off("core");
+    shell("tc qdisc del dev core parent 1:1");
+    wait_for(&fast, "on", is_whole);
+    // `access` is also the TUN of these tests, and only the TUN's shaping comes with this advice.
+    shell(&format!("tc qdisc add dev access root {TBF}"));
+    assert!(wait_until_off("access").contains("[tun] fast_path"));
+}
+
+#[test]
+fn a_rule_by_user_matters_if_it_tells_the_user_from_root() {
+    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    let differs = |user| {
+        Netlink::open()
+            .and_then(|mut netlink| netlink.routes_by_user(user))
+            .expect("an answer")
+    };
+    shell("ip rule add uidrange 0-2000 lookup 7; ip -6 rule add uidrange 1700-1800 lookup 8");
+    assert_eq!([0, 1000, 1701, 3000].map(differs), [false, false, true, true]);
 }
 
 #[test]

@@ -22,6 +22,7 @@ use crate::samples::entries::tunnel;
 mod arrivals;
 mod cards;
 mod changes;
+mod debian_kernel;
 mod limits;
 mod onward;
 mod routes;
