@@ -22,6 +22,13 @@ Files: *
 Copyright: 2026 the authors of Holdfast
 License: Apache-2.0
  The full text is in /usr/share/common-licenses/Apache-2.0.
+
+Files: node/bpf/*
+Comment: The XDP program, which the binary contains and loads into the kernel.
+Copyright: 2026 the authors of Holdfast
+License: MIT or GPL-2
+ The text of the MIT licence is in LICENSE-MIT in this directory.
+ The text of the GPL is in /usr/share/common-licenses/GPL-2.
 ";
 
 /// Of `cargo metadata`.
@@ -65,9 +72,12 @@ struct Kind {
     kind: Option<String>,
 }
 
-/// Writes `copyright` and `LICENCES.gz` into the package's folder of documents.
+/// Writes `copyright`, `LICENSE-MIT` and `LICENCES.gz` into the package's folder of documents.
 pub fn write(sources: &Path, to: &Path) -> Result<()> {
     write_file(&to.join("copyright"), COPYRIGHT)?;
+    let mit = sources.join("node/bpf/LICENSE-MIT");
+    let text = fs::read_to_string(&mit).map_err(|source| LabError::io(&mit, source))?;
+    write_file(&to.join("LICENSE-MIT"), &text)?;
     let others = to.join("LICENCES");
     write_file(&others, &texts(&libraries(sources)?))?;
     run(Command::new("gzip").arg("-9n").arg(others)).map(drop)
