@@ -65,6 +65,10 @@ storage:
 # routers in podAnnotations, and allow the sysctls net.ipv4.ip_forward and net.ipv6.conf.all.forwarding in the
 # kubelets.
 network: host
+# Interfaces between which the XDP fast path forwards: the NICs towards the LACs and the core. If the list is empty,
+# the fast path stays off wherever the node has firewall rules for forwarded packets, as it does with kube-proxy.
+# Subscriber traffic between the listed interfaces bypasses those rules. See docs/kubernetes.md.
+fastPathInterfaces: []
 podAnnotations: {}
 podLabels: {}
 

@@ -12,6 +12,7 @@
 {{- $all := deepCopy .Values.config }}
 {{- $_ := set $all "node" (merge (dict "reload_on_change" true) ($all.node | default dict)) }}
 {{- $_ := set $all "tun" (merge (dict) ($all.tun | default dict) (dict "conntrack" false)) }}
+{{- with .Values.fastPathInterfaces }}{{ $_ := set $all.tun "fast_path" . }}{{ end }}
 {{- $_ := set $all "http" (merge (dict "listen" (list "0.0.0.0:9701")) ($all.http | default dict)) }}
 {{- $cluster := dict
   "id" (include "holdfast.clusterId" .)

@@ -7,6 +7,9 @@
 {{- if and .Values.witnesses (ge (len (uniq .Values.witnesses)) (int .Values.replicas)) }}
 {{- fail "witnesses: all members are witnesses; at least one member must serve subscribers" }}
 {{- end }}
+{{- if and .Values.fastPathInterfaces (hasKey (.Values.config.tun | default dict) "fast_path") }}
+{{- fail "fastPathInterfaces and config.tun.fast_path set the same list; remove one of them" }}
+{{- end }}
 {{- if and (eq .Values.certificates.source "cert-manager") (not .Values.certificates.issuer.name) }}
 {{- fail "certificates.issuer.name is missing: set it to the cert-manager issuer that signs the members' certificates" }}
 {{- end }}

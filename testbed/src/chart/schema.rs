@@ -38,7 +38,7 @@ fn chart() -> Value {
     let section = |properties: Value| {
         let keys = properties.as_object().into_iter().flat_map(Map::keys);
         let required: Vec<&String> = keys
-            .filter(|key| !["global", "group", "lostNodes"].contains(&key.as_str()))
+            .filter(|key| !["global", "group", "lostNodes", "fastPathInterfaces"].contains(&key.as_str()))
             .collect();
         json!({
             "type": "object",
@@ -75,6 +75,7 @@ fn chart() -> Value {
             "size": { "type": "string", "pattern": "^[0-9]+([KMGT]i?)?$" },
         })),
         "network": { "enum": ["host", "pod"] },
+        "fastPathInterfaces": strings(),
         "podAnnotations": { "type": "object", "additionalProperties": { "type": "string" } },
         "podLabels": { "type": "object", "additionalProperties": { "type": "string" } },
         "check": { "type": "boolean" },

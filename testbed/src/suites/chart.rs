@@ -24,11 +24,12 @@ pub fn run(context: &Context) -> Outcome {
             chart: context.workspace.join("helm"),
             programs: programs.clone(),
         };
-        let tests: [(&str, &dyn Fn() -> Result<()>); 6] = [
+        let tests: [(&str, &dyn Fn() -> Result<()>); 7] = [
             ("lint, by Helm 3 and 4", &|| chart.lint()),
             ("twice the same, whoever renders", &|| chart.repeats()),
             ("right for Kubernetes", &|| chart.validate()),
             ("parts fit together", &|| chart.fits()),
+            ("the budget protects the quorum", &|| chart.protects_quorum()),
             ("mistakes are named", &|| chart.names_mistakes()),
             ("the manual's values", &|| chart.takes_the_manuals()),
         ];
@@ -48,6 +49,7 @@ fn values() -> Value {
         "replicas": 5,
         "witnesses": [5],
         "lostNodes": ["worker-2"],
+        "fastPathInterfaces": ["eth1", "eth2"],
         "secrets": "of-isp",
         "monitoring": { "serviceMonitor": true, "alerts": true, "dashboard": true, "labels": { "release": "prometheus" } },
         "test": { "user": "test", "passwordKey": "test", "lacSecretKey": "carrier" },
@@ -107,6 +109,22 @@ impl Chart {
                     .arg(file.path())
                     .arg(&self.chart),
             )?;
+        }
+        Ok(())
+    }
+
+    fn protects_quorum(&self) -> Result<()> {
+        for (replicas, expected) in [(1, 1), (2, 0), (3, 1)] {
+            let mut values = values();
+            (values["replicas"], values["witnesses"]) = (json!(replicas), json!([]));
+            let objects = self.objects(&values)?;
+            let budget = objects
+                .iter()
+                .find(|object| object["kind"] == "PodDisruptionBudget");
+            let allowed = budget.map(|budget| &budget["spec"]["maxUnavailable"]);
+            expect_that(allowed == Some(&json!(expected)), || {
+                format!("{replicas} members may lose {allowed:?}")
+            })?;
         }
         Ok(())
     }
@@ -189,6 +207,9 @@ impl Chart {
             count("[[member]]") == 5 && count("witness = true") == 1 && text.contains("lns-4.lns:1710"),
             || format!("other members than pods:\n{text}"),
         )?;
+        expect_that(text.contains("\nfast_path = [\"eth1\",\"eth2\"]\n"), || {
+            format!("fastPathInterfaces has no effect:\n{text}")
+        })?;
         let strays = objects
             .iter()
             .filter(|object| object["kind"] == "Pod" || object["kind"] == "Job");
@@ -256,7 +277,7 @@ impl Chart {
     }
 
     fn names_mistakes(&self) -> Result<()> {
-        let mistakes: [(&str, &[&str]); 13] = [
+        let mistakes: [(&str, &[&str]); 14] = [
             ("replicas=10", &["/replicas", "9"]),
             ("config.ppp.mrru=1500", &["/config/ppp", "mrru"]),
             ("config.ppp.mru=99999", &["/config/ppp/mru", "9"]),
@@ -268,6 +289,10 @@ impl Chart {
             ),
             ("test=null", &["missing propert", "test"]),
             ("config.http.listen={0.0.0.0:80}", &["/config", "http"]),
+            (
+                "config.tun.fast_path={eth3}",
+                &["fastPathInterfaces and config.tun.fast_path"],
+            ),
             ("fullname=x", &["fullname"]),
             ("witnesses={7}", &["member 7 does not exist"]),
             ("lostNodes={lns 2}", &["/lostNodes/0", "lns 2"]),
