@@ -180,10 +180,13 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
  * `ip rule iif` says about the interface on which the packet inside arrived. */
 static __always_inline enum outcome ask_own_route(struct xdp_md *ctx, struct hop *hop)
 {
-	struct bpf_fib_lookup ingress = { .family = hop->fib.family, .ifindex = ctx->ingress_ifindex };
+	struct bpf_fib_lookup ingress = hop->fib;
+	int found;
 
-	/* Forwarding must still be enabled on that interface. */
-	if (bpf_fib_lookup(ctx, &ingress, sizeof(ingress), BPF_FIB_LOOKUP_DIRECT) == BPF_FIB_LKUP_RET_FWD_DISABLED)
+	/* If the host blocks forwarding from that interface (disabled, `prohibit`, an isolated VRF), the kernel decides. */
+	ingress.ifindex = ctx->ingress_ifindex;
+	found = bpf_fib_lookup(ctx, &ingress, sizeof(ingress), 0);
+	if (found != BPF_FIB_LKUP_RET_SUCCESS && found != BPF_FIB_LKUP_RET_NO_NEIGH && found != BPF_FIB_LKUP_RET_FRAG_NEEDED)
 		return ROUTE;
 	return ask_route(ctx, hop, LOOPBACK);
 }

@@ -43,7 +43,7 @@ pub struct Link {
     pub vlan: Option<Vlan>,
     /// Its settings, if it is a bond.
     pub bond: Option<Bond>,
-    /// The kinds of all its qdiscs at any depth, such as `mq` and `tbf` (tc(8)).
+    /// The kinds of its root qdisc and of all qdiscs that an operator has added, such as `mq` and `tbf` (tc(8)).
     pub qdiscs: BTreeSet<String>,
     /// The number of the XDP program that sees its packets; 0: none.
     pub program: u32,
@@ -109,10 +109,11 @@ impl Netlink {
     }
 }
 
-/// The interface index and the kind of a qdisc.
+/// The interface index and the kind of a qdisc that an operator has added. The kernel's default qdiscs have handle 0.
 fn qdisc(message: &[u8]) -> Option<(u32, String)> {
     let kind = attribute(message.get(QDISC_HEADER..)?, libc::TCA_KIND)?;
-    Some((word(&message[4..8])?, text(kind)))
+    let (index, handle) = (word(&message[4..8])?, word(&message[8..12])?);
+    (handle != 0).then(|| (index, text(kind)))
 }
 
 fn link(message: &[u8]) -> Option<Link> {
@@ -137,7 +138,7 @@ fn link(message: &[u8]) -> Option<Link> {
         mtu: number(libc::IFLA_MTU).unwrap_or_default(),
         below: number(libc::IFLA_LINK).filter(|_| of(LINK_NAMESPACE).is_none()),
         master: number(libc::IFLA_MASTER),
-        qdiscs: BTreeSet::new(),
+        qdiscs: of(libc::IFLA_QDISC).map(text).into_iter().collect(),
         program: of(PROGRAM)
             .and_then(|program| attribute(program, PROGRAM_ID).and_then(word))
             .unwrap_or_default(),
@@ -222,6 +223,7 @@ mod tests {
             (libc::IFLA_ADDRESS, &[2, 0, 0, 0, 0, 9]),
             (libc::IFLA_MTU, &1500u32.to_ne_bytes()),
             (libc::IFLA_LINK, &3u32.to_ne_bytes()),
+            (libc::IFLA_QDISC, b"htb\0"),
             (PROGRAM, &program),
             (libc::IFLA_LINKINFO, &info),
         ]));
@@ -244,7 +246,7 @@ mod tests {
                 has_priorities: false,
             }),
             bond: None,
-            qdiscs: BTreeSet::new(),
+            qdiscs: ["htb".into()].into(),
             program: 5,
         };
         let message_of = message(libc::ETH_P_8021Q, &[]);

@@ -70,11 +70,21 @@ fn the_route_to_a_lac_is_that_of_a_local_socket() {
 #[test]
 fn an_interface_that_does_not_forward_reaches_no_subscriber() {
     let frame = ethernet(&turned(&udp(false, 4000, 7, 100)));
-    for (v6, family) in [(false, "ipv4"), (true, "ipv6")] {
+    let blocks = [
+        (false, "echo 0 >/proc/sys/net/ipv4/conf/access/forwarding"),
+        (true, "echo 0 >/proc/sys/net/ipv6/conf/access/forwarding"),
+        (false, "ip rule add iif access prohibit"),
+        (true, "ip -6 rule add iif access blackhole"),
+        (
+            false,
+            "ip route add unreachable default table 7; ip rule add iif access lookup 7",
+        ),
+    ];
+    for (v6, block) in blocks {
         let mut bed = bed_over(v6);
-        shell(&format!("echo 0 >/proc/sys/net/{family}/conf/access/forwarding"));
+        shell(block);
         let verdicts = ["access", "core"].map(|interface| bed.kernel.try_out(interface, &frame).0);
-        assert_eq!(verdicts, [PASS, REDIRECT], "{family}");
+        assert_eq!(verdicts, [PASS, REDIRECT], "{block}");
     }
 }
 
