@@ -156,10 +156,11 @@ fn commands_in_short_are_there() {
                 let place = format!("{}: `{span}`: {word}", page.path.display());
                 if let Some(flag) = word.strip_prefix("--") {
                     let flag = flag.trim_end_matches([',', '.']);
+                    // Building adds `--help` and `--version`.
+                    command.build();
                     let has_it = command
                         .get_arguments()
                         .any(|argument| argument.get_long() == Some(flag));
-                    let has_it = has_it || (flag == "version" && command.get_version().is_some());
                     assert!(has_it, "{place} is no flag");
                 } else if command.has_subcommands() {
                     let found = command.find_subcommand(word).cloned();

@@ -248,7 +248,7 @@ mod tests {
         (with_witnesses[1].is_witness, with_witnesses[2].is_witness) = (true, true);
         assert_eq!(
             goes(&with_witnesses, 1),
-            Err("no other node could serve meanwhile".into())
+            Err("no other node could serve subscribers during the restart".into())
         );
         assert_eq!(goes(&with_witnesses, 2), Ok(()));
         assert_eq!(goes(&voters(3), 9), Ok(()), "without a vote");
