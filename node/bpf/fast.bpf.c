@@ -88,13 +88,18 @@ static __always_inline enum outcome find_core(struct xdp_md *ctx, struct hop *ho
 	return ask_route(ctx, hop, tun);
 }
 
-static __always_inline int send(struct xdp_md *ctx, const struct hop *hop, enum outcome outcome)
+/* Some drivers, such as bnxt_en, do not pad the frames that XDP gives them. The kernel fills the new bytes with zeros. Frames to
+ * subscribers need no padding, because their headers alone are long enough. */
+static __always_inline void pad(struct xdp_md *ctx)
 {
 	int missing = ETH_ZLEN - (int)bpf_xdp_get_buff_len(ctx);
 
-	/* Some drivers, such as bnxt_en, do not pad the frames that XDP gives them. The kernel fills the new bytes with zeros. */
 	if (missing > 0)
 		bpf_xdp_adjust_tail(ctx, missing);
+}
+
+static __always_inline int send(const struct hop *hop, enum outcome outcome)
+{
 	note(outcome);
 	return bpf_redirect_map(&ports, hop->exit.port, 0);
 }
@@ -161,7 +166,8 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 		why = pass_on(ctx, frame, &datagram, &hop, recent);
 		if (why != FAST)
 			goto slow;
-		return send(ctx, &hop, ONWARD_TO);
+		pad(ctx);
+		return send(&hop, ONWARD_TO);
 	}
 	found.way = datagram.way;
 	at = ip + (lead & 127);
@@ -204,7 +210,8 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 	pass(packet, frame->end, &found);
 	if (!make_room(ctx, frame->ethernet + lead, hop.ethernet) || !begin(ctx, &hop, found.v6))
 		return XDP_ABORTED;
-	return send(ctx, &hop, FAST);
+	pad(ctx);
+	return send(&hop, FAST);
 slow:
 	note(why);
 	return XDP_PASS;
@@ -319,7 +326,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	ip = begin(ctx, &hop, found.way->traits & OUTER6);
 	if (!ip || !write_lead(ip, (void *)(long)ctx->data_end, &found, recent))
 		return XDP_ABORTED;
-	return send(ctx, &hop, DOWN);
+	return send(&hop, DOWN);
 slow:
 	note(why);
 	return XDP_PASS;
