@@ -32,19 +32,12 @@ pub fn workspace() -> &'static Path {
 }
 
 pub fn pages() -> Vec<Page> {
-    let of_folder = |folder: &str| {
-        let entries = fs::read_dir(workspace().join(folder)).expect("a folder of the manual");
-        let paths = entries.map(|entry| Path::new(folder).join(entry.expect("readable").file_name()));
-        paths
-            .filter(|path| path.extension().is_some_and(|ending| ending == "md"))
-            .collect::<Vec<_>>()
-    };
-    let paths = ["", "docs", "docs/design"].into_iter().flat_map(of_folder);
+    let paths = holdfast_testbed::package::pages(workspace()).expect("the directories of the manual");
     let read = |path: PathBuf| Page {
         text: fs::read_to_string(workspace().join(&path)).expect("a page of the manual"),
         path,
     };
-    paths.map(read).collect()
+    paths.into_iter().map(read).collect()
 }
 
 impl Page {
@@ -312,8 +305,8 @@ fn what_is_named_of_the_code_is_there() {
         .collect();
     let is_path = |span: &str| {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-./".contains(c);
-        // A rate such as `20/s` begins with a digit.
-        span.contains('/') && span.starts_with(|c: char| c.is_ascii_lowercase()) && span.chars().all(is_plain)
+        let is_rate = matches!(span.split_once('/'), Some((number, "s" | "min" | "h")) if number.parse::<u32>().is_ok());
+        span.contains('/') && !span.starts_with(['/', '.']) && !is_rate && span.chars().all(is_plain)
     };
     let (mut paths, mut counters, mut missing) = (0, 0, Vec::new());
     for page in pages() {

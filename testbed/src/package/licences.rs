@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde::Deserialize;
 
-use super::tree::write as write_file;
+use super::tree::{put, write as write_file};
 use crate::lab::error::{LabError, Result};
 use crate::lab::process::run;
 use crate::toolchain;
@@ -75,9 +75,11 @@ struct Kind {
 /// Writes `copyright`, `LICENSE-MIT` and `LICENCES.gz` into the package's folder of documents.
 pub fn write(sources: &Path, to: &Path) -> Result<()> {
     write_file(&to.join("copyright"), COPYRIGHT)?;
-    let mit = sources.join("node/bpf/LICENSE-MIT");
-    let text = fs::read_to_string(&mit).map_err(|source| LabError::io(&mit, source))?;
-    write_file(&to.join("LICENSE-MIT"), &text)?;
+    put(
+        &sources.join("node/bpf/LICENSE-MIT"),
+        &to.join("LICENSE-MIT"),
+        false,
+    )?;
     let others = to.join("LICENCES");
     write_file(&others, &texts(&libraries(sources)?))?;
     run(Command::new("gzip").arg("-9n").arg(others)).map(drop)

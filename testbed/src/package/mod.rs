@@ -3,6 +3,8 @@
 pub mod licences;
 mod tree;
 
+pub use tree::pages;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};

@@ -77,7 +77,7 @@ pub fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()> {
 }
 
 /// All pages of the manual, with the paths that their links expect.
-fn pages(sources: &Path) -> Result<Vec<PathBuf>> {
+pub fn pages(sources: &Path) -> Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
     for directory in ["", "docs", "docs/design"] {
         let path = sources.join(directory);
@@ -182,7 +182,7 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Copies a file, readable by all, whatever the umask.
-fn put(from: &Path, to: &Path, is_run: bool) -> Result<()> {
+pub fn put(from: &Path, to: &Path, is_run: bool) -> Result<()> {
     folder(to.parent().expect("a file lies in a folder"))?;
     let mode = Permissions::from_mode(if is_run { 0o755 } else { 0o644 });
     let copied = fs::copy(from, to).and_then(|_| fs::set_permissions(to, mode));
