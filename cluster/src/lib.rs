@@ -5,6 +5,7 @@
 //! * [`replica`]: the driver of consensus: proposals in, verdicts and effects out, in order.
 //! * [`log`]: the durable log and snapshots beneath it.
 //! * [`liveness`]: who is alive, who may act, and whose groups need a new owner.
+//! * [`Timers`]: the failure timeout and the lease, which the table stores for all members.
 //! * [`ways`]: whether a node reaches the LACs and the core.
 //! * [`hold`]: the queue of relays that wait for an owner.
 //!
@@ -22,10 +23,12 @@ pub mod ways;
 mod ids;
 #[cfg(test)]
 mod testing;
+mod timers;
 
 pub use ids::{Epoch, Life, NodeId};
 pub use replica::{Output, Replica, ReplicaConfig, ReplicaError};
 pub use table::{AddressRefusal, Effect, Refusal, Table, Verdict};
+pub use timers::Timers;
 
 /// The rows of the table (proto/records.proto).
 #[allow(clippy::all)]

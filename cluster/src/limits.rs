@@ -4,11 +4,12 @@
 /// the version that all members know ([`crate::Table::version`]), and begins with version 1. Version 2 knows `Assign`, `Move` and
 /// `Raise`; from version 3 on it matters who proposes; version 4 knows `Finalize`, and may replace another user's session; version 5
 /// knows a session's orders; version 6 knows for how long nobody led; version 7 drops accounting records of whoever owes most; version 8
-/// knows tunnels that we open and sessions that are passed on; version 9 knows lines of our own.
+/// knows tunnels that we open and sessions that are passed on; version 9 knows lines of our own; version 10 stores the timers of
+/// failure detection.
 ///
 /// A build with `--cfg holdfast_next` stands for a later release: one version more, and rows with one field more, which is
 /// written from that version on (`replica::next`). It exists to test upgrades, and no release is built so.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 10 } else { 9 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 11 } else { 10 };
 
 /// From this version on a tunnel is changed by its owner's node alone: an older program would accept what this one refuses.
 pub const PROPOSER_CHECKED_FROM: u32 = 3;
@@ -36,6 +37,9 @@ pub const SITES_FROM: u32 = 9;
 
 /// From this version on nodes hand each other frames that another LNS has sent for a LAC that demands numbers.
 pub const NUMBERED_ONWARD_FROM: u32 = 9;
+
+/// From this version on the table stores the failure timeout and the lease ([`crate::Timers`]).
+pub const TIMERS_FROM: u32 = 10;
 
 /// What seems to have passed between the last tick of one leader and the first one of the next, in seconds, where it may as well be the
 /// difference of two clocks. Elections take less.
@@ -150,12 +154,29 @@ pub const BATCH_MEMORY_TICKS: u32 = 200;
 
 /// Batches proposed and not judged. Beyond it the oldest is forgotten.
 pub const BATCHES_UNJUDGED_MAX: usize = 32;
+
+/// Committed entries that may wait to be applied. At the limit, the replica accepts no further entries from Raft.
+pub const UNAPPLIED_MAX: usize = 256;
+
 /// Milliseconds between two probes of a member. Dead after [`SILENCE_MS`] and answers up to 100 ms old on their
 /// way, ten of them have to be lost in a row before a live member is taken for dead.
 pub const PROBE_INTERVAL_MS: u64 = 20;
 
-/// A member that acknowledged no probe for this long, in milliseconds, is down.
+/// The shortest failure timeout, in milliseconds: a member that acknowledged no probe for this long is down. [`STALL_MS`], [`LEASE_MS`],
+/// [`LEASE_MARGIN_MS`] and [`LEASE_DOUBT_MS`] belong to this timeout, and grow in proportion to a longer one ([`crate::Timers`]).
 pub const SILENCE_MS: u64 = 300;
+
+/// The longest failure timeout, in milliseconds.
+pub const SILENCE_MAX_MS: u64 = 2_000;
+
+/// The timers are shortened only after no member has needed them for this long, in milliseconds.
+pub const TIMERS_HOLD_MS: u64 = 30_000;
+
+/// A thread that makes no progress for this long, in milliseconds, has stalled. A little more would let the shortest lease expire.
+pub const THREAD_STALL_MS: u64 = 150;
+
+/// A node that was stalling or hung counts as healthy again after this long, in milliseconds.
+pub const RECOVERY_MS: u64 = 30_000;
 
 /// A member that answers but applies nothing for this long, in milliseconds, while we do, is down. Longer than
 /// the silence: a slow disk is no death.

@@ -2,13 +2,13 @@
 //!
 //! With a full disk a node keeps up with the log on a reserve and takes no new call. Its groups go as those of a node without a way
 //! do (see `takeover`); and it does not lead: a leader whose reserve ends would take the cluster's control along.
-//! Nothing is given back by itself when there is space again.
+//! Nothing is given back by itself when there is space again. A sick node ([`Health`]) gives up its groups and the leadership in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Liveness;
 use super::peer::{Peer, State};
+use super::{Health, Liveness};
 use crate::ids::NodeId;
 use crate::limits::{ASIDE_PATIENCE_MS, ASIDE_RETRY_MS};
 use crate::table::Ownership;
@@ -24,6 +24,12 @@ pub struct Service {
 }
 
 impl Service {
+    /// Of a member with a hung thread.
+    const NONE: Self = Self {
+        surely: Extent::Nothing,
+        perhaps: Extent::Nothing,
+    };
+
     /// Of a member that says so. With a full disk it keeps its tunnels and takes no call.
     pub fn of(ways: Ways, full: bool) -> Self {
         let most = if full { Extent::Part } else { Extent::Whole };
@@ -45,7 +51,7 @@ pub fn most_able(mut nodes: Vec<NodeId>, services: &BTreeMap<NodeId, Service>) -
 /// A leader on its way out.
 #[derive(Debug, Default)]
 pub(super) struct Aside {
-    /// Since when its disk is full.
+    /// Since when its disk is full or it is sick.
     since: Option<Duration>,
     /// When it last tried to pass the lead on.
     tried: Option<Duration>,
@@ -65,18 +71,42 @@ impl Liveness {
         self.peers.iter().filter_map(says).chain(own).collect()
     }
 
-    /// How much of their work the living members can do, this node among them.
-    pub fn services(&self) -> BTreeMap<NodeId, Service> {
-        let full = self.full();
-        let ways = self.ways().into_iter();
-        ways.map(|(node, ways)| (node, Service::of(ways, full.contains(&node))))
+    /// This node's health, which it reports in its probes.
+    pub fn set_health(&mut self, health: Health) {
+        self.health = health;
+    }
+
+    /// The health of the living members, including this node.
+    pub fn health(&self) -> BTreeMap<NodeId, Health> {
+        let nodes = self.peers.keys().chain([&self.me]);
+        nodes
+            .filter_map(|node| Some((*node, self.health_of(*node)?)))
             .collect()
     }
 
-    /// Who of `voters`, best first, is to lead in place of this node, whose disk is full: once it owns no groups any more, or nobody
+    /// `None` if the member is not alive.
+    pub(super) fn health_of(&self, node: NodeId) -> Option<Health> {
+        if node == self.me {
+            return Some(self.health);
+        }
+        let peer = self.peers.get(&node)?;
+        (peer.state == State::Alive).then_some(peer.health)
+    }
+
+    /// How much of their work the living members can do, this node among them.
+    pub fn services(&self) -> BTreeMap<NodeId, Service> {
+        let full = self.full();
+        let service = |(node, ways)| match self.health_of(node) {
+            Some(Health::Hung) => (node, Service::NONE),
+            _ => (node, Service::of(ways, full.contains(&node))),
+        };
+        self.ways().into_iter().map(service).collect()
+    }
+
+    /// Who of `voters`, best first, is to lead in place of this node, which is sick or has a full disk: once it owns no groups any more, or nobody
     /// has taken them for [`ASIDE_PATIENCE_MS`].
     pub fn pass_lead_to(&mut self, now: Duration, groups: &[Ownership], voters: &[NodeId]) -> Option<NodeId> {
-        if !self.full || !self.leads() {
+        if !(self.full || self.health.is_sick()) || !self.leads() {
             self.aside = Aside::default();
             return None;
         }
@@ -88,7 +118,10 @@ impl Liveness {
             return None;
         }
         let full = self.full();
-        let can_lead = |node: &&NodeId| **node != self.me && self.is_alive(**node) && !full.contains(node);
+        let is_better = |health| self.full || health == Health::Well;
+        let can_lead = |node: &&NodeId| {
+            **node != self.me && !full.contains(node) && self.health_of(**node).is_some_and(is_better)
+        };
         let next = voters.iter().find(can_lead).copied();
         if next.is_some() {
             self.aside.tried = Some(now);

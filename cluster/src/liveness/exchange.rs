@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use prost::Message;
 
-use super::{LEASE, Liveness, Output, ProbeError};
+use super::{Liveness, Output, ProbeError};
 use crate::ids::NodeId;
-use crate::limits::{LONELY_MS, PROBE_INTERVAL_MS, SILENCE_MS};
-use crate::probes::{Datagram, Probe, ProbeAck, Standing, datagram::Body};
+use crate::limits::{LONELY_MS, PROBE_INTERVAL_MS};
+use crate::probes::{Datagram, Probe, ProbeAck, ReportedHealth, Standing, datagram::Body};
+use crate::timers::Timers;
 
 impl Liveness {
     /// Comes first at each input: a judge that is late gives everybody that much more time, whether it is its timer
@@ -28,13 +29,12 @@ impl Liveness {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.next_round = now + Duration::from_millis(PROBE_INTERVAL_MS);
-        let silence = Duration::from_millis(SILENCE_MS);
-        self.rounds.retain(|(_, sent)| *sent + silence > now);
+        self.rounds.retain(|(_, sent)| *sent + Timers::TIMEOUT_MAX > now);
         self.rounds.push_back((sequence, now));
         let probe = Body::Probe(Probe {
             sequence,
             boot: self.boot,
-            standing: Some(self.standing()),
+            standing: Some(self.standing(now)),
         });
         for node in self.peers.keys() {
             self.outputs.push_back(send(*node, probe));
@@ -49,7 +49,7 @@ impl Liveness {
     ) -> Result<(), ProbeError> {
         let standing = probe.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
         let left = if self.leads() {
-            self.own_lease().saturating_sub(now).min(LEASE)
+            self.own_lease().saturating_sub(now).min(self.timers.lease())
         } else {
             Duration::ZERO
         };
@@ -60,7 +60,7 @@ impl Liveness {
         }
         peer.observe(now, standing, self.view.applied);
         let leaves = self.takeover.is_leaving(from);
-        let lease = if !left.is_zero() && !leaves && peer.grant(now, standing.applied) {
+        let lease = if !left.is_zero() && !leaves && peer.grant(now, standing.applied, self.timers) {
             left
         } else {
             Duration::ZERO
@@ -71,7 +71,7 @@ impl Liveness {
         let ack = Body::Ack(ProbeAck {
             sequence: probe.sequence,
             boot: probe.boot,
-            standing: Some(self.standing()),
+            standing: Some(self.standing(now)),
             lease_ms: u32::try_from(lease.as_millis()).unwrap_or(u32::MAX),
             other_support_ms: milliseconds(now.saturating_sub(self.support.of_others)),
         });
@@ -88,11 +88,18 @@ impl Liveness {
         let standing = ack.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
         self.isolation.learn(standing.horizon);
         let peer = self.peers.get_mut(&from).ok_or(ProbeError::Stranger(from))?;
-        let round = self.rounds.iter().find(|(sequence, _)| *sequence == ack.sequence);
+        let round = self
+            .rounds
+            .iter()
+            .rfind(|(sequence, _)| *sequence == ack.sequence);
         let Some((sequence, sent)) = round.copied().filter(|_| ack.boot == self.boot) else {
             return Ok(());
         };
         if !peer.acks.is_news(ack.boot, ack.sequence) {
+            return Ok(());
+        }
+        peer.round_trip.add(now, now.saturating_sub(sent));
+        if (self.rounds.back()).is_some_and(|(_, newest)| sent + self.timers.timeout() <= *newest) {
             return Ok(());
         }
         peer.observe(now, standing, self.view.applied);
@@ -106,7 +113,7 @@ impl Liveness {
             let ago = Duration::from_millis(ack.other_support_ms);
             peer.support(sent, now.saturating_sub(ago));
         } else if standing.leader == from.get() && ack.lease_ms > 0 {
-            let lease = Duration::from_millis(u64::from(ack.lease_ms)).min(LEASE);
+            let lease = Duration::from_millis(u64::from(ack.lease_ms)).min(self.timers.lease());
             self.support.lease_until = self.support.lease_until.max(sent + lease);
             self.isolation.hear(sent, standing.applied);
             self.isolation.advance(self.view.applied);
@@ -119,7 +126,8 @@ impl Liveness {
         if self.is_alive(self.view.leader) && self.members.is_quorum(|node| self.is_alive(node)) {
             self.connected = now;
         }
-        let lonely = now >= self.connected + Duration::from_millis(LONELY_MS);
+        // With long timers, an election alone takes about one timeout.
+        let lonely = now >= self.connected + Duration::from_millis(LONELY_MS).max(2 * self.timers.timeout());
         if lonely != self.lonely {
             self.lonely = lonely;
             self.outputs.push_back(Output::Lonely(lonely));
@@ -140,10 +148,10 @@ impl Liveness {
             return Duration::ZERO;
         }
         self.quorum_sent()
-            .map_or(Duration::ZERO, |sent| sent.saturating_add(LEASE))
+            .map_or(Duration::ZERO, |sent| sent.saturating_add(self.timers.lease()))
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self, now: Duration) -> Standing {
         let mut standing = Standing {
             term: self.view.term,
             leader: self.view.leader.get(),
@@ -151,6 +159,8 @@ impl Liveness {
             incarnation: self.view.incarnation,
             full: self.full,
             horizon: self.isolation.horizon(),
+            health: ReportedHealth::from(self.health).into(),
+            wanted_timeout_ms: u32::try_from(self.wanted_timeout(now).as_millis()).unwrap_or(u32::MAX),
             ..Standing::default()
         };
         self.ways.say(&mut standing);

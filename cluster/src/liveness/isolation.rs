@@ -10,7 +10,7 @@
 //!
 //! Let a release be applied anywhere at `t`. So it was committed by then, and whoever leads from then on has applied it
 //! before it gives leases; the leader that committed it may speak of less for as long as one lease, while it does not run. So a node
-//! that followed at `t + 200 ms` or later has applied the release, and one that has not stops at `t + 200 ms + limit` by its own
+//! that followed at `t + lease` or later has applied the release, and one that has not stops at `t + lease + limit` by its own
 //! clock: whatever is known of it, [`wait`] after `t` is enough.
 //!
 //! Mostly it need not take that long. The *horizon* is an index that every member has applied which still forwards. Anybody may
@@ -24,14 +24,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{LEASE, LEASE_MARGIN, Liveness};
+use super::Liveness;
 use crate::ids::NodeId;
 use crate::limits::ISOLATION_LIMIT_S;
+use crate::timers::Timers;
 
 /// How long after a release was applied here nobody forwards any more who has not applied it. A tenth is for clocks that differ in
-/// their rate.
+/// their rate. The longest lease is assumed, because the timers may change meanwhile.
 pub fn wait(limit: Duration) -> Duration {
-    limit + limit / 10 + LEASE + LEASE_MARGIN
+    limit + limit / 10 + Timers::LONGEST.lease_wait()
 }
 
 /// What one node knows of its own isolation and of the others'.
@@ -129,7 +130,8 @@ impl Liveness {
     pub(super) fn follow_self(&mut self, now: Duration) {
         let lease = self.own_lease();
         if self.leads() && now < lease {
-            self.isolation.follow(lease.saturating_sub(LEASE).min(now));
+            self.isolation
+                .follow(lease.saturating_sub(self.timers.lease()).min(now));
         }
     }
 

@@ -32,6 +32,11 @@
 //! the 220 ms of 3 have passed: what is said above of who is silent holds for this owner as well. Until it has applied
 //! the change it is not vouched for again. Whose *disk is full* steps aside in the same way ([`aside`]).
 //!
+//! A node whose threads stall or hang steps aside like that too ([`Health`]).
+//!
+//! The times above are the defaults. All of them grow in proportion to the cluster's failure timeout, and [`Timers`] explains why the
+//! argument holds while that changes.
+//!
 //! The 20 ms ([`LEASE_MARGIN_MS`]) are for clocks that differ in their rate; their readings are never compared, and
 //! none of this depends on when raft's own view reaches this module. A connection that was closed and then refused
 //! needs no wait: who refuses has no process that could send.
@@ -41,11 +46,13 @@
 
 mod aside;
 mod exchange;
+mod health;
 pub mod isolation;
 mod members;
 mod peer;
 mod support;
 mod takeover;
+mod tuning;
 
 #[cfg(test)]
 mod simulation;
@@ -60,6 +67,7 @@ use prost::Message;
 use crate::ids::NodeId;
 
 pub use aside::{Service, most_able};
+pub use health::{Health, Monitor, Report, without_sick};
 pub use members::Members;
 pub use takeover::{Judgement, Reassign};
 
@@ -67,16 +75,15 @@ use self::aside::Aside;
 use self::isolation::Isolation;
 use self::peer::{Peer, State};
 use self::support::Support;
-use self::takeover::Takeover;
+use self::takeover::{Circumstances, Takeover};
+use self::tuning::Tuning;
 use crate::limits::{
     LEASE_DOUBT_MS, LEASE_MARGIN_MS, LEASE_MS, LONELY_MS, PROBE_OCTETS_MAX, SILENCE_MS, START_GRACE_MS,
 };
 use crate::probes::{Datagram, datagram::Body};
 use crate::table::Ownership;
+use crate::timers::Timers;
 use crate::ways::{self, Ways};
-
-const LEASE: Duration = Duration::from_millis(LEASE_MS);
-const LEASE_MARGIN: Duration = Duration::from_millis(LEASE_MARGIN_MS);
 
 // The text above rests on these.
 const _: () = assert!(LEASE_MS + LEASE_MARGIN_MS <= SILENCE_MS);
@@ -145,14 +152,19 @@ pub struct Liveness {
     /// As leader: the last index in the log when this node began to lead. Below it are the ownership changes that
     /// earlier leaders proposed.
     inherited: u64,
+    /// As leader: proposals to give this node's own groups away of which no verdict has come.
+    replacing_self: u32,
     support: Support,
     takeover: Takeover,
     ways: Ways,
     /// This node's disk is full.
     full: bool,
+    health: Health,
     aside: Aside,
     isolation: Isolation,
-    /// The probes of the last [`SILENCE_MS`] with their sending times. Who acknowledges an older one is not heard.
+    timers: Timers,
+    tuning: Tuning,
+    /// Recent probes with their sending times. An acknowledgement that takes longer than the failure timeout only measures the round trip.
     rounds: VecDeque<(u64, Duration)>,
     next_sequence: u64,
     next_round: Duration,
@@ -173,10 +185,14 @@ impl Liveness {
             removed: BTreeMap::new(),
             view: View::default(),
             inherited: 0,
+            replacing_self: 0,
             support: Support::new(now),
             takeover: Takeover::default(),
             ways: Ways::default(),
             full: false,
+            health: Health::Well,
+            timers: Timers::default(),
+            tuning: Tuning::default(),
             aside: Aside::default(),
             isolation: Isolation::new(now),
             rounds: VecDeque::new(),
@@ -199,7 +215,7 @@ impl Liveness {
             .retain(|node, over| *over > now && !all.contains(node));
         for (node, peer) in self.peers.extract_if(.., |node, _| !all.contains(node)) {
             self.isolation.depart(now, node, peer.applied());
-            self.removed.insert(node, peer.lease_over());
+            self.removed.insert(node, peer.lease_over(self.timers));
         }
         for node in all {
             self.peers.entry(node).or_insert_with(|| Peer::new(now));
@@ -221,6 +237,7 @@ impl Liveness {
             self.aside = Aside::default();
             self.isolation.change_view(now);
             self.inherited = view.last;
+            self.replacing_self = 0;
             self.peers
                 .values_mut()
                 .for_each(|peer| peer.change_view(view.last));
@@ -272,7 +289,7 @@ impl Liveness {
         self.look_at_horizon(now);
         self.probe(now);
         for (node, peer) in &mut self.peers {
-            if peer.check(now) {
+            if peer.check(now, self.timers) {
                 self.outputs.push_back(Output::Down(*node));
             }
         }
@@ -298,7 +315,7 @@ impl Liveness {
         if !self.leads() {
             return Some(self.support.lease_until);
         }
-        match self.takeover.is_leaving(self.me) {
+        match self.takeover.is_leaving(self.me) || self.replacing_self > 0 {
             true => Some(Duration::ZERO),
             false => Some(self.own_lease()),
         }
@@ -346,7 +363,7 @@ impl Liveness {
             true => Some(self.support.of_others),
             false => self.peers.get(&node)?.other_support,
         };
-        let settled = self.members.behind(past)? + LEASE + LEASE_MARGIN;
+        let settled = self.members.behind(past)? + self.timers.lease_wait();
         if !self.leads() || !fresh || now < settled {
             return None;
         }
@@ -379,8 +396,14 @@ impl Liveness {
         let Some(judgement) = self.judgement(now) else {
             return Vec::new();
         };
-        let due = self.takeover.due(now, &judgement, groups, witnesses);
+        let circumstances = Circumstances {
+            witnesses,
+            health: &self.health(),
+            timers: self.timers,
+        };
+        let due = self.takeover.due(now, &judgement, groups, circumstances);
         for reassign in &due {
+            self.replacing_self += u32::from(reassign.from == self.me);
             if let Some(peer) = self.peers.get_mut(&reassign.from) {
                 peer.replacing += 1;
             }
@@ -393,6 +416,7 @@ impl Liveness {
     /// [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS) after the last.
     pub fn handle_verdict(&mut self, from: NodeId, applied: u64) {
         self.takeover.handle_verdict(from);
+        self.replacing_self = self.replacing_self.saturating_sub(u32::from(from == self.me));
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.settle(applied.max(self.view.last));
         }

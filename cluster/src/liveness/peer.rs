@@ -11,8 +11,11 @@
 
 use std::time::Duration;
 
-use crate::limits::{LEASE_DOUBT_MS, LEASE_MARGIN_MS, LEASE_MS, SILENCE_MS, STALL_MS, START_GRACE_MS};
+use super::health::Health;
+use super::tuning::RoundTrip;
+use crate::limits::START_GRACE_MS;
 use crate::probes::Standing;
+use crate::timers::Timers;
 use crate::ways::Ways;
 
 /// Our opinion of a member.
@@ -85,6 +88,11 @@ pub(super) struct Peer {
     pub(super) ways: Ways,
     /// It says that its disk is full.
     pub(super) full: bool,
+    /// What it last reported, and when.
+    pub(super) health: Health,
+    pub(super) wanted_timeout: Duration,
+    pub(super) observed: Duration,
+    pub(super) round_trip: RoundTrip,
     /// The index it has to reach before it is alive again; `None` while nothing is heard.
     catch_up: Option<u64>,
     /// Acknowledgements of earlier probes say nothing of it.
@@ -114,6 +122,10 @@ impl Peer {
             incarnation: 0,
             ways: Ways::default(),
             full: false,
+            health: Health::Well,
+            wanted_timeout: Duration::ZERO,
+            observed: now,
+            round_trip: RoundTrip::default(),
             catch_up: None,
             floor: 0,
             replacing: 0,
@@ -139,6 +151,9 @@ impl Peer {
         self.incarnation = self.incarnation.max(standing.incarnation);
         self.ways = Ways::heard(standing);
         self.full = standing.full;
+        self.health = standing.health().into();
+        self.wanted_timeout = ms(standing.wanted_timeout_ms.into());
+        self.observed = now;
     }
 
     /// It acknowledged a probe of ours. Tells whether it came back.
@@ -155,11 +170,11 @@ impl Peer {
     }
 
     /// Time has passed. Tells whether it went down.
-    pub(super) fn check(&mut self, now: Duration) -> bool {
-        if self.state == State::Down && now >= self.heard + ms(SILENCE_MS) {
+    pub(super) fn check(&mut self, now: Duration, timers: Timers) -> bool {
+        if self.state == State::Down && now >= self.heard + timers.timeout() {
             self.catch_up = None;
         }
-        now >= self.deadline() && self.turn(Event::Overdue)
+        now >= self.deadline(timers) && self.turn(Event::Overdue)
     }
 
     /// Its process is gone; probes from `floor` on are those of after. Tells whether it went down.
@@ -177,9 +192,9 @@ impl Peer {
 
     /// Vouches for it unless it may be down soon, or may not know that its groups were given away. `applied`: as
     /// the probe said that asks for it.
-    pub(super) fn grant(&mut self, now: Duration, applied: u64) -> bool {
+    pub(super) fn grant(&mut self, now: Duration, applied: u64, timers: Timers) -> bool {
         let knows = self.replacing == 0 && applied >= self.must_apply;
-        let may = self.state == State::Alive && knows && now + ms(LEASE_DOUBT_MS) < self.patience();
+        let may = self.state == State::Alive && knows && now + timers.doubt() < self.patience(timers);
         if may {
             self.granted = Some(now);
         }
@@ -192,9 +207,9 @@ impl Peer {
     }
 
     /// When the lease of what we vouched for has ended, whatever its clock does.
-    pub(super) fn lease_over(&self) -> Duration {
+    pub(super) fn lease_over(&self, timers: Timers) -> Duration {
         self.granted
-            .map_or(Duration::ZERO, |granted| granted + ms(LEASE_MS + LEASE_MARGIN_MS))
+            .map_or(Duration::ZERO, |granted| granted + timers.lease_wait())
     }
 
     /// It acknowledged a probe sent at `sent` to us as leader, and no other leader since `others`.
@@ -228,19 +243,21 @@ impl Peer {
         self.state != before
     }
 
-    fn deadline(&self) -> Duration {
+    fn deadline(&self, timers: Timers) -> Duration {
         match self.state {
-            State::Unheard => self.patience(),
-            State::Alive => self.patience().max(self.lease_over()),
+            State::Unheard => self.patience(timers),
+            State::Alive => self.patience(timers).max(self.lease_over(timers)),
             State::Down => Duration::MAX,
         }
     }
 
     /// How long it may keep us waiting.
-    fn patience(&self) -> Duration {
+    fn patience(&self, timers: Timers) -> Duration {
         match self.state {
             State::Unheard => self.known + ms(START_GRACE_MS),
-            State::Alive | State::Down => (self.heard + ms(SILENCE_MS)).min(self.progressed + ms(STALL_MS)),
+            State::Alive | State::Down => {
+                (self.heard + timers.timeout()).min(self.progressed + timers.stall())
+            }
         }
     }
 }
@@ -301,9 +318,9 @@ mod tests {
     #[test]
     fn the_silent_is_down_after_300_ms() {
         let mut peer = alive();
-        assert!(!peer.check(T0 + ms(299)));
-        assert!(peer.check(T0 + ms(300)));
-        assert!(!peer.check(T0 + ms(400)), "said once");
+        assert!(!peer.check(T0 + ms(299), Timers::default()));
+        assert!(peer.check(T0 + ms(300), Timers::default()));
+        assert!(!peer.check(T0 + ms(400), Timers::default()), "said once");
     }
 
     #[test]
@@ -311,9 +328,9 @@ mod tests {
         let mut peer = alive();
         for after in (20..500).step_by(20) {
             peer.observe(T0 + ms(after), &standing(10), 11);
-            assert!(!peer.answer(T0 + ms(after), 1, 11) && !peer.check(T0 + ms(after)));
+            assert!(!peer.answer(T0 + ms(after), 1, 11) && !peer.check(T0 + ms(after), Timers::default()));
         }
-        assert!(peer.check(T0 + ms(500)));
+        assert!(peer.check(T0 + ms(500), Timers::default()));
         assert!(!peer.answer(T0 + ms(500), 1, 11), "it still lacks what we have");
         peer.observe(T0 + ms(501), &standing(11), 12);
         assert!(
@@ -327,18 +344,21 @@ mod tests {
         let mut peer = alive();
         for after in (20..5_000).step_by(20) {
             peer.observe(T0 + ms(after), &standing(10), 10);
-            assert!(!peer.answer(T0 + ms(after), 1, 10) && !peer.check(T0 + ms(after)));
+            assert!(!peer.answer(T0 + ms(after), 1, 10) && !peer.check(T0 + ms(after), Timers::default()));
         }
     }
 
     #[test]
     fn whom_we_vouched_for_is_down_only_when_that_is_over() {
         let mut peer = alive();
-        assert!(peer.grant(T0 + ms(199), 0));
-        assert!(!peer.grant(T0 + ms(200), 0), "it may be down in 100 ms");
-        assert!(!peer.check(T0 + ms(418)));
-        assert!(peer.check(T0 + ms(419)));
-        assert!(!peer.grant(T0 + ms(419), 0));
+        assert!(peer.grant(T0 + ms(199), 0, Timers::default()));
+        assert!(
+            !peer.grant(T0 + ms(200), 0, Timers::default()),
+            "it may be down in 100 ms"
+        );
+        assert!(!peer.check(T0 + ms(418), Timers::default()));
+        assert!(peer.check(T0 + ms(419), Timers::default()));
+        assert!(!peer.grant(T0 + ms(419), 0, Timers::default()));
     }
 
     #[test]
@@ -346,15 +366,15 @@ mod tests {
         let mut peer = alive();
         peer.change_view(10);
         assert!(
-            !peer.grant(T0, 9) && peer.grant(T0, 10),
+            !peer.grant(T0, 9, Timers::default()) && peer.grant(T0, 10, Timers::default()),
             "what earlier leaders proposed"
         );
         peer.replacing = 2;
-        assert!(!peer.grant(T0, 99));
+        assert!(!peer.grant(T0, 99, Timers::default()));
         peer.settle(12);
-        assert!(!peer.grant(T0, 99), "another is under way");
+        assert!(!peer.grant(T0, 99, Timers::default()), "another is under way");
         peer.settle(14);
-        assert!(!peer.grant(T0, 13) && peer.grant(T0, 14));
+        assert!(!peer.grant(T0, 13, Timers::default()) && peer.grant(T0, 14, Timers::default()));
     }
 
     #[test]
@@ -369,7 +389,7 @@ mod tests {
     fn a_late_judge_waits_longer() {
         let mut peer = alive();
         peer.extend(ms(30_000));
-        assert!(!peer.check(T0 + ms(30_299)));
-        assert!(peer.check(T0 + ms(30_300)));
+        assert!(!peer.check(T0 + ms(30_299), Timers::default()));
+        assert!(peer.check(T0 + ms(30_300), Timers::default()));
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{Liveness, Members, Output, View};
 use crate::ids::{Epoch, NodeId};
 use crate::table::Ownership;
+use crate::timers::Timers;
 use crate::ways::{Way, Ways};
 
 /// Splitmix64: a seed is a run.
@@ -61,6 +62,8 @@ struct World {
     /// How often a leader gave away what a node without a way to the LACs owned. Only in worlds in which ways are lost.
     given_away: u64,
     ways_are_lost: bool,
+    /// The committed timers. A node learns them when it applies an entry or follows a new leader.
+    timers: Timers,
 }
 
 const STEP: Duration = Duration::from_millis(5);
@@ -83,6 +86,7 @@ impl World {
             judged: 0,
             given_away: 0,
             ways_are_lost: false,
+            timers: Timers::default(),
         };
         (1..=size).for_each(|id| world.show(id, 1, 1));
         world
@@ -98,6 +102,7 @@ impl World {
                 last: self.applied,
                 incarnation: id,
             };
+            node.liveness.set_timers(node.clock(self.now), self.timers);
             node.liveness.set_view(node.clock(self.now), node.view);
         }
     }
@@ -243,6 +248,7 @@ impl World {
             if !except.contains(id) && node.asleep_until <= self.now {
                 node.view.applied = applied;
                 node.view.last = applied;
+                node.liveness.set_timers(node.clock(self.now), self.timers);
                 node.liveness.set_view(node.clock(self.now), node.view);
             }
         }
@@ -394,6 +400,66 @@ fn nobody_is_replaced_while_it_is_fresh() {
         judged += world.judged;
     }
     assert!(judged > 500, "too few nodes were declared dead: {judged}");
+}
+
+/// Changes the timers whenever a leader proposes it, between partitions and elections. With `is_careless`, the timeout is shortened as soon
+/// as the lease is. Returns how often the timeout was shortened.
+fn change_timers(seed: u64, is_careless: bool) -> u32 {
+    let mut world = World::new(seed, 3);
+    world.delay_max_ms = 1 + seed % 30;
+    let (mut term, mut shortened) = (1, 0);
+    for round in 0..600 {
+        let timeout = [Timers::TIMEOUT_MAX, Timers::TIMEOUT_MIN][usize::from(round % 200 > 10)];
+        let mut steps = Vec::new();
+        for node in world
+            .nodes
+            .values_mut()
+            .filter(|node| node.asleep_until <= world.now)
+        {
+            node.liveness.set_shortest_timeout(timeout);
+            // Only the latest leader can commit.
+            let step = node.liveness.next_timers(node.clock(world.now));
+            steps.extend(step.filter(|_| node.view.term == term));
+        }
+        for step in steps {
+            let Ok(mut next) = world.timers.after(&step.to_row()) else {
+                continue;
+            };
+            if is_careless {
+                next = next.step_towards(timeout).unwrap_or(next);
+            }
+            shortened += u32::from(next.timeout() < world.timers.timeout());
+            world.timers = next;
+            let missing = 1 + world.random.below(3);
+            world
+                .cut
+                .extend((1..=3).flat_map(|id| [(id, missing), (missing, id)]));
+            world.commit(&[missing]);
+        }
+        if world.random.below(4) == 0 {
+            disturb(&mut world, 3, &mut term);
+        } else if world.random.below(3) == 0 {
+            world.cut.clear();
+            world.commit(&[]);
+        }
+        let time = 10 + world.random.below(500);
+        world.run(Duration::from_millis(time));
+    }
+    shortened
+}
+
+#[test]
+fn no_node_is_replaced_while_it_is_fresh_although_the_timers_change() {
+    let shortened: u32 = (0..12).map(|seed| change_timers(seed, false)).sum();
+    assert!(shortened >= 12, "the timeout was shortened {shortened} times");
+}
+
+#[test]
+#[should_panic(expected = "which is fresh until")]
+fn shortening_the_timeout_together_with_the_lease_makes_two_owners() {
+    for seed in 0..50 {
+        change_timers(seed, true);
+    }
 }
 
 /// The same of those who live and have lost a way.

@@ -4,7 +4,8 @@
 //! `apply` spreads them. Nothing is given back when it returns. At most one command for a node is under way.
 //!
 //! An owner that lives and can do only a part of its work (see [`Service`]) loses its groups alike, once nobody vouches for it any more, if
-//! somebody else can surely do more. Where nobody can, all stay with whom they are.
+//! somebody else can surely do more. Where nobody can, all stay with whom they are. A stalling owner loses its groups to a healthy node that can do
+//! as much.
 
 #[cfg(test)]
 mod tests;
@@ -13,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::aside::{Service, most_able};
+use super::health::{Health, without_sick};
 use crate::ids::NodeId;
-use crate::limits::{
-    LEASE_MARGIN_MS, LEASE_MS, REASSIGN_PATIENCE_MS, REASSIGN_RETRY_MS, REBORN_GRACE_MS, START_GRACE_MS,
-};
+use crate::limits::{REASSIGN_PATIENCE_MS, REASSIGN_RETRY_MS, REBORN_GRACE_MS, START_GRACE_MS};
 use crate::table::Ownership;
+use crate::timers::Timers;
 use crate::ways::Extent;
 
 /// What a leader may act on: see [`super::Liveness::judgement`].
@@ -45,6 +46,16 @@ impl Judgement {
             .get(&node)
             .map_or(Extent::Whole, |service| service.perhaps)
     }
+}
+
+/// What a leader takes into account besides its [`Judgement`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Circumstances<'a> {
+    /// The members that own no groups.
+    pub(super) witnesses: &'a BTreeSet<NodeId>,
+    /// A member that is not listed is healthy.
+    pub(super) health: &'a BTreeMap<NodeId, Health>,
+    pub(super) timers: Timers,
 }
 
 /// The command that is due (`Assign` in commands.proto).
@@ -96,13 +107,14 @@ impl Takeover {
         now: Duration,
         judgement: &Judgement,
         groups: &[Ownership],
-        witnesses: &BTreeSet<NodeId>,
+        circumstances: Circumstances<'_>,
     ) -> Vec<Reassign> {
         let since = *self.since.get_or_insert(now);
         let starting = now < since + Duration::from_millis(START_GRACE_MS);
-        let (alive, complete) = heirs(judgement, witnesses);
+        let (alive, complete) = heirs(judgement, circumstances.witnesses);
+        let alive = without_sick(alive, circumstances.health);
         let mut orphaned = owners_not_alive(judgement, groups);
-        orphaned.append(&mut self.left(now, judgement, groups, &alive));
+        orphaned.append(&mut self.left(now, judgement, groups, &alive, circumstances));
         self.attempts.retain(|from, _| orphaned.contains_key(from));
         self.registered.retain(|from, _| orphaned.contains_key(from));
         if alive.is_empty() {
@@ -154,18 +166,22 @@ impl Takeover {
         judgement: &Judgement,
         groups: &[Ownership],
         heirs: &[NodeId],
+        Circumstances { health, timers, .. }: Circumstances<'_>,
     ) -> BTreeMap<NodeId, u64> {
         let best = heirs.iter().map(|node| judgement.surely(*node)).max();
+        let health = |node: &NodeId| health.get(node).copied().unwrap_or_default();
+        let has_healthy_heir = heirs.iter().any(|node| health(node) == Health::Well);
         let leave = |owner: &NodeId| {
-            judgement.alive.contains_key(owner) && best.is_some_and(|best| judgement.perhaps(*owner) < best)
+            let own = Some(judgement.perhaps(*owner));
+            let is_relieved = own == best && health(owner) == Health::Stalling && has_healthy_heir;
+            judgement.alive.contains_key(owner) && (own < best || is_relieved)
         };
         let owners = incarnations(groups.iter().filter(|group| leave(&group.owner)));
         self.leaving.retain(|owner, _| owners.contains_key(owner));
         for owner in owners.keys() {
             self.leaving.entry(*owner).or_insert(now);
         }
-        let over =
-            |owner: &NodeId| now >= self.leaving[owner] + Duration::from_millis(LEASE_MS + LEASE_MARGIN_MS);
+        let over = |owner: &NodeId| now >= self.leaving[owner] + timers.lease_wait();
         owners.into_iter().filter(|(owner, _)| over(owner)).collect()
     }
 

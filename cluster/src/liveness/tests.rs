@@ -2,6 +2,7 @@
 
 mod aside;
 mod isolation;
+mod sick;
 mod wayless;
 
 use std::time::Duration;
@@ -42,6 +43,7 @@ fn standing(leader: u64) -> Standing {
         incarnation: 5,
         lacs: WaySaid::There.into(),
         core: WaySaid::There.into(),
+        wanted_timeout_ms: 300,
         ..Standing::default()
     }
 }
@@ -474,7 +476,7 @@ proptest! {
         liveness.handle_timeout(T0);
         let _ = liveness.handle_message(at(wait), NodeId::new(2), &octets);
         let [sequence, boot, term, applied, incarnation, other_support_ms] = numbers;
-        let wild = Standing { term, leader, applied, incarnation, wayless, way_in_doubt, full, horizon: applied, lacs, core };
+        let wild = Standing { term, leader, applied, incarnation, wayless, way_in_doubt, full, horizon: applied, lacs, core, health: lacs, wanted_timeout_ms: applied as u32 };
         for standing in [wild, standing(leader)] {
             let standing = Some(standing);
             give(&mut liveness, at(wait), 2, Body::Probe(Probe { sequence, boot, standing }));

@@ -3,8 +3,11 @@
 //! Proposed at once when nothing is in flight, gathered while something is: the busier the disk, the larger the
 //! batches. A repetition of a change that still waits adds nothing and is not taken: when so much waits that owners begin to
 //! repeat, repetitions would be most of what waits.
+//!
+//! When more waits than one entry takes, urgent commands go ahead: failovers, and changes that only acknowledge or send a message such as a
+//! HELLO. Established tunnels then do not wait behind a storm of calls or hang-ups.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 
 use prost::Message;
 
@@ -36,8 +39,10 @@ pub enum ProposeError {
 pub struct Batcher<T> {
     waiting: VecDeque<(T, Command, usize)>,
     octets: usize,
-    /// The changes among them.
-    changes: HashSet<ChangeKey>,
+    /// The changes among them, each with whether it is among those [`Self::ahead`].
+    changes: HashMap<ChangeKey, bool>,
+    /// The number of commands at the front that an urgent one does not overtake.
+    ahead: usize,
 }
 
 /// What tells a change of a tunnel from every other one: the tunnel's id, life and revision.
@@ -48,29 +53,50 @@ impl<T> Default for Batcher<T> {
         Self {
             waiting: VecDeque::new(),
             octets: 0,
-            changes: HashSet::new(),
+            changes: HashMap::new(),
+            ahead: 0,
         }
     }
 }
 
 impl<T> Batcher<T> {
-    /// Puts a command behind the others.
+    /// Puts a command behind the others, unless it is urgent.
     pub fn push(&mut self, token: T, command: Command) -> Result<(), ProposeError> {
         let octets = command.encoded_len();
         if octets > COMMAND_OCTETS_MAX {
             return Err(ProposeError::TooLarge { octets });
         }
         let key = change_key(&command);
-        if key.is_some_and(|key| self.changes.contains(&key)) {
+        if key.is_some_and(|key| self.changes.contains_key(&key)) {
             return Err(ProposeError::Repeated);
         }
         if self.waiting.len() >= QUEUE_COMMANDS_MAX || self.octets + octets > QUEUE_OCTETS_MAX {
             return Err(ProposeError::Full);
         }
-        self.changes.extend(key);
+        let goes_ahead = self.waiting.len() >= BATCH_COMMANDS_MAX && self.is_urgent(&command);
+        self.changes.extend(key.map(|key| (key, goes_ahead)));
         self.octets += octets;
-        self.waiting.push_back((token, command, octets));
+        if goes_ahead {
+            self.waiting.insert(self.ahead, (token, command, octets));
+            self.ahead += 1;
+        } else {
+            self.waiting.push_back((token, command, octets));
+        }
         Ok(())
+    }
+
+    /// A change never overtakes an earlier change of its tunnel.
+    fn is_urgent(&self, command: &Command) -> bool {
+        match &command.kind {
+            Some(Kind::Assign(_) | Kind::Tick(_) | Kind::SetTimers(_)) => true,
+            Some(Kind::ChangeTunnel(change)) => {
+                let earlier = (change.tunnel_id, change.life, change.revision.wrapping_sub(1));
+                change.sessions.is_empty()
+                    && change.update.is_none()
+                    && self.changes.get(&earlier) != Some(&false)
+            }
+            _ => false,
+        }
     }
 
     /// Takes as much from the front as one log entry holds.
@@ -92,15 +118,17 @@ impl<T> Batcher<T> {
             tokens.push(token);
             commands.push(command);
         }
+        self.ahead = self.ahead.saturating_sub(commands.len());
         (tokens, commands)
     }
 
     /// Puts back in front what `take` gave.
     pub fn put_back(&mut self, tokens: Vec<T>, commands: Vec<Command>) {
+        self.ahead += commands.len();
         for (token, command) in tokens.into_iter().zip(commands).rev() {
             let octets = command.encoded_len();
             self.octets += octets;
-            self.changes.extend(change_key(&command));
+            self.changes.extend(change_key(&command).map(|key| (key, true)));
             self.waiting.push_front((token, command, octets));
         }
     }
@@ -126,7 +154,7 @@ fn change_key(command: &Command) -> Option<ChangeKey> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::{Acknowledge, ChangeTunnel, Tick};
+    use crate::commands::{Acknowledge, ChangeTunnel, Tick, TunnelUpdate};
 
     #[test]
     fn a_change_that_waits_is_not_taken_again_and_one_that_was_taken_out_is() {
@@ -155,7 +183,7 @@ mod tests {
     fn a_batch_is_bounded_by_count_and_keeps_the_order() {
         let mut batcher = Batcher::default();
         for token in 0..BATCH_COMMANDS_MAX + 1 {
-            batcher.push(token, Tick::default().into()).expect("room");
+            batcher.push(token, Acknowledge::default().into()).expect("room");
         }
         let (tokens, commands) = batcher.take();
         assert_eq!(
@@ -164,6 +192,28 @@ mod tests {
         );
         assert_eq!(batcher.take().0, [BATCH_COMMANDS_MAX]);
         assert!(batcher.is_empty());
+    }
+
+    #[test]
+    fn a_hello_overtakes_a_storm_but_not_its_own_tunnel() {
+        let change = |tunnel_id, revision, update| {
+            Command::from(ChangeTunnel {
+                tunnel_id,
+                revision,
+                update,
+                ..ChangeTunnel::default()
+            })
+        };
+        let mut batcher = Batcher::default();
+        for tunnel in 1..=2_000 {
+            let closing = change(tunnel, 5, Some(TunnelUpdate::default()));
+            batcher.push(tunnel, closing).expect("room");
+        }
+        for (token, tunnel, revision) in [(9_001, 7_000, 1), (9_002, 2_000, 6), (9_003, 7_000, 2)] {
+            batcher.push(token, change(tunnel, revision, None)).expect("room");
+        }
+        assert_eq!(batcher.take().0[..3], [9_001, 9_003, 1]);
+        assert!(batcher.take().0.ends_with(&[2_000, 9_002]));
     }
 
     #[test]

@@ -9,6 +9,9 @@
 //! One thread owns a [`Replica`]. It takes what proposals there are, calls [`Replica::advance`], which returns when
 //! they are durable and judged, and hands the outputs out. A single node is a group of one and goes the same way.
 //!
+//! A thread that must not pause for long calls [`Replica::exchange`] and [`Replica::apply_next`] instead, and so keeps Raft running while
+//! committed entries wait to be applied.
+//!
 //! A proposal can vanish (its leader died, or a message was lost). After `limits::BATCH_PATIENCE_TICKS` the next batch
 //! goes out; a verdict that comes late is still given. When it is no longer waited for, [`Output::Unanswered`] says
 //! so. Nothing here resubmits: that is the owner's part.
@@ -54,10 +57,11 @@ use crate::commands::command::Kind;
 use crate::commands::{Command, CommandBatch, Raise, Tick};
 use crate::limits::{
     BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_MAX, CLOCKS_DIFFER_S, COMMAND_VERSION,
-    MAINTENANCE_TICKS, TABLE_TIME_STEP_MS,
+    MAINTENANCE_TICKS, TABLE_TIME_STEP_MS, UNAPPLIED_MAX,
 };
 use crate::log::{LogError, LogSizes, LogStore, Recovery};
 use crate::table::{Effect, Restore, RestoreError, Table, Verdict};
+use crate::timers::Timers;
 
 /// Who this replica is.
 #[derive(Clone, Debug)]
@@ -196,7 +200,13 @@ pub struct Replica {
     /// Oldest first. Only the newest may still hold up the next.
     unjudged: VecDeque<InFlight>,
     sequence: u64,
+    /// Committed, and not applied yet.
+    unapplied: VecDeque<Committed>,
     outputs: VecDeque<Output>,
+    /// See [`Self::set_needed_timeout`].
+    needed_timeout: Duration,
+    /// Progress towards Raft's next tick, which is due when this reaches the failure timeout.
+    pace: Duration,
     /// When the leader last proposed table time.
     ticked: Option<Duration>,
     ticks: u32,
@@ -252,12 +262,15 @@ impl Replica {
             batcher: Batcher::default(),
             unjudged: VecDeque::new(),
             sequence: 0,
+            unapplied: committed.into(),
             outputs: VecDeque::new(),
+            needed_timeout: Duration::ZERO,
+            pace: Duration::ZERO,
             ticked: None,
             ticks: 0,
             compaction: Compaction::default(),
         };
-        replica.apply_all(committed)?;
+        while replica.apply_next()? {}
         // Whoever opens a replica begins with its table.
         replica.outputs.clear();
         Ok((replica, recovery))
@@ -270,7 +283,7 @@ impl Replica {
 
     /// 10 ms have passed. `now` is this process' monotonic clock, `unix` the wall clock since 1970.
     pub fn tick(&mut self, now: Duration, unix: Duration) -> Result<(), ReplicaError> {
-        self.consensus.tick();
+        self.tick_consensus();
         self.forget_vanished();
         self.compaction.tick();
         self.advance_time(now, unix);
@@ -282,6 +295,12 @@ impl Replica {
         Ok(())
     }
 
+    /// Slows elections down as if the table had this failure timeout already. Members that are far apart could otherwise not elect the leader
+    /// that changes the timers. Safety does not depend on Raft's timers.
+    pub fn set_needed_timeout(&mut self, timeout: Duration) {
+        self.needed_timeout = timeout.min(Timers::TIMEOUT_MAX);
+    }
+
     /// Takes a message from another member. What is undecodable, makes no sense or comes from a node that is no member
     /// any more is dropped and counted; an error is final.
     pub fn receive(&mut self, message: &[u8]) -> Result<(), ReplicaError> {
@@ -290,14 +309,55 @@ impl Replica {
 
     /// Proposes one batch if none is in flight, makes durable what must be and applies what is committed.
     pub fn advance(&mut self) -> Result<(), ReplicaError> {
+        self.exchange()?;
+        while self.apply_next()? {}
+        self.serve_snapshots()
+    }
+
+    /// The first part of [`Self::advance`]: proposes, writes and sends. What is committed waits for [`Self::apply_next`].
+    pub fn exchange(&mut self) -> Result<(), ReplicaError> {
+        if self.unapplied.len() >= UNAPPLIED_MAX {
+            return Ok(());
+        }
         self.propose_batch();
         let mut committed = Vec::new();
         self.consensus.advance(&mut committed)?;
-        self.apply_all(committed)?;
+        self.unapplied.extend(committed);
+        Ok(())
+    }
+
+    /// Applies one committed entry. Returns `false` if none waits.
+    pub fn apply_next(&mut self) -> Result<bool, ReplicaError> {
+        match self.unapplied.pop_front() {
+            None => return Ok(false),
+            Some(Committed::Entry { index, data }) if data.is_empty() => self.table.skip_to(index),
+            Some(Committed::Entry { index, data }) => self.apply(index, &data)?,
+            Some(Committed::Table(table)) => {
+                let unchecked = self.table.leaves_addresses_unchecked();
+                self.table = *table;
+                self.table.leave_addresses_unchecked(unchecked);
+                self.outputs.push_back(Output::Effect(Effect::TableReplaced));
+            }
+            Some(Committed::Members(members)) => self.outputs.push_back(Output::Members(members)),
+        }
+        Ok(true)
+    }
+
+    /// The last part of [`Self::advance`]: starts and finishes snapshots. Does nothing while entries wait, because a snapshot must contain
+    /// everything that Raft has committed here.
+    pub fn serve_snapshots(&mut self) -> Result<(), ReplicaError> {
+        if !self.unapplied.is_empty() {
+            return Ok(());
+        }
         if self.consensus.wants_image() {
             self.consensus.offer_image(self.table.image());
         }
         self.keep_snapshots()
+    }
+
+    /// Whether nothing can be proposed, applied or handed out before the next input.
+    pub fn is_idle(&self) -> bool {
+        !self.has_work() && self.unapplied.is_empty() && self.outputs.is_empty()
     }
 
     /// Whether commands wait that the next `advance` would propose.
@@ -392,16 +452,26 @@ impl Replica {
         self.consensus.log().sizes()
     }
 
+    /// Raft's timers are set for the shortest failure timeout, so it gets fewer ticks with a longer one.
+    fn tick_consensus(&mut self) {
+        let timeout = self.table.timers().timeout().max(self.needed_timeout);
+        self.pace += Timers::TIMEOUT_MIN;
+        if self.pace >= timeout {
+            self.pace = (self.pace - timeout).min(Timers::TIMEOUT_MIN);
+            self.consensus.tick();
+        }
+    }
+
     /// Nothing is in flight, or what is has lasted too long.
     fn may_propose(&self) -> bool {
         let newest = self.unjudged.back();
         newest.is_none_or(|batch| self.is_overdue(batch)) && self.consensus.can_propose()
     }
 
-    /// A batch whose leader is gone may never come back.
+    /// A batch whose leader is gone may never come back. While entries wait to be applied, it may be among them.
     fn is_overdue(&self, batch: &InFlight) -> bool {
         let Leadership { term, is_self, .. } = self.leadership();
-        batch.ticks > BATCH_PATIENCE_TICKS && !(is_self && batch.term == term)
+        batch.ticks > BATCH_PATIENCE_TICKS && !(is_self && batch.term == term) && self.unapplied.is_empty()
     }
 
     fn propose_batch(&mut self) {
@@ -457,23 +527,6 @@ impl Replica {
         self.outputs
             .extend(unanswered.map(|token| Output::Unanswered { token }));
         kept.into_iter().unzip()
-    }
-
-    fn apply_all(&mut self, committed: Vec<Committed>) -> Result<(), ReplicaError> {
-        for committed in committed {
-            match committed {
-                Committed::Entry { index, data } if data.is_empty() => self.table.skip_to(index),
-                Committed::Entry { index, data } => self.apply(index, &data)?,
-                Committed::Table(table) => {
-                    let unchecked = self.table.leaves_addresses_unchecked();
-                    self.table = *table;
-                    self.table.leave_addresses_unchecked(unchecked);
-                    self.outputs.push_back(Output::Effect(Effect::TableReplaced));
-                }
-                Committed::Members(members) => self.outputs.push_back(Output::Members(members)),
-            }
-        }
-        Ok(())
     }
 
     fn apply(&mut self, index: u64, data: &[u8]) -> Result<(), ReplicaError> {

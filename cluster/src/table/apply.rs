@@ -14,9 +14,9 @@ use crate::commands::{
 use crate::ids::{Life, NodeId, tunnel_id};
 use crate::limits::{
     COMMAND_VERSION, ELAPSED_FROM, ID_REST_MS, ONWARD_FROM, PROPOSER_CHECKED_FROM, TABLE_TIME_JUMP_MAX_MS,
-    TABLE_TIME_STEP_MS, TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
+    TABLE_TIME_STEP_MS, TIMERS_FROM, TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
 };
-use crate::records::{TunnelRow, TunnelState};
+use crate::records::{TimersRow, TunnelRow, TunnelState};
 
 impl Table {
     /// Judges the commands of the log entry `index`, in order. One verdict a command; effects are appended.
@@ -59,6 +59,7 @@ impl Table {
                 Ok(())
             }
             Some(Kind::Finalize(finalize)) => self.finalize(finalize),
+            Some(Kind::SetTimers(step)) => self.set_timers(&step),
             None => Err(Refusal::Malformed("unknown command")),
         }
     }
@@ -192,6 +193,14 @@ impl Table {
         for last in finalize.records {
             self.outbox.finalize(last);
         }
+        Ok(())
+    }
+
+    fn set_timers(&mut self, step: &TimersRow) -> Result<(), Refusal> {
+        if self.version < TIMERS_FROM {
+            return Err(Refusal::Malformed("unknown command"));
+        }
+        self.timers = self.timers.after(step)?;
         Ok(())
     }
 

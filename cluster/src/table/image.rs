@@ -17,6 +17,7 @@ use super::{Ownership, Session, Table, Tunnel};
 use crate::limits::SNAPSHOT_VERSION;
 use crate::records::{SessionRow, TunnelRow};
 use crate::snapshot;
+use crate::timers::Timers;
 
 /// A part is closed once it holds this many octets of rows.
 const PART_OCTETS: usize = 256 * 1024;
@@ -47,6 +48,7 @@ impl Table {
             missed_ms: self.missed_ms,
             table_version: self.version,
             generation: self.generation,
+            timers: (self.timers != Timers::default()).then(|| self.timers.to_row()),
             next_accounting: self.outbox.next,
             accounting_dropped: self.outbox.dropped,
             groups: (0..)

@@ -41,6 +41,7 @@ pub use verdict::{AddressRefusal, Effect, Refusal, Verdict};
 use crate::ids::{Epoch, Life, NodeId};
 use crate::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 use crate::records::{Prefix, SessionRow, TunnelRow};
+use crate::timers::Timers;
 
 /// Who owns a group of tunnels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,6 +84,7 @@ pub struct Table {
     missed_ms: u64,
     version: u32,
     generation: u64,
+    timers: Timers,
     groups: Vec<Ownership>,
     incarnations: BTreeMap<NodeId, u64>,
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
@@ -113,6 +115,7 @@ impl Table {
             missed_ms: 0,
             version: 1,
             generation: 0,
+            timers: Timers::default(),
             groups: vec![Ownership::default(); Group::COUNT],
             incarnations: BTreeMap::new(),
             tunnels: BTreeMap::new(),
@@ -160,6 +163,11 @@ impl Table {
     pub(crate) fn begin_generation(&mut self, generation: u64, index: u64) {
         self.generation = generation;
         self.skip_to(index);
+    }
+
+    /// The failure timeout and the lease of the cluster.
+    pub fn timers(&self) -> Timers {
+        self.timers
     }
 
     /// Who owns a group.

@@ -13,6 +13,7 @@ use crate::ids::{Epoch, NodeId, session_id, tunnel_id};
 use crate::limits::{COMMAND_VERSION, SNAPSHOT_VERSION};
 use crate::records::TunnelState;
 use crate::snapshot;
+use crate::timers::Timers;
 
 /// Why a snapshot is no table.
 #[derive(Debug, thiserror::Error)]
@@ -99,6 +100,9 @@ impl Restore {
         table.missed_ms = part.missed_ms;
         table.version = part.table_version.max(1);
         table.generation = part.generation;
+        if let Some(row) = &part.timers {
+            table.timers = Timers::of_row(row).ok_or(RestoreError::Inconsistent("invalid timers"))?;
+        }
         table.outbox.next = part.next_accounting;
         table.outbox.dropped = part.accounting_dropped;
         for &snapshot::Group {

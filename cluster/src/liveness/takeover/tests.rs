@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::ids::Epoch;
+use crate::limits::{LEASE_MARGIN_MS, LEASE_MS};
 use crate::testing::by_node;
 
 const T0: Duration = Duration::from_secs(100);
@@ -38,7 +39,16 @@ fn reassign(from: u64, incarnation: u64) -> Reassign {
 }
 
 fn due(takeover: &mut Takeover, now: Duration, judgement: &Judgement, groups: &[Ownership]) -> Vec<Reassign> {
-    takeover.due(now, judgement, groups, &BTreeSet::new())
+    takeover.due(now, judgement, groups, with(&BTreeSet::new()))
+}
+
+/// All members are healthy.
+fn with(witnesses: &BTreeSet<NodeId>) -> Circumstances<'_> {
+    Circumstances {
+        witnesses,
+        health: const { &BTreeMap::new() },
+        timers: Timers::default(),
+    }
 }
 
 #[test]
@@ -86,7 +96,7 @@ fn nothing_is_due_when_all_owners_live_or_nobody_can_inherit() {
     };
     let witnesses = NodeId::each([2]);
     assert_eq!(
-        takeover.due(T0, &none, &[owned(3, 7)], &witnesses),
+        takeover.due(T0, &none, &[owned(3, 7)], with(&witnesses)),
         [],
         "unregistered, and a witness"
     );
@@ -95,7 +105,7 @@ fn nothing_is_due_when_all_owners_live_or_nobody_can_inherit() {
 #[test]
 fn a_witness_inherits_nothing() {
     let mut takeover = Takeover::default();
-    let due = takeover.due(T0, &judgement(), &[owned(3, 7)], &NodeId::each([1]));
+    let due = takeover.due(T0, &judgement(), &[owned(3, 7)], with(&NodeId::each([1])));
     assert_eq!(
         due,
         [Reassign {
@@ -281,7 +291,7 @@ fn witnesses_and_the_unregistered_are_no_somebody_with_a_way() {
     let mut takeover = Takeover::default();
     let lost = without_way(&[2, 3]);
     for now in [T0, late] {
-        assert_eq!(takeover.due(now, &lost, &groups, &NodeId::each([1])), []);
+        assert_eq!(takeover.due(now, &lost, &groups, with(&NodeId::each([1]))), []);
     }
     let unregistered = Judgement {
         alive: by_node([(1, 0), (2, 7), (3, 7)]),

@@ -4,9 +4,10 @@ use super::*;
 use crate::ids::NodeId;
 
 use crate::commands::{Raise, Reclaim, RemoveTunnel};
-use crate::limits::{COMMAND_VERSION, PROPOSER_CHECKED_FROM};
+use crate::limits::{COMMAND_VERSION, PROPOSER_CHECKED_FROM, TIMERS_FROM};
 use crate::table::Restore;
 use crate::testing::create;
+use crate::timers::Timers;
 
 #[test]
 fn the_version_rises_and_never_falls() {
@@ -74,4 +75,32 @@ fn the_version_outlives_a_snapshot() {
         .encode(|part| restore.part(part))
         .expect("decodes");
     assert_eq!(restore.finish().expect("whole").version(), COMMAND_VERSION);
+}
+
+#[test]
+fn the_timers_change_from_their_version_on_and_survive_a_snapshot() {
+    let mut bench = Bench::new();
+    let longer = bench
+        .table
+        .timers()
+        .step_towards(Timers::TIMEOUT_MAX)
+        .expect("a step");
+    assert!(
+        bench
+            .run(Raise {
+                version: TIMERS_FROM - 1
+            })
+            .is_accepted()
+    );
+    assert!(
+        !bench.run(longer).is_accepted(),
+        "an older member would refuse it"
+    );
+    assert!(bench.run(Raise { version: TIMERS_FROM }).is_accepted());
+    assert!(bench.run(longer).is_accepted());
+    assert!(!bench.run(longer).is_accepted(), "its revision is used");
+    let mut restore = Restore::default();
+    let encoded = bench.table.image().encode(|part| restore.part(part));
+    encoded.expect("the parts of a table");
+    assert_eq!(restore.finish().expect("a whole table").timers(), longer);
 }

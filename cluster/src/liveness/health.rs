@@ -1,0 +1,274 @@
+//! Whether a node that is alive also does its work.
+//!
+//! Probes prove only that one thread runs now and then. A [`Monitor`] adds up the stalls of all threads that a tunnel needs, and the node
+//! reports the result in its probes. The leader moves the groups of a hung node to any node that works, and those of a stalling node only to a
+//! healthy one. If all nodes are slow, each becomes unsteady before the first one counts as stalling, so no groups move.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use prost::Message;
+
+use crate::ids::NodeId;
+use crate::limits::{RECOVERY_MS, THREAD_STALL_MS};
+use crate::probes::{Datagram, ReportedHealth, datagram::Body};
+use crate::ways::{Extent, Ways};
+
+/// A single long pause, such as the migration of a virtual machine, adds only this much to the score. A second one within [`RELAPSE`] counts in
+/// full.
+const LONG_STALL: Duration = Duration::from_millis(500);
+const RELAPSE: Duration = Duration::from_secs(60);
+/// Checks are at most 50 ms apart, so time beyond this between two checks means that the process did not run. A CPU quota, which stops the
+/// process for most of every 100 ms, shows only in this way.
+const CHECK_IS_LATE: Duration = Duration::from_millis(75);
+/// The score falls by the time that the node runs, divided by this.
+const DECAY: u32 = 10;
+/// Scores from which a node is unsteady or stalling, and the highest score.
+const UNSTEADY: Duration = Duration::from_millis(600);
+const STALLING: Duration = Duration::from_millis(1_500);
+const SCORE_MAX: Duration = Duration::from_millis(2_000);
+
+// When nodes recover from a common fault, the last one stops stalling before the first one is well.
+const _: () = assert!(SCORE_MAX.as_millis() * (DECAY as u128) < RECOVERY_MS as u128);
+
+/// The state of a node's threads, from best to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    /// All threads make progress.
+    #[default]
+    Well,
+    /// The node has begun to stall, or is recovering. It keeps its groups, but does not relieve a stalling node.
+    Unsteady,
+    /// Its threads stall repeatedly.
+    Stalling,
+    /// One of its threads has stopped, while the rest of the process runs.
+    Hung,
+}
+
+impl Health {
+    /// Whether the node should give up its groups.
+    pub fn is_sick(self) -> bool {
+        self >= Self::Stalling
+    }
+}
+
+impl From<ReportedHealth> for Health {
+    fn from(reported: ReportedHealth) -> Self {
+        match reported {
+            ReportedHealth::Well => Self::Well,
+            ReportedHealth::Unsteady => Self::Unsteady,
+            ReportedHealth::Stalling => Self::Stalling,
+            ReportedHealth::Hung => Self::Hung,
+        }
+    }
+}
+
+impl From<Health> for ReportedHealth {
+    fn from(health: Health) -> Self {
+        match health {
+            Health::Well => Self::Well,
+            Health::Unsteady => Self::Unsteady,
+            Health::Stalling => Self::Stalling,
+            Health::Hung => Self::Hung,
+        }
+    }
+}
+
+/// The nodes that are not sick, or all of them if all are.
+pub fn without_sick(mut nodes: Vec<NodeId>, health: &BTreeMap<NodeId, Health>) -> Vec<NodeId> {
+    let works = |node: &NodeId| health.get(node).is_none_or(|health| !health.is_sick());
+    if nodes.iter().any(works) {
+        nodes.retain(works);
+    }
+    nodes
+}
+
+/// Derives a node's [`Health`] from the pauses of its threads.
+#[derive(Debug, Default)]
+pub struct Monitor {
+    /// Recent stalled time.
+    score: Duration,
+    checked: Duration,
+    /// The end of the last stall.
+    stalled: Duration,
+    /// The end of the last long stall.
+    stalled_long: Option<Duration>,
+    is_stalling: bool,
+    /// When the node was last sick.
+    sick: Option<Duration>,
+}
+
+impl Monitor {
+    /// A thread made no progress during this time. Time that overlaps an earlier stall counts once, because a stopped process stalls all its
+    /// threads. Returns whether the pause counts as a new stall.
+    pub fn handle_pause(&mut self, pause: Range<Duration>) -> bool {
+        let mut new = pause.end.saturating_sub(pause.start.max(self.stalled));
+        if new < Duration::from_millis(THREAD_STALL_MS) {
+            return false;
+        }
+        if new > LONG_STALL {
+            let last = self.stalled_long.replace(pause.end);
+            if last.is_none_or(|last| last + RELAPSE < pause.start) {
+                new = LONG_STALL;
+            }
+        }
+        self.score = (self.score + new).min(SCORE_MAX);
+        self.stalled = pause.end;
+        true
+    }
+
+    /// The node's health now; to be called every 50 ms or more often. `is_hung`: a thread has been silent for longer than its limit.
+    pub fn check(&mut self, now: Duration, is_hung: bool) -> Health {
+        let elapsed = now.saturating_sub(self.checked).min(LONG_STALL);
+        self.score = self.score.saturating_sub(elapsed / DECAY);
+        if elapsed < Duration::from_millis(THREAD_STALL_MS) {
+            self.score = (self.score + elapsed.saturating_sub(CHECK_IS_LATE)).min(SCORE_MAX);
+        }
+        self.checked = now;
+        // The lower threshold keeps a node near the limit from changing its routes with every stall.
+        self.is_stalling = self.score >= if self.is_stalling { UNSTEADY } else { STALLING };
+        let is_recovering = (self.sick).is_some_and(|sick| now < sick + Duration::from_millis(RECOVERY_MS));
+        let health = match () {
+            () if is_hung => Health::Hung,
+            () if self.is_stalling => Health::Stalling,
+            () if self.score >= UNSTEADY || is_recovering => Health::Unsteady,
+            () => Health::Well,
+        };
+        if health.is_sick() {
+            self.sick = Some(now);
+        }
+        health
+    }
+}
+
+/// What a member's probe says about its fitness to stand in for another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// Of its threads.
+    pub health: Health,
+    /// What it can surely do with its routes.
+    pub extent: Extent,
+}
+
+impl Report {
+    /// Reads a probe without a detector, which may hang together with the table's thread. `None` for anything but the probe of a member that
+    /// has started and follows a leader.
+    pub fn of_probe(octets: &[u8]) -> Option<Self> {
+        let Body::Probe(probe) = Datagram::decode(octets).ok()?.body? else {
+            return None;
+        };
+        let standing = probe
+            .standing
+            .filter(|standing| standing.leader != 0 && standing.incarnation != 0)?;
+        Some(Self {
+            health: standing.health().into(),
+            extent: Ways::heard(&standing).surely(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(milliseconds: u64) -> Duration {
+        Duration::from_millis(milliseconds)
+    }
+
+    /// A process with three threads that is stopped and runs in turns.
+    #[derive(Default)]
+    struct Process {
+        monitor: Monitor,
+        now: u64,
+        health: Health,
+        /// When the health changed, and to what.
+        changes: Vec<(u64, Health)>,
+    }
+
+    impl Process {
+        fn run(&mut self, time: u64, is_hung: bool) {
+            for _ in 0..time / 10 {
+                self.now += 10;
+                let health = self.monitor.check(ms(self.now), is_hung);
+                if std::mem::replace(&mut self.health, health) != health {
+                    self.changes.push((self.now, health));
+                }
+            }
+        }
+
+        fn throttle(&mut self, stopped: u64, running: u64, times: u32) {
+            for _ in 0..times {
+                for thread in 0..3 {
+                    let pause = ms(self.now)..ms(self.now + stopped + thread);
+                    self.monitor.handle_pause(pause);
+                }
+                self.now += stopped;
+                self.run(running, false);
+            }
+        }
+
+        fn states(&self) -> Vec<Health> {
+            self.changes.iter().map(|(_, health)| *health).collect()
+        }
+    }
+
+    #[test]
+    fn a_throttled_node_is_stalling_within_seconds_and_recovers_slowly() {
+        let mut process = Process::default();
+        process.throttle(250, 30, 200);
+        process.run(60_000, false);
+        let expected = [
+            (820, Health::Unsteady),
+            (1_940, Health::Stalling),
+            (69_700, Health::Unsteady),
+            (99_690, Health::Well),
+        ];
+        assert_eq!(process.changes, expected);
+    }
+
+    #[test]
+    fn short_rare_or_single_stalls_do_not_count() {
+        for (stopped, running, times) in [
+            (60, 10, 1_000),
+            (130, 500, 1_000),
+            (250, 3_000, 100),
+            (30_000, 1_000, 1),
+        ] {
+            let mut process = Process::default();
+            process.throttle(stopped, running, times);
+            assert_eq!(process.changes, [], "{stopped} ms of every {running} ms");
+        }
+    }
+
+    #[test]
+    fn a_node_with_other_patterns_of_pauses_becomes_stalling_and_does_not_flap() {
+        for (stopped, running) in [(90, 10), (400, 2_600), (2_000, 5_000), (5_000, 5_000)] {
+            let mut process = Process::default();
+            process.throttle(stopped, running, 200);
+            let stalling = process
+                .states()
+                .into_iter()
+                .skip_while(|health| !health.is_sick());
+            assert_eq!(stalling.collect::<Vec<_>>(), [Health::Stalling], "{stopped} ms");
+        }
+    }
+
+    #[test]
+    fn a_hung_node_is_unsteady_afterwards() {
+        let mut process = Process::default();
+        process.run(15_000, true);
+        process.monitor.handle_pause(ms(0)..ms(15_000));
+        process.run(60_000, false);
+        assert_eq!(process.states(), [Health::Hung, Health::Unsteady, Health::Well]);
+    }
+
+    #[test]
+    fn sick_nodes_get_groups_only_if_all_are_sick() {
+        let nodes = || NodeId::each::<Vec<_>>([1, 2, 3]);
+        let of = |health: [Health; 3]| without_sick(nodes(), &nodes().into_iter().zip(health).collect());
+        let some = of([Health::Unsteady, Health::Stalling, Health::Well]);
+        assert_eq!(some, NodeId::each::<Vec<_>>([1, 3]));
+        assert_eq!(of([Health::Stalling; 3]), nodes());
+    }
+}

@@ -1,0 +1,114 @@
+//! What a leader does about members whose threads stall or hang.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::Timers;
+use crate::liveness::Health::{self, Hung, Stalling, Unsteady, Well};
+use crate::probes::ReportedHealth;
+
+/// Node 1 has led for a second, and for the last half of it nodes 1 to 3 have had this health. Returns whose groups go to which nodes.
+fn lead(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)>) {
+    let mut liveness = one_of_three(1);
+    let mut due = Vec::new();
+    for time in (0..1_000).step_by(20) {
+        let health = if time < 500 { [Well; 3] } else { health };
+        liveness.set_health(health[0]);
+        liveness.handle_timeout(at(time));
+        let sequence = liveness.next_sequence - 1;
+        for (node, health) in [(2, health[1]), (3, health[2])] {
+            let Body::Ack(mut answer) = ack(sequence, 1, 0) else {
+                unreachable!("an acknowledgement");
+            };
+            answer.standing = Some(Standing {
+                health: ReportedHealth::from(health).into(),
+                ..standing(1)
+            });
+            give(&mut liveness, at(time), node, Body::Ack(answer));
+        }
+        for step in liveness.reassign(at(time), &groups(), &BTreeSet::new()) {
+            due.push((
+                step.from.get(),
+                step.alive.iter().map(|node| node.get()).collect(),
+            ));
+        }
+    }
+    (liveness, due)
+}
+
+#[test]
+fn groups_move_only_to_a_node_that_is_better_off() {
+    let moves = |health| lead(health).1;
+    assert_eq!(moves([Well, Well, Stalling]), [(3, vec![1, 2])]);
+    assert_eq!(moves([Stalling, Well, Stalling]), [(1, vec![2]), (3, vec![2])]);
+    assert_eq!(moves([Stalling, Stalling, Hung]), [(3, vec![1, 2])]);
+    assert_eq!(moves([Well, Well, Unsteady]), []);
+    assert_eq!(moves([Unsteady, Stalling, Unsteady]), []);
+    assert_eq!(moves([Stalling; 3]), []);
+    assert_eq!(moves([Hung; 3]), []);
+}
+
+#[test]
+fn a_sick_leader_transfers_leadership_only_to_a_healthy_node() {
+    let voters = NodeId::each::<Vec<_>>([2, 3]);
+    let next = |health| lead(health).0.pass_lead_to(at(1_000), &groups()[1..], &voters);
+    assert_eq!(next([Stalling, Unsteady, Well]), Some(NodeId::new(3)));
+    assert_eq!(next([Stalling, Unsteady, Stalling]), None);
+    assert_eq!(next([Unsteady, Well, Well]), None);
+}
+
+#[test]
+fn a_stalling_node_asks_for_long_timers_only_if_the_quorum_needs_it() {
+    let needed = |health| lead(health).0.needed_timeout(at(1_000));
+    assert_eq!(needed([Stalling, Well, Well]), Timers::TIMEOUT_MIN);
+    assert_eq!(needed([Stalling, Unsteady, Well]), Timers::TIMEOUT_MAX);
+}
+
+#[test]
+fn timers_lengthen_at_once_and_shorten_only_after_the_long_leases() {
+    let mut liveness = one_of_three(1);
+    let mut steps = Vec::new();
+    for time in (0..40_000).step_by(20) {
+        let configured = if time < 1_000 { 900 } else { 300 };
+        liveness.set_shortest_timeout(Duration::from_millis(configured));
+        rounds(&mut liveness, time, time + 20, &[2, 3], 1);
+        if let Some(next) = liveness.next_timers(at(time)) {
+            liveness.set_timers(at(time), next);
+            steps.push((time, next.timeout().as_millis(), next.lease().as_millis()));
+        }
+    }
+    let expected = [
+        (0, 900, 200),
+        (20, 900, 600),
+        (30_980, 900, 200),
+        (31_640, 300, 200),
+    ];
+    assert_eq!(steps, expected);
+}
+
+#[test]
+fn a_leader_that_recovers_while_its_groups_move_has_no_lease_until_the_verdict() {
+    let (mut liveness, due) = lead([Stalling, Well, Well]);
+    assert_eq!(due, [(1, vec![2, 3])]);
+    liveness.set_health(Well);
+    assert_eq!(liveness.reassign(at(1_000), &groups(), &BTreeSet::new()), []);
+    assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
+    liveness.handle_verdict(NodeId::new(1), 10);
+    assert!(liveness.fresh_until() > Some(at(1_000)));
+}
+
+#[test]
+fn only_a_member_that_has_started_and_follows_a_leader_can_stand_in() {
+    let can_stand_in = |leader, incarnation| {
+        let probe = Probe {
+            standing: Some(Standing {
+                incarnation,
+                ..standing(leader)
+            }),
+            ..Probe::default()
+        };
+        let body = Some(Body::Probe(probe));
+        crate::liveness::Report::of_probe(&Datagram { body }.encode_to_vec()).is_some()
+    };
+    assert!(can_stand_in(2, 5) && !can_stand_in(0, 5) && !can_stand_in(2, 0));
+}
