@@ -60,6 +60,20 @@ tests:
               summary: "The number of sessions fell by more than 20% in five minutes"
               description: "Check the sessions per LAC. If one LAC fell to zero, the fault is probably at the carrier. If all LACs fell at once, it is probably local."
 
+  - name: the round-trip time outgrows the failure timeout
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_failure_timeout_seconds{instance="a"}', values: '0.3x30'}
+      - {series: 'holdfast_failure_timeout_needed_seconds{instance="a"}', values: '0.3x9 0.6x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: HoldfastTimersTooShort}
+      - eval_time: 12m
+        alertname: HoldfastTimersTooShort
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "The members are too far apart for the cluster's failure timeout, so new calls may fail"
+              description: "Run holdfast cluster status to see the round-trip times and the remedy."
   - name: a node loses its route to the core
     interval: 1m
     input_series:

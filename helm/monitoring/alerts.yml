@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: "Member {{ $labels.member }} is unreachable from at least one other member"
           description: "Run holdfast cluster status to see which members cannot reach it, why, and how many more failures the cluster tolerates."
+      - alert: HoldfastTimersTooShort
+        expr: holdfast_failure_timeout_needed_seconds > holdfast_failure_timeout_seconds
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The members are too far apart for the cluster's failure timeout, so new calls may fail"
+          description: "Run holdfast cluster status to see the round-trip times and the remedy."
       - alert: HoldfastManySubscribersGone
         expr: >-
           sum by (namespace, service) (holdfast_sessions) < 0.8 * sum by (namespace, service) (holdfast_sessions offset 5m)

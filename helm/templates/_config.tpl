@@ -58,6 +58,7 @@ witness = true
 {{- /* Settings that a reload cannot apply. If they change, the pods restart one at a time. */ -}}
 {{- define "holdfast.restartKeys" -}}
 {{- $all := include "holdfast.sections" . | fromJson }}
+{{- $_ := unset $all.cluster "failure_timeout" }}
 {{- pick $all "node" "tun" "api" "anycast" "cluster" "http" | toJson }}{{ ($all.coa).listen }}{{ ($all.log).format }}
 {{- end }}
 

@@ -3,6 +3,8 @@
 //! What a peer sends may be logged only through [`throttled!`], which bounds lines a second at each place, and only
 //! through [`Escaped`], so that it can neither forge lines nor drive the reader's terminal.
 
+pub mod stderr;
+
 use std::fmt;
 use std::io::IsTerminal;
 use std::net::IpAddr;
@@ -45,17 +47,18 @@ pub struct LogControl(reload::Handle<Targets, Registry>);
 
 /// Sets up logging for the process, with `level` as in `[log] level`; fails if that has been done before.
 pub fn init(level: &str, format: LogFormat) -> Result<LogControl, TryInitError> {
+    stderr::detach();
     let (filter, handle) = reload::Layer::new(filter(level));
     let output = match format {
         LogFormat::Text => {
             let colours = std::io::stderr().is_terminal();
             lines::layer()
-                .with_writer(std::io::stderr)
+                .with_writer(|| stderr::Stderr)
                 .with_ansi(colours)
                 .boxed()
         }
         LogFormat::Json => lines::layer()
-            .with_writer(std::io::stderr)
+            .with_writer(|| stderr::Stderr)
             .json()
             .flatten_event(true)
             .boxed(),
@@ -201,12 +204,16 @@ macro_rules! throttled {
 /// What logging counts about itself.
 pub fn counters() -> Vec<CounterRow> {
     let help = "Log lines suppressed by the log rate limit.";
-    vec![CounterRow::new(
-        "log_suppressed_total",
-        &[],
-        SUPPRESSED.load(Ordering::Relaxed),
-        help,
-    )]
+    let dropped = "Log lines dropped because the reader of the log did not keep up.";
+    vec![
+        CounterRow::new(
+            "log_suppressed_total",
+            &[],
+            SUPPRESSED.load(Ordering::Relaxed),
+            help,
+        ),
+        CounterRow::new("log_dropped_total", &[], stderr::dropped(), dropped),
+    ]
 }
 
 /// A peer's text for a log line: [`names::shown`], truncated after 255 bytes. JSON and search keys use [`names::text`] instead.

@@ -240,6 +240,12 @@ counters! {
          their counts since the last checkpoint are lost.";
     GroupsTaken => "groups_taken_total", "Tunnel groups that this node took over while running.";
     Snapshots => "table_snapshots_total", "Snapshots of the session table written.";
+    Stalls => "thread_stalls_total",
+        "Times that a packet, control, RADIUS or session table thread made no progress for 150 ms or more.";
+    TableRoundsCut => "table_rounds_cut_total",
+        "Rounds in which the session table had more changes than it applies at once, and left the rest for \
+         the next round.";
+    TimeoutChanges => "failure_timeout_changes_total", "Changes of the cluster's failure timeout.";
     DiskFull => "disk_full_total",
         "Times that the disk became full and the node had to use its reserved space.";
     SessionActorRestarts => "session_actor_restarts_total", "Session actors restarted after a panic.";
@@ -360,6 +366,8 @@ limits! {
          retransmits them.";
     TableWaiting => "table_waiting", "changes",
         "Changes queued for the session table; at the limit, SCCRQs are queued.";
+    ControlWaiting => "control_waiting", "packets",
+        "Packets queued for one control thread; at the limit, SCCRQs are queued.";
     Tunnels => "max_tunnels", "tunnels",
         "Tunnels of all peers; at the limit, SCCRQs are answered with StopCCN 4.";
     Sessions => "max_sessions", "sessions",

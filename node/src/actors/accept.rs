@@ -41,6 +41,10 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 /// Changes waiting for the table beyond which no new tunnel is begun: a few batches, some tenths of a second at most.
 pub const TABLE_WAITING_MAX: usize = 4_096;
 
+/// Packets waiting for a control thread beyond which it begins no new tunnel. A longer queue would delay the HELLOs of established tunnels, and
+/// make calls time out that have been admitted.
+pub const CONTROL_WAITING_MAX: usize = 256;
+
 /// A control message with tunnel id 0; `relayed`: by a node that has no groups, or no free id in them.
 pub fn on_sccrq(shard: &Rc<ShardContext>, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
     let shared = &shard.shared;
@@ -55,7 +59,9 @@ pub fn on_sccrq(shard: &Rc<ShardContext>, from: SocketAddr, to: SocketAddr, data
         datagram: datagram.to_vec(),
         relayed,
     };
-    let judgement = admission(shared).judge(shared.now().monotonic, &request, is_busy(shared));
+    let busy = busy(shard);
+    let limit = |over| busy.filter(|_| over == OverCap::TableBusy).unwrap_or(limit(over));
+    let judgement = admission(shared).judge(shared.now().monotonic, &request, busy.is_some());
     match judgement {
         Judgement::Admitted => on_admitted(shard, &request),
         Judgement::Waits(over) => {
@@ -92,7 +98,7 @@ fn refuse_stranger(shard: &Rc<ShardContext>, from: SocketAddr, to: SocketAddr, d
 
 /// Those who waited and have a place now. What one of this node's shards has received any other may take.
 pub fn serve_waiting(shard: &Rc<ShardContext>) {
-    if is_busy(&shard.shared) {
+    if busy(shard).is_some() {
         return;
     }
     let now = shard.now().monotonic;
@@ -136,9 +142,13 @@ pub fn make_room(shard: &Rc<ShardContext>) {
     });
 }
 
-/// Whether the changes of tunnels and calls that have begun keep the table busy.
-fn is_busy(shared: &Shared) -> bool {
-    shared.table.waiting() > TABLE_WAITING_MAX
+/// The limit at which the tunnels and calls that have begun keep the table or this control thread, if any.
+fn busy(shard: &ShardContext) -> Option<Limit> {
+    match () {
+        () if shard.shared.table.waiting() > TABLE_WAITING_MAX => Some(Limit::TableWaiting),
+        () if shard.backlog.get() > CONTROL_WAITING_MAX => Some(Limit::ControlWaiting),
+        () => None,
+    }
 }
 
 /// A message with tunnel id 0 whose turn it is.

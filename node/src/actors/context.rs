@@ -159,6 +159,7 @@ impl Shared {
             (Limit::SccrqRate, l2tp.sccrq_rate as usize),
             (Limit::SccrqWaiting, WAITING_MAX),
             (Limit::TableWaiting, accept::TABLE_WAITING_MAX),
+            (Limit::ControlWaiting, accept::CONTROL_WAITING_MAX),
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, l2tp.max_sessions),
             (Limit::SessionsPerTunnel, l2tp.max_sessions_per_tunnel),
@@ -258,6 +259,8 @@ pub struct ShardContext {
     pub held: relay::Held,
     /// How long the table last took to accept a change of a tunnel of this shard.
     pub table_took: Cell<Duration>,
+    /// About this many packets of admitted tunnels wait for this shard.
+    pub backlog: Cell<usize>,
     /// Seeds for the cores; itself seeded by the operating system.
     pub entropy: RefCell<Entropy>,
     /// Lines of our own.
@@ -284,6 +287,7 @@ impl ShardContext {
             taken: RefCell::default(),
             held: RefCell::default(),
             table_took: Cell::default(),
+            backlog: Cell::default(),
             entropy: RefCell::new(Entropy::new(seed)),
             sites: RefCell::default(),
             unsent: Cell::new(0),

@@ -44,9 +44,6 @@ const REBIRTH_RETRY: Duration = Duration::from_secs(1);
 /// While nothing may be said, a session's timers are looked at again after this long.
 const MUTE_RETRY: Duration = Duration::from_millis(100);
 
-/// How long a former owner may go on sending: five times what its lease lasts.
-const FORMER_OWNER: Duration = Duration::from_secs(1);
-
 /// How often in a row the table may refuse what a session needs to open before the session is cleared.
 const REFUSALS_MAX: u32 = 3;
 
@@ -646,7 +643,13 @@ impl SessionActor {
     /// owner, which may not know yet that it is none, would disturb it.
     fn waits_for_former_owner(&self, row: &SessionRow) -> Option<Duration> {
         let taken = *self.shard.taken.borrow().get(&self.tunnel.group())?;
-        let from = taken.monotonic + FORMER_OWNER;
+        let timers = self
+            .shard
+            .shared
+            .members
+            .as_ref()
+            .map(|members| members.timing().timers);
+        let from = taken.monotonic + timers.unwrap_or_default().former_owner();
         let waits =
             !row.is_settled() && row.created_ms <= taken.table_ms && self.shard.now().monotonic < from;
         waits.then_some(from)

@@ -48,6 +48,21 @@ enum Arrival {
 struct Arrivals {
     inbox: OwnedMutexGuard<Inbox>,
     packets_in_turn: usize,
+    /// One bit for each of the last packets: set unless the packet was an SCCRQ.
+    of_tunnels: u64,
+    context: Rc<ShardContext>,
+}
+
+impl Arrivals {
+    /// Estimates how many packets of admitted tunnels wait. SCCRQs do not count, or a flood of them would keep all LACs out.
+    fn note_backlog(&mut self, taken: &Inbound) {
+        let is_of_tunnel = relayed::tunnel_of(taken).is_some();
+        self.of_tunnels = self.of_tunnels << 1 | u64::from(is_of_tunnel);
+        let share = self.of_tunnels.count_ones() as usize;
+        self.context
+            .backlog
+            .set(self.inbox.packets.len() * share / u64::BITS as usize);
+    }
 }
 
 impl tokio_stream::Stream for Arrivals {
@@ -63,10 +78,12 @@ impl tokio_stream::Stream for Arrivals {
             return Poll::Pending;
         }
         self.packets_in_turn += 1;
-        self.inbox
-            .packets
-            .poll_recv(task)
-            .map(|packet| packet.map(Arrival::Packet))
+        let packet = std::task::ready!(self.inbox.packets.poll_recv(task));
+        Poll::Ready(
+            packet
+                .inspect(|packet| self.note_backlog(packet))
+                .map(Arrival::Packet),
+        )
     }
 }
 
@@ -367,10 +384,12 @@ impl Actor for ShardActor {
         // The inbox is free once the shard's earlier actor, if any, is gone.
         let inbox = self.inbox.clone().lock_owned();
         ctx.wait(
-            actix::fut::wrap_future(inbox).map(|inbox, _, ctx: &mut Self::Context| {
+            actix::fut::wrap_future(inbox).map(|inbox, shard: &mut Self, ctx: &mut Self::Context| {
                 ctx.add_stream(Arrivals {
                     inbox,
                     packets_in_turn: 0,
+                    of_tunnels: 0,
+                    context: shard.context.clone(),
                 });
             }),
         );

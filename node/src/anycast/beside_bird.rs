@@ -18,7 +18,7 @@ use nix::sys::signalfd::SignalFd;
 
 use super::line::{self, FromServer, Listener, Word};
 use super::parent::until;
-use super::watch::{Action, Patience, Watch};
+use super::watch::{Action, Beat, Patience, Watch};
 use crate::io::clock;
 use crate::io::helper::{self, say};
 use crate::io::netlink::Netlink;
@@ -183,7 +183,7 @@ impl Beside {
         while let Some(server) = &self.server {
             match server.hear() {
                 None => return,
-                Some(Word::Beat(interface)) => self.handle_beat(interface),
+                Some(Word::Beat(beat)) => self.handle_beat(beat),
                 Some(Word::Farewell) => {
                     // Its device is gone with it, and there is nothing to say.
                     self.watch.handle_farewell();
@@ -199,18 +199,18 @@ impl Beside {
         match self.newcomer.as_ref().and_then(FromServer::hear) {
             None => {}
             Some(Word::Farewell) => self.newcomer = None,
-            Some(Word::Beat(interface)) => {
+            Some(Word::Beat(beat)) => {
                 self.hear();
                 (self.server, self.greeted) = (self.newcomer.take(), false);
-                self.handle_beat(interface);
+                self.handle_beat(beat);
             }
         }
     }
 
-    fn handle_beat(&mut self, interface: u32) {
-        self.interface = interface;
+    fn handle_beat(&mut self, beat: Beat) {
+        self.interface = beat.interface;
         self.heard = clock::since_boot();
-        self.watch.handle_beat(self.heard);
+        self.watch.handle_beat(self.heard, beat);
         self.greet();
     }
 
@@ -244,8 +244,7 @@ impl Beside {
             server.tell_link_is_down();
         }
         self.silent_since = Some(self.heard);
-        // Words come last, as whoever reads them may be slow.
-        let silence = Patience::BESIDE_BIRD.silence.as_millis();
+        let silence = self.watch.silence().as_millis();
         let device = &self.device;
         match outcome {
             Ok(()) => say(format_args!(

@@ -1,8 +1,7 @@
-//! Sends heartbeats to the parent process, and to the watch beside BIRD if there is one, as long as the threads that matter get on
-//! with their work.
+//! Sends heartbeats to the parent process and to the watch process, as long as the node can forward.
 //!
-//! Such a thread has signed on to the [`Pulses`]. A thread of its own sends one beat for all of them, and none while any is late: a node whose table hangs on a disk
-//! is as silent as one that is stopped.
+//! The heartbeats stop while a packet thread hangs. A hung thread of the control plane only makes the node the route of last resort
+//! (`watchers/health.rs`), until it is time for a restart ([`Pulses::fatal`]).
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use nix::net::if_::if_indextoname;
 
 use super::line::ToWatch;
 use super::parent::Leash;
-use super::watch::BEAT;
+use super::watch::{BEAT, Beat};
 use crate::io::TunLink;
 use crate::io::{Pulses, clock};
 
@@ -91,7 +90,7 @@ struct Beating {
 
 impl Beating {
     fn once(&mut self, now: Duration) {
-        if let Some((thread, silent)) = self.pulses.late(now) {
+        if let Some((thread, silent)) = self.pulses.fatal(now) {
             if !self.late {
                 tracing::error!(
                     thread,
@@ -103,8 +102,13 @@ impl Beating {
             return;
         }
         self.late = false;
-        self.leash.beat(self.link.index());
-        self.watch.beat(self.link.index());
+        let beat = Beat {
+            interface: self.link.index(),
+            is_indispensable: self.pulses.condition().is_indispensable,
+        };
+        self.leash.beat(beat);
+        self.watch.beat(beat);
+        self.pulses.set_watched(now, self.watch.is_connected());
         // Their word counts, not our own lateness: they may have set the link down just before this beat.
         self.down |= self.leash.link_was_set_down();
         self.down |= self.watch.link_was_set_down();

@@ -10,7 +10,8 @@ use std::thread::JoinHandle;
 
 use socket2::Socket;
 
-use super::parent::{FAREWELL, LINK_IS_DOWN};
+use super::parent::LINK_IS_DOWN;
+use super::watch::Beat;
 use crate::io::local::{self, Search, is_ours, peer};
 
 /// Heartbeats between two searches for a watch that could not take its plain name: one second.
@@ -46,8 +47,8 @@ pub struct FromServer {
 /// What a server says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
-    /// All is well with it and with the interface of this index.
-    Beat(u32),
+    /// A heartbeat.
+    Beat(Beat),
     /// It ends, or has ended.
     Farewell,
 }
@@ -69,19 +70,24 @@ impl ToWatch {
         }
     }
 
-    /// All is well with us and with the interface of this index. Never blocks.
-    pub fn beat(&mut self, interface: u32) {
+    /// Whether a watch process receives the heartbeats.
+    pub fn is_connected(&self) -> bool {
+        self.socket.is_some()
+    }
+
+    /// Sends a heartbeat. Never blocks.
+    pub fn beat(&mut self, beat: Beat) {
         // Taken even while connected, so that a connection which is not needed is closed.
         let found = self.finish_search();
         if self.socket.is_none() {
             self.socket = found.or_else(|| self.connect());
         }
-        self.say(interface);
+        self.say(beat);
     }
 
     /// We end, and our device with us.
     pub fn farewell(&self) {
-        self.say(FAREWELL);
+        self.say(Beat::FAREWELL);
     }
 
     /// Whether the watch has set our link down since the last call.
@@ -104,10 +110,10 @@ impl ToWatch {
         said
     }
 
-    fn say(&self, word: u32) {
+    fn say(&self, beat: Beat) {
         if let Some(socket) = &self.socket {
             // A line that is full has a watch that does not read; one that is closed is found out by reading.
-            let _ = socket.send(&word.to_ne_bytes());
+            let _ = socket.send(&beat.encode());
         }
     }
 
@@ -171,12 +177,12 @@ impl Listener {
 impl FromServer {
     /// The next word that has arrived.
     pub fn hear(&self) -> Option<Word> {
-        let mut message = [0; 4];
-        match (&self.socket).read(&mut message) {
-            Ok(4) => Some(match u32::from_ne_bytes(message) {
-                FAREWELL => Word::Farewell,
-                interface => Word::Beat(interface),
-            }),
+        let mut message = [0; Beat::BYTES];
+        match (&self.socket)
+            .read(&mut message)
+            .map(|length| Beat::decode(&message[..length]))
+        {
+            Ok(Some(beat)) if beat != Beat::FAREWELL => Some(Word::Beat(beat)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
             // Closed, or no server of ours.
             Ok(_) | Err(_) => Some(Word::Farewell),
@@ -219,7 +225,7 @@ mod tests {
     /// Sends heartbeats until one has arrived; a search may take some.
     fn connected(server: &mut ToWatch, listener: &Listener) -> FromServer {
         for _ in 0..60_000 {
-            server.beat(7);
+            server.beat(Beat::of(7));
             if server.socket.is_some() {
                 return accepted(listener);
             }
@@ -236,7 +242,7 @@ mod tests {
         taken.bind(&address).expect("the name is free");
         let listener = Listener::open(&device).expect("it uses another name");
         let watch = connected(&mut ToWatch::new(&device), &listener);
-        assert_eq!(watch.hear(), Some(Word::Beat(7)));
+        assert_eq!(watch.hear(), Some(Word::Beat(Beat::of(7))));
     }
 
     #[test]
@@ -245,13 +251,13 @@ mod tests {
         let listener = Listener::open(&device).expect("the name is free");
         let mut server = ToWatch::new(&device);
         assert!(listener.accept().is_none());
-        server.beat(7);
-        server.beat(8);
+        server.beat(Beat::of(7));
+        server.beat(Beat::of(8));
         let watch = accepted(&listener);
         assert_eq!(watch.pid, std::process::id() as i32);
         assert_eq!(
             [watch.hear(), watch.hear(), watch.hear()],
-            [Some(Word::Beat(7)), Some(Word::Beat(8)), None]
+            [Some(Word::Beat(Beat::of(7))), Some(Word::Beat(Beat::of(8))), None]
         );
         assert!(!server.link_was_set_down());
         watch.tell_link_is_down();
@@ -267,7 +273,7 @@ mod tests {
     fn either_end_may_come_first_and_again() {
         let device = device("again");
         let mut server = ToWatch::new(&device);
-        server.beat(7);
+        server.beat(Beat::of(7));
         assert!(!server.link_was_set_down(), "nobody listens");
         for _ in 0..2 {
             let listener = Listener::open(&device).expect("the name is free again");
@@ -286,10 +292,10 @@ mod tests {
         let listener = Listener::open(&device).expect("the name is free");
         let mut server = ToWatch::new(&device);
         for _ in 0..10_000 {
-            server.beat(7);
+            server.beat(Beat::of(7));
         }
         let mut others: Vec<_> = (0..100).map(|_| ToWatch::new(&device)).collect();
-        others.iter_mut().for_each(|other| other.beat(7));
+        others.iter_mut().for_each(|other| other.beat(Beat::of(7)));
         drop(listener);
     }
 

@@ -12,8 +12,8 @@
 //!     | <------------------ its exit code ------------------- |
 //! ```
 //!
-//! The child dies with its parent (PR_SET_PDEATHSIG). The parent has one thread and no state worth keeping; it does nothing that
-//! could hang on the child or on a disk.
+//! The child dies with its parent (PR_SET_PDEATHSIG). The parent has no state worth keeping, and does nothing that could
+//! block on the child, on a disk or on the log.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -29,7 +29,8 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::{Pid, getppid};
 
-use super::watch::{Action, Patience, Watch};
+use super::watch::{Action, Beat, Patience, Watch};
+use crate::io::helper::say;
 use crate::io::netlink::Netlink;
 use crate::io::{clock, helper};
 
@@ -38,9 +39,6 @@ pub const CHILD_OPTION: &str = "--child-of";
 
 /// What the parent, or the watch beside BIRD, says after it has set the link down.
 pub(super) const LINK_IS_DOWN: [u8; 1] = [b'd'];
-
-/// What the child says instead of its device's index when it ends; no interface has it.
-pub(super) const FAREWELL: u32 = 0;
 
 /// Shells say 128 + N of a program that signal N ended.
 const BY_SIGNAL: i32 = 128;
@@ -102,15 +100,15 @@ impl Leash {
         Ok(Self { socket })
     }
 
-    /// All is well with us and with the interface of this index.
-    pub fn beat(&self, interface: u32) {
+    /// Sends a heartbeat.
+    pub fn beat(&self, beat: Beat) {
         // A line that is full has a parent that does not read: stopped, and when it resumes it finds enough of them.
-        let _ = self.socket.send(&interface.to_ne_bytes());
+        let _ = self.socket.send(&beat.encode());
     }
 
     /// We end, and our device with us.
     pub fn farewell(&self) {
-        self.beat(FAREWELL);
+        self.beat(Beat::FAREWELL);
     }
 
     /// Whether the parent has set our link down since the last call.
@@ -181,20 +179,20 @@ impl Parent {
         loop {
             self.sleep(signals)?;
             // What has arrived comes before the time that has passed.
-            while let Some(interface) = self.next_beat() {
-                if interface == FAREWELL {
+            while let Some(beat) = self.next_beat() {
+                if beat == Beat::FAREWELL {
                     self.watch.handle_farewell();
                     continue;
                 }
-                self.interface = interface;
-                self.watch.handle_beat(clock::since_boot());
+                self.interface = beat.interface;
+                self.watch.handle_beat(clock::since_boot(), beat);
             }
             while let Some(signal) = signals.read_signal().map_err(failed("signalfd"))? {
                 self.pass_on(signal.ssi_signo as i32);
             }
             if let Some(status) = self.child.try_wait().map_err(ParentError::Spawn)? {
                 if let Some(signal) = status.signal() {
-                    eprintln!("holdfast: the daemon was terminated by signal {signal}");
+                    say(format_args!("the daemon was terminated by signal {signal}"));
                 }
                 return Ok(status);
             }
@@ -202,10 +200,7 @@ impl Parent {
             match self.watch.poll_output() {
                 Some(Action::LinkDown) => self.set_link_down(),
                 Some(Action::Kill) => {
-                    eprintln!(
-                        "holdfast: the server has been silent for a minute (no heartbeat): killing the \
-                         daemon"
-                    );
+                    say("the server has been silent for a minute (no heartbeat): killing the daemon");
                     // It is ours and not yet waited for, so the number is still its own.
                     let _ = self.child.kill();
                 }
@@ -226,12 +221,10 @@ impl Parent {
         }
     }
 
-    fn next_beat(&self) -> Option<u32> {
-        let mut beat = [0; 4];
-        match self.line.recv(&mut beat) {
-            Ok(4) => Some(u32::from_ne_bytes(beat)),
-            _ => None,
-        }
+    fn next_beat(&self) -> Option<Beat> {
+        let mut message = [0; Beat::BYTES];
+        let length = self.line.recv(&mut message).ok()?;
+        Beat::decode(&message[..length])
     }
 
     fn pass_on(&self, signal: i32) {
@@ -246,16 +239,16 @@ impl Parent {
     }
 
     fn set_link_down(&mut self) {
-        let silence = Patience::PARENT.silence.as_millis();
+        let silence = self.watch.silence().as_millis();
         match self.netlink.set_link(self.interface, false) {
-            Ok(()) => eprintln!(
-                "holdfast: the server has been silent for {silence} ms (no heartbeat from the daemon): the \
-                 TUN link was set down, so the routers send its traffic to other nodes"
-            ),
-            Err(error) => eprintln!(
-                "holdfast: the server has been silent for {silence} ms (no heartbeat from the daemon), but \
-                 the TUN link could not be set down: {error}"
-            ),
+            Ok(()) => say(format_args!(
+                "the server has been silent for {silence} ms (no heartbeat from the daemon): the TUN link \
+                 was set down, so the routers send its traffic to other nodes"
+            )),
+            Err(error) => say(format_args!(
+                "the server has been silent for {silence} ms (no heartbeat from the daemon), but the TUN \
+                 link could not be set down: {error}"
+            )),
         }
         // One that is full holds this very message already.
         let _ = self.line.send(&LINK_IS_DOWN);
@@ -303,7 +296,7 @@ mod tests {
         let (parent, child) = UnixDatagram::pair().expect("a pair");
         let leash = Leash::over(child).expect("a socket");
         assert!(!leash.link_was_set_down());
-        leash.beat(7);
+        leash.beat(Beat::of(7));
         let mut beat = [0; 4];
         assert_eq!(parent.recv(&mut beat).expect("a beat"), 4);
         assert_eq!(u32::from_ne_bytes(beat), 7);
@@ -312,7 +305,7 @@ mod tests {
         assert!(!leash.link_was_set_down());
         // A parent that does not read stops nobody.
         for _ in 0..10_000 {
-            leash.beat(7);
+            leash.beat(Beat::of(7));
         }
     }
 }

@@ -18,6 +18,47 @@ pub const BEAT: Duration = Duration::from_millis(100);
 /// A look that comes this much after its time counts as late.
 const LATE: Duration = Duration::from_millis(50);
 
+/// The silence after which the link of an indispensable node is set down. If all members stall, withdrawing each in turn only adds outages.
+const INDISPENSABLE_SILENCE: Duration = Duration::from_secs(3);
+
+/// A heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Beat {
+    /// The index of the daemon's TUN device.
+    pub interface: u32,
+    /// See [`crate::io::Condition`].
+    pub is_indispensable: bool,
+}
+
+impl Beat {
+    /// Bytes of the longest message.
+    pub(super) const BYTES: usize = 5;
+    /// The last message of a daemon; no interface has its index.
+    pub(super) const FAREWELL: Self = Self::of(0);
+
+    /// The heartbeat of a node that other nodes can replace.
+    pub const fn of(interface: u32) -> Self {
+        Self {
+            interface,
+            is_indispensable: false,
+        }
+    }
+
+    /// A watch process of an earlier release reads only the first four bytes of the message.
+    pub(super) fn encode(self) -> [u8; Self::BYTES] {
+        let [a, b, c, d] = self.interface.to_ne_bytes();
+        [a, b, c, d, self.is_indispensable.into()]
+    }
+
+    pub(super) fn decode(message: &[u8]) -> Option<Self> {
+        let (interface, flag) = message.split_first_chunk()?;
+        Some(Self {
+            interface: u32::from_ne_bytes(*interface),
+            is_indispensable: flag == [1],
+        })
+    }
+}
+
 /// How long silence is borne.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
@@ -66,6 +107,8 @@ pub struct Watch {
     heard: Duration,
     /// Whether this silence has been extended already; on an overloaded machine we must act in the end.
     extended: bool,
+    /// According to the last heartbeat.
+    is_indispensable: bool,
     order: Option<Action>,
 }
 
@@ -77,12 +120,14 @@ impl Watch {
             state: State::Unheard,
             heard: now,
             extended: false,
+            is_indispensable: false,
             order: None,
         }
     }
 
     /// The server has beaten.
-    pub fn handle_beat(&mut self, now: Duration) {
+    pub fn handle_beat(&mut self, now: Duration, beat: Beat) {
+        self.is_indispensable = beat.is_indispensable;
         self.heard = now;
         self.extended = false;
         self.state = match self.state {
@@ -120,10 +165,18 @@ impl Watch {
         };
     }
 
+    /// The silence after which the link is set down.
+    pub fn silence(&self) -> Duration {
+        match self.is_indispensable {
+            true => INDISPENSABLE_SILENCE,
+            false => self.patience.silence,
+        }
+    }
+
     /// When the next look is due.
     pub fn poll_timeout(&self) -> Option<Duration> {
         match self.state {
-            State::Alive => Some(self.heard + self.patience.silence),
+            State::Alive => Some(self.heard + self.silence()),
             State::Silent => self.patience.dead.map(|dead| self.heard + dead),
             State::Unheard | State::Killed => None,
         }
@@ -157,24 +210,24 @@ mod tests {
     fn silence_sets_the_link_down_then_kills() {
         let mut watch = Watch::new(Patience::PARENT, ms(0));
         assert_eq!(run(&mut watch, ms(1_000_000)), [], "a start may take any time");
-        watch.handle_beat(ms(1_000));
+        watch.handle_beat(ms(1_000), Beat::of(7));
         let orders = run(&mut watch, ms(1_000_000));
         assert_eq!(
             orders,
             [(ms(1_300), Action::LinkDown), (ms(61_000), Action::Kill)]
         );
-        watch.handle_beat(ms(61_001));
+        watch.handle_beat(ms(61_001), Beat::of(7));
         assert_eq!(run(&mut watch, ms(1_000_000)), [], "it is killed already");
     }
 
     #[test]
     fn a_beat_ends_the_silence() {
         let mut watch = Watch::new(Patience::PARENT, ms(0));
-        watch.handle_beat(ms(100));
+        watch.handle_beat(ms(100), Beat::of(7));
         assert_eq!(run(&mut watch, ms(399)), []);
-        watch.handle_beat(ms(399));
+        watch.handle_beat(ms(399), Beat::of(7));
         assert_eq!(run(&mut watch, ms(699)), [(ms(699), Action::LinkDown)]);
-        watch.handle_beat(ms(30_000));
+        watch.handle_beat(ms(30_000), Beat::of(7));
         assert_eq!(run(&mut watch, ms(30_299)), []);
         assert_eq!(run(&mut watch, ms(30_300)), [(ms(30_300), Action::LinkDown)]);
     }
@@ -182,12 +235,12 @@ mod tests {
     #[test]
     fn the_watch_beside_bird_waits_longer_and_never_kills() {
         let mut watch = Watch::new(Patience::BESIDE_BIRD, ms(0));
-        watch.handle_beat(ms(1_000));
+        watch.handle_beat(ms(1_000), Beat::of(7));
         assert_eq!(run(&mut watch, ms(1_000_000)), [(ms(1_500), Action::LinkDown)]);
-        watch.handle_beat(ms(2_000_000));
+        watch.handle_beat(ms(2_000_000), Beat::of(7));
         watch.handle_farewell();
         assert_eq!(run(&mut watch, ms(9_000_000)), [], "it has ended");
-        watch.handle_beat(ms(9_000_000));
+        watch.handle_beat(ms(9_000_000), Beat::of(7));
         assert_eq!(
             run(&mut watch, ms(10_000_000)),
             [(ms(9_000_500), Action::LinkDown)]
@@ -197,7 +250,7 @@ mod tests {
     #[test]
     fn a_parent_that_was_held_up_gives_the_time_again() {
         let mut watch = Watch::new(Patience::PARENT, ms(0));
-        watch.handle_beat(ms(100));
+        watch.handle_beat(ms(100), Beat::of(7));
         // Due at 400, looks at 5,000.
         watch.handle_timeout(ms(5_000));
         assert_eq!(watch.poll_output(), None);
@@ -210,15 +263,28 @@ mod tests {
     #[test]
     fn a_child_that_says_farewell_may_take_its_time() {
         let mut watch = Watch::new(Patience::PARENT, ms(0));
-        watch.handle_beat(ms(100));
+        watch.handle_beat(ms(100), Beat::of(7));
         watch.handle_farewell();
         assert_eq!(run(&mut watch, ms(1_000_000)), []);
     }
 
     #[test]
+    fn an_indispensable_node_may_be_silent_for_longer() {
+        let beat = Beat {
+            interface: 7,
+            is_indispensable: true,
+        };
+        assert_eq!(Beat::decode(&beat.encode()), Some(beat));
+        assert_eq!(Beat::decode(&beat.encode()[..4]), Some(Beat::of(7)));
+        let mut watch = Watch::new(Patience::PARENT, ms(0));
+        watch.handle_beat(ms(100), beat);
+        assert_eq!(run(&mut watch, ms(9_000)), [(ms(3_100), Action::LinkDown)]);
+    }
+
+    #[test]
     fn a_look_before_its_time_does_nothing() {
         let mut watch = Watch::new(Patience::PARENT, ms(0));
-        watch.handle_beat(ms(100));
+        watch.handle_beat(ms(100), Beat::of(7));
         watch.handle_timeout(ms(399));
         assert_eq!(watch.poll_output(), None);
     }

@@ -56,6 +56,10 @@ pub struct ClusterStatus {
     /// Rows with the field of the stand-in for a later release, in the table of the node that answers.
     #[cfg(holdfast_next)]
     pub rows_of_next_version: u64,
+    /// After this silence a member is declared down.
+    pub failure_timeout_ms: u64,
+    /// How long an owner may send without hearing from the leader.
+    pub lease_ms: u64,
     /// Certificates that no member takes any more.
     pub revoked: Vec<RevokedCertificate>,
     /// Groups of tunnels without an owner.
@@ -122,4 +126,8 @@ pub struct NodeStatus {
     pub last_error: String,
     /// What it has otherwise than the node that answers, and shall not have; one sentence each, with its remedy.
     pub disagreements: Vec<String>,
+    /// `well`, `unsteady`, `stalling` or `hung`; empty if the member is silent.
+    pub health: String,
+    /// From the node that answers, in microseconds; none for that node itself and for a member that is not heard.
+    pub round_trip_us: Option<u64>,
 }

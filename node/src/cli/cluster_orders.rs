@@ -49,7 +49,7 @@ pub fn request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliE
     output.finish()
 }
 
-fn columns() -> Table<11> {
+fn columns() -> Table<12> {
     Table::new([
         ("NODE", Right),
         ("ADDRESS", Left),
@@ -60,6 +60,7 @@ fn columns() -> Table<11> {
         ("SESSIONS", Right),
         ("APPLIED", Right),
         ("BEHIND", Right),
+        ("RTT", Right),
         ("VERSION", Left),
         ("LAST ERROR", Left),
     ])
@@ -77,6 +78,11 @@ fn head(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
         "cluster {}, seen by node {}: {leader}, table version {}",
         status.cluster_id, status.node, status.table_version
     ))?;
+    // A daemon of an earlier release does not report its timers.
+    if status.failure_timeout_ms > 0 {
+        let (timeout, lease) = (status.failure_timeout_ms, status.lease_ms);
+        output.line(format_args!("failure timeout {timeout} ms, lease {lease} ms"))?;
+    }
     if status.groups_moved > 0 {
         output.line(format_args!("{} tunnel groups moved", status.groups_moved))?;
     }
@@ -102,7 +108,7 @@ fn head(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
     Ok(())
 }
 
-fn row(node: &NodeStatus) -> [String; 11] {
+fn row(node: &NodeStatus) -> [String; 12] {
     let role = match (node.membership.as_str(), node.leader, node.witness) {
         ("none", _, _) => "not a member",
         ("learner", _, _) => "learner",
@@ -113,6 +119,7 @@ fn row(node: &NodeStatus) -> [String; 11] {
     };
     let state = match node.state.as_str() {
         "silent" => "unresponsive",
+        _ if matches!(node.health.as_str(), "stalling" | "hung") => &node.health,
         state => state,
     };
     [
@@ -130,6 +137,8 @@ fn row(node: &NodeStatus) -> [String; 11] {
         node.sessions.to_string(),
         entries(node.applied),
         entries(node.behind),
+        node.round_trip_us
+            .map_or_else(human::dash, |time| format!("{:.1} ms", time as f64 / 1e3)),
         node.program.clone(),
         node.last_error.clone(),
     ]

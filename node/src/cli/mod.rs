@@ -377,6 +377,7 @@ fn parse(commit: &str) -> Cli {
 
 /// The whole program. `--version` prints `commit`.
 pub fn main(commit: &str) -> ExitCode {
+    let _flush = crate::logging::stderr::FlushOnExit;
     let result = match parse(commit).command {
         None => output::print(Cli::command().render_help()),
         Some(Command::Run(args)) => return run::run(args),

@@ -35,7 +35,7 @@ impl Output {
 
 /// Says something on standard error, if anybody still reads that.
 pub fn complain(text: impl Display) {
-    let _ = writeln!(io::stderr(), "{text}");
+    crate::logging::stderr::line(text);
 }
 
 /// Prints one text.

@@ -9,9 +9,10 @@ use nix::sys::resource::{Resource, setrlimit};
 use super::{CliError, RunArgs, check, connect, init, output};
 use crate::anycast::Leash;
 use crate::anycast::parent::{self, ParentError};
-use crate::config::{self, Config, Dev, DevOptions, Secret};
+use crate::config::{self, Config, Dev, DevOptions, LoadError, Secret};
 use crate::io::host;
 use crate::logging;
+use crate::peers::credentials;
 use crate::server::{self, ConfigSource};
 
 /// Port of L2TP (RFC 2661 §8.1).
@@ -19,7 +20,21 @@ const PORT: u16 = 1701;
 
 /// Runs until the server ends; its code, or why it could not start.
 pub fn run(args: RunArgs) -> ExitCode {
-    start(args).unwrap_or_else(|error| super::report(&error))
+    logging::stderr::detach();
+    start(args).unwrap_or_else(|error| match super::report(&error) {
+        // The service manager does not restart after a configuration error, but NTP may correct the clock at any moment.
+        _ if may_be_wrong_clock(&error) => ExitCode::FAILURE,
+        code => code,
+    })
+}
+
+fn may_be_wrong_clock(error: &CliError) -> bool {
+    let CliError::Configuration(LoadError::Mistakes(mistakes)) = error else {
+        return false;
+    };
+    mistakes
+        .iter()
+        .all(|mistake| credentials::depends_on_clock(&mistake.text))
 }
 
 fn start(args: RunArgs) -> Result<ExitCode, CliError> {

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::ISOLATION_LIMIT_S;
+use holdfast_cluster::{NodeId, Timers};
 
 use super::member_address::MemberAddress;
 use super::model::{ClusterConfig, Config, MemberConfig};
@@ -38,6 +38,11 @@ pub fn cluster(mut s: Section<'_>) -> ClusterConfig {
     let automatic = s.value("automatic", false);
     let join = s.value("join", false);
     let isolation_limit = s.number("isolation_limit", ISOLATION_LIMITS_S);
+    let failure_timeout = s.duration(
+        "failure_timeout",
+        Timers::TIMEOUT_MIN,
+        Timers::TIMEOUT_MIN..=Timers::TIMEOUT_MAX,
+    );
     s.finish();
     ClusterConfig {
         id: id.0,
@@ -48,6 +53,7 @@ pub fn cluster(mut s: Section<'_>) -> ClusterConfig {
         automatic,
         join,
         isolation_limit: Duration::from_secs(isolation_limit.unwrap_or(ISOLATION_LIMIT_S)),
+        failure_timeout,
     }
 }
 

@@ -44,6 +44,14 @@ impl Reload {
         config.http = running.http.clone();
         config.members = members(running, file);
         let mut applied = applied(running, file);
+        if let (Some(cluster), Some(new)) = (&mut config.cluster, &file.cluster) {
+            let old = std::mem::replace(&mut cluster.failure_timeout, new.failure_timeout);
+            let mut d = Differences::default();
+            d.shown("cluster.failure_timeout", &old, &new.failure_timeout, |time| {
+                duration::format(*time)
+            });
+            applied.extend(d.0);
+        }
         applied.extend(member_changes(&running.members, &config.members));
         let mut needs_restart = needs_restart(running, file);
         needs_restart.extend(member_changes(&config.members, &file.members));

@@ -213,6 +213,8 @@ pub struct ClusterConfig {
     pub join: bool,
     /// How long this node goes on forwarding when it cannot follow the group; the same in all members.
     pub isolation_limit: Duration,
+    /// The shortest failure timeout that the cluster may use.
+    pub failure_timeout: Duration,
 }
 
 /// `[[member]]`

@@ -1,10 +1,11 @@
 //! What the small processes beside a node have in common: one thread that polls, and no logger.
 
 use std::fmt::Display;
-use std::io::{self, Write};
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+
+use crate::logging::stderr;
 
 /// Has these signals arrive at a descriptor, which never blocks. To be called before any thread is started.
 ///
@@ -16,7 +17,8 @@ pub fn signals(wanted: impl IntoIterator<Item = Signal>) -> nix::Result<SignalFd
     SignalFd::with_flags(&wanted, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
 }
 
-/// On standard error. That nobody reads it any more is no reason to end.
+/// Writes a line to standard error, without waiting for its reader.
 pub fn say(text: impl Display) {
-    let _ = writeln!(io::stderr(), "holdfast: {text}");
+    stderr::detach();
+    stderr::line(format_args!("holdfast: {text}"));
 }

@@ -48,7 +48,7 @@ pub use handle::{Dataplane, PppRoute, SendError};
 pub use inbound::Inbound;
 pub use kernel_routes::KernelRoutes;
 pub use passage::{Entrance, NotPassed, Passage};
-pub use pulse::{Pulse, Pulses};
+pub use pulse::{Condition, Pulse, Pulses};
 pub use socket::{SocketError, SocketGroup};
 pub use tun::{LeftTun, Tun, TunConfig, TunError, TunLink};
 

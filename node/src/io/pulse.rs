@@ -1,40 +1,74 @@
-//! Signs of life of the threads without which the node is of no use.
+//! Progress of the threads that a node needs.
 //!
-//! A thread that matters holds a [`Pulse`] and says [`Pulse::beat`] each time round its loop. Who watches
-//! ([`crate::anycast`]'s heart, for the parent process) looks whether any of them is late. A thread that has ended on purpose is
-//! not: dropping the pulse signs it off.
+//! Each such thread holds a [`Pulse`] and calls [`Pulse::beat`] in every round of its loop. The health monitor and the heartbeat thread read
+//! the pulses. Dropping a pulse signs its thread off, unless the thread panics.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use holdfast_cluster::limits::THREAD_STALL_MS;
+use holdfast_cluster::liveness::Health;
 
 /// Threads that are watched at once: every shard and a few more.
 const MAX_PULSES: usize = 512;
+/// A thread that is silent for this long needs a restart of the daemon. A disk may block the table's thread for some seconds.
+const DEAD: Duration = Duration::from_secs(20);
+/// After this long, a hung control-plane thread also stops the heartbeats, so that the parent process kills a daemon that no service manager has
+/// restarted.
+const DEAD_FOR_PARENT: Duration = Duration::from_secs(60);
+/// A pause is stored in one word: its end in milliseconds, and its length in these low bits.
+const LENGTH_BITS: u32 = 20;
 
-/// Where the threads sign on.
+/// The pulses of all threads, and what follows from them.
 #[derive(Debug, Default)]
-pub struct Pulses(Mutex<Vec<Arc<Watched>>>);
+pub struct Pulses {
+    threads: Mutex<Vec<Arc<Watched>>>,
+    condition: Mutex<Condition>,
+    /// Since when no watch process receives the heartbeats.
+    unwatched_since: Mutex<Option<Duration>>,
+}
+
+/// What the health monitor has found.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Condition {
+    /// Of this node's threads.
+    pub health: Health,
+    /// This member can forward, and no other member is known to be better off. Taking it off the network would help no subscriber.
+    pub is_indispensable: bool,
+}
 
 #[derive(Debug)]
 struct Watched {
     name: String,
     limit: Duration,
+    /// The node cannot forward packets without this thread.
+    forwards: bool,
     /// Of the last beat, milliseconds since boot.
     last: AtomicU64,
+    /// The last long pause that has not been collected; see [`LENGTH_BITS`].
+    pause: AtomicU64,
     over: AtomicBool,
 }
 
-/// One thread's; cheap enough for a packet thread.
+/// One thread's pulse; cheap enough for a packet thread.
 #[derive(Debug)]
 pub struct Pulse(Arc<Watched>);
 
 impl Pulse {
-    /// The thread gets on. One store.
+    /// The thread makes progress.
     pub fn beat(&self, now: Duration) {
-        self.0.last.store(milliseconds(now), Ordering::Relaxed);
+        let now = milliseconds(now);
+        let length = now.saturating_sub(self.0.last.load(Ordering::Relaxed));
+        self.0.last.store(now, Ordering::Relaxed);
+        if length >= THREAD_STALL_MS {
+            let pause = now << LENGTH_BITS | length.min((1 << LENGTH_BITS) - 1);
+            self.0.pause.store(pause, Ordering::Relaxed);
+        }
     }
 
-    /// The thread is watched no more, however it ends.
+    /// The thread is no longer watched, however it ends.
     pub fn sign_off(&self) {
         self.0.over.store(true, Ordering::Relaxed);
     }
@@ -50,16 +84,79 @@ impl Drop for Pulse {
 }
 
 impl Pulses {
-    /// From now on the thread `name` beats at least every `limit`, or the node counts as hung. Beyond [`MAX_PULSES`] threads
-    /// further ones are not watched.
+    /// From now on the packet thread `name` counts as hung if it does not beat for `limit`.
     pub fn sign_on(&self, name: &str, limit: Duration, now: Duration) -> Pulse {
+        self.watch(name, limit, true, now)
+    }
+
+    /// The same for a thread of the control plane, without which the node still forwards.
+    pub fn sign_on_control(&self, name: &str, limit: Duration, now: Duration) -> Pulse {
+        self.watch(name, limit, false, now)
+    }
+
+    /// The hung thread that has been silent for longest, and for how long.
+    pub fn late(&self, now: Duration) -> Option<(String, Duration)> {
+        self.latest(now, |_, _| true)
+    }
+
+    /// The same among the threads that need a restart of the daemon.
+    pub fn dead(&self, now: Duration) -> Option<(String, Duration)> {
+        let is_spared = self.condition().is_indispensable;
+        self.latest(now, |thread, silent| {
+            silent >= DEAD && (thread.forwards || !is_spared)
+        })
+    }
+
+    /// The same among the threads because of which the node must leave the network: a hung packet thread, or a thread that has long been dead.
+    pub fn fatal(&self, now: Duration) -> Option<(String, Duration)> {
+        self.latest(now, |thread, _| thread.forwards)
+            .or_else(|| self.dead(now).filter(|(_, silent)| *silent >= DEAD_FOR_PARENT))
+    }
+
+    /// The long pauses that have ended since the last call, at most one per thread, in order.
+    pub fn take_pauses(&self) -> Vec<Range<Duration>> {
+        let take = |thread: &Arc<Watched>| {
+            let pause = thread.pause.swap(0, Ordering::Relaxed);
+            let (end, length) = (pause >> LENGTH_BITS, pause & ((1 << LENGTH_BITS) - 1));
+            (pause != 0).then(|| Duration::from_millis(end - length)..Duration::from_millis(end))
+        };
+        let mut pauses: Vec<_> = lock(&self.threads).iter().filter_map(take).collect();
+        pauses.sort_unstable_by_key(|pause| pause.start);
+        pauses
+    }
+
+    /// What the health monitor last found.
+    pub fn condition(&self) -> Condition {
+        *lock(&self.condition)
+    }
+
+    /// For the health monitor.
+    pub fn set_condition(&self, condition: Condition) {
+        *lock(&self.condition) = condition;
+    }
+
+    /// For the heartbeat thread: whether a watch process is connected.
+    pub fn set_watched(&self, now: Duration, is_watched: bool) {
+        let mut since = lock(&self.unwatched_since);
+        *since = (!is_watched).then(|| since.unwrap_or(now));
+    }
+
+    /// For how long the heartbeats have reached no watch process. Zero if the node sends none.
+    pub fn unwatched_for(&self, now: Duration) -> Duration {
+        lock(&self.unwatched_since).map_or(Duration::ZERO, |since| now.saturating_sub(since))
+    }
+
+    /// Threads beyond [`MAX_PULSES`] are not watched.
+    fn watch(&self, name: &str, limit: Duration, forwards: bool, now: Duration) -> Pulse {
         let watched = Arc::new(Watched {
             name: name.to_owned(),
             limit,
+            forwards,
             last: AtomicU64::new(milliseconds(now)),
+            pause: AtomicU64::new(0),
             over: AtomicBool::new(false),
         });
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.threads);
         if all.len() < MAX_PULSES {
             all.push(watched.clone());
         } else {
@@ -71,18 +168,25 @@ impl Pulses {
         Pulse(watched)
     }
 
-    /// The thread that is late and has been silent for longest, and for how long.
-    pub fn late(&self, now: Duration) -> Option<(String, Duration)> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn latest(
+        &self,
+        now: Duration,
+        counts: impl Fn(&Watched, Duration) -> bool,
+    ) -> Option<(String, Duration)> {
+        let mut all = lock(&self.threads);
         all.retain(|watched| !watched.over.load(Ordering::Relaxed));
         let silent = |watched: &Arc<Watched>| {
             now.saturating_sub(Duration::from_millis(watched.last.load(Ordering::Relaxed)))
         };
         let late = all.iter().map(|watched| (watched, silent(watched)));
-        let late = late.filter(|(watched, silent)| *silent > watched.limit);
+        let late = late.filter(|(watched, silent)| *silent > watched.limit && counts(watched, *silent));
         late.max_by_key(|(_, silent)| *silent)
             .map(|(watched, silent)| (watched.name.clone(), silent))
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn milliseconds(time: Duration) -> u64 {
@@ -110,6 +214,36 @@ mod tests {
         shard.beat(at(260));
         assert_eq!(pulses.late(at(300)), None);
         assert_eq!(pulses.late(at(301)), Some(("table".into(), at(201))));
+    }
+
+    #[test]
+    fn a_hung_control_thread_takes_the_node_off_the_network_late_and_only_if_it_can_be_spared() {
+        let pulses = Pulses::default();
+        let _table = pulses.sign_on_control("table", LIMIT, at(0));
+        let shard = pulses.sign_on("shard-0", LIMIT, at(0));
+        assert_eq!(pulses.fatal(at(250)), Some(("shard-0".into(), at(250))));
+        shard.beat(at(19_900));
+        assert_eq!(pulses.dead(at(19_999)), None);
+        assert_eq!(pulses.dead(at(20_000)), Some(("table".into(), at(20_000))));
+        assert_eq!(pulses.fatal(at(20_000)), None);
+        shard.beat(at(59_900));
+        assert_eq!(pulses.fatal(at(60_000)), Some(("table".into(), at(60_000))));
+        pulses.set_condition(Condition {
+            health: Health::Hung,
+            is_indispensable: true,
+        });
+        assert_eq!((pulses.dead(at(60_000)), pulses.fatal(at(60_000))), (None, None));
+    }
+
+    #[test]
+    fn long_pauses_are_collected_once() {
+        let pulses = Pulses::default();
+        let shard = pulses.sign_on("shard-0", LIMIT, at(1_000));
+        for now in [1_149, 1_400, 1_410] {
+            shard.beat(at(now));
+        }
+        assert_eq!(pulses.take_pauses().first(), Some(&(at(1_149)..at(1_400))));
+        assert!(pulses.take_pauses().is_empty());
     }
 
     #[test]

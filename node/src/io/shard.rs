@@ -10,7 +10,7 @@
 //! Before each batch the thread looks whether this node may still forward: a node that was cut off from its cluster for too long
 //! drops all user data and answers no echoes, for their addresses may be others' by now.
 //!
-//! After a stall of the thread all that waits to be received is thrown away first ([`backlog`]).
+//! After a stall of the thread, the packets that have queued up are cleared first ([`backlog`]).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use allowance::Allowance;
+use backlog::Keep;
 use errors::Errors;
 use tapping::Tapping;
 use tokio::sync::mpsc;
@@ -100,7 +101,7 @@ impl Shard {
             tun,
         };
         if worker.shard.has_backlog {
-            worker.throw_away_backlog(&mut receive);
+            worker.clear_backlog(&mut receive, Keep::Nothing);
         }
         while !worker.shard.stop.load(Ordering::Acquire) {
             worker.round(&mut ready, &mut receive);
@@ -140,6 +141,8 @@ struct Worker {
     early: Allowance,
     tapping: Tapping,
     stall: StallDetector,
+    /// Set while the backlog of a stall is cleared.
+    clearing: Option<Keep>,
     /// Packets for subscribers that wait for their session's rate.
     shaper: Shaper,
     paths: PathProbe,
@@ -183,6 +186,7 @@ impl Worker {
             early: Allowance::default(),
             tapping: Tapping::new(Arc::clone(&shard.tap)),
             stall: StallDetector::new(now),
+            clearing: None,
             shaper: Shaper::default(),
             paths: PathProbe::default(),
             slept: false,

@@ -117,6 +117,8 @@ pub enum Notice {
     HandOver(HandOver),
     /// I am being stopped: give me nothing.
     Stopping,
+    /// An operator has drained the receiver, which must not take its groups back automatically.
+    Drained,
 }
 
 /// Groups that are to be handed over by their owner.
@@ -133,6 +135,7 @@ pub struct HandOver {
 /// First octets of the orders; a digest of the configuration begins with its version, 1, and has another length.
 const HAND_OVER: u8 = 0xd0;
 const STOPPING: u8 = 0xd1;
+const DRAINED: u8 = 0xdf;
 
 /// Octets of a set of groups, one bit each, the lowest first.
 const GROUP_OCTETS: usize = 32;
@@ -142,6 +145,7 @@ impl Notice {
     pub fn encode(&self) -> Vec<u8> {
         let order = match self {
             Self::Stopping => return vec![STOPPING],
+            Self::Drained => return vec![DRAINED],
             Self::HandOver(order) => order,
         };
         let mut groups = [0; GROUP_OCTETS];
@@ -158,6 +162,7 @@ impl Notice {
     pub fn decode(octets: &[u8]) -> Option<Self> {
         match octets {
             [STOPPING] => Some(Self::Stopping),
+            [DRAINED] => Some(Self::Drained),
             [HAND_OVER, lead @ (0 | 1), rest @ ..] => {
                 let (to, groups) = rest.split_first_chunk::<8>()?;
                 let groups: &[u8; GROUP_OCTETS] = groups.try_into().ok()?;

@@ -18,6 +18,7 @@ use super::joining::Knocks;
 use super::leader_orders::LeaderOrders;
 use super::probe_ways::ProbeWays;
 use super::remote_orders::RemoteOrders;
+use super::stand_ins::StandIns;
 use super::turns::Turns;
 use crate::io::Entrance;
 use crate::traffic::Reports;
@@ -49,10 +50,13 @@ pub struct Heard {
     /// Sessions of whose subscribers a sign of life is awaited here, and whether it came.
     pub(crate) signs: DashMap<SessionIds, bool>,
     pub(crate) probe_ways: ProbeWays,
+    pub(crate) stand_ins: StandIns,
     pub(crate) hosts: Hosts,
     pub(crate) knocks: Knocks,
     /// A member was connected, which may know nothing of earlier reports.
     pub(crate) newcomer: AtomicBool,
+    /// An operator has drained this node.
+    pub(crate) drained: AtomicBool,
     /// Members that are being stopped.
     pub(crate) stopping: ArcSwap<BTreeSet<NodeId>>,
     /// Who may be restarted, while this node leads.
@@ -83,9 +87,11 @@ impl Heard {
             inquiries: Inquiries::default(),
             signs: DashMap::new(),
             probe_ways: ProbeWays::default(),
+            stand_ins: StandIns::default(),
             hosts: Hosts::default(),
             knocks: Knocks::default(),
             newcomer: AtomicBool::new(false),
+            drained: AtomicBool::new(false),
             entrance: OnceLock::new(),
         }
     }

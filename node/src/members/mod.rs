@@ -15,6 +15,7 @@ pub mod leader_orders;
 mod probe_ways;
 pub mod relayed;
 pub mod remote_orders;
+mod stand_ins;
 pub mod traces;
 mod transport;
 mod turns;
@@ -26,9 +27,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_cluster::liveness::{Service, most_able};
+use holdfast_cluster::liveness::{Health, Service, most_able, without_sick};
 use holdfast_cluster::ways::{Extent, Ways};
-use holdfast_cluster::{NodeId, replica};
+use holdfast_cluster::{NodeId, Timers, replica};
 use holdfast_protocol::SessionIds;
 use tokio::sync::mpsc;
 
@@ -42,8 +43,8 @@ use self::remote_orders::RemoteOrders;
 pub use self::transport::PeersTransport;
 use self::turns::Voter;
 use crate::config::{Config, MemberConfig};
-use crate::io::Entrance;
-use crate::peers::PeersHandle;
+use crate::io::{Entrance, clock};
+use crate::peers::{Frame, PeersHandle};
 use crate::traffic::Reports;
 
 /// Log entries that a member may lack and still count as caught up: what comes in between two of its reports.
@@ -65,8 +66,8 @@ pub struct Members {
     pub(crate) lonely: AtomicBool,
     /// How long this node may forward without following the group.
     pub(crate) isolation_limit: Duration,
-    /// It may not forward now.
-    pub(crate) isolated: AtomicBool,
+    /// Milliseconds since boot until which this node may forward. A deadline also passes while the table's thread hangs.
+    pub(crate) forward_until_ms: AtomicU64,
     /// Every node that still forwards has applied this log entry.
     pub(crate) horizon: AtomicU64,
     /// This node's ways to the LACs and to the core, for the others.
@@ -77,6 +78,22 @@ pub struct Members {
     pub(crate) services: ArcSwap<BTreeMap<NodeId, Service>>,
     /// Those who live and whose disks are full.
     pub(crate) full: ArcSwap<BTreeSet<NodeId>>,
+    /// The health of the living members, including this node.
+    pub(crate) health: ArcSwap<BTreeMap<NodeId, Health>>,
+    pub(crate) timing: ArcSwap<Timing>,
+    /// `[cluster] failure_timeout`.
+    pub(crate) shortest_timeout: ArcSwap<Duration>,
+}
+
+/// The cluster's timers, and the measurements that they follow.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Timing {
+    /// In force.
+    pub timers: Timers,
+    /// The longest failure timeout that any member needs.
+    pub needed_timeout: Duration,
+    /// From this node to the others.
+    pub round_trips: BTreeMap<NodeId, Duration>,
 }
 
 impl Members {
@@ -97,12 +114,15 @@ impl Members {
             fresh_until_ms: AtomicU64::new(0),
             lonely: AtomicBool::new(false),
             isolation_limit,
-            isolated: AtomicBool::new(true),
+            forward_until_ms: AtomicU64::new(0),
             horizon: AtomicU64::new(0),
             own_ways: ArcSwap::default(),
             ways: ArcSwap::default(),
             services: ArcSwap::default(),
             full: ArcSwap::default(),
+            health: ArcSwap::default(),
+            timing: ArcSwap::default(),
+            shortest_timeout: ArcSwap::default(),
         }
     }
 
@@ -124,12 +144,56 @@ impl Members {
     /// This node has another configuration: who is new in it is dialled, who is gone hung up on, and the others are told.
     pub fn reconfigure(&self, config: &Config) {
         self.witnesses.store(Arc::new(witnesses(&config.members)));
+        self.set_shortest_timeout(config);
         self.connect(config);
         let agreement = Agreement::of(config);
         self.heard.agreements.reconfigure(agreement);
         self.peers.set_configuration(agreement.encode());
         // Who does not hear it now hears it with the next Hello.
         self.peers.order_all(&agreement.encode());
+    }
+
+    /// Takes `[cluster] failure_timeout` from the configuration.
+    pub fn set_shortest_timeout(&self, config: &Config) {
+        let timeout = config.cluster.as_ref().map(|cluster| cluster.failure_timeout);
+        self.shortest_timeout.store(Arc::new(timeout.unwrap_or_default()));
+    }
+
+    /// The cluster's timers, and the measurements that they follow.
+    pub fn timing(&self) -> Arc<Timing> {
+        self.timing.load_full()
+    }
+
+    /// What a living member reports about its threads.
+    pub fn health(&self, node: NodeId) -> Health {
+        self.health.load().get(&node).copied().unwrap_or_default()
+    }
+
+    /// What the best other node that serves subscribers and is not sick can surely do; `None` if there is none.
+    pub fn best_stand_in(&self) -> Option<Extent> {
+        let reports = self.heard.stand_ins.reports(clock::since_boot()).into_iter();
+        let fit = reports.filter(|(node, report)| !report.health.is_sick() && !self.is_witness(*node));
+        fit.map(|(_, report)| report.extent).max()
+    }
+
+    /// Whether this node can forward, and every other node is sick, down or has worse routes.
+    pub fn is_indispensable(&self) -> bool {
+        !self.is_isolated() && self.best_stand_in() < Some(self.own_ways.load().now())
+    }
+
+    /// Tells a member that an operator has drained it.
+    pub fn tell_drained(&self, node: NodeId, me: NodeId) {
+        if node == me {
+            self.heard.drained.store(true, Relaxed);
+        } else {
+            self.peers
+                .send(node, Frame::Order(handover::Notice::Drained.encode()));
+        }
+    }
+
+    /// Whether an operator has drained this node since the last call.
+    pub fn take_drained(&self) -> bool {
+        self.heard.drained.swap(false, Relaxed)
     }
 
     /// To the members of the file, and to those who are in the file no more and still belong to the group: they have to be taken out first.
@@ -234,7 +298,7 @@ impl Members {
 
     /// Whether this node forwards nothing: it has not followed the group for too long, or not yet.
     pub fn is_isolated(&self) -> bool {
-        self.isolated.load(Relaxed)
+        clock::since_boot() >= Duration::from_millis(self.forward_until_ms.load(Relaxed))
     }
 
     /// The last log entry that every node has applied which still forwards.
@@ -285,16 +349,18 @@ impl Members {
 
     /// Those of these nodes who can surely do most of their work.
     pub fn fit(&self, nodes: Vec<NodeId>) -> Vec<NodeId> {
-        most_able(nodes, &self.services.load())
+        without_sick(most_able(nodes, &self.services.load()), &self.health.load())
     }
 
-    /// Who is to lead only where nobody else can: a witness, one whose disk is full, and one that is being stopped.
+    /// The members that lead only if no other can: a witness, and a node that has a full disk, is sick or is being stopped.
     pub fn unwilling_leaders(&self) -> BTreeSet<NodeId> {
         let full = self.full.load();
         let stopping = self.heard.stopping.load();
         let witnesses = self.witnesses.load();
         let unwilling = witnesses.iter().chain(full.iter()).chain(stopping.iter());
-        unwilling.copied().collect()
+        let health = self.health.load();
+        let sick = health.iter().filter(|(_, health)| health.is_sick());
+        unwilling.chain(sick.map(|(node, _)| node)).copied().collect()
     }
 
     /// Whether another member is there that could be given groups, now or as soon as it answers.
@@ -357,6 +423,7 @@ impl Members {
         let lacks = match () {
             () if !self.is_alive(node) => Some("does not answer"),
             () if behind > BEHIND_MAX => Some("has not caught up yet"),
+            () if self.health(node).is_sick() && !self.health(other).is_sick() => Some("is stalling"),
             () if is_witness => None,
             () if self.is_full(node) && !self.is_full(other) => Some("has a full disk"),
             () if beside.lacs.is_sure() && !ways.lacs.is_sure() => Some("has no route to the LACs"),

@@ -32,9 +32,9 @@ use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::{Counter, Limit};
 use crate::names;
 use crate::watchers::disk_space::DiskSpace;
-use crate::watchers::serving::Hindrance;
+use crate::watchers::serving::{Hindrance, Sources};
 use crate::watchers::ways::Outlook;
-use crate::watchers::{removed, serving};
+use crate::watchers::{health, removed};
 
 /// See [`Process::is_supervised`].
 pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
@@ -73,7 +73,17 @@ pub struct Process {
 impl Process {
     /// What keeps this node from serving as it should.
     pub fn hindrances(&self, shared: &Shared) -> Vec<Hindrance> {
-        serving::look(&shared.common, &shared.gate, &self.outlook.load()).hindrances()
+        self.sources(shared).facts().hindrances()
+    }
+
+    /// Where to find out whether this node can serve.
+    pub fn sources(&self, shared: &Shared) -> Sources {
+        Sources {
+            common: shared.common.clone(),
+            gate: shared.gate.clone(),
+            outlook: self.outlook.clone(),
+            pulses: self.pulses.clone(),
+        }
     }
 
     /// That nothing starts it again.
@@ -171,6 +181,7 @@ impl NodeBackend {
         let said = |one: &Hindrance| !self.process.has_tun && *one == Hindrance::NoWayToCore;
         warnings.extend(hindrances.filter(|one| !said(one)).map(|one| one.text()));
         warnings.extend(self.process.unsupervised());
+        warnings.extend(health::unwatched(&self.process.pulses));
         warnings.extend(shared.subscribers.unknown_names().warning());
         warnings
     }

@@ -122,6 +122,10 @@ fn plan(
         let text = format!("the disk of node {to} is full; free some space on that node first");
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
+    if let Some(to) = to.filter(|to| members.health(*to).is_sick() && !owners.contains(to)) {
+        let text = format!("node {to} is stalling; see \"holdfast cluster status\"");
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
     if let Some(to) = to.filter(|to| !owners.contains(to)) {
         let text = match (members.ways(to).lacs.is_sure(), members.ways(to).core.is_sure()) {
             (false, _) => "the LACs",

@@ -1,5 +1,7 @@
 //! `holdfast cluster status`: the members as this node sees them, and what is wrong with them.
 
+mod sickness;
+
 use std::collections::BTreeMap;
 
 use holdfast_cluster::limits::COMMAND_VERSION;
@@ -14,6 +16,7 @@ use crate::config::{Config, MemberConfig};
 use crate::members::Members;
 use crate::peers::revoked::Revocation;
 use crate::peers::{PeerStatus, credentials};
+use crate::watchers::health;
 use crate::watchers::removed::removed_text;
 use crate::watchers::serving::Hindrance;
 
@@ -49,7 +52,15 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
     nodes.sort_unstable_by_key(|node| node.id);
     let applied = members.applied();
     let furthest = applied.values().copied().max().unwrap_or_default();
+    let timing = members.timing();
     for node in &mut nodes {
+        if members.is_alive(node.id) {
+            node.health = sickness::name(members.health(node.id)).into();
+        }
+        node.round_trip_us = timing
+            .round_trips
+            .get(&node.id)
+            .map(|time| time.as_micros() as u64);
         (node.groups, node.tunnels, node.sessions) = owned.get(&node.id).copied().unwrap_or_default();
         node.leader = node.id == table.leader_id;
         node.state = if members.is_alive(node.id) {
@@ -74,6 +85,8 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
         leader: table.leader_id,
         term: table.term,
         table_version,
+        failure_timeout_ms: timing.timers.timeout().as_millis() as u64,
+        lease_ms: timing.timers.lease().as_millis() as u64,
         #[cfg(holdfast_next)]
         rows_of_next_version: common.table.ask(rows_of_next_version).await.unwrap_or_default(),
         revoked: members.peers().revoked().iter().map(revoked).collect(),
@@ -178,6 +191,12 @@ fn all_warnings(
         .chain(nodes.iter().filter_map(without_way))
         .chain(silent(nodes, members.is_lonely()))
         .chain(nodes.iter().filter(|node| members.is_full(node.id)).map(full))
+        .chain(
+            nodes
+                .iter()
+                .filter_map(|node| sickness::of_node(node, members.health(node.id))),
+        )
+        .chain(sickness::of_timers(&members.timing(), table_version))
         .chain(members.way_warnings())
         .chain(ending)
         .chain(own_revoked(members, node))
@@ -255,9 +274,15 @@ fn rows_of_next_version(table: &Table) -> u64 {
 /// What hinders the node that answers, and is not said of it as of any other.
 fn of_this_node(shared: &Shared, process: &Process) -> Vec<String> {
     let hindrances = process.hindrances(shared).into_iter();
-    let others = hindrances.filter(|one| !matches!(one, Hindrance::NoWayToLacs | Hindrance::NoWayToCore));
+    let others = hindrances.filter(|one| {
+        !matches!(
+            one,
+            Hindrance::NoWayToLacs | Hindrance::NoWayToCore | Hindrance::Stalling | Hindrance::Hung
+        )
+    });
     let mut texts: Vec<String> = others.map(|one| one.text()).collect();
     texts.extend(process.unsupervised());
+    texts.extend(health::unwatched(&process.pulses));
     texts
 }
 

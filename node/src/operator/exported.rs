@@ -108,12 +108,14 @@ fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
 }
 
 /// What keeps a node from serving, by name.
-const REASONS: [&str; 5] = [
+const REASONS: [&str; 7] = [
     "isolated",
     "no_quorum",
     "no_way_to_lacs",
     "no_way_to_core",
     "not_announced",
+    "stalling",
+    "hung",
 ];
 
 const fn reason(one: &Hindrance) -> &'static str {
@@ -123,6 +125,8 @@ const fn reason(one: &Hindrance) -> &'static str {
         Hindrance::NoWayToLacs => REASONS[2],
         Hindrance::NoWayToCore => REASONS[3],
         Hindrance::NotAnnounced(_) => REASONS[4],
+        Hindrance::Stalling => REASONS[5],
+        Hindrance::Hung => REASONS[6],
     }
 }
 
@@ -198,6 +202,34 @@ fn members(out: &mut Exposition, shared: &Shared) {
         let help = "1 if the member responds to this node.";
         out.gauge("member_up", help, &[("member", id.as_str())], u8::from(is_up));
     }
+    let timing = members.timing();
+    for (member, time) in &timing.round_trips {
+        let (id, help) = (
+            member.to_string(),
+            "Round-trip time from this node to the member.",
+        );
+        out.gauge(
+            "member_round_trip_seconds",
+            help,
+            &[("member", id.as_str())],
+            time.as_secs_f64(),
+        );
+    }
+    let help = "Time after which the cluster declares a silent member down.";
+    out.gauge(
+        "failure_timeout_seconds",
+        help,
+        &[],
+        timing.timers.timeout().as_secs_f64(),
+    );
+    let help =
+        "The failure timeout that the members need; new calls can fail while it exceeds the one in use.";
+    out.gauge(
+        "failure_timeout_needed_seconds",
+        help,
+        &[],
+        timing.needed_timeout.as_secs_f64(),
+    );
 }
 
 /// What a LAC has here.

@@ -5,6 +5,8 @@
 //! ([`crate::lns::handover`] says when). The node that was given the order asks the owner, watches the table, and moves the groups itself if the
 //! owner is dead or too slow.
 
+pub mod comeback;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -121,6 +123,7 @@ pub async fn give(
         move_now(shared, members, left).await?;
     }
     if let Some(drained) = drained {
+        members.tell_drained(drained, published.me());
         take_lead_from(shared, members, drained).await;
     }
     Ok(count)

@@ -15,8 +15,6 @@ use crate::watchers::serving::Hindrance;
 
 /// The table's thread answers within milliseconds. One that does not for so long serves nobody. Who asks waits a second, as a rule.
 const SERVING: Duration = Duration::from_millis(700);
-/// A thread that has stood still for so long will not get on any more. A disk may keep the table's waiting for some seconds.
-const LIVING: Duration = Duration::from_secs(20);
 
 /// See the module.
 #[derive(Debug)]
@@ -94,8 +92,7 @@ impl Watched {
 
 impl Pages for Watched {
     async fn unwell(&self) -> Vec<String> {
-        // A table that is slow to answer gets on all the same.
-        let thread = self.late_thread().filter(|(_, silent)| *silent >= LIVING);
+        let thread = self.process.pulses.dead(clock::since_boot());
         thread.map(late).into_iter().collect()
     }
 

@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use super::issue::CA_NAME;
 use super::refusal::Refusal;
 use super::revoked::Fingerprint;
-use super::tls::{Credentials, Identity, Role, Trust, provider};
+use super::tls::{Credentials, Identity, Role, SYNCHRONIZE, Trust, provider};
 use crate::config::{ClusterConfig, Finding, is_cluster_id, pem};
 
 /// A certificate that ends within this is worth a warning, in days.
@@ -22,6 +22,11 @@ const SOON_DAYS: u32 = 30;
 /// Whether the files will do for this node; all that is wrong with them.
 pub fn examine(cluster: &ClusterConfig, node: NodeId) -> Vec<Finding> {
     load(cluster, node).err().unwrap_or_default()
+}
+
+/// Whether a finding of [`examine`] says that a certificate has expired or is not valid yet.
+pub fn depends_on_clock(finding: &str) -> bool {
+    finding.ends_with(SYNCHRONIZE)
 }
 
 /// Says so if the certificate ends within a month: which file, when, and what to do.

@@ -131,20 +131,23 @@ impl fmt::Debug for Trust {
     }
 }
 
+/// Ends every explanation that depends on the time.
+pub(super) const SYNCHRONIZE: &str = "synchronize the clocks with NTP";
+
 fn explain(error: &webpki::Error) -> String {
     match error {
         webpki::Error::CertExpired { time, not_after } => {
             let ago = rounded(time.as_secs().saturating_sub(not_after.as_secs()));
             format!(
                 "the certificate or its CA certificate expired {ago} ago; issue new certificates or, if a \
-                 clock is wrong, synchronize the clocks with NTP"
+                 clock is wrong, {SYNCHRONIZE}"
             )
         }
         webpki::Error::CertNotValidYet { time, not_before } => {
             let ahead = rounded(not_before.as_secs().saturating_sub(time.as_secs()));
             format!(
                 "the certificate or its CA certificate is not valid yet: by this node's clock it becomes \
-                 valid in {ahead}; synchronize the clocks with NTP"
+                 valid in {ahead}; {SYNCHRONIZE}"
             )
         }
         webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => {

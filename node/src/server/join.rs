@@ -53,6 +53,7 @@ pub fn membership(
     replica: &Replica,
     metrics: &Arc<Metrics>,
 ) -> Membership {
+    members.set_shortest_timeout(config);
     let (group, lineage) = (replica.members(), replica.lineage());
     Membership::new(
         config.node.id,

@@ -43,9 +43,10 @@ use crate::operator::{
     NodeBackend, Stop, Watched, automatic, coa, handover, leader_orders, observer, role, service_manager,
     trace, turns,
 };
+use crate::watchers::health::HealthMonitor;
 use crate::watchers::own_files::Seen;
 use crate::watchers::ways::Device;
-use crate::watchers::{announce, certificate, disk_space, path_mtu, removed, serving, too_early, ways};
+use crate::watchers::{certificate, disk_space, path_mtu, removed, serving, too_early, ways};
 
 /// Runs a node until it is told to stop. `leash` leads to the parent process, if there is one.
 ///
@@ -99,6 +100,8 @@ pub fn run(
             process.checkpoint.clone(),
             Arc::new(courier),
         ));
+        shared.subscribers.radius.sign_on(&process.pulses);
+        let health = HealthMonitor::start(process.sources(&shared), node.presence.clone())?;
         let mut watchers = watch(&node);
         watchers.extend(node.protecting.take());
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
@@ -108,6 +111,7 @@ pub fn run(
         io::service_manager::started();
         let why = wait(&backend, &mut signals, stops, &shared, (file, seen)).await;
         watchers.iter().for_each(JoinHandle::abort);
+        drop(health);
         let code = node.stop(why).await;
         accounting.abort();
         hand_overs.abort();
@@ -130,7 +134,7 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
         (false, false) => Device::Missing,
         (false, true) => Device::None,
     };
-    let mut tasks = vec![
+    vec![
         tokio::spawn(leader_orders::serve(shared.clone())),
         tokio::spawn(turns::come_back(shared.clone())),
         tokio::spawn(role::follow(shared.clone())),
@@ -144,11 +148,8 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
         tokio::spawn(certificate::keep(shared.config.clone())),
         tokio::spawn(process.checkpoint.clone().keep()),
         tokio::spawn(ways::keep(common(), process.outlook.clone(), device)),
-        tokio::spawn(serving::keep(
-            common(),
-            shared.gate.clone(),
-            process.outlook.clone(),
-        )),
+        tokio::spawn(serving::keep(process.sources(shared))),
+        tokio::spawn(handover::comeback::keep(shared.clone(), process.pulses.clone())),
         tokio::spawn(path_mtu::keep(common())),
         tokio::spawn(disk_space::keep(
             process.space.clone(),
@@ -156,12 +157,7 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
             shared.metrics.clone(),
         )),
         tokio::spawn(too_early::look(common())),
-    ];
-    tasks.extend(node.presence.clone().map(|presence| {
-        let announcing = announce::keep(common(), shared.gate.clone(), process.outlook.clone(), presence);
-        tokio::spawn(announcing)
-    }));
-    tasks
+    ]
 }
 
 /// What the operating system may want of the process.

@@ -64,7 +64,7 @@ async fn watch(
         let (node, inbox) = (shared.clone(), inbox.clone());
         let seed = rand::random::<[u8; 16]>().into();
         let name = format!("control-{index}");
-        let pulse = Arc::new(pulses.sign_on(&name, PULSE_LIMIT, clock::since_boot()));
+        let pulse = Arc::new(pulses.sign_on_control(&name, PULSE_LIMIT, clock::since_boot()));
         let of_actor = pulse.clone();
         arbiter.spawn_fn(move || {
             ShardActor::new(node, index, seed, inbox, alive, of_actor).start();

@@ -6,24 +6,40 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::commands::Assign;
-use holdfast_cluster::limits::WITNESS_LEAD_TICKS;
-use holdfast_cluster::liveness::{self, Liveness, Reassign, View};
+use holdfast_cluster::limits::{TIMERS_FROM, WITNESS_LEAD_TICKS};
+use holdfast_cluster::liveness::{self, Health, Liveness, Reassign, View};
 use holdfast_cluster::replica::{self, Lineage};
 use holdfast_cluster::table::Ownership;
-use holdfast_cluster::{NodeId, Replica};
+use holdfast_cluster::{NodeId, Replica, Timers};
 use holdfast_protocol::Group;
 
 use super::isolation::Isolation;
 use crate::io::clock;
-use crate::members::{FromPeer, Members};
+use crate::members::{FromPeer, Members, Timing};
 use crate::metrics::{Counter, Limit, Metrics};
 use crate::peers::Past;
+
+/// With Raft slowed down to this failure timeout, its heartbeats still come often enough for a member whose timers are fixed.
+const PACE_OF_OLDER_MEMBERS: Duration = Duration::from_millis(800);
+
+/// The state of this process that it reports to the other members.
+#[derive(Clone, Copy, Debug)]
+pub struct Own {
+    /// Under which it has taken its groups.
+    pub incarnation: u64,
+    /// The last log entry that the whole node knows of. The leader grants a lease only to a node that knows which groups it has lost.
+    pub applied: u64,
+    /// Of its threads.
+    pub health: Health,
+}
 
 /// What a look at the members came to, where this node leads.
 #[derive(Debug, Default)]
 pub struct Judged {
     /// Groups that are to go to others.
     pub assigns: Vec<Assign>,
+    /// The next step towards the timers that the members need.
+    pub timers: Option<Timers>,
     /// Who is to lead in place of this node, which steps aside.
     pub next_leader: Option<NodeId>,
     /// Until when this node may forward user data, whether it leads or not.
@@ -112,25 +128,14 @@ impl Membership {
         self.carry_out();
     }
 
-    /// Probes who is due, and says which groups must go to somebody else, and whether the lead must. `incarnation` is that of
-    /// this process.
-    pub fn judge(&mut self, now: Duration, replica: &Replica, incarnation: u64) -> Judged {
+    /// Probes who is due, and says which groups must go to somebody else, and whether the lead must.
+    pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: Own) -> Judged {
         let leadership = replica.leadership();
-        self.liveness.set_view(
-            now,
-            View {
-                leader: leadership.leader.unwrap_or(NodeId::NONE),
-                term: leadership.term,
-                applied: replica.table().applied(),
-                last: replica.last_index(),
-                incarnation,
-            },
-        );
-        self.liveness.set_ways(**self.members.own_ways.load());
-        self.liveness.set_full(replica.reserve_in_use());
+        self.tell_detector(now, replica, own);
         self.liveness.handle_timeout(now);
         self.carry_out();
         self.publish();
+        let timers = self.tune(now, replica);
         let forward_until = self.isolation.look(now, self.liveness.forward_until());
         let knows_until = self.isolation.knows_until(forward_until);
         if self.lineage != replica.lineage() {
@@ -155,10 +160,52 @@ impl Membership {
         let assign = |reassign| self.assign(reassign, leadership.term);
         Judged {
             assigns: due.into_iter().map(assign).collect(),
+            timers,
             next_leader: self.next_leader(now, &groups, replica),
             forward_until,
             knows_until,
         }
+    }
+
+    fn tell_detector(&mut self, now: Duration, replica: &Replica, own: Own) {
+        let leadership = replica.leadership();
+        let view = View {
+            leader: leadership.leader.unwrap_or(NodeId::NONE),
+            term: leadership.term,
+            applied: own.applied,
+            last: replica.last_index(),
+            incarnation: own.incarnation,
+        };
+        self.liveness.set_view(now, view);
+        self.liveness.set_timers(now, replica.table().timers());
+        self.liveness
+            .set_shortest_timeout(**self.members.shortest_timeout.load());
+        self.liveness.set_ways(**self.members.own_ways.load());
+        self.liveness.set_full(replica.reserve_in_use());
+        self.liveness.set_health(own.health);
+    }
+
+    /// Publishes the timers and the round-trip times. Returns the step that this node has to propose as the leader.
+    fn tune(&mut self, now: Duration, replica: &mut Replica) -> Option<Timers> {
+        let timing = Timing {
+            timers: replica.table().timers(),
+            needed_timeout: self.liveness.needed_timeout(now),
+            round_trips: self.liveness.round_trips(now),
+        };
+        if timing.timers.timeout() != self.members.timing().timers.timeout() {
+            self.metrics.count(Counter::TimeoutChanges);
+            let timeout_ms = timing.timers.timeout().as_millis() as u64;
+            tracing::info!(timeout_ms, "the failure timeout of the cluster has changed");
+        }
+        let is_stored = replica.table().version() >= TIMERS_FROM;
+        let most = if is_stored {
+            Timers::TIMEOUT_MAX
+        } else {
+            PACE_OF_OLDER_MEMBERS
+        };
+        replica.set_needed_timeout(timing.needed_timeout.min(most));
+        note(&self.members.timing, timing);
+        is_stored.then(|| self.liveness.next_timers(now)).flatten()
     }
 
     fn next_leader(&mut self, now: Duration, groups: &[Ownership], replica: &Replica) -> Option<NodeId> {
@@ -171,10 +218,11 @@ impl Membership {
         });
         let best: Vec<NodeId> = progress.into_iter().map(|member| member.id).collect();
         let next = self.liveness.pass_lead_to(now, groups, &best)?;
-        tracing::warn!(
-            to = next.get(),
-            "the disk is full; transferring leadership to another node"
-        );
+        let why = match replica.reserve_in_use() {
+            true => "the disk is full",
+            false => "this node is stalling",
+        };
+        tracing::warn!(to = next.get(), "{why}; transferring leadership to another node");
         Some(next)
     }
 
@@ -189,6 +237,8 @@ impl Membership {
             self.metrics.count(Counter::Takeovers);
             let why = match () {
                 () if !steps_aside => "is down",
+                () if self.members.health(from) == Health::Hung => "has a hung thread",
+                () if self.members.health(from) == Health::Stalling => "is stalling",
                 () if self.liveness.full().contains(&from) => "has a full disk",
                 () if self.members.ways(from).lacs.is_missed() => "has no route to the LACs",
                 () => "has no route to the core",
@@ -247,6 +297,7 @@ impl Membership {
         note(&self.members.ways, self.liveness.ways());
         note(&self.members.services, self.liveness.services());
         note(&self.members.full, self.liveness.full());
+        note(&self.members.health, self.liveness.health());
     }
 }
 

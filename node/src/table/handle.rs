@@ -20,6 +20,9 @@ use crate::metrics::{Counter, Metrics};
 /// Requests waiting for the table's thread. A proposal that finds it full is sent again by its owner.
 pub const REQUESTS_MAX: usize = 65_536;
 
+/// Messages of other members waiting for the table's thread. More are dropped, as on any network.
+const PEER_MESSAGES_MAX: usize = 65_536;
+
 /// Where a verdict goes.
 #[derive(Debug)]
 pub enum ReplyTo {
@@ -61,7 +64,6 @@ pub(super) enum Request {
     Propose(ReplyTo, Box<Command>),
     Query(Query),
     Steer(Steer),
-    Peer(FromPeer),
     Pools(PoolNetworks),
     Filters(Arc<Filters>),
     Stop,
@@ -71,6 +73,8 @@ pub(super) enum Request {
 #[derive(Clone, Debug)]
 pub struct TableHandle {
     requests: Sender<Request>,
+    /// A queue of its own, so that heartbeats do not wait behind proposals.
+    peers: Sender<FromPeer>,
     published: Arc<Published>,
     metrics: Arc<Metrics>,
 }
@@ -81,7 +85,6 @@ impl std::fmt::Debug for Request {
             Self::Propose(reply, _) => f.debug_tuple("Propose").field(reply).finish(),
             Self::Query(_) => f.write_str("Query"),
             Self::Steer(_) => f.write_str("Steer"),
-            Self::Peer(from) => f.debug_tuple("Peer").field(from).finish(),
             Self::Filters(filters) => f.debug_tuple("Filters").field(filters).finish(),
             Self::Pools(pools) => f.debug_tuple("Pools").field(pools).finish(),
             Self::Stop => f.write_str("Stop"),
@@ -97,7 +100,7 @@ impl TableHandle {
 
     /// Hands in what came from another member. Should the queue be full it is lost, as on any network.
     pub fn from_peer(&self, from: FromPeer) {
-        if self.requests.try_send(Request::Peer(from)).is_err() {
+        if self.peers.try_send(from).is_err() {
             self.metrics.count(Counter::PeersFramesDropped);
         }
     }
@@ -170,6 +173,7 @@ impl TableHandle {
 #[derive(Debug)]
 pub struct TableEnd {
     pub(super) requests: Receiver<Request>,
+    pub(super) peers: Receiver<FromPeer>,
     pub(super) published: Arc<Published>,
     pub(super) metrics: Arc<Metrics>,
 }
@@ -177,14 +181,17 @@ pub struct TableEnd {
 /// The way to a table's thread that is yet to be started: what is handed in waits for it.
 pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableEnd) {
     let (sender, requests) = bounded(REQUESTS_MAX);
+    let (to_table, peers) = bounded(PEER_MESSAGES_MAX);
     let published = Arc::new(Published::new(node));
     let handle = TableHandle {
         requests: sender,
+        peers: to_table,
         published: published.clone(),
         metrics: metrics.clone(),
     };
     let end = TableEnd {
         requests,
+        peers,
         published,
         metrics,
     };

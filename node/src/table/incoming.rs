@@ -101,9 +101,15 @@ impl Incoming {
         );
     }
 
+    fn on_probe(&self, from: NodeId, octets: Vec<u8>) {
+        self.heard.stand_ins.note(clock::since_boot(), from, &octets);
+        self.table.from_peer(FromPeer::Probe(from, octets));
+    }
+
     fn on_hand_over(&self, from: NodeId, order: handover::Notice) {
         match order {
             handover::Notice::Stopping => self.heard.set_stopping(from, true),
+            handover::Notice::Drained => self.heard.drained.store(true, Relaxed),
             handover::Notice::HandOver(order) => {
                 if self.heard.hand_overs.try_send(order).is_err() {
                     tracing::warn!(
@@ -156,7 +162,7 @@ impl PeerEvents for Incoming {
             Frame::Passed(passed) => self.on_passed(passed),
             Frame::Probe(octets) => {
                 self.heard.probe_ways.by_stream(clock::since_boot(), from);
-                self.table.from_peer(FromPeer::Probe(from, octets));
+                self.on_probe(from, octets);
             }
             Frame::Counters(report) => match self.heard.reports.take(from, &report) {
                 None => tracing::debug!(from = from.get(), "ignoring a malformed traffic report"),
@@ -175,7 +181,7 @@ impl PeerEvents for Incoming {
 
     fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
         self.heard.probe_ways.by_datagram(clock::since_boot(), from);
-        self.table.from_peer(FromPeer::Probe(from, octets));
+        self.on_probe(from, octets);
     }
 
     fn on_up(&self, node: NodeId, hello: Hello) {

@@ -32,7 +32,8 @@ impl Isolation {
     pub(super) fn look(&mut self, now: Duration, until: Option<Duration>) -> Duration {
         let until = until.unwrap_or(Duration::MAX);
         let isolated = now >= until;
-        self.members.isolated.store(isolated, Relaxed);
+        let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
+        self.members.forward_until_ms.store(until_ms, Relaxed);
         // A process that has yet to follow the group for the first time was cut off from nothing.
         let cut_off = isolated && !until.is_zero();
         if cut_off != self.said {

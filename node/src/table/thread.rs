@@ -4,14 +4,15 @@
 //! invites traffic for it.
 
 mod passed_on;
+mod rounds;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, RecvTimeoutError};
+use crossbeam_channel::Receiver;
 use holdfast_cluster::commands::Command;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
@@ -19,9 +20,10 @@ use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{Effect, Epoch, NodeId, Verdict};
 use holdfast_protocol::{Group, TunnelId};
 
-use super::detector::Membership;
+use self::rounds::Deferred;
+use super::detector::{Membership, Own};
 use super::forwarding::Forwarding;
-use super::handle::{Query, REQUESTS_MAX, ReplyTo, Request, TableEnd};
+use super::handle::{ReplyTo, Request, TableEnd};
 use super::over::{Event, Over};
 use super::published::Published;
 use crate::anycast::Presence;
@@ -31,20 +33,18 @@ use crate::members::FromPeer;
 use crate::messages::{Image, ShardInput, ShardSender, TunnelOrder};
 use crate::metrics::{Counter, Metrics};
 
-/// Requests taken at once before the disk is asked to sync: all that may wait. Whatever is taken is known, so that a change which its
-/// owner proposes again meanwhile costs nothing.
-const REQUESTS_PER_TURN: usize = REQUESTS_MAX;
-
-/// A thread that is silent for longer hangs: the routers must look elsewhere. A sync of a slow disk is no hang.
+/// The thread counts as hung if it is silent for longer. A sync of a slow disk takes less.
 const PULSE_LIMIT: Duration = Duration::from_secs(1);
-
-/// How often Raft's clock ticks.
-const TICK: Duration = Duration::from_millis(10);
 
 /// Everything the thread works with.
 pub struct TableThread {
     replica: Replica,
     requests: Receiver<Request>,
+    peers: Receiver<FromPeer>,
+    deferred: VecDeque<Deferred>,
+    has_ended: bool,
+    /// The last log entry whose effects have all been handed out. The table can be one entry ahead.
+    handed_out: u64,
     published: Arc<Published>,
     forwarding: Forwarding,
     shards: Vec<ShardSender>,
@@ -53,11 +53,12 @@ pub struct TableThread {
     /// What the routers are told.
     presence: Option<Arc<Presence>>,
     pulse: Pulse,
+    pulses: Arc<Pulses>,
     /// This process acts for its groups, and so numbers their sequenced sessions.
     numbers: bool,
     /// Groups have changed hands since the routers were told.
     groups_changed: bool,
-    replies: HashMap<u64, ReplyTo>,
+    replies: BTreeMap<u64, ReplyTo>,
     next_token: u64,
     metrics: Arc<Metrics>,
 }
@@ -80,27 +81,33 @@ impl TableThread {
         shards: Vec<ShardSender>,
         membership: Option<Membership>,
         presence: Option<Arc<Presence>>,
-        pulses: &Pulses,
+        pulses: &Arc<Pulses>,
     ) -> std::io::Result<thread::JoinHandle<Result<(), ReplicaError>>> {
         let TableEnd {
             requests,
+            peers,
             published,
             metrics,
         } = end;
         published.adopt(replica.table());
         published.accounting.rebuild(replica.table());
         let mut thread = Self {
+            handed_out: replica.table().applied(),
             replica,
             requests,
+            peers,
+            deferred: VecDeque::new(),
+            has_ended: false,
             published,
             forwarding,
             shards,
             membership,
             presence,
-            pulse: pulses.sign_on("table", PULSE_LIMIT, clock::since_boot()),
+            pulse: pulses.sign_on_control("table", PULSE_LIMIT, clock::since_boot()),
+            pulses: pulses.clone(),
             numbers: false,
             groups_changed: true,
-            replies: HashMap::new(),
+            replies: BTreeMap::new(),
             next_token: 0,
             metrics,
         };
@@ -113,60 +120,6 @@ impl TableThread {
             thread.published.stopped.store(true, Relaxed);
             outcome
         })
-    }
-
-    fn run(&mut self) -> Result<(), ReplicaError> {
-        let mut ticked = clock::since_boot();
-        loop {
-            let mut queries = Vec::new();
-            let stop = self.gather(&mut queries)?;
-            self.begin_numbers();
-            let now = clock::since_boot();
-            if now.saturating_sub(ticked) >= TICK {
-                ticked = now;
-                self.replica.tick(now, clock::unix())?;
-                self.judge(now);
-                self.tell_routers(now);
-            }
-            self.advance()?;
-            // Whoever asks, or ends this, wants what was proposed before in the table.
-            while (stop || !queries.is_empty()) && self.replica.has_work() {
-                self.advance()?;
-            }
-            for query in queries {
-                query(self.replica.table());
-            }
-            if stop {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Takes what waits, for one tick if there is nothing to do meanwhile; `true` if the thread is to end.
-    fn gather(&mut self, queries: &mut Vec<Query>) -> Result<bool, ReplicaError> {
-        let patience = if self.replica.has_work() {
-            Duration::ZERO
-        } else {
-            TICK
-        };
-        let first = match self.requests.recv_timeout(patience) {
-            Ok(first) => first,
-            Err(RecvTimeoutError::Timeout) => return Ok(false),
-            Err(RecvTimeoutError::Disconnected) => return Ok(true),
-        };
-        let requests = self.requests.clone();
-        for request in std::iter::once(first).chain(requests.try_iter().take(REQUESTS_PER_TURN)) {
-            match request {
-                Request::Propose(reply, command) => self.propose(reply, *command),
-                Request::Query(query) => queries.push(query),
-                Request::Steer(steer) => steer(&mut self.replica),
-                Request::Peer(from) => self.on_peer(from)?,
-                Request::Filters(filters) => self.forwarding.set_filters(filters),
-                Request::Pools(pools) => self.forwarding.set_pools(pools),
-                Request::Stop => return Ok(true),
-            }
-        }
-        Ok(false)
     }
 
     fn propose(&mut self, reply: ReplyTo, command: Command) {
@@ -211,12 +164,19 @@ impl TableThread {
         let Some(mut membership) = self.membership.take() else {
             return;
         };
-        let incarnation = self.published.incarnation.load(Relaxed);
-        let judged = membership.judge(now, &self.replica, incarnation);
+        let own = Own {
+            incarnation: self.published.incarnation.load(Relaxed),
+            applied: self.handed_out,
+            health: self.pulses.condition().health,
+        };
+        let judged = membership.judge(now, &mut self.replica, own);
         self.forwarding
             .set_forward_until(judged.forward_until, judged.knows_until);
         for assign in judged.assigns {
             self.propose(ReplyTo::Assign(NodeId::new(assign.from)), assign.into());
+        }
+        if let Some(timers) = judged.timers {
+            self.propose(ReplyTo::Nobody, timers.into());
         }
         membership.pass_leadership_on(&mut self.replica);
         if let Some(next) = judged.next_leader
@@ -239,25 +199,14 @@ impl TableThread {
         }
     }
 
-    /// What is routed here, which parts of it are this node's, and that the thread gets on.
-    fn tell_routers(&mut self, now: Duration) {
+    /// What is routed here, and which parts of it are this node's.
+    fn tell_routers(&mut self) {
         let (published, anyway) = (&self.published, std::mem::take(&mut self.groups_changed));
         let owned = |group| published.owner(group) == published.me;
         let announced = self.forwarding.tell_kernel(anyway, owned);
-        self.pulse.beat(now);
         if let (Some(presence), Some(networks)) = (&self.presence, announced) {
             presence.set_networks(networks);
         }
-    }
-
-    /// Has one batch of what was proposed written and judged, and hands out what follows.
-    fn advance(&mut self) -> Result<(), ReplicaError> {
-        self.replica.advance()?;
-        while let Some(output) = self.replica.poll_output() {
-            self.on_output(output);
-        }
-        self.publish();
-        Ok(())
     }
 
     fn on_output(&mut self, output: Output) {
@@ -310,9 +259,11 @@ impl TableThread {
         let sizes = self.replica.log_sizes();
         self.published.log_octets.store(sizes.log, Relaxed);
         self.published.snapshot_octets.store(sizes.snapshot, Relaxed);
-        self.published
-            .caught_up
-            .store(self.replica.is_caught_up(), Relaxed);
+        if self.handed_out == self.replica.table().applied() {
+            self.published
+                .caught_up
+                .store(self.replica.is_caught_up(), Relaxed);
+        }
         let reserve = self.replica.reserve_in_use();
         if reserve != self.published.reserve_in_use.swap(reserve, Relaxed) {
             if reserve {

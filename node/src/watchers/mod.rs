@@ -1,8 +1,8 @@
 //! Tasks that check something again and again while the node runs, and tell the log, the other members or the packet threads what has changed.
 
-pub mod announce;
 pub mod certificate;
 pub mod disk_space;
+pub mod health;
 pub mod own_files;
 pub mod path_mtu;
 pub mod protect;

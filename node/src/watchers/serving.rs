@@ -1,12 +1,13 @@
 //! Whether this node can serve, and why not. Everybody who has to know asks here: the announcer, the operator's commands, probes from outside.
 //!
-//! [`look`] gathers the facts, the rest is pure.
+//! [`Sources::facts`] gathers the facts, the rest is pure.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::{Extent, Ways};
 use tokio::time::MissedTickBehavior;
 
@@ -14,6 +15,7 @@ use super::ways::{Outlook, SpeakerSays};
 use crate::actors::context::Gate;
 use crate::anycast::Standing;
 use crate::config::Config;
+use crate::io::Pulses;
 use crate::table::Common;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,6 +46,10 @@ pub struct Facts {
     pub ways: Option<Ways>,
     /// What the best of the other nodes can surely do; `None` if there is none.
     pub others: Option<Extent>,
+    /// Of its threads.
+    pub health: Health,
+    /// What the best of the other nodes that are not sick can surely do; `None` if there is none.
+    pub healthy_others: Option<Extent>,
     /// Why nobody announces it.
     pub silence: Option<Silence>,
 }
@@ -74,10 +80,36 @@ pub enum Hindrance {
     NoWayToCore,
     /// The routers do not hear of it.
     NotAnnounced(Silence),
+    /// Its threads stall repeatedly.
+    Stalling,
+    /// One of its threads has stopped.
+    Hung,
 }
 
-/// Gathers the facts.
-pub fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
+/// Where the [`Facts`] come from.
+#[derive(Clone, Debug)]
+pub struct Sources {
+    /// The session table and the members.
+    pub common: Common,
+    /// Whether the node is stopping.
+    pub gate: Arc<Gate>,
+    /// The routes and BIRD.
+    pub outlook: Arc<ArcSwap<Outlook>>,
+    /// The threads.
+    pub pulses: Arc<Pulses>,
+}
+
+impl Sources {
+    /// Gathers the facts.
+    pub fn facts(&self) -> Facts {
+        Facts {
+            health: self.pulses.condition().health,
+            ..look(&self.common, &self.gate, &self.outlook.load())
+        }
+    }
+}
+
+fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
     let config = common.config.load();
     let node = config.node.id;
     let members = common.members.as_ref();
@@ -91,6 +123,8 @@ pub fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
             && common.table.published().own_groups().next().is_none(),
         ways: outlook.ways,
         others: members.and_then(|members| members.best_of_others(node)),
+        health: Health::Well,
+        healthy_others: members.and_then(|members| members.best_stand_in()),
         silence: silence(&config, outlook),
     }
 }
@@ -129,6 +163,11 @@ impl Facts {
             // A witness does not look after its ways.
             () if self.is_lonely || self.is_witness => Standing::LastResort,
             () if self.others.is_some_and(|others| ways.now() < others) => Standing::LastResort,
+            // With a hung thread, the node's table or its knowledge of the others may be out of date.
+            () if self.health == Health::Hung => Standing::LastResort,
+            () if self.health == Health::Stalling && self.healthy_others >= Some(ways.now()) => {
+                Standing::LastResort
+            }
             () => Standing::Ready,
         }
     }
@@ -141,7 +180,9 @@ impl Facts {
         let ways = self.ways.unwrap_or_default();
         let all = [
             self.is_isolated.then_some(Hindrance::Isolated),
+            (self.health == Health::Hung).then_some(Hindrance::Hung),
             self.is_lonely.then_some(Hindrance::NoQuorum),
+            (self.health == Health::Stalling).then_some(Hindrance::Stalling),
             (!ways.lacs.is_sure()).then_some(Hindrance::NoWayToLacs),
             (!ways.core.is_sure()).then_some(Hindrance::NoWayToCore),
             self.silence.clone().map(Hindrance::NotAnnounced),
@@ -181,6 +222,16 @@ impl Hindrance {
                     .into()
             }
             Self::NotAnnounced(silence) => silence.text(),
+            Self::Stalling => {
+                "the threads of this node stall repeatedly, which delays packets and calls; in \
+                               a cluster, a healthy node takes over its tunnels until it recovers. Check the \
+                               host for CPU throttling, CPU steal time, swapping and a slow disk"
+                    .into()
+            }
+            Self::Hung => "a thread of this node has stopped making progress, so the node is the route of \
+                           last resort, and other nodes take over its tunnels if they can. Check whether \
+                           the disk of the data directory is stalled"
+                .into(),
         }
     }
 }
@@ -204,13 +255,13 @@ impl Silence {
 }
 
 /// To be spawned; ends with its task. Says what hinders this node, and says it again while it lasts.
-pub async fn keep(common: Common, gate: Arc<Gate>, outlook: Arc<ArcSwap<Outlook>>) {
+pub async fn keep(sources: Sources) {
     let mut ticks = tokio::time::interval(LOOK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut reporter = Reporter::default();
     loop {
         ticks.tick().await;
-        let hindrances = look(&common, &gate, &outlook.load()).hindrances();
+        let hindrances = sources.facts().hindrances();
         for hindrance in reporter.handle_look(hindrances) {
             tracing::warn!("{}", hindrance.text());
         }
@@ -315,6 +366,26 @@ mod tests {
         }
         let half = of(Way::There, Way::Returning, whole);
         assert_eq!(half.hindrances(), [Hindrance::NoWayToCore]);
+    }
+
+    #[test]
+    fn a_sick_node_is_the_last_resort_and_never_withdrawn() {
+        let standing = |health, healthy_others| {
+            let facts = Facts {
+                health,
+                healthy_others,
+                ..well()
+            };
+            facts.standing()
+        };
+        assert_eq!(standing(Health::Unsteady, Some(Extent::Whole)), Standing::Ready);
+        assert_eq!(
+            standing(Health::Stalling, Some(Extent::Whole)),
+            Standing::LastResort
+        );
+        assert_eq!(standing(Health::Stalling, Some(Extent::Part)), Standing::Ready);
+        assert_eq!(standing(Health::Stalling, None), Standing::Ready);
+        assert_eq!(standing(Health::Hung, None), Standing::LastResort);
     }
 
     #[test]

@@ -119,6 +119,7 @@ impl ReceiveBatch {
     }
 
     /// How many datagrams the last call brought.
+    #[cfg(test)]
     pub(crate) fn datagrams(&self) -> u64 {
         (0..self.used)
             .map(|at| {

@@ -21,6 +21,7 @@ use crate::aaa::radius::client::{
     Ask, AskError, Client, Discarded, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState,
     Settings,
 };
+use crate::io::{Pulse, Pulses};
 use crate::metrics::{Counter, Limit, Metrics};
 use crate::throttled;
 
@@ -70,6 +71,10 @@ pub enum NoAnswer {
     NotAsked(#[from] AskError),
 }
 
+/// How often the thread reports progress, and after what silence it counts as hung.
+const BEAT: Duration = Duration::from_millis(50);
+const PULSE_LIMIT: Duration = Duration::from_secs(2);
+
 /// Takes an answer, on the client's thread: it must not block.
 pub type Taker = Box<dyn FnOnce(Answer) + Send>;
 
@@ -91,6 +96,7 @@ impl fmt::Debug for Radius {
 enum ToThread {
     Ask(Box<Ask>, Taker),
     Configure,
+    Watch(Pulse),
 }
 
 /// What comes back from the sockets.
@@ -149,6 +155,13 @@ impl Radius {
         }
     }
 
+    /// Has the health monitor watch the thread, without which no login succeeds.
+    pub fn sign_on(&self, pulses: &Pulses) {
+        let pulse = pulses.sign_on_control("radius", PULSE_LIMIT, clock::since_boot());
+        // If the queue is full, the pulse is dropped and signs off.
+        let _ = self.orders.try_send(ToThread::Watch(pulse));
+    }
+
     /// Goes over to other servers.
     pub fn configure(&self, settings: Settings) {
         *lock(&self.settings) = Some(settings);
@@ -203,10 +216,15 @@ impl Worker {
     }
 
     async fn run(mut self, mut orders: mpsc::Receiver<ToThread>) {
+        let mut pulse = None;
+        let mut beats = tokio::time::interval(BEAT);
+        beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let deadline = lock(&self.client).poll_timeout();
             tokio::select! {
+                _ = beats.tick() => pulse.iter().for_each(|pulse: &Pulse| pulse.beat(clock::since_boot())),
                 order = orders.recv() => match order {
+                    Some(ToThread::Watch(given)) => pulse = Some(given),
                     Some(order) => self.on_order(order),
                     None => return,
                 },

@@ -1,10 +1,10 @@
-//! After a stall or a restart: what has waited to be received is thrown away before anything else is handled.
+//! After a stall or a restart, the packets that have queued up are cleared before anything else is handled.
 //!
-//! It was sent to a node that may have been replaced meanwhile. LACs repeat what matters to them, and user data that old
-//! is better lost than late. Table updates are never thrown away: they are what the node is to know. Nor are messages
-//! of the control side that wait to be sent: repeated control messages are harmless, PPP frames carry a deadline.
+//! Old user data is better lost than late. Control traffic is kept unless the stall was long ([`Keep`]): a node that stalls repeatedly would
+//! otherwise drop every retransmission too, and the LAC would give up the tunnel. Table updates are never dropped. Nor are messages of the
+//! control side that wait to be sent: repeated control messages are harmless, and PPP frames carry a deadline.
 //!
-//! What the thread held in its hands when it stalled, one batch at most, is handled.
+//! The batch that the thread was working on when it stalled is handled as usual.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use super::Worker;
 use crate::dataplane::DropReason;
 use crate::dataplane::offload::Split;
 use crate::dataplane::offload::vnet::VNET_HEADER;
-use crate::io::batch::ReceiveBatch;
+use crate::dataplane::uplink::Uplink;
+use crate::io::batch::{BATCH, ReceiveBatch};
 use crate::io::clock;
-use crate::io::mailbox::{HAND_OVER_CAPACITY, PASSED_CAPACITY};
-use crate::io::socket::ShardSocket;
+use crate::io::mailbox::PASSED_CAPACITY;
 use crate::io::stall::StallDetector;
 use crate::io::tun::TunQueue;
 use crate::throttled;
@@ -28,16 +28,53 @@ use crate::throttled;
 /// clearing gets beyond it, and a flood holds the thread for some ten milliseconds.
 const BACKLOG_LIMIT: u64 = 16_384;
 
+/// After a longer stall, a PPP frame or an SCCRQ may have been retransmitted to another node, and its old copy would restart the setup.
+const SETUP_LIFE: Duration = Duration::from_secs(1);
+/// After a longer stall, the LAC has retransmitted every control message (RFC 2661 §5.8 suggests at most 8 seconds between copies).
+const CONTROL_LIFE: Duration = Duration::from_secs(10);
+
+/// The control traffic that is still handled while the backlog is cleared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Keep {
+    Nothing,
+    /// Control messages of existing tunnels, and LCP echoes. Duplicates of these do no harm.
+    Established,
+    AllControl,
+}
+
+impl Keep {
+    fn after(stall: Duration) -> Self {
+        match () {
+            () if stall < SETUP_LIFE => Self::AllControl,
+            () if stall < CONTROL_LIFE => Self::Established,
+            () => Self::Nothing,
+        }
+    }
+
+    pub(super) fn covers(self, kind: &Uplink, datagram: &[u8]) -> bool {
+        let needed = match kind {
+            Uplink::Control { tunnel: 0, .. } | Uplink::Ppp { .. } | Uplink::Early { .. } => Self::AllControl,
+            Uplink::Control { .. } | Uplink::LcpEcho { .. } => Self::Established,
+            // The T bit of the L2TP header marks a control message.
+            Uplink::Foreign { .. } if datagram.first().is_some_and(|flags| flags & 0x80 != 0) => {
+                Self::Established
+            }
+            _ => return false,
+        };
+        self >= needed
+    }
+}
+
 impl Worker {
-    /// The thread runs; if it did not for too long, its backlog goes. Says whether what comes next may be forwarded. Returns the
-    /// time, since boot.
+    /// Clears the backlog if the thread has stalled, and notes whether the next batch may be forwarded. Returns the time since boot.
     pub(super) fn look_for_stall(&mut self, receive: &mut ReceiveBatch) -> Duration {
         let now = clock::since_boot();
         self.forwards = (now.as_millis() as u64) < self.shard.forward_until_ms.load(Relaxed);
         let Some(stalled) = self.stall.runs(now) else {
             return now;
         };
-        let (datagrams, tun_packets) = self.throw_away_backlog(receive);
+        self.now = now;
+        let (datagrams, tun_packets) = self.clear_backlog(receive, Keep::after(stalled));
         self.shard.counters.count_stall();
         throttled!(
             warn,
@@ -54,49 +91,38 @@ impl Worker {
         now
     }
 
-    /// How many datagrams of LACs that were, and how many packets of the core.
-    pub(super) fn throw_away_backlog(&mut self, receive: &mut ReceiveBatch) -> (u64, u64) {
+    /// Returns how many datagrams from LACs and how many packets from the core were dropped.
+    pub(super) fn clear_backlog(&mut self, receive: &mut ReceiveBatch, keep: Keep) -> (u64, u64) {
         self.flush();
-        let counters = &self.shard.counters;
-        let mut received = 0;
-        for socket in &self.shard.sockets {
-            let (gone, lost) = empty_socket(socket, receive);
-            received += gone;
-            counters.count_drops(DropReason::SocketFull, lost);
+        let dropped = |worker: &Self| worker.shard.counters.totals().dropped(DropReason::Backlog);
+        let before = dropped(self);
+        self.clearing = Some(keep);
+        for socket in 0..self.shard.sockets.len() {
+            let mut messages = 0;
+            while messages < BACKLOG_LIMIT
+                && let count @ 1.. = self.receive(socket, receive)
+            {
+                messages += count as u64;
+            }
         }
-        let handed_over = self.shard.mailbox.handed_over.try_iter();
-        let handed_over = handed_over.take(HAND_OVER_CAPACITY);
-        let handed_over: u64 = handed_over
-            .map(|message| message.segments().datagrams() as u64)
-            .sum();
+        for _ in 0..self.shard.mailbox.handed_over.len().div_ceil(BATCH) {
+            self.take_handed_over();
+        }
+        self.clearing = None;
+        let datagrams = dropped(self) - before;
         let passed = self.shard.mailbox.passed.try_iter();
         let passed = passed.take(PASSED_CAPACITY).count() as u64;
         let tun = self.shard.tun.as_ref();
         let from_tun = tun.map_or(0, |tun| empty_tun(tun, self.send.read_room()));
-        counters.count_received(received);
-        counters.count_taken_over(handed_over);
-        counters.count_passed_in(passed);
-        counters.count_drops(DropReason::Backlog, received + handed_over + passed + from_tun);
-        (received + handed_over, from_tun + passed)
+        self.shard.counters.count_passed_in(passed);
+        self.shard
+            .counters
+            .count_drops(DropReason::Backlog, passed + from_tun);
+        (datagrams, from_tun + passed)
     }
 }
 
-/// Reads a socket until nothing waits there or [`BACKLOG_LIMIT`] messages are gone; how many datagrams it threw away, and
-/// how many the kernel had no room for.
-fn empty_socket(socket: &ShardSocket, receive: &mut ReceiveBatch) -> (u64, u64) {
-    let (mut messages, mut datagrams, mut lost) = (0, 0, 0);
-    while messages < BACKLOG_LIMIT {
-        let Ok(count @ 1..) = receive.receive(socket) else {
-            break;
-        };
-        messages += count as u64;
-        datagrams += receive.datagrams();
-        lost += receive.lost();
-    }
-    (datagrams, lost)
-}
-
-/// As [`empty_socket`], for a TUN queue. `room` holds the largest packet; a large one counts as those for which it stands.
+/// Reads a TUN queue until it is empty or [`BACKLOG_LIMIT`] packets are gone, and returns their number. `room` holds the largest packet; a large one counts as those for which it stands.
 fn empty_tun(tun: &TunQueue, room: &mut [u8]) -> u64 {
     let mut gone = 0;
     for _ in 0..BACKLOG_LIMIT {
@@ -128,6 +154,7 @@ pub(super) mod tests {
     use crate::io::own_address::Accepted;
     use crate::io::shard::Shard;
     use crate::io::shard::from_core::tests::{large, worker_with_offload};
+    use crate::io::socket::ShardSocket;
     use crate::io::stall::STALL;
     use crate::io::tun::Offload;
     use crate::io::{Pulses, SocketGroup, inbound};
@@ -203,7 +230,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn after_a_stall_all_that_was_received_goes_and_nothing_else() {
+    fn after_a_stall_received_data_is_dropped_and_table_updates_are_applied() {
         const COUNT: usize = 7;
         let (mut worker, remote, core) = worker();
         fill(&worker, &remote, &core, COUNT);
@@ -214,8 +241,8 @@ pub(super) mod tests {
         assert_eq!((totals.stalls, totals.received), (1, 14));
         assert_eq!((totals.taken_over, totals.passed_in), (7, 7));
         assert_eq!(totals.dropped(DropReason::Backlog), 5 * 7);
-        for socket in &worker.shard.sockets {
-            assert_eq!(empty_socket(socket, &mut receive), (0, 0));
+        for socket in 0..worker.shard.sockets.len() {
+            assert_eq!(worker.receive(socket, &mut receive), 0);
         }
         let mailbox = &worker.shard.mailbox;
         assert_eq!(
@@ -225,7 +252,7 @@ pub(super) mod tests {
                 mailbox.updates.len(),
                 mailbox.outgoing.len()
             ),
-            (0, 0, COUNT, COUNT)
+            (0, 0, 0, COUNT)
         );
     }
 

@@ -20,7 +20,8 @@ use crate::io::tun::{LEAST_WRITES, Written};
 const EARLY_PER_SECOND: u32 = 500;
 
 impl Worker {
-    pub(super) fn receive(&mut self, socket: usize, receive: &mut ReceiveBatch) {
+    /// Handles one batch from a socket, and returns the number of its messages.
+    pub(super) fn receive(&mut self, socket: usize, receive: &mut ReceiveBatch) -> usize {
         if std::mem::take(&mut self.slept) {
             receive.ask_for_one();
         }
@@ -28,7 +29,7 @@ impl Worker {
             Ok(count) => count,
             Err(error) => {
                 tracing::trace!(%error, "cannot receive from the UDP socket");
-                return;
+                return 0;
             }
         };
         self.take_updates();
@@ -59,6 +60,7 @@ impl Worker {
             self.handle_message(origin, message.segments, receive.octets());
         }
         self.write_coalesced(receive.octets());
+        count
     }
 
     /// Judges each datagram of a message, which is in `octets`, by itself. Packets for the TUN wait for others of their flow
@@ -140,6 +142,10 @@ impl Worker {
         let Origin { from, to, tos, .. } = origin;
         let policy = &self.shard.policy;
         let judged = uplink::classify(&mut self.table, policy, from, octets, self.now.as_millis() as u64);
+        if self.clearing.is_some_and(|keep| !keep.covers(&judged, octets)) {
+            self.shard.counters.count_drop(DropReason::Backlog);
+            return None;
+        }
         if self.tapping.is_on() {
             self.tapping.note_uplink(self.now, &self.table, &judged, octets);
         }
@@ -570,6 +576,30 @@ mod tests {
             totals.dropped(DropReason::InboundFull),
             INBOUND_CAPACITY as u64 / 4
         );
+    }
+
+    #[test]
+    fn control_traffic_survives_a_stall_unless_the_stall_was_long() {
+        let hello = vec![0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1];
+        let sccrq = vec![0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
+        let configure_request = vec![0, 2, 0, 4, 0, 10, 0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
+        for (stalled_ms, expected) in [(250, (2, 1, 1)), (2_000, (1, 0, 3)), (30_000, (0, 0, 4))] {
+            let (mut worker, lac, core) = lns();
+            let (inbound, _control_side) = inbound::channels(1);
+            worker.shard.inbound = inbound;
+            for datagram in [&data(4, 4, 1), &hello, &sccrq, &configure_request] {
+                let sent = lac.send_to(datagram, worker.shard.sockets[0].address);
+                sent.expect("loopback takes it");
+            }
+            let stalled = std::time::Duration::from_millis(stalled_ms);
+            let last_run = crate::io::clock::since_boot().saturating_sub(stalled);
+            worker.stall = crate::io::stall::StallDetector::new(last_run);
+            worker.look_for_stall(&mut ReceiveBatch::new());
+            let totals = worker.shard.counters.totals();
+            let handled = (totals.control, totals.ppp, totals.dropped(DropReason::Backlog));
+            assert_eq!(handled, expected, "after {stalled_ms} ms");
+            assert_eq!(written(&core), []);
+        }
     }
 
     /// Stale sessions' clients begin anew for ever; a node alone knows that they are over.

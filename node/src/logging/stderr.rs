@@ -1,0 +1,183 @@
+//! Standard error of a long-running process, which must never wait for the reader of its log.
+//!
+//! After [`detach`], lines go into a bounded queue, and one thread writes them. If journald hangs or the log's disk stalls, only that thread
+//! blocks, and further lines are dropped and counted.
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Condvar, Mutex, MutexGuard, Once, PoisonError};
+use std::time::Duration;
+
+use nix::sys::signal::{SigSet, SigmaskHow};
+
+/// Bytes that may wait for the reader: about 20,000 lines.
+const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// How long an exiting process waits for the reader.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+static QUEUE: Queue = Queue::new();
+static IS_DETACHED: AtomicBool = AtomicBool::new(false);
+
+/// Writes whole lines to standard error, through the queue if there is one.
+#[derive(Clone, Copy, Debug)]
+pub struct Stderr;
+
+impl Write for Stderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        match IS_DETACHED.load(Relaxed) {
+            true => QUEUE.push(line),
+            false => io::stderr().write_all(line)?,
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Writes one line. A closed log is no reason to fail.
+pub fn line(text: impl std::fmt::Display) {
+    let _ = Stderr.write_all(format!("{text}\n").as_bytes());
+}
+
+/// Starts the writer thread, unless it runs already. Panic messages go through the queue as well.
+pub fn detach() {
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        // The thread inherits this mask. It must not receive signals that the main thread reads from a descriptor.
+        let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK);
+        let thread = std::thread::Builder::new().name("log".into());
+        let started = thread.spawn(|| QUEUE.serve(io::stderr()));
+        let _ = mask.and_then(|mask| mask.thread_set_mask());
+        IS_DETACHED.store(started.is_ok(), Relaxed);
+        std::panic::set_hook(Box::new(|panic| {
+            let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+            line(format_args!(
+                "thread '{}' {panic}",
+                thread.name().unwrap_or("unnamed")
+            ));
+            if backtrace.status() == BacktraceStatus::Captured {
+                line(backtrace);
+            }
+        }));
+    });
+}
+
+/// When it is dropped, it waits briefly until the queue has been written.
+#[derive(Debug)]
+pub struct FlushOnExit;
+
+impl Drop for FlushOnExit {
+    fn drop(&mut self) {
+        QUEUE.flush(FLUSH_TIMEOUT);
+    }
+}
+
+/// Lines that were dropped because the queue was full.
+pub(super) fn dropped() -> u64 {
+    QUEUE.dropped.load(Relaxed)
+}
+
+struct Queue {
+    waiting: Mutex<Waiting>,
+    changed: Condvar,
+    dropped: AtomicU64,
+}
+
+struct Waiting {
+    lines: VecDeque<Vec<u8>>,
+    /// Includes the line that is being written.
+    bytes: usize,
+}
+
+impl Queue {
+    const fn new() -> Self {
+        Self {
+            waiting: Mutex::new(Waiting {
+                lines: VecDeque::new(),
+                bytes: 0,
+            }),
+            changed: Condvar::new(),
+            dropped: AtomicU64::new(0),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn push(&self, line: &[u8]) {
+        let mut waiting = self.lock();
+        if waiting.bytes + line.len() > QUEUE_BYTES_MAX {
+            self.dropped.fetch_add(1, Relaxed);
+            return;
+        }
+        waiting.bytes += line.len();
+        waiting.lines.push_back(line.to_vec());
+        drop(waiting);
+        self.changed.notify_all();
+    }
+
+    fn flush(&self, timeout: Duration) {
+        drop(
+            self.changed
+                .wait_timeout_while(self.lock(), timeout, |waiting| waiting.bytes > 0),
+        );
+    }
+
+    /// Writes line by line, because the parent process shares the descriptor and only short writes to a pipe are atomic.
+    fn serve(&self, mut output: impl Write) -> ! {
+        let mut reported = 0;
+        loop {
+            let waiting = self
+                .changed
+                .wait_while(self.lock(), |waiting| waiting.lines.is_empty());
+            let line = waiting.unwrap_or_else(PoisonError::into_inner).lines.pop_front();
+            let line = line.unwrap_or_default();
+            let _ = output.write_all(&line);
+            let mut waiting = self.lock();
+            waiting.bytes -= line.len();
+            if waiting.bytes > 0 {
+                continue;
+            }
+            drop(waiting);
+            self.changed.notify_all();
+            let lines = self.dropped.load(Relaxed) - reported;
+            if lines > 0 {
+                reported += lines;
+                tracing::warn!(
+                    lines,
+                    "log lines were dropped because the log was not read; check journald or the log collector"
+                );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader};
+
+    use super::*;
+
+    #[test]
+    fn a_log_that_is_not_read_blocks_no_writer_and_keeps_its_oldest_lines() {
+        static QUEUE: Queue = Queue::new();
+        const LINES: u64 = 100_000;
+        let (reader, writer) = io::pipe().expect("a pipe");
+        for number in 0..LINES {
+            QUEUE.push(format!("{number:099}\n").as_bytes());
+        }
+        let kept = LINES - QUEUE.dropped.load(Relaxed);
+        assert_eq!(kept, QUEUE_BYTES_MAX as u64 / 100);
+        std::thread::spawn(|| QUEUE.serve(writer));
+        QUEUE.flush(Duration::from_millis(10));
+        let numbers = BufReader::new(reader)
+            .lines()
+            .map(|line| line.expect("a line").parse::<u64>());
+        assert!(numbers.take(kept as usize).eq((0..kept).map(Ok)));
+    }
+}
