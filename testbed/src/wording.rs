@@ -64,6 +64,8 @@ const STABLE_LOG_MESSAGES: &[&str] = &[
     "the session table cannot go on:",
     "the packet thread did not run",
     "hangs; no beat for the parent process",
+    "a thread of this node has stopped",
+    "the threads of this node stall",
     "the server has been silent for",
     "a router is down",
     "this node has lost its way to",

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use super::ailments;
 use super::error::{Error, Result};
 use super::lines::{self, FarEnd};
 use super::membership;
@@ -27,7 +28,6 @@ use super::node::{Common, Node, View};
 use super::relay::Relay;
 use super::router::{Router, Routers, Side};
 use super::scenarios::radius;
-use super::slow_disk;
 use super::wall;
 use crate::lab::freeradius::FreeRadius;
 use crate::lab::namespace::Namespace;
@@ -184,7 +184,7 @@ impl Bed {
                 program: settings.program.clone(),
                 folder: folder.clone(),
                 bfd_ms: settings.bfd_ms,
-                slow_disk: slow_disk::compile(&folder)?,
+                ailments: ailments::compile(&folder)?,
                 ipv6,
                 sections: [
                     (settings.radius, radius::sections as fn() -> String),
@@ -408,7 +408,7 @@ impl Bed {
         }
     }
 
-    /// All links are up and all disks fast again, and nobody is held.
+    /// All links are up again, and no node is frozen or has an ailment.
     pub fn heal(&mut self) -> Result<()> {
         self.mesh.heal();
         self.set_link_of_routers(true)?;
@@ -417,7 +417,7 @@ impl Bed {
             wall::open(&router.namespace)?;
         }
         for node in self.nodes.values() {
-            node.set_slow_disk(false)?;
+            node.cure()?;
             node.thaw()?;
             wall::open(&node.namespace)?;
             for router in &self.routers {

@@ -4,7 +4,7 @@
 //! The devices belong to this process, so a node may die as often as it likes without its address going away. (The test
 //! machines' kernel has no netem.)
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::Ipv4Addr;
@@ -68,6 +68,9 @@ struct State {
     links: BTreeMap<(u8, u8), Link<Vec<u8>>>,
     /// Of what this node sends or receives this protocol is dropped, as by a firewall.
     blocked: Option<(u8, u8)>,
+    /// Every packet takes this long, and those under way with their time of arrival and their receiver.
+    latency: Duration,
+    under_way: VecDeque<(Duration, u8, Vec<u8>)>,
 }
 
 impl Mesh {
@@ -78,6 +81,8 @@ impl Mesh {
                 ports: BTreeMap::new(),
                 links: BTreeMap::new(),
                 blocked: None,
+                latency: Duration::ZERO,
+                under_way: VecDeque::new(),
             }),
             stop: AtomicBool::new(false),
         });
@@ -157,8 +162,14 @@ impl Mesh {
         self.shared.lock().blocked = Some((node, UDP));
     }
 
+    /// The round-trip time between any two nodes.
+    pub fn set_round_trip(&self, time: Duration) {
+        self.shared.lock().latency = time / 2;
+    }
+
     /// Everything passes again.
     pub fn heal(&self) {
+        self.set_round_trip(Duration::ZERO);
         self.shared.lock().blocked = None;
         self.impair_all(Impairment::default());
     }
@@ -227,10 +238,10 @@ impl State {
             {
                 continue;
             }
-            let ports = &self.ports;
+            let (arrival, under_way) = (now + self.latency, &mut self.under_way);
             if let Some(link) = self.links.get_mut(&(from, to)) {
                 link.offer(now, buffer[..length].to_vec(), |packet| {
-                    deliver(ports, to, &packet)
+                    under_way.push_back((arrival, to, packet));
                 });
             }
         }
@@ -239,13 +250,21 @@ impl State {
     fn deliver_due(&mut self, now: Duration) {
         for ((_, to), link) in &mut self.links {
             while let Some(packet) = link.take_due(now) {
-                deliver(&self.ports, *to, &packet);
+                self.under_way.push_back((now + self.latency, *to, packet));
             }
+        }
+        while let Some((_, to, packet)) = self.under_way.pop_front_if(|(arrival, ..)| *arrival <= now) {
+            deliver(&self.ports, to, &packet);
         }
     }
 
     fn poll_timeout(&self) -> Option<Duration> {
-        self.links.values().filter_map(Link::poll_timeout).min()
+        let next = self.under_way.front().map(|(arrival, ..)| *arrival);
+        self.links
+            .values()
+            .filter_map(Link::poll_timeout)
+            .chain(next)
+            .min()
     }
 }
 

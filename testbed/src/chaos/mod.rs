@@ -10,6 +10,7 @@
 //! A scenario does one thing at a time to the bed, and each time the simulator measures from a mark on. Scenarios share
 //! one bed and leave it whole. What is written down: nothing here asserts a time.
 
+mod ailments;
 mod bed;
 mod error;
 mod intruder;
@@ -24,7 +25,6 @@ mod real_client;
 mod relay;
 mod router;
 mod scenarios;
-mod slow_disk;
 mod speaker;
 mod stage;
 mod verdict;

@@ -12,10 +12,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Deserialize;
 
+use super::ailments::{self, Ailment};
 use super::bed::{ANYCAST, POOL, router6};
 use super::error::{Error, Result};
 use super::scenarios::site;
-use super::slow_disk;
 use super::speaker::{NODES_AS, ROUTERS_AS, Speaker};
 use crate::daemon::Daemon;
 use crate::lab::http::get;
@@ -45,8 +45,8 @@ pub struct Common {
     /// The bed's folder.
     pub folder: PathBuf,
     pub bfd_ms: u32,
-    /// To be preloaded; see [`slow_disk`].
-    pub slow_disk: PathBuf,
+    /// To be preloaded; see [`ailments`].
+    pub ailments: PathBuf,
     /// The pool has prefixes, and the router towards the core is told of them.
     pub ipv6: bool,
     /// Further sections of every node's configuration.
@@ -89,8 +89,8 @@ pub struct Node {
     watch: Option<ProcessGroup>,
     common: Common,
     config: PathBuf,
-    /// While this file exists the node's disk is slow.
-    slow: PathBuf,
+    /// The directory of its [`ailments`].
+    ailments: PathBuf,
     pub namespace: Namespace,
 }
 
@@ -108,6 +108,7 @@ pub struct View {
     pub table_version: u32,
     /// Rows with the newer version's field in this node's table; the older program does not know of any.
     pub rows_of_next_version: Option<u64>,
+    pub failure_timeout_ms: u64,
     pub nodes: Vec<Member>,
     pub warnings: Vec<String>,
 }
@@ -127,6 +128,8 @@ pub struct Member {
     pub groups: u32,
     /// Entries that it lacks of what the furthest node has applied; none: it was never heard.
     pub behind: Option<u64>,
+    pub health: String,
+    pub round_trip_us: Option<u64>,
 }
 
 /// A line of `holdfast tunnels --json`, as far as it matters here.
@@ -163,9 +166,9 @@ impl Node {
         let config = folder.join("holdfast.toml");
         let arguments = arguments(&namespace, &common.program, &config);
         let mut daemon = Daemon::new(Path::new("ip"), arguments, address, folder.join("log"));
-        let slow = folder.join("slow");
-        daemon.set_environment("LD_PRELOAD", &common.slow_disk.display().to_string());
-        daemon.set_environment(slow_disk::VARIABLE, &slow.display().to_string());
+        let ailments = folder.join("ailments");
+        daemon.set_environment("LD_PRELOAD", &common.ailments.display().to_string());
+        daemon.set_environment(ailments::VARIABLE, &ailments.display().to_string());
         let node = Self {
             id,
             witness,
@@ -174,7 +177,7 @@ impl Node {
             watch: None,
             common: common.clone(),
             config,
-            slow,
+            ailments,
             namespace,
         };
         node.configure(sections)?;
@@ -302,9 +305,28 @@ impl Node {
         self.reap()
     }
 
-    /// Its disk is slow from here on, or well again.
-    pub fn set_slow_disk(&self, slow: bool) -> Result<()> {
-        slow_disk::set(&self.slow, slow)
+    /// The node has this ailment until [`Self::cure`].
+    pub fn inflict(&self, ailment: Ailment) -> Result<()> {
+        ailments::inflict(&self.ailments, ailment)
+    }
+
+    pub fn cure(&self) -> Result<()> {
+        ailments::cure(&self.ailments)
+    }
+
+    /// Starts or kills the watch process.
+    pub fn set_watch(&mut self, runs: bool) -> Result<()> {
+        self.watch = None;
+        self.watch = runs.then(|| self.start_watch()).transpose()?;
+        Ok(())
+    }
+
+    /// The exit code of a process that is to end without help; `None` if it keeps running.
+    pub fn wait_exit_code(&mut self) -> Result<Option<i32>> {
+        Ok(self
+            .daemon
+            .wait_end(START_LIMIT)?
+            .and_then(|status| status.code()))
     }
 
     /// Its disk is lost.

@@ -10,6 +10,7 @@ mod network;
 pub mod radius;
 mod redial;
 mod restart;
+mod sick;
 pub mod site;
 mod stranger;
 mod upgrade;
@@ -175,6 +176,60 @@ pub const ALL: &[Scenario] = &[
         play: network::slow_disk,
     },
     Scenario {
+        name: "stalled-disks",
+        about: "block all syncs on all nodes for 15 s",
+        needs: Needs::Cluster,
+        play: sick::stalled_disks,
+    },
+    Scenario {
+        name: "throttled",
+        about: "stop a follower, then the leader, for 250 of every 280 ms, for 45 s",
+        needs: Needs::Cluster,
+        play: sick::throttled,
+    },
+    Scenario {
+        name: "pauses",
+        about: "stop the leader for 90 of every 100 ms, then for 2 of every 6 s, for 45 s each",
+        needs: Needs::Cluster,
+        play: sick::other_pauses,
+    },
+    Scenario {
+        name: "all-throttled",
+        about: "stop all nodes for 250 of every 280 ms, for 45 s",
+        needs: Needs::Cluster,
+        play: sick::all_throttled,
+    },
+    Scenario {
+        name: "hung-thread",
+        about: "stop the leader's control thread for 12 s",
+        needs: Needs::Cluster,
+        play: sick::hung_thread,
+    },
+    Scenario {
+        name: "blocked-log",
+        about: "block the logs of all nodes for 45 s",
+        needs: Needs::Cluster,
+        play: sick::blocked_log,
+    },
+    Scenario {
+        name: "far-apart",
+        about: "150 ms round-trip time between the nodes, then kill -9 the leader",
+        needs: Needs::Cluster,
+        play: sick::far_apart,
+    },
+    Scenario {
+        name: "unwatched",
+        about: "kill a node's watch process; the node must warn about it",
+        needs: Needs::Cluster,
+        play: sick::unwatched,
+    },
+    Scenario {
+        name: "wrong-clock",
+        about: "start a node with its clock a year behind, then correct the clock",
+        needs: Needs::Cluster,
+        play: sick::wrong_clock,
+    },
+    Scenario {
         name: "stranger",
         about: "connect a node of another cluster and a duplicate of a member, and send garbage to the \
                 members",
@@ -198,6 +253,12 @@ pub const ALL: &[Scenario] = &[
         about: "20,000 tunnels from 1,000 LACs close and reconnect, twice",
         needs: Needs::Cluster,
         play: redial::waves,
+    },
+    Scenario {
+        name: "storm",
+        about: "30,000 tunnels connect at once, then close at once; no node may withdraw",
+        needs: Needs::Cluster,
+        play: redial::storm,
     },
     Scenario {
         name: "upgrade",

@@ -49,6 +49,18 @@ const STORED: &[Stored] = &[
         sessions: 20,
         records: 50,
     },
+    Stored {
+        version: 9,
+        archive: include_bytes!("../../stored/9.tgz"),
+        sessions: 20,
+        records: 50,
+    },
+    Stored {
+        version: 10,
+        archive: include_bytes!("../../stored/10.tgz"),
+        sessions: 20,
+        records: 50,
+    },
 ];
 
 /// A server that does not answer: what is owed stays so.

@@ -252,7 +252,7 @@ fn go_astray(dice: &mut Dice, node: u64, nodes: &[u64]) -> Fault {
 }
 
 /// A node and another one, or all others, no longer hear each other, or one no longer hears the other.
-fn cut_off(dice: &mut Dice, node: u64, nodes: &[u64]) -> Vec<(Place, Place)> {
+pub(super) fn cut_off(dice: &mut Dice, node: u64, nodes: &[u64]) -> Vec<(Place, Place)> {
     let others: Vec<u64> = nodes.iter().copied().filter(|other| *other != node).collect();
     let chosen = match dice.happens(500) {
         true => others,

@@ -29,4 +29,4 @@ pub use links::Side;
 pub use node::is_of_radius;
 pub use run::{Failure, Run, run};
 pub use setup::Setup;
-pub use world::World;
+pub use world::{Cycle, Sickness, World};

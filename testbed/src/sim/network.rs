@@ -29,6 +29,8 @@ pub struct Network {
     without_datagrams: BTreeMap<(Place, Place), Duration>,
     /// The same for streams alone.
     without_streams: BTreeMap<(Place, Place), Duration>,
+    /// Every packet between nodes takes this much longer.
+    distance: Duration,
     /// The router's hash function has changed so often.
     shuffles: u64,
     dice: Dice,
@@ -44,6 +46,7 @@ impl Network {
             cut: BTreeMap::new(),
             without_datagrams: BTreeMap::new(),
             without_streams: BTreeMap::new(),
+            distance: Duration::ZERO,
             shuffles: 0,
             dice,
             digest: 0xcbf2_9ce4_8422_2325,
@@ -52,6 +55,11 @@ impl Network {
 
     pub fn digest(&self) -> u64 {
         self.digest
+    }
+
+    /// Every packet between nodes takes this much longer from now on.
+    pub fn set_distance(&mut self, distance: Duration) {
+        self.distance = distance;
     }
 
     /// Nothing goes this way until a time.
@@ -140,7 +148,8 @@ impl Network {
         }
         let inside = matches!((from, to), (Place::Node(_), Place::Node(_)));
         let weather = if inside { self.inside } else { self.outside };
-        let trip = self.dice.between(weather.least, weather.most);
+        let distance = if inside { self.distance } else { Duration::ZERO };
+        let trip = distance + self.dice.between(weather.least, weather.most);
         let lost = self.dice.happens(weather.loss);
         let twice = self.dice.happens(weather.duplication);
         let late = self.dice.happens(weather.reordering);

@@ -34,6 +34,8 @@ pub struct Setup {
     pub hasty: bool,
     /// Whether links to the routers fail, and streams between nodes while datagrams pass.
     pub wayward: bool,
+    /// Whether nodes become slow and timers change; see [`super::Sickness`].
+    pub sick: bool,
     /// Whether the routers of the core offer a default route, which leads to no LAC.
     pub default_route: bool,
     pub lacs: usize,
@@ -92,14 +94,17 @@ impl Setup {
         let tight = dice_of_pool.happens(500);
         let mut dice_of_ways = Dice::new(seed, 7);
         let crowded = dice_of_pool.happens(300) || bug == Some(Bug::BlockLeasedTwice);
+        // What else is planted is found without this, in fewer seeds.
+        let wayward = bug.map_or(dice_of_ways.happens(700), Bug::is_of_ways);
         Self {
             seed,
             nodes,
             witness,
             reconfigured,
             hasty,
-            // What else is planted is found without this, in fewer seeds.
-            wayward: bug.map_or(dice_of_ways.happens(700), Bug::is_of_ways),
+            wayward,
+            // The invariant for lost routes has deadlines that assume the default timers.
+            sick: !wayward && bug.is_none(),
             default_route: dice_of_ways.happens(500),
             lacs,
             subscribers,

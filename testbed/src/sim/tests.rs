@@ -72,6 +72,90 @@ fn a_line_that_its_far_end_gives_up_is_dialled_anew() {
 }
 
 #[test]
+fn sick_nodes_and_changing_timers_break_no_invariant() {
+    for seed in 1..=4 {
+        let run = run(&Setup {
+            sick: true,
+            wayward: false,
+            ..Setup::of_seed(seed, None, MINUTES, None)
+        });
+        assert!(run.failure.is_none(), "seed {seed}: {:?}", run.failure);
+    }
+}
+
+/// Three nodes have this sickness and no other fault, for a time that ends with the test. A new LAC dials meanwhile. No session may be lost.
+/// Returns the world, and whether all calls of the new LAC are up.
+fn endure(sickness: Sickness, lasts: Duration) -> (World, bool) {
+    let calm = Setup::of_seed(1, Some(3), 0, None);
+    let mut world = World::new(Setup {
+        fault_every: Duration::from_secs(1_000_000),
+        sick: false,
+        tight: false,
+        pool: vec!["100.64.0.0/20".parse().expect("a prefix")],
+        inside: setup::Weather {
+            loss: 0,
+            ..calm.inside
+        },
+        outside: setup::Weather {
+            loss: 0,
+            ..calm.outside
+        },
+        ..calm
+    });
+    let start = Duration::from_secs(20);
+    while world.step(start).is_some() {}
+    world.sicken(sickness, lasts);
+    let lac = world.add_lac();
+    let mut online = std::collections::BTreeSet::new();
+    while let Some(facts) = world.step(start + lasts - Duration::from_millis(1)) {
+        for fact in facts {
+            match fact {
+                Fact::ClientDown { loss, .. } => assert_eq!(loss, Loss::Wanted),
+                Fact::ClientUp { lac: of, serial, .. } if of == lac => drop(online.insert(serial)),
+                _ => {}
+            }
+        }
+    }
+    (world, online.len() >= calm.subscribers)
+}
+
+/// The number of nodes that own groups.
+fn owners(world: &World) -> usize {
+    let table = world.furthest_table().expect("a node runs");
+    let owners = holdfast_protocol::Group::all().map(|group| table.ownership(group).owner);
+    std::collections::BTreeSet::from_iter(owners).len()
+}
+
+#[test]
+fn a_throttled_node_gives_up_its_groups_unless_all_are_throttled() {
+    let cycle = Cycle {
+        stopped: Duration::from_millis(180),
+        running: Duration::from_millis(30),
+    };
+    for (nodes, expected) in [(vec![2], 2), (vec![1, 2, 3], 3)] {
+        let (world, has_calls) = endure(Sickness::Throttled { nodes, cycle }, Duration::from_secs(60));
+        assert_eq!((owners(&world), has_calls), (expected, true));
+    }
+}
+
+#[test]
+fn members_150_ms_apart_set_up_calls() {
+    let round_trip = Duration::from_millis(150);
+    let (world, has_calls) = endure(Sickness::FarApart { round_trip }, Duration::from_secs(60));
+    let timers = world.furthest_table().expect("a node runs").timers();
+    assert_eq!(
+        (owners(&world), has_calls, timers.timeout().as_millis()),
+        (3, true, 800)
+    );
+}
+
+#[test]
+fn all_nodes_stay_announced_while_their_disks_stall() {
+    let (world, has_calls) = endure(Sickness::StalledDisks, Duration::from_secs(15));
+    assert_eq!((world.announcing(), has_calls), (vec![1, 2, 3], false));
+}
+
+#[test]
 fn members_come_and_go() {
     let setup = |seed| Setup {
         reconfigured: true,

@@ -62,7 +62,7 @@ pub fn restart(context: &Context) -> Outcome {
     })
 }
 
-/// One case each of a killed owner, a kill within a burst of calls, a power cut and a partition, in one standing lab; a link to the core between
+/// One case each of a killed owner, a kill within a burst of calls, a power cut, a partition and a sick node, in one standing lab; a link to the core between
 /// routers that are not joined; RADIUS and IPv6 in another.
 pub fn chaos(context: &Context) -> Outcome {
     if context.long {
@@ -78,6 +78,8 @@ pub fn chaos(context: &Context) -> Outcome {
         "burst-kill",
         "power",
         "partition-owner",
+        "wrong-clock",
+        "stalled-disks",
         "core-link",
         "radius-kill",
         "radius-orders",

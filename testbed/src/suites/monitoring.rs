@@ -20,7 +20,12 @@ const SESSIONS: u32 = 20;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// What alerts and dashboard may name that a node alone does not export.
-const OF_CLUSTERS: &[&str] = &["holdfast_member_up", "holdfast_certificate_ends_soon"];
+const OF_CLUSTERS: &[&str] = &[
+    "holdfast_member_up",
+    "holdfast_failure_timeout_seconds",
+    "holdfast_failure_timeout_needed_seconds",
+    "holdfast_certificate_ends_soon",
+];
 /// And what only a node with RADIUS servers does.
 const OF_RADIUS: &[&str] = &["holdfast_radius_up", "holdfast_radius_response_seconds"];
 

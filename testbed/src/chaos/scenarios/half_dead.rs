@@ -146,7 +146,7 @@ pub fn frozen(stage: &mut Stage) -> Result<()> {
 }
 
 /// A router must not send subscribers' packets to a node that cannot pass them on.
-fn expect_avoided(stage: &mut Stage, router: u8, victim: u8) -> Result<()> {
+pub(super) fn expect_avoided(stage: &mut Stage, router: u8, victim: u8) -> Result<()> {
     let prefix = if router == 1 {
         ANYCAST.to_string()
     } else {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use super::super::ailments::Ailment;
 use super::super::bed::Bed;
 use super::super::error::{Error, Result};
 use super::super::node::Member;
@@ -219,8 +220,8 @@ pub fn lossy(stage: &mut Stage) -> Result<()> {
 
 pub fn slow_disk(stage: &mut Stage) -> Result<()> {
     for victim in [stage.leader()?, stage.bystander()?] {
-        stage.event_for(HALF, |bed| bed.node(victim)?.set_slow_disk(true))?;
-        stage.event(|bed| bed.node(victim)?.set_slow_disk(false))?;
+        stage.event_for(HALF, |bed| bed.node(victim)?.inflict(Ailment::SlowDisk))?;
+        stage.event(|bed| bed.node(victim)?.cure())?;
         stage.restore()?;
     }
     Ok(())

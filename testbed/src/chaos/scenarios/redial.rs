@@ -3,22 +3,44 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use super::super::error::Result;
+use super::super::error::{Error, Result};
 use super::super::stage::Stage;
+use super::sick::recover;
 use crate::lab::process::own_program;
-use crate::load_generator::{Command, Plan, Simulator};
+use crate::load_generator::{Command, Plan, Report, Simulator};
 
 /// Three waves of them leave less than every tenth id free.
 const TUNNELS: u32 = 20_000;
+const STORM_TUNNELS: u32 = 30_000;
 const WAVES: usize = 3;
 const LACS: u16 = 1_000;
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 4, 1);
 /// A LAC gives up after 31 s.
-const DIALLED: Duration = Duration::from_secs(120);
+const DIALLED: Duration = Duration::from_secs(300);
 const CLOSED: Duration = Duration::from_secs(60);
 
 /// No LAC is given an id that still rests, so none is refused, and the sessions that are there notice nothing.
 pub fn waves(stage: &mut Stage) -> Result<()> {
+    (1..=WAVES).try_for_each(|number| wave(stage, number, TUNNELS))?;
+    recover(stage)
+}
+
+/// The nodes stay announced, and keep answering the HELLOs of the established tunnels.
+pub fn storm(stage: &mut Stage) -> Result<()> {
+    let ends = stage.bed.nodes.values().map(|node| node.printed_since(0).1);
+    let ends: Vec<usize> = ends.collect();
+    wave(stage, 1, STORM_TUNNELS)?;
+    let withdrew = stage.bed.nodes.values().zip(ends).filter(|(node, end)| {
+        let (printed, _) = node.printed_since(*end);
+        printed.contains("has been silent") || printed.contains("withdrawn")
+    });
+    for node in withdrew.map(|(node, _)| node.id).collect::<Vec<_>>() {
+        stage.breach(format!("node {node} withdrew its routes"));
+    }
+    recover(stage)
+}
+
+fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<()> {
     // Their 20,000 pings a second would take the processors that the waves need.
     stage.simulator.ask(&Command::Ping {
         interval_ms: 1_000,
@@ -30,44 +52,69 @@ pub fn waves(stage: &mut Stage) -> Result<()> {
     let plan = Plan {
         lacs: LACS,
         source: FIRST_LAC.into(),
-        tunnels: TUNNELS,
-        sessions: TUNNELS,
+        tunnels,
+        sessions: tunnels,
         host_name: "wave%".into(),
         ..stage.bed.plan()
     };
     let [relayed, takeovers] = ["relays_sent_total", "takeovers_total"]
         .map(|counter| move |stage: &Stage| stage.bed.counted(|name| name == counter));
-    for wave in 1..=WAVES {
-        // Each node has its share, also after a takeover; else waves would not compare.
-        let node = stage.bed.nodes.values().next().expect("there are three");
-        node.ask(&["cluster", "rebalance"])?;
-        let before = (relayed(stage)?, takeovers(stage)?);
-        // Each time others with the same addresses: one process would be busy with the tunnels that it has closed.
-        let mut lacs = Simulator::spawn_by(stage.bed.lac.command(own_program()), &plan)?;
-        let begun = Instant::now();
-        lacs.dial(TUNNELS, None)?;
-        let report = lacs.wait_until("all tunnels are up", DIALLED, |report| {
-            report.sessions_open + report.sessions_failed >= u64::from(TUNNELS)
-        })?;
-        // Tunnels that the table did not take, and calls that did not come up.
-        let refused = stage.bed.counted(|name| name == "tunnels_not_born_total")? + report.sessions_failed;
-        if refused > 0 {
-            stage.breach(format!(
-                "until wave {wave} {refused} tunnels were refused or given up"
-            ));
-        }
-        stage.note(format!(
-            "wave {wave}: {} of {TUNNELS} tunnels up in {:.0} s, {} messages repeated, {} handed on by nodes, {} takeovers",
-            report.sessions_open,
-            begun.elapsed().as_secs_f64(),
-            report.retransmitted,
-            relayed(stage)? - before.0,
-            takeovers(stage)? - before.1
+    // Each node has its share, also after a failover; else waves would not compare.
+    let node = stage.bed.nodes.values().next().expect("there are three");
+    node.ask(&["cluster", "rebalance"])?;
+    let before = (relayed(stage)?, takeovers(stage)?);
+    // Each time others with the same addresses: one process would be busy with the tunnels that it has closed.
+    let mut lacs = Simulator::spawn_by(stage.bed.lac.command(own_program()), &plan)?;
+    let begun = Instant::now();
+    lacs.dial(tunnels, None)?;
+    let report = watch_until(stage, &mut lacs, "all tunnels are up", DIALLED, |report| {
+        report.sessions_open + report.sessions_failed >= u64::from(tunnels)
+    })?;
+    let took = begun.elapsed().as_secs_f64();
+    // Tunnels that the table did not take, and calls that did not come up.
+    let refused = stage.bed.counted(|name| name == "tunnels_not_born_total")? + report.sessions_failed;
+    if refused > 0 {
+        stage.breach(format!(
+            "until wave {number} {refused} tunnels were refused or given up: {:?}",
+            report.failures
         ));
-        lacs.ask(&Command::Close)?;
-        lacs.wait_until("all tunnels are closed", CLOSED, |report| {
-            report.tunnels_open == 0
-        })?;
     }
+    lacs.ask(&Command::Close)?;
+    watch_until(stage, &mut lacs, "all tunnels are closed", CLOSED, |report| {
+        report.tunnels_open == 0
+    })?;
+    stage.note(format!(
+        "wave {number}: {} of {tunnels} tunnels up in {took:.0} s, {} messages retransmitted, {} relayed, {} failovers",
+        report.sessions_open,
+        report.retransmitted,
+        relayed(stage)? - before.0,
+        takeovers(stage)? - before.1
+    ));
     Ok(())
+}
+
+/// Measures again and again how long the HELLOs of the established tunnels wait, until the LACs of the wave are done.
+fn watch_until(
+    stage: &mut Stage,
+    lacs: &mut Simulator,
+    what: &str,
+    limit: Duration,
+    is_done: impl Fn(&Report) -> bool,
+) -> Result<Report> {
+    let (deadline, mut longest) = (Instant::now() + limit, 0.0);
+    loop {
+        stage.simulator.ask(&Command::Mark)?;
+        let gaps = stage.observe(Duration::from_millis(500), limit)?.control_gaps_ms;
+        longest = gaps.into_iter().flatten().fold(longest, f64::max);
+        let report = lacs.report()?;
+        if is_done(&report) {
+            stage.note(format!("until {what}, a HELLO waited at most {longest:.0} ms"));
+            return Ok(report);
+        }
+        if Instant::now() > deadline {
+            return Err(Error::Unmet(format!(
+                "timed out waiting until {what}: {report:?}"
+            )));
+        }
+    }
 }

@@ -15,7 +15,10 @@ use crate::sim::bugs::Bug;
 use crate::sim::dice::Dice;
 use crate::sim::setup::Setup;
 
-/// A node that was stopped for longer than this throws away what has waited in its sockets.
+/// After a longer stop, a node drops the PPP frames and SCCRQs that have queued up, and after a still longer one all control messages.
+const SETUP_LIFE: Duration = Duration::from_secs(1);
+const CONTROL_LIFE: Duration = Duration::from_secs(10);
+/// After a longer stop, the datagrams of other nodes are lost.
 const STALE: Duration = Duration::from_millis(200);
 
 /// How a process ends.
@@ -57,6 +60,10 @@ pub struct Machine {
     rate: i64,
     /// What the wall clock shows when the other one shows nothing: it may be set at any time.
     epoch: Duration,
+    /// `[cluster] failure_timeout`.
+    shortest_timeout: Duration,
+    /// No sync returns before this time.
+    disk_stalled_until: Duration,
     /// Taken out of service, for good.
     retired: bool,
     dice: Dice,
@@ -86,6 +93,8 @@ impl Machine {
             // Half a per mille is worse than any real clock.
             rate: dice.below(1001) as i64 - 500,
             epoch: Duration::from_secs(1_800_000_000),
+            shortest_timeout: Duration::ZERO,
+            disk_stalled_until: Duration::ZERO,
             retired: false,
             dice,
         }
@@ -147,6 +156,16 @@ impl Machine {
         self.routes = routes;
     }
 
+    /// The configuration is reloaded with this `[cluster] failure_timeout`.
+    pub fn set_shortest_timeout(&mut self, timeout: Duration) {
+        self.shortest_timeout = timeout;
+    }
+
+    /// No sync returns before this time.
+    pub fn stall_disk(&mut self, until: Duration) {
+        self.disk_stalled_until = until;
+    }
+
     /// The clock jumps ahead, as after a suspension.
     pub fn jump(&mut self, now: Duration, ahead: Duration) {
         self.shown = self.clock(now) + ahead;
@@ -193,18 +212,22 @@ impl Machine {
         }
     }
 
-    /// It runs again and finds what has arrived; what a LAC sent is too old, and what the others said is in its sockets still.
+    /// It runs again and finds what has arrived; what a LAC sent may be too old, and what the others said is in its sockets still.
     pub fn resume(&mut self, now: Duration) -> Vec<Out> {
         let Some(since) = self.stopped.take() else {
             return Vec::new();
         };
         self.steady_since = now;
-        let stale = now.saturating_sub(since) > STALE;
+        let stopped = now.saturating_sub(since);
         let mut out = Vec::new();
         for arrival in std::mem::take(&mut self.backlog) {
             let thrown_away = match &arrival {
-                Arrival::Datagram { .. } => stale,
-                Arrival::Wire { wire, .. } => stale && !wire.is_stream(),
+                Arrival::Datagram { octets, .. } => match octets[..] {
+                    // A control message with a tunnel ID.
+                    [0x80..=0xff, _, _, _, high, low, ..] if [high, low] != [0, 0] => stopped >= CONTROL_LIFE,
+                    _ => stopped >= SETUP_LIFE,
+                },
+                Arrival::Wire { wire, .. } => stopped > STALE && !wire.is_stream(),
                 Arrival::Results { .. } | Arrival::Tick { .. } => false,
             };
             if !thrown_away {
@@ -252,6 +275,8 @@ impl Machine {
             return Vec::new();
         }
         process.set_time(now, clock, self.epoch + clock);
+        process.set_shortest_timeout(self.shortest_timeout);
+        process.disk_stalled_until = self.disk_stalled_until;
         match arrival {
             Arrival::Datagram { from, octets } => process.on_datagram(from, octets),
             Arrival::Wire { from, wire } => process.on_wire(from, wire),

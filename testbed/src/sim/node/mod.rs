@@ -5,6 +5,7 @@ mod addresses;
 mod births;
 mod control;
 mod counters;
+mod health;
 mod judges;
 mod lines;
 mod machine;

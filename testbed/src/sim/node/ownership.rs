@@ -151,7 +151,8 @@ impl Process {
         let due = self.liveness.reassign(self.now, &self.groups, &self.witnesses);
         let term = self.replica.leadership().term;
         for reassign in due {
-            if reassign.steps_aside {
+            let health = self.liveness.health();
+            if reassign.steps_aside && !health[&reassign.from].is_sick() {
                 self.fact(Fact::StepsAside {
                     node: self.id,
                     from: reassign.from.get(),

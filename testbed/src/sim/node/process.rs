@@ -32,6 +32,7 @@ use holdfast_protocol::{Group, SessionId, SessionIds, Settings, TunnelId};
 use super::accounting::Books;
 use super::addresses::Addresses;
 use super::counters::{Counters, Files};
+use super::health::Pulse;
 use super::judges::Judges;
 use super::lines::{self, Lines};
 use super::onward::Switch;
@@ -106,6 +107,7 @@ pub struct Process {
     /// There has been no leader or no quorum for a while.
     pub(super) lonely: bool,
     pub(super) watch: Watch,
+    pub(super) pulse: Pulse,
     pub(super) boot: u64,
     pub(super) bug: Option<Bug>,
     pub(super) replica: Replica,
@@ -114,6 +116,8 @@ pub struct Process {
     pub(super) inbox: VecDeque<Input>,
     /// The table's thread waits for its disk.
     pub(super) busy: bool,
+    /// By the simulation's clock.
+    pub(super) disk_stalled_until: Duration,
     pub(super) replies: HashMap<u64, Reply>,
     pub(super) next_token: u64,
     /// The incarnation under which this process acts, from its Take on.
@@ -215,6 +219,7 @@ impl Process {
             led_ticks: 0,
             lonely: false,
             watch: Watch::default(),
+            pulse: Pulse::default(),
             unix: Duration::ZERO,
             id,
             boot,
@@ -224,6 +229,7 @@ impl Process {
             outbox,
             inbox: VecDeque::new(),
             busy: false,
+            disk_stalled_until: Duration::ZERO,
             replies: HashMap::new(),
             next_token: 0,
             incarnation: None,
@@ -326,7 +332,9 @@ impl Process {
         self.ticks += 1;
         self.inbox.push_back(Input::Tick);
         self.look_at_ways(routes);
-        self.watch_others();
+        if self.check_health() {
+            self.watch_others();
+        }
         while self.delayed.front().is_some_and(|(at, _)| *at <= now) {
             let (_, work) = self.delayed.pop_front().expect("there is a first one");
             self.work.push_back(work);
@@ -386,10 +394,12 @@ impl Process {
             incarnation: self.incarnation.filter(|_| self.registered).unwrap_or(0),
         };
         self.liveness.set_view(self.now, view);
+        self.liveness.set_timers(self.now, self.replica.table().timers());
         self.liveness.handle_timeout(self.now);
         self.send_probes();
         self.register();
         self.give_away_groups();
+        self.tune();
         self.lead_as_witness();
         self.account();
         self.carry_traffic();

@@ -26,9 +26,6 @@ use super::wire::Relay;
 use crate::sim::bugs::Bug;
 use crate::sim::facts::{About, Fact};
 
-/// How long a new owner leaves unfinished PPP alone, lest what its predecessor said is still on its way.
-const PPP_RESTART: Duration = Duration::from_secs(1);
-
 /// Whether RADIUS servers judge the subscriber, in a run that has any.
 pub fn is_of_radius(user: &[u8]) -> bool {
     user.last().is_some_and(|last| last % 2 == 1)
@@ -314,7 +311,7 @@ impl Process {
         proxy: Option<Box<Proxy>>,
     ) {
         let taken = self.taken_over_at.get(&tunnel.group()).copied();
-        let begins = taken.unwrap_or_default() + PPP_RESTART;
+        let begins = taken.unwrap_or_default() + self.replica.table().timers().former_owner();
         let open = row.is_open();
         let work = Work::SessionBirth {
             tunnel,

@@ -59,6 +59,12 @@ impl Process {
         if self.busy || self.inbox.is_empty() {
             return false;
         }
+        if self.world < self.disk_stalled_until {
+            self.busy = true;
+            let (after, results) = (self.disk_stalled_until - self.world, Results(Vec::new()));
+            self.out.push(Out::Results { after, results });
+            return false;
+        }
         self.disk.begin_turn(self.world);
         let results = match self.advance() {
             Ok(results) => results,

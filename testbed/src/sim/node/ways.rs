@@ -147,6 +147,13 @@ impl Process {
                 true => None,
                 false => self.best_of_others(),
             },
+            health: self.pulse.health,
+            healthy_others: self
+                .pulse
+                .health
+                .is_sick()
+                .then(|| self.best_of_healthy())
+                .flatten(),
             ..Facts::default()
         };
         match facts.standing() {

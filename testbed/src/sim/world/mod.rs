@@ -8,6 +8,7 @@
 //! the invariants are checked after each step.
 
 mod operator;
+mod sickness;
 mod trouble;
 mod ways;
 
@@ -29,6 +30,7 @@ use crate::sim::network::{Network, Place};
 use crate::sim::node::{Arrival, Death, Machine, Out, Process, Wire};
 use crate::sim::setup::Setup;
 pub use operator::{Order, Request};
+pub use sickness::{Cycle, Sickness};
 
 const TICK: Duration = Duration::from_millis(10);
 /// How long the router goes on sending to a process that is dead (BFD).
@@ -84,6 +86,7 @@ enum Happening {
     /// While links are down: who is still served by them?
     Links,
     Trouble,
+    Sickness(sickness::Step),
 }
 
 /// See the module.
@@ -164,6 +167,10 @@ impl World {
             world.setup.fault_every * 2 + Duration::from_secs(5),
         );
         world.agenda.at(first, Happening::Trouble);
+        if world.setup.sick {
+            let draw = sickness::Step::Draw(Dice::new(seed, 10));
+            world.agenda.at(2 * FIRST_LACS, Happening::Sickness(draw));
+        }
         world
     }
 
@@ -386,6 +393,7 @@ impl World {
                 self.agenda.at(next, Happening::Trouble);
             }
             Happening::Trouble => {}
+            Happening::Sickness(step) => self.take_step(step),
         }
     }
 

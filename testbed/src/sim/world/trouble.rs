@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    fn stop(&mut self, node: u64, lasts: Duration) {
+    pub(super) fn stop(&mut self, node: u64, lasts: Duration) {
         self.machines
             .get_mut(&node)
             .expect("a node that there is")

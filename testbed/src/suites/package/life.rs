@@ -49,6 +49,15 @@ fn set_up(host: &Guest) -> Result<String> {
     let script = "holdfast init /etc/holdfast/holdfast.toml && holdfast check && systemctl enable --now holdfast && systemctl reload holdfast && holdfast status";
     host.check(script).map_err(|error| with_log(host, &error))?;
     host.check("systemctl is-active holdfast-keeper && holdfast keeper --end")?;
+    // The service starts the watch process, which has nothing to do without [anycast].
+    let watch = "systemctl show holdfast-watch -p ActiveState -p ExecMainStatus | sort | xargs";
+    let has_ended = format!("{watch} | grep -x 'ActiveState=inactive ExecMainStatus=[02]'");
+    wait_for(host, "the watch process to end", &has_ended)?;
+    wait_for(
+        host,
+        "its log",
+        "journalctl --no-pager -u holdfast-watch | grep -F '[anycast]'",
+    )?;
     let warnings = host.check("holdfast status --json")?;
     expect_that(
         warnings.contains("\"warnings\":[]")

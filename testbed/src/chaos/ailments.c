@@ -1,0 +1,76 @@
+/* Preloaded into a node. Each ailment lasts while a file of its name exists in the directory $AILMENTS. */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/prctl.h>
+#include <time.h>
+#include <unistd.h>
+
+/* Declares `real`, the function that this library replaces. */
+#define REAL(name) \
+	static __typeof__(name) *real; \
+	if (!real) \
+		real = dlsym(RTLD_NEXT, #name)
+
+static int has(const char *ailment) {
+	const char *directory = getenv("AILMENTS");
+	char path[PATH_MAX];
+	int saved = errno, found;
+	snprintf(path, sizeof path, "%s/%s", directory ? directory : "", ailment);
+	found = directory && access(path, F_OK) == 0;
+	errno = saved;
+	return found;
+}
+
+static void wait_while(const char *ailment) {
+	while (has(ailment))
+		usleep(10000);
+}
+
+static void before_sync(void) {
+	wait_while("StalledDisk");
+	if (has("SlowDisk"))
+		usleep(100000);
+}
+
+int fsync(int fd) {
+	REAL(fsync);
+	before_sync();
+	return real(fd);
+}
+
+int fdatasync(int fd) {
+	REAL(fdatasync);
+	before_sync();
+	return real(fd);
+}
+
+ssize_t write(int fd, const void *bytes, size_t length) {
+	REAL(write);
+	if (fd == STDERR_FILENO)
+		wait_while("BlockedLog");
+	return real(fd, bytes, length);
+}
+
+int epoll_wait(int epoll, struct epoll_event *events, int most, int timeout) {
+	static __thread char thread[16];
+	REAL(epoll_wait);
+	if (!thread[0])
+		prctl(PR_GET_NAME, thread);
+	if (strncmp(thread, "actix-rt", 8) == 0)
+		wait_while("HungControlThread");
+	return real(epoll, events, most, timeout);
+}
+
+int clock_gettime(clockid_t clock, struct timespec *time) {
+	REAL(clock_gettime);
+	int result = real(clock, time);
+	if (result == 0 && clock == CLOCK_REALTIME && has("ClockBehind"))
+		time->tv_sec -= 365 * 86400;
+	return result;
+}

@@ -1,0 +1,63 @@
+//! The health monitor and the timers, as the daemon's `watchers/health.rs` and `table/detector.rs` run them.
+
+use std::time::Duration;
+
+use holdfast_cluster::limits::TIMERS_FROM;
+use holdfast_cluster::liveness::{Health, Monitor};
+use holdfast_cluster::ways::Extent;
+
+use super::process::Process;
+use super::table::Reply;
+
+/// The table's thread counts as hung after waiting this long for its disk.
+const HUNG: Duration = Duration::from_secs(1);
+
+/// What one process knows about its threads.
+#[derive(Debug, Default)]
+pub(super) struct Pulse {
+    monitor: Monitor,
+    /// The last tick, and the last one at which the table's thread did not wait for its disk.
+    ticked: Option<(Duration, Duration)>,
+    pub(super) health: Health,
+}
+
+impl Process {
+    /// At each tick. Returns whether the table's thread runs.
+    pub(super) fn check_health(&mut self) -> bool {
+        let (now, pulse) = (self.now, &mut self.pulse);
+        let (ticked, table_ran) = pulse.ticked.unwrap_or((now, now));
+        pulse
+            .monitor
+            .handle_pause(if self.busy { ticked..now } else { table_ran..now });
+        pulse.ticked = Some((now, if self.busy { table_ran } else { now }));
+        let is_hung = self.busy && ticked > table_ran + HUNG;
+        pulse.health = pulse.monitor.check(now, is_hung);
+        self.liveness.set_health(pulse.health);
+        !is_hung
+    }
+
+    /// As after a reload with this `[cluster] failure_timeout`.
+    pub(super) fn set_shortest_timeout(&mut self, timeout: Duration) {
+        self.liveness.set_shortest_timeout(timeout);
+    }
+
+    /// The leader moves the timers towards what the members need.
+    pub(super) fn tune(&mut self) {
+        self.replica
+            .set_needed_timeout(self.liveness.needed_timeout(self.now));
+        if self.replica.table().version() >= TIMERS_FROM
+            && let Some(step) = self.liveness.next_timers(self.now)
+        {
+            self.propose(Reply::Nobody, step);
+        }
+    }
+
+    /// What the best of the other nodes that are not sick can surely do.
+    pub(super) fn best_of_healthy(&self) -> Option<Extent> {
+        let health = self.liveness.health();
+        let serves = |node| node != self.node() && !self.witnesses.contains(&node);
+        let ways = self.liveness.ways().into_iter();
+        let healthy = ways.filter(|(node, _)| serves(*node) && !health[node].is_sick());
+        healthy.map(|(_, ways)| ways.surely()).max()
+    }
+}
