@@ -332,22 +332,21 @@ slow:
 	return XDP_PASS;
 }
 
-/* Notes who answers a probe, and leaves it to the kernel. */
-static __always_inline void hear(struct xdp_md *ctx, const struct frame *frame)
+/* Counts an ARP reply from a neighbour that is being probed. The kernel gets the reply too. */
+static __always_inline void hear(const struct frame *frame)
 {
-	/* Of IPv4 over Ethernet (RFC 826). */
+	/* IPv4 over Ethernet (RFC 826). */
 	const struct {
 		__be16 hardware, protocol, lengths, operation;
-		__u8 sender[10], target[6], asked_by[4];
+		__u8 sender_mac[6], sender[4];
 	} *arp = frame->data + frame->ethernet;
-	__u32 card = ctx->ingress_ifindex;
+	__be32 sender;
 	__u64 *count;
 
 	if (frame->kind != bpf_htons(ETH_P_ARP) || (void *)(arp + 1) > frame->end || arp->operation != bpf_htons(ARP_REPLY))
 		return;
-	if (arp->asked_by[0] | arp->asked_by[1] | arp->asked_by[2] | arp->asked_by[3])
-		return;
-	count = bpf_map_lookup_elem(&answers, &card);
+	__builtin_memcpy(&sender, arp->sender, sizeof(sender));
+	count = bpf_map_lookup_elem(&answers, &sender);
 	if (count)
 		__sync_fetch_and_add(count, 1);
 }
@@ -382,7 +381,7 @@ int fast(struct xdp_md *ctx)
 		is_udp = ip6->nexthdr == IPPROTO_UDP;
 		length = sizeof(*ip6);
 	} else {
-		hear(ctx, &frame);
+		hear(&frame);
 		goto other;
 	}
 	recent = recent_if_leased();

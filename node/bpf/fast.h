@@ -75,5 +75,6 @@ enum outcome {
 	RATE_UP,	/* dropped */
 	DOWN,		/* to a subscriber */
 	ONWARD_TO,	/* from tunnel to tunnel */
+	LAST_KNOWN,	/* not an outcome: a route lookup used `last_known` */
 	OUTCOMES
 };

@@ -17,6 +17,7 @@
 #define PREFIXES_MAX 4194304
 #define PORTS_MAX 64
 #define EXITS_MAX 4096
+#define NEIGHBOURS_MAX 8192
 
 /* The port at which LACs reach us; set before the program is loaded. */
 const volatile __be16 listen_port = 0;
@@ -169,13 +170,31 @@ struct {
 	__type(value, __u64);
 } own SEC(".maps");
 
-/* How many neighbours have answered a probe (RFC 5227), by the card at which the answer came. */
+/* The number of ARP replies from each IPv4 address that the daemon is probing at the moment. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PORTS_MAX);
-	__type(key, __u32);
+	__type(key, __be32);
 	__type(value, __u64);
 } answers SEC(".maps");
+
+struct neighbour {
+	__u32 interface;
+	__be32 address[4];	/* an IPv4 address is mapped: ::ffff:a.b.c.d */
+};
+
+struct macs {
+	__u8 source[6], destination[6];
+};
+
+/* A copy of the kernel's neighbour table. Without a daemon, nothing makes the kernel resolve a neighbour that it has forgotten. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, NEIGHBOURS_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct neighbour);
+	__type(value, struct macs);
+} last_known SEC(".maps");
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);

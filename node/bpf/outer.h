@@ -66,8 +66,25 @@ static __always_inline enum outcome leave_by(struct hop *hop, const struct exit 
 	return FAST;
 }
 
-/* The next hop. Where there is none that can be used (local, unreachable, too big, a neighbour who is not known yet), the kernel has the
- * answer, so the packet goes up. */
+/* Completes a lookup that returned BPF_FIB_LKUP_RET_NO_NEIGH. The kernel has already checked the MTU, and has written the interface and the
+ * next hop's family and address to `fib`. */
+static __always_inline int use_last_known(struct bpf_fib_lookup *fib)
+{
+	struct neighbour next_hop = { .interface = fib->ifindex, .address = { 0, 0, bpf_htonl(0xffff), fib->ipv4_dst } };
+	struct macs *macs;
+
+	if (fib->family == AF_INET6)
+		__builtin_memcpy(next_hop.address, fib->ipv6_dst, 16);
+	macs = bpf_map_lookup_elem(&last_known, &next_hop);
+	if (!macs)
+		return BPF_FIB_LKUP_RET_NO_NEIGH;
+	__builtin_memcpy(fib->smac, macs->source, ETH_ALEN);
+	__builtin_memcpy(fib->dmac, macs->destination, ETH_ALEN);
+	note(LAST_KNOWN);
+	return BPF_FIB_LKUP_RET_SUCCESS;
+}
+
+/* Finds the next hop. If there is no usable one (local, unreachable, too big, never resolved), the packet takes the slow path. */
 static __always_inline enum outcome ask_route(struct xdp_md *ctx, struct hop *hop, __u32 from)
 {
 	struct exit *exit;
@@ -80,6 +97,8 @@ static __always_inline enum outcome ask_route(struct xdp_md *ctx, struct hop *ho
 		hop->fib.ifindex = ctx->ingress_ifindex;
 		found = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
 	}
+	if (found == BPF_FIB_LKUP_RET_NO_NEIGH)
+		found = use_last_known(&hop->fib);
 	if (found != BPF_FIB_LKUP_RET_SUCCESS)
 		return ROUTE;
 	exit = bpf_map_lookup_elem(&exits, &hop->fib.ifindex);

@@ -52,6 +52,8 @@ struct Wish {
     announcement: Announcement,
     /// When the standing was last confirmed, since boot.
     confirmed: Duration,
+    /// See [`Presence::hold_withdrawn`].
+    is_held: bool,
     /// Counts the changes of the announcement, and of which the kernel knows.
     revision: u64,
     done: u64,
@@ -114,6 +116,14 @@ impl Presence {
             wish.revision += 1;
             self.wishes.changed.notify_all();
         }
+    }
+
+    /// While `is_held`, nothing is announced, whatever [`Self::set_standing`] says.
+    pub fn hold_withdrawn(&self, is_held: bool) {
+        let mut wish = self.wishes.wish();
+        wish.is_held = is_held;
+        wish.revision += 1;
+        self.wishes.changed.notify_all();
     }
 
     /// What the table says of the networks: [`Forwarding::announced`](crate::table::forwarding::Forwarding::announced).
@@ -188,7 +198,7 @@ fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) 
             restored_at = clock::since_boot();
         }
         let mut announcement = wish.announcement.clone();
-        if wish.confirmed < restored_at {
+        if wish.is_held || wish.confirmed < restored_at {
             announcement.standing = Standing::Withdrawn;
         }
         let revision = wish.revision;
@@ -308,6 +318,18 @@ mod tests {
         bench.wait_for(Standing::Withdrawn, 0);
         bench.presence.set_standing(Standing::Ready);
         bench.wait_for(Standing::Ready, 0);
+    }
+
+    #[test]
+    fn a_hold_outranks_the_standing_until_it_is_released() {
+        let bench = Bench::new();
+        bench.presence.set_standing(Standing::Ready);
+        bench.wait_for(Standing::Ready, 0);
+        bench.presence.hold_withdrawn(true);
+        bench.presence.set_standing(Standing::LastResort);
+        bench.wait_for(Standing::Withdrawn, 0);
+        bench.presence.hold_withdrawn(false);
+        bench.wait_for(Standing::LastResort, 0);
     }
 
     #[test]

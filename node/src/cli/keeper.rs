@@ -13,6 +13,7 @@ pub struct KeeperArgs {
     /// Tell the running keeper to stop forwarding for a stopped node
     ///
     /// The node's UDP port and routes are released immediately. Its sessions are kept for the next start.
+    /// The XDP program is detached, which resets the link on most physical NICs.
     #[arg(long)]
     end: bool,
     /// Internal: set by a node that starts its own keeper

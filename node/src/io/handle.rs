@@ -202,19 +202,13 @@ impl Dataplane {
         })
     }
 
-    /// Has the kernel forward what it can, between these interfaces, or those that it finds if none is named; where it cannot, everything goes
-    /// by the packet threads. To be asked for before the first [`Self::update`].
-    pub fn start_fast_path(&self, interfaces: &[String], tun: &str, succession: Succession) {
+    /// Starts the fast path. If that fails, the packet threads forward everything. Must be called before the first [`Self::update`].
+    pub fn start_fast_path(&self, place: Place<'_>, succession: Succession) {
         let inner = &self.inner;
         let (until, tap) = (inner.forward_until_ms.clone(), inner.tap.clone());
-        let place = Place {
-            interfaces,
-            tun,
-            listen: self.addresses(),
-        };
         let started = FastPath::start(place, until, tap, succession);
         match &started {
-            Err(why) if interfaces.is_empty() => tracing::info!("fast path: off: {why}"),
+            Err(why) if place.interfaces.is_empty() => tracing::info!("fast path: off: {why}"),
             Err(why) => tracing::warn!("fast path: off: {why}"),
             Ok(_) => {}
         }

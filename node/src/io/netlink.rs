@@ -4,6 +4,7 @@
 //! One request, one acknowledgement, in the caller's thread: the parent process has no runtime to drive a netlink crate
 //! with, and may wait for nothing but the kernel.
 
+mod addresses;
 mod dump;
 mod firewall;
 mod host;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use socket2::{Domain, Protocol, Socket, Type};
 
+pub use addresses::OwnAddress;
 pub use firewall::Filtering;
 pub use links::{Bond, Link, Vlan};
 pub(in crate::io) use lookup::attribute;

@@ -9,7 +9,7 @@ use super::kept::{self, BEFORE, Kept, LEASE, LEDGER, PLACE, SLOTS, SOCKET, SUMS,
 use super::line::{ATTENDED, Line, NAME, SHOW};
 use super::place::Place;
 use crate::config::Config;
-use crate::io::fast::Succession;
+use crate::io::fast::{Hook, Succession};
 use crate::io::tun::{self, LeftTun};
 
 /// Processes in a row that may die before they have taken over; the next one begins afresh.
@@ -64,11 +64,13 @@ impl Call {
 }
 
 impl Claim {
-    /// For a process that cannot go on with it after all.
-    pub fn give_up(self) {
-        if let Some(line) = self.line {
-            close(&self.earlier);
-            // One that does not hear it finds the lease ended.
+    /// Ends the previous process's forwarding. The hooks stay, so that no link is reset.
+    pub fn give_up(&mut self) {
+        let given_up = std::mem::take(self);
+        self.succession.hooks = given_up.succession.hooks;
+        if let Some(line) = given_up.line {
+            close(&given_up.earlier);
+            // A keeper that misses the request finds the lease ended.
             let _ = line.end();
         }
     }
@@ -78,13 +80,14 @@ fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::
     let (word, kept) = line.ask(SHOW, &Kept::default())?;
     let before = match (kept.one(PLACE), line.check_user()) {
         (Some(before), Ok(())) => before,
-        (Some(_), Err(why)) if word != ATTENDED => return end(line, &why.to_string()),
+        (Some(_), Err(why)) if word != ATTENDED => return end(line, Vec::new(), &why.to_string()),
         _ => return Ok(Claim::default()),
     };
     let before: Option<Place> = serde_json::from_str(&kept::text_of(before)?).ok();
     let now = Place::of(config);
     let is_ours = kept.is_of(&File::open(config.node.data_dir.join(LOCK_FILE))?);
-    let is_in_way = before.as_ref().is_none_or(|before| before.is_in_way_of(&now));
+    // Links alone are held indefinitely, and would keep this node from the keeper and from the NICs.
+    let is_in_way = !kept.forwards() || before.as_ref().is_none_or(|before| before.is_in_way_of(&now));
     let is_gone = |queue| !tun::is_queue_of(queue, &config.tun.name);
     let why = match before {
         _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(Claim::default()),
@@ -101,12 +104,16 @@ fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::
             None => return go_on(line, kept, before),
         },
     };
-    end(line, why)
+    end(line, kept.hooks(), why)
 }
 
-fn end(line: Line, why: &str) -> io::Result<Claim> {
+/// Ends the previous process's forwarding. This process reuses its `hooks`, so that no link is reset.
+fn end(line: Line, hooks: Vec<Hook>, why: &str) -> io::Result<Claim> {
     tracing::info!("stopping the fast path of the previous process: {why}");
-    line.end().map(|()| Claim::default())
+    line.end()?;
+    let mut claim = Claim::default();
+    claim.succession.hooks = hooks;
+    Ok(claim)
 }
 
 fn go_on(line: Line, mut kept: Kept, before: Place) -> io::Result<Claim> {

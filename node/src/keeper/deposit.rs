@@ -1,4 +1,5 @@
-//! The daemon's side: sees to it that the keeper has all that forwarding needs, for as long as packets leave by some card.
+//! The daemon's side: gives the keeper everything that forwarding needs while any NIC is open, and otherwise the hooks whose closing would
+//! reset a link.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -11,8 +12,8 @@ use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_cluster::log::LOCK_FILE;
 
 use super::claim::{self, Claim};
-use super::kept::{BEFORE, Kept, LEASE, LEDGER, LOCK, PLACE, SLOTS, SOCKET, SUMS, TUN};
-use super::line::{DONE, KEEP, Line, NAME};
+use super::kept::{BEFORE, HOLD, Kept, LEASE, LEDGER, LOCK, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::line::{DONE, END, KEEP, Line, NAME};
 use super::place::Place;
 use super::process;
 use crate::config::Config;
@@ -49,6 +50,10 @@ pub struct Own {
     /// Tells this process from others.
     number: u64,
     always: Kept,
+    /// The marker [`HOLD`].
+    hold: Kept,
+    /// For deposits of links alone, which an older keeper would release when the real lease expires.
+    endless_lease: Kept,
     tun: Arc<File>,
     folder: PathBuf,
     linger: Duration,
@@ -95,10 +100,15 @@ impl Own {
         for socket in sockets.descriptors() {
             always.add(SOCKET, File::from(socket.try_clone_to_owned()?));
         }
+        let (mut hold, mut endless_lease) = (Kept::default(), Kept::default());
+        hold.add_text(HOLD, &[])?;
+        endless_lease.add_endless_lease()?;
         Ok(Self {
             ledger,
             number,
             always,
+            hold,
+            endless_lease,
             tun: Arc::new(tun.descriptor().try_clone_to_owned()?.into()),
             folder,
             linger: config.tun.linger,
@@ -195,14 +205,23 @@ impl Deposit {
         matches!(self.prospect(), Prospect::GoesOn(_)) && self.dataplane.forwards_for_ever()
     }
 
-    /// Nothing is to outlive this process but its counters. Blocks.
+    /// Ends forwarding and saves the counters. The keeper goes on holding the hooks whose closing would reset a link. Blocks.
     pub fn end(&self) {
         if let Some(fast) = self.dataplane.fast() {
             fast.suspend(true);
         }
-        if let Some(line) = self.state().take().and_then(|state| state.line) {
-            // One that does not hear it finds the lease ended.
-            let _ = line.end();
+        let Some(mut state) = self.state().take() else {
+            return;
+        };
+        let mut links = state.with_hooks(&self.dataplane).links();
+        // A keeper that misses the request finds the lease ended.
+        let _ = state.line.as_mut().map(|line| line.ask(END, &Kept::default()));
+        if links.is_empty() {
+            return;
+        }
+        // `END` has also ended the endless lease, if the keeper had it.
+        if let Err(error) = links.add_endless_lease().and_then(|()| state.give(links)) {
+            tracing::warn!("keeper: the XDP program is detached, which resets the links: {error}");
         }
     }
 
@@ -214,7 +233,7 @@ impl Deposit {
         else {
             return;
         };
-        let wanted = state.wanted(&self.dataplane).unwrap_or_default();
+        let wanted = state.wanted(&self.dataplane);
         let now = state.give(wanted).unwrap_or_else(|error| {
             state.retry_at = clock::since_boot() + RETRY;
             Prospect::Ends(error.to_string())
@@ -231,24 +250,45 @@ impl Deposit {
 
 impl State {
     fn is_taking_over(&self) -> bool {
-        self.earlier.one(LEDGER).is_some()
+        self.earlier.forwards()
     }
 
-    /// `None`: the kernel forwards nothing, so the node goes with its process.
-    fn wanted(&self, dataplane: &Dataplane) -> Option<Kept> {
-        let fast = dataplane.fast().filter(|fast| !fast.is_broken())?;
-        let hooks = Some(fast.hooks()).filter(|hooks| hooks.iter().any(|hook| hook.is_open))?;
+    /// This process's permanent descriptors, those of earlier processes, and the hooks.
+    fn with_hooks(&self, dataplane: &Dataplane) -> Kept {
         let mut kept = Kept([&self.own.always.0[..], &self.earlier.0].concat());
-        hooks.into_iter().for_each(|hook| kept.add_hook(hook));
-        if let Some(maps) = fast.maps() {
+        if let Some(fast) = dataplane.fast() {
+            fast.hooks().into_iter().for_each(|hook| kept.add_hook(hook));
+            if fast.needs_hooks_held() {
+                kept.0.extend_from_slice(&self.own.hold.0);
+            }
+        }
+        kept
+    }
+
+    /// What the keeper must hold. If the kernel forwards nothing, the sockets and the TUN go with this process.
+    fn wanted(&self, dataplane: &Dataplane) -> Kept {
+        let Some(fast) = dataplane.fast() else {
+            return Kept::default();
+        };
+        let (mut kept, maps) = (self.with_hooks(dataplane), fast.maps());
+        if fast.is_broken() || !kept.hooks().iter().any(|hook| hook.is_open) {
+            let mut links = kept.links();
+            if !links.is_empty() {
+                links.0.extend_from_slice(&self.own.endless_lease.0);
+                // A NIC may open before the next deposit, so the next process must be able to end the real lease.
+                maps.into_iter().for_each(|maps| links.add(LEASE, maps.lease));
+            }
+            return links;
+        }
+        if let Some(maps) = maps {
             kept.add(LEASE, maps.lease);
             kept.add(format!("{SLOTS} {}", self.own.number), maps.slots);
         }
-        // That of a member has to go with it: that withdraws it from the routers.
+        // A member's TUN must disappear with the process, because that withdraws its routes.
         if self.is_taking_over() || dataplane.forwards_for_ever() {
             kept.add(TUN, self.own.tun.clone());
         }
-        Some(kept)
+        kept
     }
 
     fn give(&mut self, wanted: Kept) -> io::Result<Prospect> {
@@ -267,7 +307,10 @@ impl State {
             ));
         }
         (self.line, self.given) = (Some(line), wanted);
-        Ok(Prospect::GoesOn(self.own.linger))
+        Ok(match self.given.forwards() {
+            true => Prospect::GoesOn(self.own.linger),
+            false => Prospect::Idle,
+        })
     }
 }
 

@@ -24,6 +24,8 @@ pub const SOCKET: &str = "socket";
 pub const TUN: &str = "tun";
 /// With the index of the card, and whether it is open.
 pub const HOOK: &str = "hook";
+/// Marks that the hooks must outlive the lease, because closing them would reset links. Older keepers ignore it.
+pub const HOLD: &str = "hold";
 /// One of each process whose program may still forward.
 pub const LEASE: &str = "lease";
 /// Both with the number of their process.
@@ -53,6 +55,27 @@ impl Kept {
 
     pub fn add_hook(&mut self, hook: Hook) {
         self.add(format!("{HOOK} {} {}", hook.card, hook.is_open), hook.link);
+    }
+
+    /// Makes a keeper of any version hold these descriptors indefinitely. No XDP program reads this lease.
+    pub fn add_endless_lease(&mut self) -> io::Result<()> {
+        self.add_text(LEASE, &u64::MAX.to_ne_bytes())
+    }
+
+    /// What has to stay after forwarding has ended, so that no link is reset. Empty if there is no such link.
+    pub fn links(&self) -> Self {
+        let mut links = self.clone();
+        links.retain(if self.one(HOLD).is_some() {
+            &[LOCK, PLACE, HOOK, HOLD]
+        } else {
+            &[]
+        });
+        links
+    }
+
+    /// Whether it has everything that forwarding needs, and not only links.
+    pub fn forwards(&self) -> bool {
+        self.one(LEDGER).is_some()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -1,5 +1,6 @@
 //! Forwarding without a daemon. The kernel takes a program off a card, removes a TUN and closes a port when their last descriptor is closed. So
 //! a small process, the keeper, has a copy of each, until the next daemon comes or the kernel's lease has run out. It sees no packet.
+//! Hooks whose closing would reset a link stay with the keeper even after that.
 //!
 //! ```text
 //!   daemon: deposit --hooks, sockets, TUN, counters--> keeper: process --the same--> next daemon: claim

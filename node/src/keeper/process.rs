@@ -28,6 +28,8 @@ const LINES_MAX: usize = 16;
 const LOOK_MS: u8 = 20;
 /// How long a keeper that a node has started waits to hear of it.
 const FIRST_WORD: Duration = Duration::from_secs(10);
+const LINKS_STAY: &str = "the XDP program stays attached without forwarding, so that the next start resets no link; \
+                          \"holdfast keeper --end\" detaches it";
 
 /// Until SIGTERM or SIGINT. `is_spawned`: in the background, and only for as long as there is something to keep. To be called before any thread
 /// is started.
@@ -132,9 +134,7 @@ impl Keeper {
                     () if taken_at != self.taken_at && self.lines.is_empty() => {
                         self.let_go("another process has locked the data directory")
                     }
-                    () if clock::since_boot() >= self.kept.lease() => {
-                        self.let_go("the daemon did not restart in time")
-                    }
+                    () if clock::since_boot() >= self.kept.lease() => self.keep_only_links(),
                     () => {}
                 }
             }
@@ -192,9 +192,12 @@ impl Keeper {
                     self.taken_at = self.kept.taken_at();
                 }
                 let seconds = self.kept.lease().saturating_sub(clock::since_boot()).as_secs();
-                say(format_args!(
-                    "the daemon has exited; the fast path keeps forwarding for {seconds} s"
-                ));
+                match self.kept.forwards() {
+                    true => say(format_args!(
+                        "the daemon has exited; the fast path keeps forwarding for {seconds} s"
+                    )),
+                    false => say(format_args!("the daemon has exited; {LINKS_STAY}")),
+                }
             }
         }
     }
@@ -217,6 +220,19 @@ impl Keeper {
             SHOW => line.say(ATTENDED, &self.kept),
             _ => line.say(DONE, &Kept::default()),
         }
+    }
+
+    /// The lease has expired.
+    fn keep_only_links(&mut self) {
+        let links = self.kept.links();
+        if links.is(&self.kept) {
+            return;
+        }
+        self.let_go("the daemon did not restart in time");
+        if !links.is_empty() {
+            say(format_args!("{LINKS_STAY}"));
+        }
+        self.kept = links;
     }
 
     fn let_go(&mut self, why: &str) {

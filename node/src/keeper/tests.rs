@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use nix::poll::{PollFd, PollFlags, poll};
 use tempfile::TempDir;
 
-use super::kept::{BEFORE, Kept, LEASE, LEDGER, LOCK, SUMS};
+use super::kept::{BEFORE, HOLD, HOOK, Kept, LEASE, LEDGER, LOCK, SUMS};
 use super::line::{ATTENDED, DONE, END, KEEP, Line, SHOW, TAKEN};
 use super::process::Keeper;
 use crate::dataplane::SessionShared;
@@ -118,6 +118,42 @@ fn however_forwarding_ends_the_lease_is_over_and_the_sums_are_on_disk() {
         let sums = fs::read_to_string(bed.folder.path().join(SUMS)).unwrap();
         assert_eq!(sums, "holdfast counters 1\na 7 700 1 10\n", "{number}");
     }
+}
+
+#[test]
+fn held_links_outlive_the_lease_but_no_other_end() {
+    let ends: [fn(&mut Bed); 4] = [
+        |bed| bed.take_folder(),
+        |bed| drop(fs::remove_file(bed.folder.path().join(LOCK))),
+        |bed| drop(bed.ask(END, &Kept::default())),
+        |bed| bed.stop = None,
+    ];
+    for (number, end) in ends.into_iter().enumerate() {
+        let (mut bed, mut line) = Bed::new();
+        let ((link, hook), mut given) = (pipe().unwrap(), line.ask(SHOW, &Kept::default()).unwrap().1);
+        given.add(format!("{HOOK} 2 true"), File::from(OwnedFd::from(hook)));
+        given.add_text(HOLD, &[]).unwrap();
+        assert_eq!(line.ask(KEEP, &given).unwrap().0, DONE);
+        drop((line, given));
+        bed.run_out();
+        assert!(bed.lets_go_within(PATIENCE_MS), "everything else is released");
+        bed.witness = link;
+        assert!(!bed.lets_go_within(A_WHILE_MS), "{number}");
+        end(&mut bed);
+        assert!(bed.lets_go_within(PATIENCE_MS), "{number}");
+    }
+}
+
+/// Without [`HOLD`], this keeper behaves like an older one.
+#[test]
+fn an_endless_lease_makes_any_keeper_hold_its_descriptors() {
+    let (bed, mut line) = Bed::new();
+    let mut given = line.ask(SHOW, &Kept::default()).unwrap().1;
+    given.add_endless_lease().unwrap();
+    assert_eq!(line.ask(KEEP, &given).unwrap().0, DONE);
+    drop((line, given));
+    bed.run_out();
+    assert!(!bed.lets_go_within(A_WHILE_MS));
 }
 
 #[test]

@@ -2,6 +2,9 @@
 //!
 //! The leader gives the turn, and takes it back when that member is there again, as another process that has caught up. A leader that
 //! was elected just now may not know whom the last one has given it to, so it waits until that member has said that it stops.
+//!
+//! A member that resets its links for the XDP program takes the same turn. It stays the same process, so it renews the turn while it needs
+//! it, and the turn ends [`UNUSED`] after the last renewal.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,7 +70,7 @@ impl Turns {
         self.take_back(voters, now);
         if let Some(given) = self.given.filter(|given| given.node != node) {
             return Err(format!(
-                "node {} is being restarted; if it does not come back, check its log",
+                "node {} is being restarted or is resetting its links; if it does not come back, check its log",
                 given.node
             ));
         }
@@ -202,6 +205,14 @@ mod tests {
         assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()));
         assert!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED / 2).is_err());
         assert_eq!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED), Ok(()));
+    }
+
+    #[test]
+    fn a_member_that_renews_its_turn_keeps_it() {
+        let (mut turns, voters) = (turns(), voters(3));
+        assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()));
+        assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG + UNUSED / 2), Ok(()));
+        assert!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED).is_err());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! `backend` answers the operator's socket, with `counters`, `cluster_status` and `reload`; `health` and `exported` are what HTTP shows,
 //! and `service_manager` passes the first of them on. Orders may be given at any node: `disconnect` and `coa` have
 //! the session's owner act (`at_owner`), `leader_orders` asks the leader, who changes the `membership`, and `handover` moves groups of tunnels; `turns` has members
-//! restarted one at a time, `automatic` has them come and go as the configuration says, and `role` has them serve or only vote.
+//! restarted one at a time, `link_resets` attaches the XDP program in such a turn, `automatic` has them come and go as the configuration says, and `role` has them serve or only vote.
 
 mod at_owner;
 pub mod automatic;
@@ -19,6 +19,7 @@ mod fast_path;
 pub mod handover;
 mod health;
 pub mod leader_orders;
+pub mod link_resets;
 pub mod membership;
 pub mod observer;
 mod reload;

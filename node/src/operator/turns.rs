@@ -62,6 +62,20 @@ pub async fn take(shared: &Shared, members: &Members) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Takes or renews the turn for a link reset. Unlike a restart, that can always wait, so only the leader's answer counts.
+pub(super) async fn ask_leader(shared: &Shared, members: &Members) -> Result<(), ApiError> {
+    let node = shared.config.load().node.id;
+    let no_leader = |_| ApiError::new(ErrorCode::NotYet, "the cluster has no leader");
+    let leader = leader_orders::leader(shared).await.map_err(no_leader)?;
+    if leader == node {
+        return judge(shared, members, node);
+    }
+    let order = ClusterOrder::TakeTurn { node };
+    leader_orders::ask(members, leader, order, Instant::now() + ANSWER)
+        .await
+        .map(drop)
+}
+
 /// Whoever stops soon wants its share back then. Done before it is known when that will be, for a host that goes down does not wait for ever. A
 /// drained node is to stay empty.
 fn leave_mark(shared: &Shared, members: &Members) {

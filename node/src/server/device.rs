@@ -7,8 +7,9 @@ use std::time::Duration;
 use super::StartError;
 use crate::anycast::{Leash, Presence};
 use crate::config::{Config, TunMode};
+use crate::io::fast::{Expected, Place, Succession};
 use crate::io::netlink::Untracked;
-use crate::io::{KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunError, clock, host};
+use crate::io::{Dataplane, KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunError, clock, host};
 
 /// How long a TUN device that is busy is waited for.
 const TUN_PATIENCE: Duration = Duration::from_secs(5);
@@ -151,13 +152,28 @@ pub fn is_tried_out(config: &Config) -> bool {
 }
 
 /// The interfaces that are named for the fast path. `None`: it is not wanted, or nobody can dial in from elsewhere.
-pub fn fast_interfaces(config: &Config) -> Option<&[String]> {
+fn fast_interfaces(config: &Config) -> Option<&[String]> {
     match &config.tun.fast_path {
         _ if config.tun.enabled == TunMode::Never => None,
         None if is_tried_out(config) => None,
         Some(named) if named.is_empty() => None,
         named => Some(named.as_deref().unwrap_or_default()),
     }
+}
+
+/// Starts the fast path if it is wanted. Otherwise the inherited hooks are closed, which detaches the previous program.
+pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: Succession) {
+    let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
+        return;
+    };
+    let place = Place {
+        interfaces,
+        tun: &config.tun.name,
+        listen: dataplane.addresses(),
+        expected: &Expected::of(config),
+        simulates_resets: std::env::var("HOLDFAST_FAULT_INJECTION").is_ok_and(|fault| fault == "link-resets"),
+    };
+    dataplane.start_fast_path(place, succession);
 }
 
 /// Whether the fast path is to outlive the process.

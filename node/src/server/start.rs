@@ -27,6 +27,7 @@ use crate::config::{Config, TunMode};
 use crate::history::{self, History};
 use crate::http::HttpError;
 use crate::io::coa::CoaSocket;
+use crate::io::fast::FastPath;
 use crate::io::netlink::Untracked;
 use crate::io::radius::Radius;
 use crate::io::supervisor::is_supervised;
@@ -39,7 +40,7 @@ use crate::lns::ipv6::dhcp6::Duid;
 use crate::members::{Members, PeersTransport};
 use crate::messages::inbox;
 use crate::metrics::Metrics;
-use crate::operator::{Process, Stop, turns};
+use crate::operator::{Process, Stop, link_resets, turns};
 use crate::peers;
 use crate::table::Common;
 use crate::table::detector::past;
@@ -106,6 +107,8 @@ pub struct Node {
     pub(super) front: Arc<Front>,
     /// The one watcher that runs before the node is ready, until it joins the others.
     pub(super) protecting: Option<tokio::task::JoinHandle<()>>,
+    /// Attaches the XDP program to NICs that come into use later.
+    pub(super) attaching: tokio::task::JoinHandle<()>,
     _untracked: Option<Untracked>,
 }
 
@@ -156,9 +159,12 @@ impl Node {
             dataplane.set_forward_until(Duration::ZERO);
             members.open(dataplane.entrance());
         }
-        if let Some(named) = device::fast_interfaces(&config).filter(|_| has_tun) {
-            dataplane.start_fast_path(named, &config.tun.name, std::mem::take(&mut claim.succession));
-        }
+        device::start_fast_path(
+            &config,
+            &dataplane,
+            has_tun,
+            std::mem::take(&mut claim.succession),
+        );
         let common = Common {
             config: Arc::new(ArcSwap::from_pointee(config.clone())),
             table,
@@ -190,6 +196,8 @@ impl Node {
         forwarding.rebuild(replica.table());
         let deposit = own.map(|own| Deposit::start(own, claim, dataplane.clone()));
         let deposit = deposit.transpose().map_err(StartError::Keeper)?;
+        // Before the table's thread runs: until then this node does not vote, own groups or announce routes.
+        attach_at_start(&dataplane, &front).await;
         if members.is_none() {
             dataplane.set_knows_until(Duration::MAX);
         }
@@ -248,6 +256,7 @@ impl Node {
             "ready"
         );
         Ok(Self {
+            attaching: tokio::spawn(link_resets::schedule(shared.clone(), presence.clone())),
             shared,
             process,
             table_thread: Some(table_thread),
@@ -274,9 +283,19 @@ fn what_to_leave(
             .ok()
     });
     if own.is_none() {
-        std::mem::take(claim).give_up();
+        claim.give_up();
     }
     own
+}
+
+/// Attaches the XDP program to the NICs whose links that resets, and waits until they are back.
+async fn attach_at_start(dataplane: &Dataplane, front: &Front) {
+    if dataplane.fast().is_some_and(FastPath::may_reset_at_start) {
+        front
+            .during(link_resets::attach(dataplane, |text| front.waits.say(Some(text))))
+            .await;
+        front.waits.say(None);
+    }
 }
 
 async fn take_over(deposit: Option<Arc<Deposit>>) -> Result<(), StartError> {

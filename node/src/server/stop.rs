@@ -24,6 +24,7 @@ const REPEAT: Duration = Duration::from_secs(1);
 impl Node {
     /// Stops everything. The process may end then.
     pub async fn stop(mut self, why: Stop) -> ExitCode {
+        self.attaching.abort();
         let keeps = matches!(why, Stop::Keep);
         // In a cluster that goes on no LAC shall hear that this node does not.
         if !keeps || self.shared.members.is_none() {
@@ -33,7 +34,8 @@ impl Node {
             members.announce_stop();
         }
         let deposit = self.process.deposit.clone();
-        let lingers = !matches!(why, Stop::Disconnect) && deposit.as_ref().is_some_and(|one| one.stands_in());
+        let has_sessions = !matches!(why, Stop::Disconnect) && self.shared.directory.sessions() > 0;
+        let lingers = has_sessions && deposit.as_ref().is_some_and(|one| one.stands_in());
         // The routers first: what they still send meanwhile is served.
         match self.presence.clone() {
             Some(presence) if lingers => presence.leave_standing(),

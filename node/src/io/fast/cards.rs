@@ -27,21 +27,15 @@ const NOT_SHAPING: &[&str] = &[
     "sfq",
 ];
 
-/// Where packets come from and go to.
+/// The LACs, or the internet.
 #[derive(Debug)]
 pub struct Side {
-    /// In words.
+    /// As it appears in messages.
     pub name: &'static str,
-    /// The ways there.
+    /// The next hops of the routes to it.
     pub hops: BTreeSet<Hop>,
-}
-
-impl Side {
-    /// Without any way yet.
-    pub fn to(name: &'static str) -> Self {
-        let hops = BTreeSet::new();
-        Self { name, hops }
-    }
+    /// Whether the session table has tunnels or subscribers that need these routes.
+    pub is_in_use: bool,
 }
 
 /// An interface that a route may name, and how a frame leaves by it.
@@ -55,10 +49,10 @@ pub struct Exit {
     pub vlan: Option<u16>,
 }
 
-/// The cards behind the routes of all sides. `unfit` says why one cannot be used.
+/// The usable NICs behind the routes of all sides that have routes. `unfit` says why a NIC cannot be used.
 ///
 /// # Errors
-/// Why there is a side without any: all packets would go the slow way then, so a program at the other cards would only cost.
+/// Why none of a side's routes uses such a NIC. All packets take the slow path then, so the program is useless on the other NICs.
 pub fn choose(
     sides: &[Side],
     links: &[Link],
@@ -66,8 +60,7 @@ pub fn choose(
 ) -> Result<BTreeSet<u32>, String> {
     let mut cards = BTreeSet::new();
     for side in sides {
-        let mut why = format!("there is no route to {}", side.name);
-        let mut is_served = false;
+        let (mut why, mut is_served) = (None, false);
         let interfaces: BTreeSet<u32> = side.hops.iter().map(|hop| hop.interface).collect();
         for interface in interfaces {
             match usable(interface, links, &unfit) {
@@ -75,21 +68,63 @@ pub fn choose(
                     cards.insert(card);
                     is_served = true;
                 }
-                Err(reason) => why = reason,
+                Err(reason) => why = Some(reason),
             }
         }
-        if !is_served {
+        if let Some(why) = why.filter(|_| !is_served) {
             return Err(why);
         }
     }
     Ok(cards)
 }
 
-fn usable(interface: u32, links: &[Link], unfit: impl Fn(&Link) -> Option<String>) -> Result<u32, String> {
+/// The NICs below the interfaces that the operator has listed, and the first reason why one of them cannot be used.
+pub fn named(
+    names: &[String],
+    links: &[Link],
+    unfit: impl Fn(&Link) -> Option<String>,
+) -> (BTreeSet<u32>, Option<String>) {
+    let (mut found, mut why) = (BTreeSet::new(), None);
+    for name in names {
+        let link = links.iter().find(|link| link.name == *name);
+        let card = link.map_or_else(
+            || Err(format!("{name}: no such interface")),
+            |link| below(link.index, links),
+        );
+        match card.and_then(|card| fit(card, &unfit)) {
+            Ok(card) => {
+                found.insert(card);
+                why = why.or_else(|| unusable_vlan(card, links));
+            }
+            Err(refusal) => drop(why.get_or_insert(refusal)),
+        }
+    }
+    (found, why)
+}
+
+/// Whether the operator has listed a NIC or a VLAN on it.
+pub fn is_named(card: u32, names: &[String], links: &[Link]) -> bool {
+    let mut listed = links.iter().filter(|link| names.contains(&link.name));
+    listed.any(|link| link.index == card || link.vlan.is_some() && link.below == Some(card))
+}
+
+/// The NIC below an interface.
+///
+/// # Errors
+/// Why the fast path cannot send through that interface.
+pub fn usable(
+    interface: u32,
+    links: &[Link],
+    unfit: impl Fn(&Link) -> Option<String>,
+) -> Result<u32, String> {
     let card = below(interface, links)?;
     if let Some(shaping) = shaping(interface, links) {
         return Err(format!("{shaping}; the fast path would bypass this"));
     }
+    fit(card, unfit)
+}
+
+fn fit(card: &Link, unfit: impl Fn(&Link) -> Option<String>) -> Result<u32, String> {
     match unfit(card) {
         Some(why) => Err(format!("{}: {why}", card.name)),
         None => Ok(card.index),
@@ -177,7 +212,7 @@ pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
 }
 
 /// Why a VLAN on a card is not among its [`exits`], if there is such a VLAN.
-pub fn unusable_vlan(card: u32, links: &[Link]) -> Option<String> {
+fn unusable_vlan(card: u32, links: &[Link]) -> Option<String> {
     let mut vlans = links
         .iter()
         .filter(|link| link.vlan.is_some() && link.below == Some(card));
@@ -265,6 +300,7 @@ mod tests {
     fn sides(lacs: &[u32], core: &[u32]) -> [Side; 2] {
         let side = |name, interfaces: &[u32]| Side {
             name,
+            is_in_use: true,
             hops: interfaces
                 .iter()
                 .map(|interface| Hop {
@@ -287,8 +323,8 @@ mod tests {
             (&[2], &[2], Ok(&[2])),
             (&[5], &[6], Ok(&[2])),
             (&[5, 3], &[6, 4], Ok(&[2])),
-            (&[], &[2], Err("there is no route to a LAC")),
-            (&[2], &[], Err("there is no route to the internet")),
+            (&[], &[2], Ok(&[2])),
+            (&[2], &[], Ok(&[2])),
             (&[2], &[3], Err("eth2: it is old")),
             (&[1], &[2], Err("lo: not an Ethernet interface")),
             (&[2], &[4], Err("br0: bridges are not supported")),
@@ -367,6 +403,13 @@ mod tests {
             Some("a tc qdisc (taprio) shapes the traffic of eth5")
         );
         assert_eq!(shaping(2, &links), None);
+    }
+
+    #[test]
+    fn a_listed_vlan_lists_its_nic() {
+        let names = ["vlan10", "bond0"].map(str::to_owned);
+        let listed = [2, 3, 11].map(|card| is_named(card, &names, &links()));
+        assert_eq!(listed, [true, false, true]);
     }
 
     #[test]

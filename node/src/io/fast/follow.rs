@@ -1,120 +1,132 @@
-//! Follows the host's interfaces, routes and neighbours, and opens to the fast path what has been tried.
+//! Polls the host's interfaces, routes and neighbours, attaches the XDP program to the NICs that need it, and opens those that pass the test.
 //!
-//! A card is open only while neighbours answer what is sent there as forwarded packets leave. Everything else of the network the kernel looks up
-//! for each packet itself, so a look may come some seconds late.
+//! Attaching is separate from opening. Attaching can reset the link, so the caller decides when it is allowed, and a NIC keeps the program
+//! from then on. Opening and closing only change a map. The program looks up routes itself, so a poll may be a few seconds late.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::io;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use super::callers::Callers;
 use super::cards::{self, Exit};
 use super::hook::Hook;
 use super::kernel::{FastError, in_words};
-use super::ports::{Ports, index_of};
+use super::neighbours::LastKnown;
+use super::ports::{LIKELY_CAUSES, Ports, index_of};
+use super::resets::{self, Resets};
 use super::surroundings::Surroundings;
 use super::trial::{Asked, Trial};
-use super::{features, obstacles, probe};
-use crate::io::clock;
-use crate::io::netlink::{Link, Netlink};
+use super::{Expected, Place, Standing, features, obstacles, probe};
+use crate::io::netlink::{Bond, Link};
 
-/// How often is looked.
-const LOOK: Duration = Duration::from_secs(5);
-/// The same while a card is tried, for so many looks.
+/// The time between two polls.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The same while a NIC is closed or a next hop is unresolved, for at most [`SOON_POLLS`] polls.
 const SOON: Duration = Duration::from_secs(1);
-const SOON_LOOKS: u32 = 30;
-/// For how long a card has the program that no route names any more: many pause when they take it again.
-const KEEP: Duration = Duration::from_secs(600);
-/// Looks in a row that find nothing out, after which all is closed.
-const BLIND_LOOKS: u32 = 3;
-/// Octets up to which drivers have a frame in one piece of memory; older ones take no program beyond that.
+const SOON_POLLS: u32 = 30;
+/// Consecutive polls without an answer from the kernel, after which all exits are closed.
+const BLIND_POLLS: u32 = 3;
+/// The largest MTU at which a frame fits into one buffer. Older drivers refuse a program above it.
 const PLAIN_MTU: u32 = 3000;
-/// Neighbours whom the kernel is told to ask at each look.
-const CONFIRMED_MAX: usize = 4096;
-
-/// What the fast path does, in words.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
-    /// The cards by which packets leave. None: it is off.
-    pub cards: Vec<String>,
-    /// Why not by others, or why by none.
-    pub why: Option<String>,
-}
-
-impl fmt::Display for Standing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let why = self.why.as_deref();
-        match (self.cards.is_empty(), why) {
-            (true, why) => write!(f, "off: {}", why.unwrap_or("no interface has been tested yet")),
-            (false, None) => write!(f, "active on {}", self.cards.join(", ")),
-            (false, Some(why)) => {
-                write!(
-                    f,
-                    "active on {}, but not on all interfaces: {why}",
-                    self.cards.join(", ")
-                )
-            }
-        }
-    }
-}
 
 /// See the module.
 pub struct Follower {
-    /// The interfaces that an operator has named; none: those that routes name.
+    /// The interfaces that the operator has listed. If empty, the routes decide.
     named: Vec<String>,
+    expected: Expected,
     tun: String,
     tun_index: u32,
+    simulates_resets: bool,
     ports: Ports,
-    /// Cards with the program.
+    last_known: LastKnown,
+    /// The NICs that have the program.
     cards: BTreeMap<u32, Card>,
-    /// Cards that do not take it, as they were then.
-    refused: BTreeMap<u32, (Link, String)>,
-    /// Why the kernel sends no probes, if it has refused one: it is not asked again.
+    refused: BTreeMap<u32, Refusal>,
+    /// The NICs whose links were reset since [`Self::take_reset`].
+    reset: Vec<String>,
+    /// Why the kernel sends no probes, once it has refused one.
     no_probes: Option<String>,
-    /// Looks in a row that have found nothing out.
+    /// Consecutive polls without an answer from the kernel.
     blind: u32,
+    /// Consecutive polls that left a NIC closed or a next hop unresolved.
+    unsettled: u32,
 }
 
-/// A card with the program.
+/// A NIC that has the program.
 #[derive(Debug, Default)]
 struct Card {
-    name: String,
-    /// When it was last wanted, since boot.
-    wanted: Duration,
+    /// Whether detaching the program would reset the link.
+    resets: bool,
     trial: Trial,
-    looks: u32,
     exits: BTreeSet<Exit>,
 }
 
+/// A failed attempt to attach the program. It is repeated when these settings change, or after a reload.
+#[derive(Debug)]
+struct Refusal {
+    settings: (u32, Option<Bond>),
+    why: String,
+}
+
+/// The NICs that need the program.
+#[derive(Debug)]
+struct Choice {
+    /// Those that are listed, or that the routes to the tunnels' LACs and to the internet use.
+    used: BTreeSet<u32>,
+    /// Those on which the configuration expects LACs or routers.
+    expected: BTreeSet<u32>,
+    /// Why a listed or expected interface is in neither set.
+    why: Option<String>,
+}
+
 impl Follower {
-    /// Subscribers' packets come into the kernel's routing by `tun`.
-    pub fn new(named: &[String], tun: &str, ports: Ports) -> Result<Self, FastError> {
+    pub fn new(place: Place<'_>, ports: Ports, last_known: LastKnown) -> Result<Self, FastError> {
+        let inherit = |hook: &Hook| Card {
+            resets: true,
+            trial: if hook.is_open {
+                Trial::passed()
+            } else {
+                Trial::default()
+            },
+            exits: BTreeSet::new(),
+        };
         Ok(Self {
-            named: named.to_vec(),
-            tun: tun.to_owned(),
-            tun_index: index_of(tun)?,
+            named: place.interfaces.to_vec(),
+            expected: place.expected.clone(),
+            tun: place.tun.to_owned(),
+            tun_index: index_of(place.tun)?,
+            simulates_resets: place.simulates_resets,
+            cards: ports.hooks().map(|hook| (hook.card, inherit(hook))).collect(),
             ports,
-            cards: BTreeMap::new(),
+            last_known,
             refused: BTreeMap::new(),
+            reset: Vec::new(),
             no_probes: None,
             blind: 0,
+            unsettled: 0,
         })
     }
 
-    /// Looks once, and does what there is to do. `None`: the kernel was too busy to answer, so all stays as it is.
-    pub fn look(&mut self, callers: &Callers) -> Option<Standing> {
-        // Who takes over cannot wait for the next look.
-        let attempts = if self.ports.has_left() { BLIND_LOOKS } else { 1 };
-        let standing = (0..attempts).find_map(|_| self.settle(callers))?;
-        // Last, so that the first packet to meet our program finds its exit.
-        let refusing = self.ports.relieve();
-        self.detach(refusing);
+    /// Polls once. `None` if the kernel was too busy to answer, in which case nothing changes.
+    pub fn look(&mut self, callers: &Callers, resets: Resets) -> Option<Standing> {
+        // A starting process cannot wait for the next poll.
+        let is_urgent = self.ports.is_inherited() || resets == Resets::Allowed;
+        let attempts = if is_urgent { BLIND_POLLS } else { 1 };
+        let standing = (0..attempts).find_map(|_| self.settle(callers, resets))?;
+        // Last, so that the first packet that our program handles finds its exit open.
+        for refusing in self.ports.relieve() {
+            self.detach(refusing);
+        }
         Some(standing)
     }
 
-    /// What holds the program to cards.
+    /// Takes a new configuration, and gives the NICs that have refused the program another chance.
+    pub fn reconfigure(&mut self, expected: Expected) {
+        self.expected = expected;
+        self.refused.clear();
+    }
+
+    /// The hooks of all NICs that have the program.
     pub fn hooks(&self) -> Vec<Hook> {
         let with_state = |hook: &Hook| Hook {
             is_open: self
@@ -126,53 +138,60 @@ impl Follower {
         self.ports.hooks().map(with_state).collect()
     }
 
-    fn settle(&mut self, callers: &Callers) -> Option<Standing> {
-        if self.named.is_empty() && callers.subscribers.is_empty() {
-            return Some(self.close_all("no subscriber is online".to_owned()));
+    /// Whether closing the hooks would reset a link.
+    pub fn resets_on_detach(&self) -> bool {
+        self.cards.values().any(|card| card.resets)
+    }
+
+    /// The NICs whose links were reset since the last call.
+    pub fn take_reset(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.reset)
+    }
+
+    /// The time until the next poll.
+    pub fn pause(&self) -> Duration {
+        match self.unsettled {
+            1..SOON_POLLS => SOON,
+            _ => INTERVAL,
         }
-        let around = Surroundings::look(callers, self.tun_index)
+    }
+
+    fn settle(&mut self, callers: &Callers, resets: Resets) -> Option<Standing> {
+        let around = Surroundings::look(callers, &self.expected, self.tun_index)
             .and_then(|around| self.obstacle(&around.links).map(|obstacle| (around, obstacle)));
         self.blind = if around.is_err() { self.blind + 1 } else { 0 };
-        let judged = match around {
-            Ok((_, Some(obstacle))) => Err(format!(
+        let (around, obstacle) = match around {
+            Ok(found) => found,
+            Err(_) if self.blind < BLIND_POLLS => return None,
+            Err(error) => {
+                let why = format!("cannot read the network configuration from the kernel: {error}");
+                return Some(self.close_all(why));
+            }
+        };
+        self.follow_links(&around);
+        if let Some(obstacle) = obstacle {
+            return Some(self.close_all(format!(
                 "{obstacle}; the fast path would bypass this (to enable it anyway, list the interfaces in \
                  [tun] fast_path)"
-            )),
-            Ok((around, None)) => self.choose(&around).map(|chosen| (around, chosen)),
-            Err(_) if self.blind < BLIND_LOOKS => return None,
-            Err(error) => Err(format!(
-                "cannot read the network configuration from the kernel: {error}"
-            )),
-        };
-        let (around, (wanted, mut why)) = match judged {
-            Ok(judged) => judged,
-            Err(why) => return Some(self.close_all(why)),
-        };
-        for card in &wanted {
-            if let Err(refusal) = self.serve(*card, &around) {
-                why.get_or_insert(refusal);
-            }
+            )));
         }
-        self.close(|card| !wanted.contains(&card));
-        self.let_go(&around.links);
-        self.confirm(&around);
-        self.ports.set_needs_tun(around.routes_by_interface);
-        let open = self.cards.values().filter(|card| !card.exits.is_empty());
-        let cards = open.map(|card| card.name.clone()).collect();
-        Some(Standing { cards, why })
-    }
-
-    /// How long the next look can wait.
-    pub fn pause(&self) -> Duration {
-        let is_tried = |card: &Card| card.exits.is_empty() && card.looks < SOON_LOOKS;
-        if self.cards.values().any(is_tried) {
-            SOON
+        let standing = match self.attach_all(&around, resets) {
+            Ok(choice) => self.open_all(&around, choice),
+            Err(why) => self.close_all(why),
+        };
+        let exits = self.cards.values().flat_map(|card| &card.exits);
+        let interfaces = exits.map(|exit| exit.interface).collect();
+        let is_settled = self.last_known.refresh(&around, &interfaces)
+            && self.cards.values().all(|card| !card.exits.is_empty());
+        self.unsettled = if is_settled {
+            0
         } else {
-            LOOK
-        }
+            self.unsettled.saturating_add(1)
+        };
+        Some(standing)
     }
 
-    /// What forwarded packets would miss. Who has named his cards knows.
+    /// What the fast path would bypass. An operator who lists the interfaces accepts that.
     fn obstacle(&self, links: &[Link]) -> io::Result<Option<String>> {
         match self.named.is_empty() {
             true => Ok(obstacles::find(&self.tun)?.or_else(|| cards::shaping(self.tun_index, links))),
@@ -180,143 +199,210 @@ impl Follower {
         }
     }
 
-    /// The cards to use, and why not others.
-    fn choose(&self, around: &Surroundings) -> Result<(BTreeSet<u32>, Option<String>), String> {
-        if !self.named.is_empty() {
-            return Ok(self.find_named(&around.links));
+    /// Forgets NICs that were removed. A starting process also detaches the program from inherited NICs that are no longer listed.
+    fn follow_links(&mut self, around: &Surroundings) {
+        self.refused.retain(|index, _| around.link(*index).is_some());
+        let (links, is_inherited) = (&around.links, self.ports.is_inherited());
+        for index in self.cards.keys().copied().collect::<Vec<_>>() {
+            let Some(link) = around.link(index) else {
+                self.detach(index);
+                continue;
+            };
+            if is_inherited && !self.named.is_empty() && !cards::is_named(index, &self.named, links) {
+                self.detach(index);
+                continue;
+            }
+            if is_inherited && resets::on_replace(link, links) {
+                self.reset.push(link.name.clone());
+            }
+            let resets = self.resets(link, links);
+            self.cards.entry(index).and_modify(|card| card.resets = resets);
         }
-        let cards = cards::choose(&around.sides, &around.links, |card| self.unfit(card))?;
-        Ok((cards, None))
     }
 
-    /// Those that an operator has named, and what is wrong with others.
-    fn find_named(&self, links: &[Link]) -> (BTreeSet<u32>, Option<String>) {
-        let (mut found, mut why) = (BTreeSet::new(), None);
-        for name in &self.named {
-            let link = links.iter().find(|link| link.name == *name);
-            let card = link.map_or_else(
-                || Err(format!("{name}: no such interface")),
-                |link| cards::below(link.index, links),
-            );
-            let fit = card.and_then(|card| match self.unfit(card) {
-                Some(why) => Err(format!("{}: {why}", card.name)),
-                None => Ok(card.index),
-            });
-            match fit {
-                Ok(card) => {
-                    found.insert(card);
-                    why = why.or_else(|| cards::unusable_vlan(card, links));
-                }
-                Err(refusal) => drop(why.get_or_insert(refusal)),
+    fn resets(&self, card: &Link, links: &[Link]) -> bool {
+        self.simulates_resets || resets::on_attach(card, links)
+    }
+
+    /// Chooses again after each attempt, because one refusal can make the program useless on the other NICs.
+    fn attach_all(&mut self, around: &Surroundings, resets: Resets) -> Result<Choice, String> {
+        loop {
+            let choice = self.choose(around)?;
+            let is_allowed = |link: &&Link| resets == Resets::Allowed || !self.resets(link, &around.links);
+            let Some(link) = self.lacking(&choice, around).find(is_allowed) else {
+                return Ok(choice);
+            };
+            self.attach(link, &around.links);
+        }
+    }
+
+    /// The chosen NICs that do not have the program.
+    fn lacking<'a>(&self, choice: &Choice, around: &'a Surroundings) -> impl Iterator<Item = &'a Link> {
+        let lacking = choice
+            .used
+            .union(&choice.expected)
+            .filter(|index| !self.cards.contains_key(index));
+        lacking.filter_map(|index| around.link(*index))
+    }
+
+    fn choose(&self, around: &Surroundings) -> Result<Choice, String> {
+        let (links, unfit) = (&around.links, |card: &Link| self.unfit(card));
+        let mut expected = BTreeSet::new();
+        if !self.named.is_empty() {
+            let (used, why) = cards::named(&self.named, links, unfit);
+            return Ok(Choice { used, expected, why });
+        }
+        let (used, mut why) = (cards::choose(&around.sides, links, unfit)?, None);
+        // An address in `[node] listen` can be on the TUN or on the loopback interface.
+        let is_ethernet = |index: &&u32| around.link(**index).is_some_and(|link| link.address.is_some());
+        for interface in around.expected.iter().filter(is_ethernet) {
+            match cards::usable(*interface, links, unfit) {
+                Ok(card) => drop(expected.insert(card)),
+                // Once there are tunnels, their routes show which NICs matter.
+                Err(_) if around.sides[0].is_in_use => {}
+                Err(reason) => why = Some(reason),
             }
         }
-        (found, why)
+        Ok(Choice { used, expected, why })
     }
 
-    /// Why a card cannot be used, as far as is known without trying.
+    /// Why a NIC cannot be used, as far as that is known without a new attempt.
     fn unfit(&self, card: &Link) -> Option<String> {
-        let has_ours = self.ports.has(card.index) || self.ports.left_at(card.index).is_some();
+        let has_ours = self.cards.contains_key(&card.index);
         if card.program != 0 && !has_ours {
             return Some("another XDP program is attached".to_owned());
         }
-        // Of others it is known when they have the program.
+        // Other drivers report this feature only while they have a program.
         if (has_ours || card.kind == "veth") && features::sends_redirected(card.index) == Some(false) {
             return Some(does_not_send(card));
         }
-        let (before, why) = self.refused.get(&card.index)?;
-        (before == card).then(|| why.clone())
+        if !has_ours && features::runs_programs(card.index) == Some(false) {
+            return Some(format!(
+                "the driver reports no support for native XDP; {LIKELY_CAUSES}"
+            ));
+        }
+        let refusal = self.refused.get(&card.index)?;
+        (refusal.settings == (card.mtu, card.bond)).then(|| refusal.why.clone())
     }
 
-    /// Gives a card the program, tries it, and opens it when it has stood the trial.
-    fn serve(&mut self, index: u32, around: &Surroundings) -> Result<(), String> {
-        let mut links = around.links.iter();
-        let link = links
-            .find(|link| link.index == index)
-            .expect("it was chosen of them");
-        let in_place = |why: String| format!("{}: {why}", link.name);
-        let taken = self.take(link, &around.links);
-        taken.map_err(|why| {
-            self.ports.detach(index);
-            self.cards.remove(&index);
-            self.refused.insert(index, (link.clone(), why.clone()));
-            in_place(why)
-        })?;
-        let mut exits = cards::exits(index, &around.links);
-        let passed = match self.named.is_empty() {
-            true => {
-                exits.retain(|exit| cards::shaping(exit.interface, &around.links).is_none());
-                self.try_out(link, &exits, around)
-            }
-            false => Ok(()),
+    /// Afterwards the NIC is either in `cards` or in `refused`.
+    fn attach(&mut self, link: &Link, links: &[Link]) {
+        let resets = self.resets(link, links);
+        if resets {
+            tracing::info!(
+                "fast path: attaching the XDP program to {}, which resets its link",
+                link.name
+            );
+        }
+        let attached = self.ports.attach(link.index);
+        // A bond that fails on one member undoes the change on the others, which resets them too.
+        if resets && (attached.is_ok() || link.bond.is_some()) {
+            self.reset.push(link.name.clone());
+        }
+        let Err(mut why) = attached else {
+            self.refused.remove(&link.index);
+            self.cards.insert(
+                link.index,
+                Card {
+                    resets,
+                    ..Card::default()
+                },
+            );
+            return;
         };
-        self.show(index, if passed.is_ok() { exits } else { Vec::new() })
-            .and(passed)
-            .map_err(in_place)
-    }
-
-    fn take(&mut self, link: &Link, links: &[Link]) -> Result<(), String> {
-        let ears = cards::ears(link, links);
-        let address = link.address.ok_or("not an Ethernet interface")?;
-        if !self.ports.has(link.index) {
-            let attached = self.ports.attach(link.index, ears, address);
-            attached.map_err(|why| match link.mtu > PLAIN_MTU {
-                true => format!(
-                    "{why}; the MTU is {}, and some drivers do not support XDP above {PLAIN_MTU}",
-                    link.mtu
-                ),
-                false => why,
-            })?;
-            if features::sends_redirected(link.index) == Some(false) {
-                return Err(does_not_send(link));
-            }
-        } else {
-            self.ports.hear(link.index, ears, address)?;
+        if link.mtu > PLAIN_MTU {
+            why += &format!(
+                "; the MTU is {}, and some drivers do not support XDP above {PLAIN_MTU}",
+                link.mtu
+            );
         }
-        let card = self.cards.entry(link.index).or_default();
-        if self.ports.left_at(link.index).is_some_and(|hook| hook.is_open) {
-            card.trial = Trial::stood();
-        }
-        card.name.clone_from(&link.name);
-        card.wanted = clock::since_boot();
-        card.looks = card.looks.saturating_add(1);
-        Ok(())
+        why += "; run \"holdfast reload\" to try again";
+        let settings = (link.mtu, link.bond);
+        self.refused.insert(link.index, Refusal { settings, why });
     }
 
-    /// Whether somebody answers what is sent there; asks again.
-    fn try_out(&mut self, link: &Link, exits: &[Exit], around: &Surroundings) -> Result<(), String> {
-        let asked = self.ask(link, &around.whom_to_ask(exits));
-        let answers = self.ports.answers(link.index);
-        let sends = features::sends_redirected(link.index);
-        let card = self.cards.get_mut(&link.index).expect("it has been taken");
-        card.trial.judge(answers, &asked, sends)
-    }
-
-    fn ask(&mut self, link: &Link, neighbours: &[(Exit, Ipv4Addr)]) -> Asked {
-        for (exit, neighbour) in neighbours {
-            if let Some(why) = &self.no_probes {
-                return Asked::Refused(why.clone());
-            }
-            let own = link.address.unwrap_or_default();
-            let sent = self
-                .ports
-                .probe(link.index, &probe::frame(own, exit.vlan, *neighbour));
-            let Err(error) = sent else {
-                continue;
+    /// Opens every NIC that has the program and passes the test, so that a route can move to it at any time.
+    fn open_all(&mut self, around: &Surroundings, choice: Choice) -> Standing {
+        let pending: Vec<_> = self
+            .lacking(&choice, around)
+            .map(|link| link.name.clone())
+            .collect();
+        let waiting = format!(
+            "the XDP program is not attached to {} yet, because that resets the link",
+            pending.join(", ")
+        );
+        let mut why = (!pending.is_empty()).then_some(waiting).or(choice.why);
+        if let Some(missing) = around.missing_route().filter(|_| self.named.is_empty()) {
+            let why = why.map_or(missing.clone(), |why| format!("{missing}; {why}"));
+            return Standing {
+                pending,
+                ..self.close_all(why)
             };
+        }
+        let mut cards = Vec::new();
+        for index in self.cards.keys().copied().collect::<Vec<_>>() {
+            let link = around.link(index).expect("removed NICs have been forgotten");
+            match self.open(link, around) {
+                Ok(()) => cards.push(link.name.clone()),
+                Err(reason) if choice.used.contains(&index) => drop(why.get_or_insert(reason)),
+                Err(_) => {}
+            }
+        }
+        self.ports.set_needs_tun(around.routes_by_interface);
+        if cards.is_empty() {
+            why.get_or_insert_with(|| "no subscriber is online".to_owned());
+        }
+        Standing { cards, pending, why }
+    }
+
+    /// Opens the exits of a NIC, or closes them and says why.
+    fn open(&mut self, link: &Link, around: &Surroundings) -> Result<(), String> {
+        let exits = self.usable_exits(link, around);
+        let shown = self.set_exits(link.index, exits.clone().unwrap_or_default());
+        exits.and(shown).map_err(|why| format!("{}: {why}", link.name))
+    }
+
+    fn usable_exits(&mut self, link: &Link, around: &Surroundings) -> Result<Vec<Exit>, String> {
+        let address = link.address.ok_or("not an Ethernet interface")?;
+        self.ports
+            .hear(link.index, cards::ears(link, &around.links), address)?;
+        if let Some(why) = self.unfit(link) {
+            return Err(why);
+        }
+        let mut exits = cards::exits(link.index, &around.links);
+        if self.named.is_empty() {
+            exits.retain(|exit| cards::shaping(exit.interface, &around.links).is_none());
+            let asked = self.probe(link.index, &around.probes(&exits));
+            let card = self.cards.get_mut(&link.index).expect("it has the program");
+            card.trial.judge(&asked, features::sends_redirected(link.index))?;
+        }
+        match exits.is_empty() {
+            true => Err("the fast path can use neither the interface nor a VLAN on it".to_owned()),
+            false => Ok(exits),
+        }
+    }
+
+    fn probe(&mut self, card: u32, requests: &[probe::Request]) -> Asked {
+        // The previous program would count the replies, and the start must not wait.
+        if self.ports.is_inherited() {
+            return Asked::Refused("the node is starting".to_owned());
+        }
+        if let Some(why) = &self.no_probes {
+            return Asked::Refused(why.clone());
+        }
+        probe::test(&mut self.ports, card, requests).unwrap_or_else(|error| {
             let why = format!("cannot send ARP probes: {error}");
             if error.kind() == io::ErrorKind::PermissionDenied {
                 tracing::info!("fast path: {why}");
                 self.no_probes = Some(why.clone());
             }
-            return Asked::Refused(why);
-        }
-        let first = neighbours.first();
-        first.map_or(Asked::Nobody, |(_, neighbour)| Asked::Somebody(*neighbour))
+            Asked::Refused(why)
+        })
     }
 
-    /// Packets leave by these ways of a card, and by no others.
-    fn show(&mut self, index: u32, exits: Vec<Exit>) -> Result<(), String> {
-        let card = self.cards.get_mut(&index).expect("it has been taken");
+    /// Packets leave a NIC through these exits, and through no others.
+    fn set_exits(&mut self, index: u32, exits: Vec<Exit>) -> Result<(), String> {
+        let card = self.cards.get_mut(&index).expect("it has the program");
         let exits = BTreeSet::from_iter(exits);
         self.ports.close(card.exits.difference(&exits).copied());
         card.exits.retain(|exit| exits.contains(exit));
@@ -329,60 +415,20 @@ impl Follower {
         Ok(())
     }
 
-    /// No packet leaves by these cards any more. They keep the program for a while.
-    fn close(&mut self, is_meant: impl Fn(u32) -> bool) {
-        let cards = self.cards.iter_mut().filter(|(index, _)| is_meant(**index));
-        let open = cards.flat_map(|(_, card)| std::mem::take(&mut card.exits));
-        self.ports.close(open.collect::<Vec<_>>());
-    }
-
+    /// All packets take the slow path. The NICs keep the program.
     fn close_all(&mut self, why: String) -> Standing {
-        self.close(|_| true);
-        self.let_go(&[]);
-        let cards = Vec::new();
-        Standing {
-            cards,
-            why: Some(why),
-        }
-    }
-
-    /// Cards that are gone, and those that have not been wanted for long.
-    fn let_go(&mut self, links: &[Link]) {
-        let now = clock::since_boot();
-        let is_there = |index: &u32| links.is_empty() || links.iter().any(|link| link.index == *index);
-        self.refused.retain(|index, _| is_there(index));
-        let is_over = |(index, card): &(&u32, &Card)| !is_there(index) || now > card.wanted + KEEP;
-        let over: Vec<u32> = self
+        let open = self
             .cards
-            .iter()
-            .filter(is_over)
-            .map(|(index, _)| *index)
-            .collect();
-        self.detach(over);
+            .values_mut()
+            .flat_map(|card| std::mem::take(&mut card.exits));
+        self.ports.close(open.collect::<Vec<_>>());
+        Standing::off(why)
     }
 
-    fn detach(&mut self, cards: Vec<u32>) {
-        for index in cards {
-            let card = self.cards.remove(&index).unwrap_or_default();
-            self.ports.close(card.exits);
-            self.ports.detach(index);
-        }
-    }
-
-    /// The kernel sees no packet for neighbours to whom the fast path alone sends, so it would never ask whether they still have their address,
-    /// and would forget them a minute after it last had one.
-    fn confirm(&self, around: &Surroundings) {
-        let exits = self.cards.values().flat_map(|card| &card.exits);
-        let exits: BTreeSet<u32> = exits.map(|exit| exit.interface).collect();
-        let learnt = around.learnt().into_iter();
-        let used = learnt.filter(|neighbour| exits.contains(&neighbour.interface));
-        let Ok(mut netlink) = Netlink::open() else {
-            return;
-        };
-        for neighbour in used.take(CONFIRMED_MAX) {
-            // Forgotten meanwhile: then it is looked for anew.
-            let _ = netlink.confirm(neighbour);
-        }
+    fn detach(&mut self, index: u32) {
+        let card = self.cards.remove(&index).unwrap_or_default();
+        self.ports.close(card.exits);
+        self.ports.detach(index);
     }
 }
 

@@ -25,7 +25,7 @@ pub struct Hook {
 }
 
 impl Hook {
-    /// The card may pause for it.
+    /// Attaches a program. Most drivers reset the link for this.
     pub(super) fn new(card: u32, program: impl AsFd) -> io::Result<Self> {
         let link = bpf(LINK_CREATE, &[number(&program), card, XDP, IN_DRIVER])?;
         Ok(Self {
@@ -36,7 +36,7 @@ impl Hook {
         })
     }
 
-    /// Each packet meets the program before or this one, and the card does not pause.
+    /// Replaces the program atomically. Of the common drivers, only bnxt_en resets the link for this.
     pub(super) fn switch_to(&self, program: impl AsFd) -> io::Result<()> {
         bpf(LINK_UPDATE, &[number(&self.link), number(&program)]).map(drop)
     }

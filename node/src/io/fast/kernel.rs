@@ -49,6 +49,8 @@ pub const OUTCOMES: [&str; 20] = [
 ];
 /// Behind those: packets for subscribers, and those from tunnel to tunnel. The first of them are packets from subscribers.
 const COUNTERS: u32 = OUTCOMES.len() as u32 + 2;
+/// The index of `LAST_KNOWN` in `enum outcome`.
+const LAST_KNOWN: u32 = COUNTERS;
 
 /// Packets since the start.
 #[derive(Clone, Debug, Default)]
@@ -235,13 +237,19 @@ impl Kernel {
         }
     }
 
-    /// What has become of packets.
+    /// How often the program has used a next hop's last known MAC address, because the kernel had none.
+    pub fn last_known_uses(&self) -> u64 {
+        self.counter(LAST_KNOWN)
+    }
+
+    fn counter(&self, at: u32) -> u64 {
+        let counted = self.outcomes.get(&at, 0);
+        counted.map_or(0, |each| each.iter().sum())
+    }
+
+    /// The outcomes of all packets so far.
     pub fn counted(&self) -> Counted {
-        let of = |at: u32| {
-            let counted = self.outcomes.get(&at, 0);
-            counted.map_or(0, |each| each.iter().sum())
-        };
-        let mut all: Vec<u64> = (0..COUNTERS).map(of).collect();
+        let mut all: Vec<u64> = (0..COUNTERS).map(|at| self.counter(at)).collect();
         let [up, down, onward] = [0, OUTCOMES.len(), OUTCOMES.len() + 1].map(|at| all[at]);
         all[0] = up + down + onward;
         all.truncate(OUTCOMES.len());

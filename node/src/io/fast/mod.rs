@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   table updates --> dataplane::fast::Plan --> kernel: maps of sessions <-- upkeep: lease, counters
-//!   links, routes, neighbours, filters --> follow --> cards (which) --> ports: maps of cards
+//!   links, routes, neighbours, filters --> follow --> cards (which NICs), resets (when) --> ports: maps of NICs
 //! ```
 
 use std::net::SocketAddr;
@@ -17,10 +17,14 @@ use std::time::Duration;
 
 use backlog::Backlog;
 use callers::Callers;
+pub use expected::Expected;
 use follow::Follower;
-pub use follow::Standing;
 pub use hook::Hook;
+use neighbours::LastKnown;
 use ports::Ports;
+pub use resets::Carriers;
+use resets::Resets;
+pub use standing::Standing;
 
 use super::tap::Tap;
 use super::{clock, host};
@@ -32,13 +36,17 @@ pub use kernel::{Counted, FastError, Maps, OUTCOMES, wait_for_packets};
 mod backlog;
 mod callers;
 mod cards;
+mod expected;
 mod features;
 mod follow;
 mod hook;
 mod kernel;
+mod neighbours;
 mod obstacles;
 mod ports;
 mod probe;
+mod resets;
+mod standing;
 mod surroundings;
 #[cfg(test)]
 mod tests;
@@ -57,6 +65,10 @@ pub struct Place<'a> {
     pub tun: &'a str,
     /// Where the node listens for LACs.
     pub listen: &'a [SocketAddr],
+    /// What the configuration says about LACs, routers and subscribers.
+    pub expected: &'a Expected,
+    /// For tests: treat every driver as one that resets the link when a program is attached.
+    pub simulates_resets: bool,
 }
 
 /// How the fast path of one process follows that of another.
@@ -70,14 +82,25 @@ pub struct Succession {
     pub is_at_work: bool,
 }
 
-/// A handle; cards lose the program when it is dropped, unless somebody else has their hooks.
+/// A handle. When it is dropped, the NICs lose the program unless another process holds their hooks.
 pub struct FastPath {
     shared: Arc<Shared>,
-    /// Nobody looks after the cards any more when it is dropped.
-    _holds_cards: mpsc::Sender<()>,
 }
 
 struct Shared {
+    /// Makes the thread that follows the NICs poll at once. That thread ends when this sender is dropped.
+    wake: mpsc::SyncSender<()>,
+    /// Set while the last poll found no tunnel or no subscriber: the first one must not wait for the next poll.
+    awaits_lac: AtomicBool,
+    awaits_subscriber: AtomicBool,
+    /// See [`FastPath::may_reset_at_start`].
+    may_reset_at_start: bool,
+    /// See [`FastPath::needs_hooks_held`].
+    needs_hooks_held: AtomicBool,
+    /// See [`FastPath::request_retry`].
+    is_retry_requested: AtomicBool,
+    /// See [`FastPath::explain_pending`].
+    pending_note: Mutex<String>,
     /// Changes of the table, while the kernel takes the program.
     backlog: Backlog<TableUpdate>,
     /// Unset until then.
@@ -131,7 +154,15 @@ impl FastPath {
         succession: Succession,
     ) -> Result<Self, FastError> {
         check_privileges()?;
+        let (wake, woken) = mpsc::sync_channel(1);
         let shared = Arc::new(Shared {
+            wake,
+            awaits_lac: false.into(),
+            awaits_subscriber: false.into(),
+            may_reset_at_start: !succession.is_at_work && resets::are_due_at_start(place, &succession.hooks),
+            needs_hooks_held: resets::on_detach(place, &succession.hooks).into(),
+            is_retry_requested: false.into(),
+            pending_note: Mutex::default(),
             backlog: Backlog::new(),
             state: OnceLock::new(),
             follower: OnceLock::new(),
@@ -144,33 +175,82 @@ impl FastPath {
             tap,
         });
         let seen = Arc::downgrade(&shared);
-        let (holds_cards, dropped) = mpsc::channel();
         if place.interfaces.is_empty() {
             let (tun, listen) = (place.tun.to_owned(), place.listen.to_vec());
+            let (expected, simulates_resets) = (place.expected.clone(), place.simulates_resets);
             spawn("fast-path-cards", move || {
                 let place = Place {
                     interfaces: &[],
                     tun: &tun,
                     listen: &listen,
+                    expected: &expected,
+                    simulates_resets,
                 };
-                find_cards(place, &seen, &dropped);
+                find_cards(place, &seen, &woken);
             })?;
         } else {
             shared.begin(place)?;
-            shared.look();
-            spawn("fast-path-cards", move || follow(&seen, &dropped))?;
+            shared.look(Resets::Forbidden);
+            spawn("fast-path-cards", move || follow(&seen, &woken))?;
         }
-        Ok(Self {
-            shared,
-            _holds_cards: holds_cards,
-        })
+        Ok(Self { shared })
     }
 
-    /// To be told before the packet threads are.
+    /// Must be called before the packet threads get the update.
     pub(super) fn update(&self, update: TableUpdate) {
         if let Some(update) = self.shared.backlog.keep(update) {
             self.shared.update(update);
         }
+    }
+
+    /// Whether a starting node must call [`Self::attach`] and wait for its links before it serves.
+    pub fn may_reset_at_start(&self) -> bool {
+        self.shared.may_reset_at_start
+    }
+
+    /// Attaches the program to all NICs that need it, even if that resets their links. Blocks until the program is loaded. Returns the links
+    /// to wait for, or `None` if the node's links were left alone.
+    pub fn attach(&self) -> Option<Carriers> {
+        let carriers = Carriers::note();
+        self.wait_until_loaded();
+        self.shared.look(Resets::Allowed);
+        let mut follower = lock(self.shared.follower.get()?.as_ref()?);
+        Some(follower.take_reset())
+            .filter(|names| !names.is_empty())
+            .map(|names| carriers.after_reset_of(names))
+    }
+
+    /// Makes the next poll of the NICs happen at once.
+    pub fn wake(&self) {
+        self.shared.wake();
+    }
+
+    /// Notes that the configuration was reloaded. The task that schedules link resets then calls [`Self::retry`].
+    pub fn request_retry(&self) {
+        self.shared.is_retry_requested.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::request_retry`] was called since the last call of this function.
+    pub fn take_retry_request(&self) -> bool {
+        self.shared.is_retry_requested.swap(false, Ordering::Relaxed)
+    }
+
+    /// Forgets which NICs have refused the program, and polls with a new configuration. Resets no link. Blocks.
+    pub fn retry(&self, expected: Expected) {
+        if let Some(follower) = self.shared.follower.wait() {
+            lock(follower).reconfigure(expected);
+            self.shared.look(Resets::Forbidden);
+        }
+    }
+
+    /// Whether the program is attached to a NIC whose link would be reset if its hook were closed.
+    pub fn needs_hooks_held(&self) -> bool {
+        self.shared.needs_hooks_held.load(Ordering::Relaxed)
+    }
+
+    /// Sets the text that tells the operator what the [pending](Standing::pending) NICs wait for.
+    pub fn explain_pending(&self, note: String) {
+        *lock(&self.shared.pending_note) = note;
     }
 
     /// Returns when the maps have all that was told so far, or never will.
@@ -181,7 +261,7 @@ impl FastPath {
     /// Once it is loaded: puts our program in the place of that of the process before. No packet is on its way by that one when this returns.
     pub fn take_over(&self) {
         self.shared.holds_back.store(false, Ordering::Relaxed);
-        self.shared.look();
+        self.shared.look(Resets::Forbidden);
         wait_for_packets();
     }
 
@@ -206,9 +286,10 @@ impl FastPath {
         self.shared.state().map(|state| state.kernel.maps.clone())
     }
 
-    /// By which cards packets leave, and why not by others.
+    /// Which NICs the fast path uses, and why it does not use others.
     pub fn standing(&self) -> Standing {
-        lock(&self.shared.standing).clone()
+        let standing = lock(&self.shared.standing).clone();
+        standing.explained(&lock(&self.shared.pending_note))
     }
 
     /// How many sessions go this way.
@@ -251,8 +332,9 @@ impl Shared {
 
     fn load(&self, place: Place<'_>) -> Result<Follower, FastError> {
         let mut kernel = Kernel::load(place)?;
+        let last_known = LastKnown::take(&mut kernel)?;
         let ports = Ports::take(&mut kernel, lock(&self.hooks).clone())?;
-        let follower = Follower::new(place.interfaces, place.tun, ports)?;
+        let follower = Follower::new(place, ports, last_known)?;
         let state = State {
             kernel,
             plan: Plan::new(place.listen),
@@ -267,10 +349,23 @@ impl Shared {
     }
 
     fn update(&self, update: TableUpdate) {
+        let awaited = match &update {
+            TableUpdate::Tunnel(_) => Some(&self.awaits_lac),
+            TableUpdate::Session(entry) if entry.address.is_some() => Some(&self.awaits_subscriber),
+            _ => None,
+        };
         if let Some(mut state) = self.state() {
             let changes = state.plan.apply(update);
             state.carry_out(changes);
+            if awaited.is_some_and(|awaited| awaited.swap(false, Ordering::Relaxed)) {
+                self.wake();
+            }
         }
+    }
+
+    fn wake(&self) {
+        // If the channel is full, a poll is already due.
+        let _ = self.wake.try_send(());
     }
 
     /// The kernel never forwards for longer than this node may.
@@ -287,19 +382,30 @@ impl Shared {
         let _ = state.kernel.set_lease(until.as_nanos() as u64);
     }
 
-    /// Looks at the cards; how long the next look can wait. `None`: there is no program for them.
-    fn look(&self) -> Option<Duration> {
+    /// Polls the NICs. Returns the time until the next poll, or `None` if the program could not be loaded.
+    fn look(&self, resets: Resets) -> Option<Duration> {
         let mut follower = lock(self.follower.get()?.as_ref()?);
         if !self.holds_back.load(Ordering::Relaxed) {
-            // No card gets a program without its lease.
+            // No NIC gets a program without its lease.
             self.renew();
-            let callers = Callers::of(self.state()?.plan.table());
-            if let Some(standing) = follower.look(&callers) {
+            if let Some(standing) = follower.look(&self.callers()?, resets) {
+                self.needs_hooks_held
+                    .store(follower.resets_on_detach(), Ordering::Relaxed);
                 *lock(&self.hooks) = follower.hooks();
                 self.publish(standing);
             }
         }
         Some(follower.pause())
+    }
+
+    /// The flags are set under the lock that [`Self::update`] holds, so no first tunnel or subscriber is missed.
+    fn callers(&self) -> Option<Callers> {
+        let state = self.state()?;
+        let callers = Callers::of(state.plan.table());
+        self.awaits_lac.store(callers.lacs.is_empty(), Ordering::Relaxed);
+        self.awaits_subscriber
+            .store(callers.subscribers.is_empty(), Ordering::Relaxed);
+        Some(callers)
     }
 
     /// The log says it once.
@@ -332,23 +438,20 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastErr
         .map_err(|error| FastError::Load(error.to_string()))
 }
 
-/// The work of a fast path that has to find its cards.
-fn find_cards(place: Place<'_>, seen: &Weak<Shared>, dropped: &mpsc::Receiver<()>) {
+/// The thread of a fast path that selects its NICs automatically.
+fn find_cards(place: Place<'_>, seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
     if let Some(shared) = seen.upgrade()
         && let Err(why) = shared.begin(place)
     {
-        shared.publish(Standing {
-            cards: Vec::new(),
-            why: Some(why.to_string()),
-        });
+        shared.publish(Standing::off(why.to_string()));
     }
-    follow(seen, dropped);
+    follow(seen, woken);
 }
 
-/// Looks again and again, until the sender of `dropped` is.
-fn follow(seen: &Weak<Shared>, dropped: &mpsc::Receiver<()>) {
-    while let Some(pause) = seen.upgrade().and_then(|shared| shared.look()) {
-        if dropped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+/// Polls until the fast path is dropped.
+fn follow(seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
+    while let Some(pause) = seen.upgrade().and_then(|shared| shared.look(Resets::Forbidden)) {
+        if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
             return;
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use aya::maps::xdp::DevMapHash;
@@ -35,11 +36,11 @@ pub struct Ports {
     own: HashMap<MapData, u32, u64>,
     ports: DevMapHash<MapData>,
     exits: HashMap<MapData, u32, Way>,
-    answers: HashMap<MapData, u32, u64>,
+    answers: HashMap<MapData, [u8; 4], u64>,
     needs_tun: Array<MapData, u32>,
     attached: BTreeMap<u32, Attached>,
-    /// Cards that still have the program of the process before.
-    left: Vec<Hook>,
+    /// Whether the hooks in `attached` still run the program of the previous process.
+    is_inherited: bool,
 }
 
 /// A card that has the program.
@@ -50,9 +51,20 @@ struct Attached {
     address: [u8; 6],
 }
 
+impl Attached {
+    /// The program passes all frames to the kernel until [`Ports::hear`] is called.
+    fn by(hook: Hook) -> Self {
+        Self {
+            hook,
+            ears: Vec::new(),
+            address: [0; 6],
+        }
+    }
+}
+
 impl Ports {
-    /// Takes them over, with what the process before has `left`.
-    pub fn take(kernel: &mut Kernel, left: Vec<Hook>) -> Result<Self, FastError> {
+    /// Takes the program from `kernel`. The `inherited` hooks run the previous process's program until [`Self::relieve`].
+    pub fn take(kernel: &mut Kernel, inherited: Vec<Hook>) -> Result<Self, FastError> {
         let mut program = kernel.program.take().expect("it has not been taken yet");
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
         let [own, ports, exits, answers]: [Map; 4] = ["own", "ports", "exits", "answers"].map(&mut take);
@@ -63,38 +75,32 @@ impl Ports {
             answers: answers.try_into().map_err(refused)?,
             needs_tun: take("needs_tun").try_into().map_err(refused)?,
             program,
-            left,
-            attached: BTreeMap::new(),
+            is_inherited: !inherited.is_empty(),
+            attached: inherited
+                .into_iter()
+                .map(|hook| (hook.card, Attached::by(hook)))
+                .collect(),
         })
     }
 
-    /// Whether the program sees what comes by a card.
-    pub fn has(&self, card: u32) -> bool {
-        self.attached.contains_key(&card)
+    /// Whether [`Self::relieve`] has a program to replace.
+    pub fn is_inherited(&self) -> bool {
+        self.is_inherited
     }
 
-    /// What holds the program of the process before to a card.
-    pub fn left_at(&self, card: u32) -> Option<&Hook> {
-        self.left.iter().find(|hook| hook.card == card)
-    }
-
-    /// Whether any card has that one.
-    pub fn has_left(&self) -> bool {
-        !self.left.is_empty()
-    }
-
-    /// What holds ours.
+    /// The hooks of all NICs, inherited or not.
     pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
         self.attached.values().map(|attached| &attached.hook)
     }
 
-    /// The program of the process before gives way to ours where that was attached, and to none elsewhere. Gives the cards that refuse.
+    /// Replaces the previous process's program with ours. Returns the NICs on which that failed.
     pub fn relieve(&mut self) -> Vec<u32> {
         let mut refusing = Vec::new();
-        for hook in std::mem::take(&mut self.left) {
-            if !self.has(hook.card) {
-                hook.release();
-            } else if let Err(error) = hook.switch_to(self.descriptor()) {
+        if !std::mem::take(&mut self.is_inherited) {
+            return refusing;
+        }
+        for hook in self.hooks().cloned().collect::<Vec<_>>() {
+            if let Err(error) = hook.switch_to(self.descriptor()) {
                 tracing::warn!(
                     card = hook.card,
                     %error,
@@ -112,24 +118,14 @@ impl Ports {
         let _ = self.needs_tun.set(0, u32::from(is_so), 0);
     }
 
-    /// Has the program see what comes by a card, which may pause for it; where the process before has left its own, from [`Self::relieve`] on.
-    /// Nothing leaves there yet but probes.
+    /// Attaches the program to a NIC, which may reset its link.
     ///
     /// # Errors
-    /// Why it does not.
-    pub fn attach(&mut self, card: u32, ears: Vec<u32>, address: [u8; 6]) -> Result<(), String> {
-        let hook = match self.left_at(card) {
-            Some(hook) => hook.clone(),
-            None => Hook::new(card, self.descriptor()).map_err(why_not)?,
-        };
-        let nothing = Attached {
-            hook,
-            ears: Vec::new(),
-            address,
-        };
-        self.attached.insert(card, nothing);
-        let heard = self.hear(card, ears, address);
-        heard.inspect_err(|_| self.detach(card))
+    /// Why the kernel or the driver refuses.
+    pub fn attach(&mut self, card: u32) -> Result<(), String> {
+        let hook = Hook::new(card, self.descriptor()).map_err(why_not)?;
+        self.attached.insert(card, Attached::by(hook));
+        Ok(())
     }
 
     /// What is for a card has this address, and comes by these interfaces.
@@ -144,14 +140,11 @@ impl Ports {
             return Ok(());
         }
         for gone in attached.ears.iter().filter(|ear| !ears.contains(ear)) {
-            forget(&mut self.own, &mut self.answers, &mut self.ports, *gone);
+            forget(&mut self.own, &mut self.ports, *gone);
         }
         let mut word = [0; 8];
         word[..address.len()].copy_from_slice(&address);
         for ear in &ears {
-            if !attached.ears.contains(ear) {
-                self.answers.insert(ear, 0, 0).map_err(in_words)?;
-            }
             let inserted = self.own.insert(ear, u64::from_ne_bytes(word), 0);
             inserted.map_err(in_words)?;
             // A probe is said to come from an ear, since a bond has no queues.
@@ -162,14 +155,14 @@ impl Ports {
         Ok(())
     }
 
-    /// Lets go of a card, by which no exit may lead any more.
+    /// Detaches the program from a NIC, which may reset its link. Its exits must be closed.
     pub fn detach(&mut self, card: u32) {
         let Some(attached) = self.attached.remove(&card) else {
             return;
         };
         attached.hook.release();
         for ear in attached.ears.into_iter().chain([card]) {
-            forget(&mut self.own, &mut self.answers, &mut self.ports, ear);
+            forget(&mut self.own, &mut self.ports, ear);
         }
     }
 
@@ -195,20 +188,28 @@ impl Ports {
         }
     }
 
-    /// How many neighbours have answered probes by a card.
-    pub fn answers(&self, card: u32) -> u64 {
-        let ears = self
-            .attached
-            .get(&card)
-            .map_or(&[][..], |attached| &attached.ears);
-        ears.iter().filter_map(|ear| self.answers.get(ear, 0).ok()).sum()
+    /// Starts to count the ARP replies from a neighbour.
+    pub fn count_answers(&mut self, neighbour: Ipv4Addr) {
+        // The map has room for all neighbours of one test. Without an entry, the neighbour counts as silent.
+        let _ = self.answers.insert(neighbour.octets(), 0, 0);
     }
 
-    /// Sends a frame by a card as forwarded packets leave.
+    /// The ARP replies since [`Self::count_answers`].
+    pub fn answers(&self, neighbour: Ipv4Addr) -> u64 {
+        self.answers.get(&neighbour.octets(), 0).unwrap_or_default()
+    }
+
+    /// Ends [`Self::count_answers`].
+    pub fn forget_answers(&mut self, neighbour: Ipv4Addr) {
+        // Two VLANs can have neighbours with the same address.
+        let _ = self.answers.remove(&neighbour.octets());
+    }
+
+    /// Sends copies of a frame through a NIC, with the same redirect as forwarded packets.
     ///
     /// # Errors
-    /// The kernel's: some refuse it to everybody.
-    pub fn probe(&mut self, card: u32, frame: &[u8]) -> io::Result<()> {
+    /// The kernel's. Some kernels always refuse.
+    pub fn probe(&mut self, card: u32, frame: &[u8], copies: u32) -> io::Result<()> {
         let Some(ear) = self
             .attached
             .get(&card)
@@ -222,6 +223,7 @@ impl Ports {
         let options = TestRunOptions {
             data_in: Some(frame),
             ctx_in: Some(&context),
+            repeat: copies,
             attrs: TestRunAttrs::new().xdp_live_frames(1),
             ..TestRunOptions::default()
         };
@@ -247,23 +249,21 @@ pub(super) fn xdp<'a>(program: &'a mut Ebpf, name: &str) -> &'a mut Xdp {
 }
 
 /// What is gone with an interface is not there, so nothing here can fail.
-fn forget(
-    own: &mut HashMap<MapData, u32, u64>,
-    answers: &mut HashMap<MapData, u32, u64>,
-    ports: &mut DevMapHash<MapData>,
-    ear: u32,
-) {
-    let _ = (own.remove(&ear), answers.remove(&ear), ports.remove(ear));
+fn forget(own: &mut HashMap<MapData, u32, u64>, ports: &mut DevMapHash<MapData>, ear: u32) {
+    let _ = (own.remove(&ear), ports.remove(ear));
 }
 
-/// Why a card does not take the program.
+/// The usual reasons why a driver refuses an XDP program.
+pub(super) const LIKELY_CAUSES: &str = "either the driver lacks XDP, or LRO, hardware GRO, SR-IOV or the number of \
+                                        queues prevents it (see dmesg and docs/fast-path.md)";
+
+/// Why a NIC does not take the program.
 fn why_not(error: io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::EBUSY | libc::EEXIST) => "another XDP program is attached".to_owned(),
         // The kernel does not return the driver's explanation for a BPF link, and drivers use any error code.
         _ => format!(
-            "cannot attach the XDP program in native mode: {}; either the driver lacks XDP, or LRO, hardware GRO, \
-             SR-IOV or the number of queues prevents it (see dmesg and docs/fast-path.md)",
+            "cannot attach the XDP program in native mode: {}; {LIKELY_CAUSES}",
             in_words(error)
         ),
     }
@@ -282,7 +282,8 @@ impl Kernel {
         let links = links.map_err(|error| error.to_string())?;
         let mut ports = Ports::take(self, Vec::new()).map_err(|error| error.to_string())?;
         for link in links.iter().filter(|link| interfaces.contains(&link.name)) {
-            ports.attach(link.index, vec![link.index], link.address.expect("Ethernet"))?;
+            ports.attach(link.index)?;
+            ports.hear(link.index, vec![link.index], link.address.expect("Ethernet"))?;
             for exit in super::cards::exits(link.index, &links) {
                 ports.open(exit).map_err(|error| error.to_string())?;
             }

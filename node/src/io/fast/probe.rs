@@ -1,26 +1,82 @@
-//! The frame by which a card is tried: an ARP probe (RFC 5227 §1.1), which whoever has the address answers, and which tells nobody anything
-//! of us.
+//! Tests whether a NIC transmits redirected frames: sends ordinary ARP requests (RFC 826) to next hops through XDP, and counts the replies.
+//!
+//! A reply does not show whether it answers our request or one of the kernel's. But the kernel sends one request per second at most, and
+//! stops at the first reply. So the test sends a burst of requests, and only a burst of replies from the same neighbour counts.
 
+use std::io;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
-/// The shortest frame without its checksum, octets.
+use super::ports::Ports;
+use super::trial::Asked;
+use crate::io::clock;
+
+/// Requests to each next hop.
+const BURST: u32 = 4;
+/// One frame of the burst may be lost, and a pair of routers may both reply to one request of the kernel.
+const REPLIES_NEEDED: u64 = 3;
+/// How long replies are counted.
+const WINDOW: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(2);
+/// The shortest frame without its checksum, in bytes.
 const LEAST_FRAME: usize = 60;
 const BROADCAST: [u8; 6] = [0xff; 6];
 
-/// Asks for `neighbour` from a card with the address `own`.
-pub fn frame(own: [u8; 6], vlan: Option<u16>, neighbour: Ipv4Addr) -> Vec<u8> {
-    let mut frame = [BROADCAST, own].concat();
-    if let Some(vlan) = vlan {
-        frame.extend([0x81, 0]);
-        frame.extend(vlan.to_be_bytes());
+/// An ARP request to a next hop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub vlan: Option<u16>,
+    /// The addresses of the interface that leads to the next hop.
+    pub own_mac: [u8; 6],
+    pub own: Ipv4Addr,
+    /// The request is a broadcast if the kernel has not resolved the next hop.
+    pub next_hop_mac: Option<[u8; 6]>,
+    pub next_hop: Ipv4Addr,
+}
+
+impl Request {
+    pub fn frame(&self) -> Vec<u8> {
+        let mut frame = [self.next_hop_mac.unwrap_or(BROADCAST), self.own_mac].concat();
+        if let Some(vlan) = self.vlan {
+            frame.extend([0x81, 0]);
+            frame.extend(vlan.to_be_bytes());
+        }
+        // ARP; Ethernet and IPv4, and their lengths; a request.
+        frame.extend([8, 6, 0, 1, 8, 0, 6, 4, 0, 1]);
+        frame.extend(self.own_mac);
+        frame.extend(self.own.octets());
+        frame.extend([0; 6]);
+        frame.extend(self.next_hop.octets());
+        frame.resize(LEAST_FRAME, 0);
+        frame
     }
-    // ARP; Ethernet and IPv4, their lengths; a request (RFC 826).
-    frame.extend([8, 6, 0, 1, 8, 0, 6, 4, 0, 1]);
-    frame.extend(own);
-    frame.extend([0; 4 + 6]);
-    frame.extend(neighbour.octets());
-    frame.resize(LEAST_FRAME, 0);
-    frame
+}
+
+/// Tests a NIC. Returns at the first next hop that has answered, or after [`WINDOW`].
+///
+/// # Errors
+/// The kernel does not send the requests.
+pub fn test(ports: &mut Ports, card: u32, requests: &[Request]) -> io::Result<Asked> {
+    let Some(first) = requests.first() else {
+        return Ok(Asked::NoNextHop);
+    };
+    let next_hops = || requests.iter().map(|request| request.next_hop);
+    next_hops().for_each(|next_hop| ports.count_answers(next_hop));
+    let sent = requests
+        .iter()
+        .try_for_each(|request| ports.probe(card, &request.frame(), BURST));
+    let asked = sent.map(|()| {
+        let until = clock::since_boot() + WINDOW;
+        while next_hops().all(|next_hop| ports.answers(next_hop) < REPLIES_NEEDED) {
+            if clock::since_boot() >= until {
+                return Asked::Silent(first.next_hop);
+            }
+            std::thread::sleep(POLL);
+        }
+        Asked::Answered
+    });
+    next_hops().for_each(|next_hop| ports.forget_answers(next_hop));
+    asked
 }
 
 #[cfg(test)]
@@ -28,9 +84,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_probe_has_no_sender_address() {
-        let own = [2, 0, 0, 0, 0, 9];
-        let plain = frame(own, None, [10, 0, 0, 1].into());
+    fn a_request_comes_from_our_own_address() {
+        let request = Request {
+            vlan: None,
+            own_mac: [2, 0, 0, 0, 0, 9],
+            own: [10, 0, 0, 9].into(),
+            next_hop_mac: None,
+            next_hop: [10, 0, 0, 1].into(),
+        };
+        let plain = request.frame();
         assert_eq!(
             plain[..14],
             [255, 255, 255, 255, 255, 255, 2, 0, 0, 0, 0, 9, 8, 6]
@@ -38,9 +100,15 @@ mod tests {
         assert_eq!(plain[14..22], [0, 1, 8, 0, 6, 4, 0, 1]);
         assert_eq!(
             plain[22..42],
-            [2, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 10, 0, 0, 1]
+            [2, 0, 0, 0, 0, 9, 10, 0, 0, 9, 0, 0, 0, 0, 0, 0, 10, 0, 0, 1]
         );
-        let tagged = frame(own, Some(300), [10, 0, 0, 1].into());
+        let tagged = Request {
+            vlan: Some(300),
+            next_hop_mac: Some([4; 6]),
+            ..request
+        };
+        let tagged = tagged.frame();
+        assert_eq!(tagged[..6], [4; 6]);
         assert_eq!(tagged[12..18], [0x81, 0, 1, 44, 8, 6]);
         assert_eq!(tagged[18..46], plain[14..42]);
         assert_eq!((plain.len(), tagged.len()), (LEAST_FRAME, LEAST_FRAME));

@@ -1,4 +1,4 @@
-//! What the kernel says of the network around: its links, its neighbours, and the ways to those with whom subscribers' packets are exchanged.
+//! A snapshot of the host's network: its links, addresses and neighbours, and the routes to the LACs, the routers and the internet.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -6,92 +6,176 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::callers::Callers;
 use super::cards::{Exit, Side};
-use crate::io::netlink::{Hop, INTERNET, INTERNET6, Link, Neighbour, Netlink};
+use super::expected::Expected;
+use super::neighbours::NextHop;
+use super::probe::Request;
+use crate::io::netlink::{Hop, INTERNET, INTERNET6, Link, Neighbour, Netlink, OwnAddress};
 
-/// Neighbours by which a card is tried at each look.
-const ASKED_MAX: usize = 4;
+/// Next hops that one test of a NIC probes.
+const PROBED_MAX: usize = 4;
 
 /// See the module.
 #[derive(Debug)]
 pub struct Surroundings {
     /// All interfaces.
     pub links: Vec<Link>,
-    /// Whose Ethernet address is known.
+    /// The kernel's neighbour table.
     pub neighbours: Vec<Neighbour>,
-    /// The LACs, and the internet.
+    /// The LACs that have tunnels, and the internet.
     pub sides: [Side; 2],
-    /// Whether a route may depend on the interface by which a packet came.
+    /// The interfaces of the routes to the configured LACs and routers.
+    pub expected: BTreeSet<u32>,
+    /// The routers of all these routes, and the LACs with tunnels that are on a link. Those in use come first.
+    pub next_hops: Vec<NextHop>,
+    /// Whether a route may depend on the interface on which a packet arrived.
     pub routes_by_interface: bool,
-    /// Next hops, who are worth asking first.
-    hops: Vec<Neighbour>,
+    addresses: Vec<OwnAddress>,
+}
+
+/// Looks up routes and collects their next hops.
+struct Routes {
+    netlink: Netlink,
+    next_hops: Vec<NextHop>,
 }
 
 impl Surroundings {
-    /// Asks for all of it. Subscribers' packets come into the kernel's routing by the interface `tun`.
+    /// Reads everything. Subscribers' packets enter the kernel's routing through the interface `tun`.
     ///
     /// # Errors
     /// The kernel was too busy to answer.
-    pub fn look(callers: &Callers, tun: u32) -> io::Result<Self> {
-        let mut netlink = Netlink::open()?;
-        let (mut lacs, mut hops) = (Side::to("a LAC"), Vec::new());
+    pub fn look(callers: &Callers, expected: &Expected, tun: u32) -> io::Result<Self> {
+        let mut routes = Routes {
+            netlink: Netlink::open()?,
+            next_hops: Vec::new(),
+        };
+        let mut lacs = BTreeSet::new();
         for (own, lac) in &callers.lacs {
-            for hop in netlink.find_hops(*own, None, *lac)? {
-                lacs.hops.insert(hop);
-                hops.push(neighbour(&hop, hop.router.unwrap_or(*lac)));
+            lacs.extend(routes.find_host(*own, *lac)?);
+        }
+        let mut core = BTreeSet::new();
+        for subscriber in callers.subscribers.iter().chain(&expected.subscribers) {
+            for place in internet(*subscriber) {
+                core.extend(routes.find_network(Some(*subscriber), Some(tun), *place)?);
             }
         }
-        let mut core = Side::to("the internet for subscribers' packets");
-        for subscriber in &callers.subscribers {
-            let places = match subscriber.is_ipv4() {
-                true => &INTERNET[..],
-                false => &INTERNET6,
-            };
-            for place in places {
-                for hop in netlink.find_hops(Some(*subscriber), Some(tun), *place)? {
-                    core.hops.insert(hop);
-                    hops.extend(hop.router.map(|router| neighbour(&hop, router)));
-                }
-            }
+        let mut configured = Vec::new();
+        for router in &expected.routers {
+            configured.extend(routes.find_host(None, *router)?);
         }
+        // Without a pool, the subscribers' addresses are not known in advance.
+        let internet = INTERNET
+            .iter()
+            .filter(|_| expected.subscribers.is_empty() && core.is_empty());
+        for place in expected.lac_side.iter().chain(internet) {
+            configured.extend(routes.find_network(None, None, *place)?);
+        }
+        let Routes {
+            mut netlink,
+            mut next_hops,
+        } = routes;
+        let mut seen = BTreeSet::new();
+        next_hops.retain(|next_hop| seen.insert(*next_hop));
+        let side = |name, hops, is_in_use| Side {
+            name,
+            hops,
+            is_in_use,
+        };
         Ok(Self {
             links: netlink.links()?,
             neighbours: netlink.neighbours()?,
-            sides: [lacs, core],
+            sides: [
+                side("a LAC", lacs, !callers.lacs.is_empty()),
+                side(
+                    "the internet for subscribers' packets",
+                    core,
+                    !callers.subscribers.is_empty(),
+                ),
+            ],
+            expected: configured.iter().map(|hop| hop.interface).collect(),
+            next_hops,
             routes_by_interface: netlink.routes_by_interface()?,
-            hops,
+            addresses: netlink.ipv4_addresses()?,
         })
     }
 
-    /// Those whom the kernel may forget: next hops first.
-    pub fn learnt(&self) -> Vec<&Neighbour> {
-        let hops: BTreeSet<IpAddr> = self.hops.iter().map(|hop| hop.address).collect();
-        let mut learnt: Vec<_> = self.neighbours.iter().filter(|one| one.is_learnt).collect();
-        learnt.sort_by_key(|one| !hops.contains(&one.address));
-        learnt
+    /// The interface with this index.
+    pub fn link(&self, index: u32) -> Option<&Link> {
+        self.links.iter().find(|link| link.index == index)
     }
 
-    /// Neighbours by these exits: next hops first.
-    pub fn whom_to_ask(&self, exits: &[Exit]) -> Vec<(Exit, Ipv4Addr)> {
-        let mut found: Vec<(Exit, Ipv4Addr)> = Vec::new();
-        for neighbour in self.hops.iter().chain(&self.neighbours) {
-            let exit = exits.iter().find(|exit| exit.interface == neighbour.interface);
-            if let (Some(exit), IpAddr::V4(address)) = (exit, neighbour.address)
-                && !found.contains(&(*exit, address))
-            {
-                found.push((*exit, address));
-            }
-            if found.len() == ASKED_MAX {
-                break;
-            }
-        }
-        found
+    /// Describes a route that is needed and missing.
+    pub fn missing_route(&self) -> Option<String> {
+        let side = self
+            .sides
+            .iter()
+            .find(|side| side.is_in_use && side.hops.is_empty());
+        side.map(|side| format!("there is no route to {}", side.name))
+    }
+
+    /// The ARP requests that test these exits.
+    pub fn probes(&self, exits: &[Exit]) -> Vec<Request> {
+        let request = |next_hop: &NextHop| {
+            let exit = exits.iter().find(|exit| exit.interface == next_hop.interface)?;
+            let IpAddr::V4(address) = next_hop.address else {
+                return None;
+            };
+            let known = self
+                .neighbours
+                .iter()
+                .find(|known| NextHop::of(known) == *next_hop);
+            Some(Request {
+                vlan: exit.vlan,
+                own_mac: self.link(exit.interface)?.address?,
+                own: self.own_address(exit.interface, address)?,
+                next_hop_mac: known.and_then(|known| known.mac),
+                next_hop: address,
+            })
+        };
+        self.next_hops
+            .iter()
+            .filter_map(request)
+            .take(PROBED_MAX)
+            .collect()
+    }
+
+    /// An address of the interface, preferably in the next hop's subnet.
+    fn own_address(&self, interface: u32, next_hop: Ipv4Addr) -> Option<Ipv4Addr> {
+        let own = self.addresses.iter().filter(|own| own.interface == interface);
+        let best = own.min_by_key(|own| !own.net.contains(&next_hop));
+        best.map(|own| own.net.addr())
     }
 }
 
-fn neighbour(hop: &Hop, address: IpAddr) -> Neighbour {
-    Neighbour {
-        interface: hop.interface,
-        address,
-        is_learnt: false,
+impl Routes {
+    /// The route to a host that is known to exist, and is its own next hop if it is on a link.
+    fn find_host(&mut self, from: Option<IpAddr>, host: IpAddr) -> io::Result<Vec<Hop>> {
+        let hops = self.netlink.find_hops(from, None, host)?;
+        self.next_hops.extend(hops.iter().map(|hop| NextHop {
+            interface: hop.interface,
+            address: hop.router.unwrap_or(host),
+        }));
+        Ok(hops)
+    }
+
+    /// The route to an address that only stands for its network.
+    fn find_network(
+        &mut self,
+        from: Option<IpAddr>,
+        came_by: Option<u32>,
+        to: IpAddr,
+    ) -> io::Result<Vec<Hop>> {
+        let hops = self.netlink.find_hops(from, came_by, to)?;
+        self.next_hops.extend(hops.iter().filter_map(|hop| {
+            let interface = hop.interface;
+            hop.router.map(|address| NextHop { interface, address })
+        }));
+        Ok(hops)
+    }
+}
+
+fn internet(subscriber: IpAddr) -> &'static [IpAddr] {
+    match subscriber.is_ipv4() {
+        true => &INTERNET,
+        false => &INTERNET6,
     }
 }

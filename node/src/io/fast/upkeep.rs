@@ -21,11 +21,17 @@ pub(super) type Watched = HashMap<u32, (u16, Arc<SessionShared>)>;
 /// For as long as there is a fast path.
 pub(super) fn run(seen: &Weak<Shared>) {
     let (mut looked, mut watched) = (Duration::ZERO, Watched::new());
+    let mut last_known_uses = 0;
     while let Some(shared) = seen.upgrade() {
         let state = shared.state.get().expect("it is loaded before");
         shared.renew();
         leave_out_traced(&shared, &mut lock(state));
         take_back(state, &mut watched);
+        // The kernel has forgotten a next hop, whose MAC address may have changed: the next poll resolves it.
+        let uses = lock(state).kernel.last_known_uses();
+        if std::mem::replace(&mut last_known_uses, uses) != uses {
+            shared.wake();
+        }
         let now = clock::since_boot();
         if now >= looked + LOOK {
             looked = now;

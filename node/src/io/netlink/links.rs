@@ -19,6 +19,8 @@ const VLAN_PRIORITIES: u16 = 3;
 const VLAN_PROTOCOL: u16 = 5;
 const BOND_MODE: u16 = 1;
 const BOND_HASH_POLICY: u16 = 14;
+/// `IFF_RUNNING` follows the carrier with a delay of up to a second, and the kernel transmits only when both are set.
+const CARRIER: u32 = (libc::IFF_LOWER_UP | libc::IFF_RUNNING) as u32;
 /// `struct tcmsg` in bytes: family, padding, interface index, handle, parent, info.
 const QDISC_HEADER: usize = 20;
 
@@ -47,6 +49,8 @@ pub struct Link {
     pub qdiscs: BTreeSet<String>,
     /// The number of the XDP program that sees its packets; 0: none.
     pub program: u32,
+    /// Whether it is up and has a carrier.
+    pub has_carrier: bool,
 }
 
 /// A VLAN.
@@ -142,6 +146,7 @@ fn link(message: &[u8]) -> Option<Link> {
         program: of(PROGRAM)
             .and_then(|program| attribute(program, PROGRAM_ID).and_then(word))
             .unwrap_or_default(),
+        has_carrier: word(&head[8..12])? & CARRIER == CARRIER,
     })
 }
 
@@ -248,6 +253,7 @@ mod tests {
             bond: None,
             qdiscs: ["htb".into()].into(),
             program: 5,
+            has_carrier: false,
         };
         let message_of = message(libc::ETH_P_8021Q, &[]);
         assert_eq!(link(&message_of).as_ref(), Some(&expected));
@@ -268,6 +274,7 @@ mod tests {
         let mut netlink = Netlink::open().expect("anybody may ask");
         let links = netlink.links().expect("answered");
         let loopback = links.iter().find(|link| link.name == "lo").expect("each has one");
+        assert!(loopback.has_carrier);
         assert!(loopback.index > 0 && loopback.address.is_none(), "{loopback:?}");
     }
 }

@@ -14,13 +14,14 @@ use super::arrivals::raw_socket;
 use super::limits::message;
 use super::*;
 use crate::io::fast::ports::Ports;
+use crate::io::fast::trial::Asked;
 use crate::io::fast::{FastPath, Standing, probe};
 use crate::io::netlink::{Netlink, Untracked};
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
 
 /// How long a busy machine may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// The router's second Ethernet address.
 const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 7];
 
@@ -43,7 +44,7 @@ ip addr add 203.0.113.2/24 dev isp";
 type Job = Box<dyn FnOnce() + Send>;
 
 /// A thread in another network namespace.
-struct Far {
+pub(super) struct Far {
     jobs: Sender<Job>,
     thread: i32,
 }
@@ -61,7 +62,7 @@ impl Far {
         Self { jobs, thread }
     }
 
-    fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(super) fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let (tell, told): (Sender<T>, Receiver<T>) = channel();
         let job = move || tell.send(job()).expect("it waits");
         self.jobs.send(Box::new(job)).expect("it lives");
@@ -87,7 +88,7 @@ fn pair(far: &Far, near: &str, other: &str, address: &str) {
 }
 
 /// The network of this thread. `taking`: the far ends that take what a program sends, as cards do.
-fn build(taking: &'static [&'static str]) -> Far {
+pub(super) fn build(taking: &'static [&'static str]) -> Far {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     let far = Far::new();
     pair(&far, "access", "lac", "02:00:00:00:00:01");
@@ -101,8 +102,12 @@ fn build(taking: &'static [&'static str]) -> Far {
 }
 
 /// The same, and a fast path that has to find its cards.
-fn begin(taking: &'static [&'static str]) -> (Far, FastPath) {
+pub(super) fn begin(taking: &'static [&'static str]) -> (Far, FastPath) {
     let far = build(taking);
+    (far, start())
+}
+
+fn start() -> FastPath {
     let listen = [tunnel(4).local.expect("an address")];
     let forward_until = Arc::new(AtomicU64::new(u64::MAX));
     let fast = FastPath::start(
@@ -111,7 +116,7 @@ fn begin(taking: &'static [&'static str]) -> (Far, FastPath) {
         Arc::default(),
         Succession::default(),
     );
-    (far, fast.expect("the kernel takes it"))
+    fast.expect("the kernel takes it")
 }
 
 pub(super) fn dial_in(fast: &FastPath) {
@@ -132,11 +137,11 @@ pub(super) fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&Standing) ->
     }
 }
 
-fn is_whole(standing: &Standing) -> bool {
+pub(super) fn is_whole(standing: &Standing) -> bool {
     standing.cards == ["access", "core"] && standing.why.is_none()
 }
 
-fn is_off(standing: &Standing) -> bool {
+pub(super) fn is_off(standing: &Standing) -> bool {
     standing.cards.is_empty()
 }
 
@@ -158,8 +163,9 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
 #[test]
 fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
     let (far, fast) = begin(&["lac", "isp"]);
-    let said = wait_for(&fast, "idle", |standing| standing.why.is_some());
-    assert_eq!(said, "off: no subscriber is online");
+    wait_for(&fast, "open towards the internet", |standing| {
+        standing.cards == ["core"]
+    });
     dial_in(&fast);
     wait_for(&fast, "on", is_whole);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
@@ -189,9 +195,10 @@ fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
 
 #[test]
 fn cards_for_jumbo_frames_take_it_and_pass_those_up() {
-    let (far, fast) = begin(&["lac", "isp"]);
+    let far = build(&["lac", "isp"]);
     shell("for interface in access core; do ip link set $interface mtu 9000; done");
     far.run(|| shell("for interface in lac isp; do ip link set $interface mtu 9000; done"));
+    let fast = start();
     dial_in(&fast);
     wait_for(&fast, "on", is_whole);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
@@ -210,34 +217,68 @@ fn attach_core() -> (u32, Ports) {
     let mut kernel = Kernel::load(place(&interfaces, &listen)).expect("the kernel takes it");
     let mut ports = Ports::take(&mut kernel, Vec::new()).expect("they are there");
     let core = if_nametoindex("core").expect("it is there");
-    ports
-        .attach(core, vec![core], OWN)
-        .expect("a pair takes programs");
+    ports.attach(core).expect("veth supports XDP");
+    ports.hear(core, vec![core], OWN).expect("the maps have room");
     (core, ports)
 }
 
 #[test]
-fn whoever_has_an_address_answers_a_probe_and_is_counted() {
-    let _far = build(&["lac", "isp"]);
-    let (core, ports) = attach_core();
+fn replies_are_counted_only_from_the_probed_neighbour() {
+    let far = build(&["lac", "isp"]);
+    far.run(|| shell("ip addr add 203.0.113.3/24 dev isp"));
+    let (_, mut ports) = attach_core();
     let socket = raw_socket("core");
-    let until = Instant::now() + PATIENCE;
-    // Nobody has the first; the link may take a moment.
-    for (neighbour, answers) in [([203, 0, 113, 7], 0), ([203, 0, 113, 2], 1)] {
-        let frame = probe::frame(OWN, None, neighbour.into());
-        nix::unistd::write(&socket, &frame).expect("the interface takes it");
-        while ports.answers(core) < answers {
-            assert!(Instant::now() < until, "no answer from {neighbour:?}");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        assert_eq!(ports.answers(core), answers);
+    let [probed, other] = [[203, 0, 113, 2], [203, 0, 113, 3]].map(std::net::Ipv4Addr::from);
+    ports.count_answers(probed);
+    // The replies arrive in this order.
+    for next_hop in [other, probed] {
+        nix::unistd::write(&socket, &request(next_hop).frame()).expect("the interface takes it");
     }
+    let until = Instant::now() + PATIENCE;
+    while ports.answers(probed) == 0 {
+        assert!(Instant::now() < until, "no reply");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert_eq!([probed, other].map(|one| ports.answers(one)), [1, 0]);
+}
+
+fn request(next_hop: std::net::Ipv4Addr) -> probe::Request {
+    probe::Request {
+        vlan: None,
+        own_mac: OWN,
+        own: [203, 0, 113, 1].into(),
+        next_hop_mac: None,
+        next_hop,
+    }
+}
+
+/// The peer drops redirected frames, so the only reply in the window is the one to the kernel's own request.
+#[test]
+#[ignore = "needs a kernel that sends probes"]
+fn a_reply_to_the_kernel_does_not_pass_the_test() {
+    let far = build(&["lac"]);
+    let (core, mut ports) = attach_core();
+    let router = std::net::Ipv4Addr::new(203, 0, 113, 2);
+    let mut test = || probe::test(&mut ports, core, &[request(router)]).expect("the kernel sends probes");
+    shell("ip neigh flush dev core");
+    let asked = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_millis(200));
+            let resolved = Netlink::open().and_then(|mut netlink| netlink.resolve(core, router.into()));
+            resolved.expect("root may");
+        });
+        test()
+    });
+    assert_eq!(asked, Asked::Silent(router));
+    shell("case $(ip neigh show 203.0.113.2) in *lladdr*) ;; *) exit 1;; esac");
+    far.run(|| take_redirected("isp"));
+    assert!((0..100).any(|_| test() == Asked::Answered));
 }
 
 /// Whether this kernel sends probes. Where it refuses, what it says of a card is all there is.
 fn sends_probes() -> bool {
     let (core, mut ports) = attach_core();
-    match ports.probe(core, &[0; LEAST_FRAME]) {
+    match ports.probe(core, &[0; LEAST_FRAME], 1) {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => false,
         sent => sent.map(|()| true).expect("nothing else is wrong"),
     }
@@ -245,9 +286,10 @@ fn sends_probes() -> bool {
 
 #[test]
 fn a_card_opens_when_somebody_has_answered_there() {
-    let (far, fast) = begin(&["lac", "isp"]);
+    let far = build(&["lac", "isp"]);
     far.run(|| shell("ip addr del 203.0.113.2/24 dev isp"));
     let sends_probes = sends_probes();
+    let fast = start();
     dial_in(&fast);
     if !sends_probes {
         wait_for(&fast, "on, as the kernel says that it works", is_whole);

@@ -13,7 +13,7 @@ use md5::{Digest, Md5};
 use nix::sched::{CloneFlags, unshare};
 
 use super::kernel::{Kernel, OBJECT, wait_for_packets};
-use super::{Hook, Place, Succession};
+use super::{Expected, Hook, Place, Succession};
 use crate::dataplane::fast::{Change, Plan};
 use crate::dataplane::uplink::Policy;
 use crate::dataplane::{SessionEntry, SessionShared, Table, TableUpdate, TunnelEntry};
@@ -24,7 +24,9 @@ mod cards;
 mod changes;
 mod debian_kernel;
 mod limits;
+mod neighbours;
 mod onward;
+mod resets;
 mod routes;
 mod same;
 
@@ -43,6 +45,12 @@ const POLICY: Policy = Policy {
     shards: 1,
     own_address: std::net::Ipv4Addr::new(10, 0, 0, 254),
     has_tun: true,
+};
+
+static NOTHING_EXPECTED: Expected = Expected {
+    routers: Vec::new(),
+    lac_side: Vec::new(),
+    subscribers: Vec::new(),
 };
 
 /// The LNS of [`tunnel`] between its LAC, 192.0.2.1 or 2001:db8:1::1, and the core.
@@ -83,9 +91,13 @@ fn build_network() {
 /// Without this a veth takes no packets that come from a program.
 fn take_redirected(interface: &str) {
     const ETHTOOL_SGRO: u32 = 0x2c;
-    let mut value = [ETHTOOL_SGRO, 1];
+    ethtool(interface, &mut [ETHTOOL_SGRO, 1]);
+}
+
+/// `value` is the command's whole structure.
+fn ethtool(interface: &str, value: &mut [u32]) {
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").expect("a socket");
-    // SAFETY: the kernel reads two words by the pointer, which is valid during the call.
+    // SAFETY: the kernel reads the structure by the pointer, which is valid during the call.
     let done = unsafe {
         let mut request: libc::ifreq = std::mem::zeroed();
         for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
@@ -107,6 +119,8 @@ fn place<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> Place<'a> {
         interfaces,
         tun: "access",
         listen,
+        expected: &NOTHING_EXPECTED,
+        simulates_resets: false,
     }
 }
 

@@ -1,0 +1,230 @@
+//! Decides when the XDP program may be attached to a NIC whose driver resets the link for that.
+//!
+//! | Situation | The program is attached |
+//! |---|---|
+//! | The node starts | Before the node votes, serves or announces routes. |
+//! | Another member can take over | In this member's turn, after it has handed over its groups and withdrawn its routes. |
+//! | No other node can take over | When no subscriber is online, or after a reload. |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::cluster_orders::move_groups;
+use super::{membership, turns};
+use crate::actors::context::Shared;
+use crate::anycast::Presence;
+use crate::api::{ApiError, ClusterOrder, ErrorCode};
+use crate::io::Dataplane;
+use crate::io::fast::{Carriers, Expected, FastPath};
+use crate::members::Members;
+
+const POLL: Duration = Duration::from_millis(200);
+/// How long the carrier may take. It is less than the 31 seconds after which a LAC gives up a standalone node's tunnel.
+const CARRIER_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long LACP and the routes may take after the carrier is back.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the routers get to move the traffic to other members.
+const CONVERGENCE: Duration = Duration::from_secs(2);
+/// The time between two requests for the turn, and between two renewals.
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// The leader asks less often, so that the others go first: its own turn costs a change of leader.
+const LEADER_DELAY: Duration = Duration::from_secs(4);
+/// The turn is renewed for at most this long, so that a member that stays unwell does not block restarts.
+const TURN_MAX: Duration = Duration::from_secs(120);
+/// The pause after a turn that had to be abandoned.
+const RETRY: Duration = Duration::from_secs(30);
+
+/// Attaches the program to NICs that come into use while the node runs. Runs until its task is aborted.
+pub async fn schedule(shared: Arc<Shared>, presence: Option<Arc<Presence>>) {
+    let Some(fast) = shared.dataplane.fast() else {
+        return;
+    };
+    loop {
+        sleep(POLL).await;
+        let is_reloaded = fast.take_retry_request();
+        if is_reloaded {
+            let expected = Expected::of(&shared.config.load());
+            blocking(&shared.dataplane, |fast| fast.retry(expected)).await;
+        }
+        if fast.standing().pending.is_empty() {
+            continue;
+        }
+        match shared
+            .members
+            .as_deref()
+            .filter(|members| has_stand_in(&shared, members))
+        {
+            Some(members) => try_turn(&shared, members, fast, presence.as_deref()).await,
+            None if is_reloaded || shared.directory.sessions() == 0 => attach(&shared.dataplane, log).await,
+            None => fast.explain_pending(
+                "no other node can take over, so this waits until no subscriber is online or until you run \
+                 \"holdfast reload\""
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+/// Attaches the program now, and waits until the links work again or the timeouts have passed. `say` is told what is waited for.
+pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
+    let Some(carriers) = blocking(dataplane, FastPath::attach).await.flatten() else {
+        return;
+    };
+    let (carriers, fast) = (
+        Arc::new(carriers),
+        dataplane.fast().expect("it has just attached"),
+    );
+    let names = carriers.reset.join(", ");
+    say(format!(
+        "waiting for the link of {names} after attaching the XDP program"
+    ));
+    let missing = wait_for_carrier(&carriers).await.join(", ");
+    if !missing.is_empty() {
+        let seconds = CARRIER_TIMEOUT.as_secs();
+        return tracing::warn!(
+            "fast path: {missing} still has no carrier after {seconds} s; continuing without it"
+        );
+    }
+    // A NIC opens when a next hop answers through it, which shows that the switch forwards again.
+    let until = Instant::now() + OPEN_TIMEOUT;
+    let is_open = |name: &String| fast.standing().cards.contains(name);
+    while !carriers.reset.iter().all(is_open) && Instant::now() < until {
+        fast.wake();
+        sleep(POLL).await;
+    }
+    tracing::info!("fast path: the link of {names} is up");
+}
+
+/// Returns the interfaces that are still without a carrier.
+async fn wait_for_carrier(carriers: &Arc<Carriers>) -> Vec<String> {
+    let until = Instant::now() + CARRIER_TIMEOUT;
+    loop {
+        // First, because a bond and its VLANs lose their carrier a moment after the members.
+        sleep(POLL).await;
+        let carriers = carriers.clone();
+        let missing = spawn_blocking(move || carriers.missing())
+            .await
+            .unwrap_or_default();
+        if missing.is_empty() || Instant::now() >= until {
+            return missing;
+        }
+    }
+}
+
+/// Whether the cluster has another member that serves subscribers, even if that member is down at the moment.
+fn has_stand_in(shared: &Shared, members: &Members) -> bool {
+    let (me, group) = (shared.config.load().node.id, members.group());
+    group
+        .voters
+        .iter()
+        .any(|node| *node != me && !members.is_witness(*node))
+}
+
+/// Asks for the turn once, and uses it if it is granted.
+async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, presence: Option<&Presence>) {
+    let explain =
+        |error: &ApiError| fast.explain_pending(format!("this node waits for its turn: {}", error.message));
+    let leads = || shared.table.published().status().leader_id == shared.config.load().node.id;
+    if leads() {
+        sleep(LEADER_DELAY).await;
+    }
+    if let Err(error) = turns::ask_leader(shared, members).await {
+        explain(&error);
+        return sleep(ASK_INTERVAL).await;
+    }
+    if leads() {
+        // The next leader does not know of this turn, so this node asks again.
+        membership::hand_over(shared).await;
+        return;
+    }
+    fast.explain_pending("this node is handing over its work first".to_owned());
+    let renewals = async {
+        let _ = timeout(TURN_MAX, renew_turn(shared, members)).await;
+        std::future::pending().await
+    };
+    let used = tokio::select! {
+        used = use_turn(shared, members, presence) => used,
+        never = renewals => never,
+    };
+    if let Err(error) = used {
+        tracing::warn!(
+            "fast path: attaching the XDP program is postponed: {}",
+            error.message
+        );
+        explain(&error);
+        sleep(RETRY).await;
+    }
+}
+
+async fn renew_turn(shared: &Shared, members: &Members) {
+    loop {
+        sleep(ASK_INTERVAL).await;
+        // While the leader does not hear this node, it keeps the turn reserved.
+        let _ = turns::ask_leader(shared, members).await;
+    }
+}
+
+/// Steps aside, attaches the program and comes back. A member that was drained stays empty.
+async fn use_turn(shared: &Shared, members: &Members, presence: Option<&Presence>) -> Result<(), ApiError> {
+    let had_groups = owns_groups(shared);
+    if had_groups {
+        // In case the process ends before it has taken its share back.
+        turns::expect_share(&shared.config.load().node.data_dir);
+    }
+    let stepped_aside = step_aside(shared, members, presence).await;
+    if stepped_aside.is_ok() {
+        attach(&shared.dataplane, log).await;
+    }
+    if let Some(presence) = presence {
+        presence.hold_withdrawn(false);
+    }
+    if had_groups {
+        turns::take_share(shared, members).await;
+    }
+    stepped_aside
+}
+
+async fn step_aside(shared: &Shared, members: &Members, presence: Option<&Presence>) -> Result<(), ApiError> {
+    let node = shared.config.load().node.id;
+    let groups = move_groups(shared, members, ClusterOrder::Drain { node }).await?;
+    tracing::info!(
+        groups,
+        "fast path: handed over the tunnel groups; withdrawing the routes for a link reset"
+    );
+    if let Some(presence) = presence {
+        presence.hold_withdrawn(true);
+    }
+    sleep(CONVERGENCE).await;
+    // The leader may have changed, or another member may have failed.
+    turns::ask_leader(shared, members).await?;
+    match owns_groups(shared) {
+        true => Err(ApiError::new(
+            ErrorCode::NotYet,
+            "this node was given tunnel groups again",
+        )),
+        false => Ok(()),
+    }
+}
+
+fn owns_groups(shared: &Shared) -> bool {
+    shared.table.published().own_groups().next().is_some()
+}
+
+fn log(text: String) {
+    tracing::info!("fast path: {text}");
+}
+
+/// Runs a blocking call of the fast path. `None` if there is no fast path, or if the call has panicked.
+async fn blocking<T: Send + 'static>(
+    dataplane: &Dataplane,
+    call: impl FnOnce(&FastPath) -> T + Send + 'static,
+) -> Option<T> {
+    let dataplane = dataplane.clone();
+    spawn_blocking(move || dataplane.fast().map(call))
+        .await
+        .ok()
+        .flatten()
+}
