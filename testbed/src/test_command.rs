@@ -1,5 +1,6 @@
 //! `holdfast-testbed test`: installs what is needed, runs the suites, reports.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -39,10 +40,17 @@ pub struct Arguments {
     /// List the suites and exit
     #[arg(long)]
     list: bool,
+    /// Internal: the suite `nics` runs its scenario with this program inside an emulated machine
+    #[arg(long, hide = true, value_name = "PROGRAM")]
+    in_emulated_machine: Option<PathBuf>,
 }
 
 /// Runs what was asked for; the exit code is 1 if any test failed.
 pub fn run(arguments: &Arguments) -> ExitCode {
+    if let Some(node) = &arguments.in_emulated_machine {
+        suites::nics::in_emulated_machine(node);
+        return ExitCode::SUCCESS;
+    }
     if arguments.list {
         suites::ALL
             .iter()

@@ -70,16 +70,71 @@ pub fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
 /// The tree of some packages, unpacked below the cache as `name` and not installed: no service of the distribution's starts. Made
 /// if the cache lacks it.
 pub fn unpacked(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    unpack(name, packages, || {
+        download(&cache_folder().join("packages"), packages)
+    })
+}
+
+/// Like [`unpacked`], from Debian 12's backports. The machine's own sources and package lists stay as they are.
+pub fn unpacked_backports(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    let scratch = tempfile::tempdir().map_err(|source| LabError::io("temporary directory", source))?;
+    unpack(name, packages, || download_backports(scratch.path(), packages))
+}
+
+fn download_backports(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
+    let query = [
+        "indextargets",
+        "--no-release-info",
+        "--format",
+        "$(REPO_URI)",
+        "Release: bookworm",
+    ];
+    let mirrors = run(apt_get().args(query))?;
+    let mirror = mirrors
+        .lines()
+        .next()
+        .ok_or_else(|| LabError::unmet("apt has no source for bookworm"))?;
+    let (sources, lists) = (folder.join("sources.list"), folder.join("lists"));
+    let keyring = "/usr/share/keyrings/debian-archive-keyring.gpg";
+    fs::create_dir_all(lists.join("partial"))
+        .and_then(|()| {
+            fs::write(
+                &sources,
+                format!("deb [signed-by={keyring}] {mirror} bookworm-backports main\n"),
+            )
+        })
+        .map_err(|source| LabError::io(folder, source))?;
+    let options = [
+        format!("-oDir::Etc::sourcelist={}", sources.display()),
+        format!("-oDir::State::lists={}", lists.display()),
+        format!("-oDir::Cache={}", folder.display()),
+        "-oDir::Etc::sourceparts=-".to_owned(),
+        "-oAPT::Sandbox::User=root".to_owned(),
+    ];
+    run(apt_get().args(&options).args(["-qq", "update"]))?;
+    let wanted = packages
+        .iter()
+        .map(|package| format!("{package}/bookworm-backports"));
+    run(apt_get()
+        .args(&options)
+        .args(["-qq", "download"])
+        .args(wanted)
+        .current_dir(folder))?;
+    download(folder, packages)
+}
+
+fn unpack(name: &str, packages: &[&str], fetch: impl FnOnce() -> Result<Vec<PathBuf>>) -> Result<PathBuf> {
     let tree = cache_folder().join(name);
     if tree.is_dir() {
         return Ok(tree);
     }
-    let files = download(&cache_folder().join("packages"), packages).map_err(|error| {
+    let files = fetch().map_err(|error| {
         LabError::unmet(format!(
             "the tests need Debian's {}, which could not be fetched (is there no network?): {error}",
             packages[0]
         ))
     })?;
+    fs::create_dir_all(cache_folder()).map_err(|source| LabError::io(cache_folder(), source))?;
     let unfinished = cache_folder().join(format!("{name}-unfinished-{}", std::process::id()));
     for file in files {
         run(Command::new("dpkg-deb")

@@ -1,7 +1,7 @@
 //! Debian 12's own kernel in an emulated machine, for what depends on the kernel.
 //!
-//! It runs one program as root and goes off when that has ended. It has neither disk nor network: all that it sees is an initramfs with Debian's
-//! `sh` and `ip`. Nothing is installed here but the emulator.
+//! It runs one program as root and powers off when that has ended. It has no disk and no connection to the host's network: it sees only an
+//! initramfs with Debian's `sh` and `ip`, and optionally igb NICs that are cabled to each other. Only the emulator is installed on the host.
 
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -14,8 +14,22 @@ use super::error::{LabError, Result, expect_that};
 use super::image::cache_folder;
 use super::process::run;
 
-/// Depends on the newest kernel. The one for clouds is the same with fewer drivers.
-const NEWEST: &str = "linux-image-cloud-amd64";
+/// Each depends on the newest kernel. The one for clouds is the same with fewer drivers, and lacks igb.
+const CLOUD_KERNEL: &str = "linux-image-cloud-amd64";
+const FULL_KERNEL: &str = "linux-image-amd64";
+/// QEMU 10, because Debian 12's QEMU 7.2 has no igb. It uses the libraries that the older version installs.
+const BACKPORTS: &[&str] = &[
+    "qemu-system-x86",
+    "qemu-system-common",
+    "qemu-system-data",
+    "seabios",
+];
+const IGB_MODULES: &[&str] = &[
+    "drivers/net/tun",
+    "drivers/dca/dca",
+    "drivers/i2c/algos/i2c-algo-bit",
+    "drivers/net/ethernet/intel/igb/igb",
+];
 const VERSION: &str = "6.1.";
 /// What the program may call, and the libraries that all need.
 const PACKAGES: &[&str] = &[
@@ -62,7 +76,8 @@ const MODULES: &[&str] = &[
 /// Closing a serial line waits until all is sent, which going off does not. So the program has one of its own.
 const INIT: &str = r#"#!/bin/sh
 export PATH=/sbin:/bin
-busybox mkdir -p /proc /sys /tmp
+busybox mkdir -p /proc /sys /tmp /run /var/run
+busybox ln -s busybox /bin/cat
 busybox mount -t proc proc /proc
 busybox mount -t sysfs sysfs /sys
 busybox mount -t devtmpfs dev /dev
@@ -87,13 +102,61 @@ pub struct Machine {
     kernel: PathBuf,
     modules: PathBuf,
     root: PathBuf,
+    igb: Option<Igb>,
+    /// Further programs, by their names in `/bin`.
+    programs: Vec<(&'static str, PathBuf)>,
+}
+
+/// Emulated igb NICs.
+#[derive(Debug)]
+struct Igb {
+    /// The unpacked [`BACKPORTS`].
+    qemu: PathBuf,
+    cables: u8,
+}
+
+impl Igb {
+    /// With `-icount`, the machine's time depends on the instructions that it executes and not on the host's load, so timeouts of
+    /// milliseconds work.
+    fn emulator(&self) -> Command {
+        let mut command = Command::new(self.qemu.join("usr/bin/qemu-system-x86_64"));
+        command.env("QEMU_MODULE_DIR", self.qemu.join("usr/lib/x86_64-linux-gnu/qemu"));
+        for firmware in ["usr/share/qemu", "usr/share/seabios"] {
+            command.arg("-L").arg(self.qemu.join(firmware));
+        }
+        command.args(["-machine", "q35", "-cpu", "qemu64,+rdrand", "-m", "4G"]);
+        command.args(["-icount", "shift=0,sleep=off"]);
+        for nic in 0..2 * self.cables {
+            command.args(["-netdev", &format!("hubport,id=n{nic},hubid={}", nic / 2)]);
+            command.args(["-device", &format!("igb,netdev=n{nic},romfile=")]);
+        }
+        command
+    }
 }
 
 impl Machine {
     /// Fetches what the cache lacks (35 MB).
     pub fn prepare() -> Result<Self> {
+        Self::with_kernel(CLOUD_KERNEL)
+    }
+
+    /// A machine in which a cable joins `eth0` and `eth1`, another `eth2` and `eth3`, and so on. Fetches what the cache lacks (100 MB).
+    pub fn with_igb(cables: u8) -> Result<Self> {
+        let machine = Self::with_kernel(FULL_KERNEL)?;
+        let qemu = apt::unpacked_backports("qemu-backports", BACKPORTS)?;
+        let igb = Some(Igb { qemu, cables });
+        Ok(Self { igb, ..machine })
+    }
+
+    /// Adds a program as `/bin/NAME`.
+    pub fn with_program(mut self, name: &'static str, program: &Path) -> Self {
+        self.programs.push((name, program.to_owned()));
+        self
+    }
+
+    fn with_kernel(kernel: &str) -> Result<Self> {
         apt::install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
-        let newest = apt::download(&cache_folder().join("packages"), &[NEWEST])?;
+        let newest = apt::download(&cache_folder().join("packages"), &[kernel])?;
         let depends = run(Command::new("dpkg-deb")
             .arg("--field")
             .args(newest)
@@ -102,22 +165,26 @@ impl Machine {
         let package = depends.split_whitespace().next().unwrap_or_default();
         let version = package.strip_prefix("linux-image-").unwrap_or_default();
         expect_that(version.starts_with(VERSION), || {
-            format!("{NEWEST} is not Debian 12's: it depends on {depends}")
+            format!("{kernel} is not Debian 12's: it depends on {depends}")
         })?;
         let tree = apt::unpacked(package, &[package])?;
         Ok(Self {
             kernel: tree.join("boot").join(format!("vmlinuz-{version}")),
             modules: tree.join("lib/modules").join(version).join("kernel"),
             root: apt::unpacked(&root_name(), PACKAGES)?,
+            igb: None,
+            programs: Vec::new(),
         })
     }
 
     /// What runs `program` there, with its output as its own; `folder` has to be empty and to stay until it has ended.
     pub fn command(&self, program: &Path, arguments: &[&str], folder: &Path) -> Result<Command> {
         let initramfs = self.pack(program, folder)?;
-        let mut command = Command::new("qemu-system-x86_64");
+        let mut plain = Command::new("qemu-system-x86_64");
+        plain.args(["-smp", "2", "-m", "2G"]);
+        let mut command = self.igb.as_ref().map_or(plain, Igb::emulator);
         command
-            .args(["-accel", "tcg", "-smp", "2", "-m", "2G"])
+            .args(["-accel", "tcg"])
             .args(["-nodefaults", "-no-user-config", "-no-reboot"])
             .args(["-display", "none", "-chardev", "stdio,id=out,mux=on"])
             .args(["-serial", "chardev:out", "-serial", "chardev:out"])
@@ -139,14 +206,22 @@ impl Machine {
             let from = self.modules.join(module).with_extension("ko");
             fs::copy(from, modules.join(format!("{at:02}"))).map(drop)
         };
+        let of_igb = IGB_MODULES.iter().filter(|_| self.igb.is_some());
         let written = fs::create_dir_all(&modules)
-            .and_then(|()| MODULES.iter().enumerate().try_for_each(take))
+            .and_then(|()| fs::create_dir(own.join("bin")))
+            .and_then(|()| MODULES.iter().chain(of_igb).enumerate().try_for_each(take))
             .and_then(|()| fs::write(&init, INIT))
             .and_then(|()| fs::set_permissions(&init, Permissions::from_mode(0o755)));
         written.map_err(|source| LabError::io(&own, source))?;
-        run(Command::new("strip")
-            .args(["--strip-debug", "-o"])
-            .args([&own.join("program"), program]))?;
+        let others = self
+            .programs
+            .iter()
+            .map(|(name, from)| (own.join("bin").join(name), &**from));
+        for (to, from) in others.chain([(own.join("program"), program)]) {
+            run(Command::new("strip")
+                .args(["--strip-debug", "-o"])
+                .args([&to, from]))?;
+        }
         let initramfs = folder.join("initramfs");
         for tree in [&self.root, &own] {
             run(Command::new("sh")

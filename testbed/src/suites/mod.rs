@@ -13,6 +13,7 @@ mod kernel;
 mod kubernetes;
 pub mod lab;
 mod monitoring;
+pub mod nics;
 mod package;
 pub mod parallel;
 pub mod protoc;
@@ -149,6 +150,11 @@ pub const ALL: &[Suite] = &[
         name: "keeper",
         about: "kill and upgrade while the fast path forwards; checks every packet and byte count",
         run: keeper::run,
+    },
+    Suite {
+        name: "nics",
+        about: "attaching the XDP program resets no link of a serving node; with --long, on emulated igb",
+        run: nics::run,
     },
     Suite {
         name: "faults",

@@ -7,6 +7,7 @@ mod member;
 mod stage;
 mod stream;
 
+pub(super) use self::stage::{wait_for, wait_within};
 use super::{Context, Outcome};
 use crate::lab::error::{LabError, Result};
 use crate::node_program;

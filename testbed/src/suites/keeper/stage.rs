@@ -60,8 +60,12 @@ pub fn settings() -> Settings {
     }
 }
 
-pub fn wait_for(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
-    let until = Instant::now() + PATIENCE;
+pub fn wait_for(what: &str, is_so: impl FnMut() -> Result<bool>) -> Result<()> {
+    wait_within(PATIENCE, what, is_so)
+}
+
+pub fn wait_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
+    let until = Instant::now() + limit;
     while !is_so()? {
         expect_that(Instant::now() < until, || format!("waited in vain for {what}"))?;
         sleep(Duration::from_millis(20));

@@ -1,0 +1,169 @@
+//! One node of the [`Bed`](super::bed::Bed), and what can be observed of it.
+
+use std::fs::File;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use holdfast::api::FastPathStatus;
+use serde_json::Value;
+
+use super::bed::Wiring;
+use crate::faults::node_api;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::namespace::Namespace;
+use crate::lab::process::run;
+use crate::node_config::{NodeUnderTest, Settings};
+use crate::suites::keeper::wait_for;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Member {
+    pub id: u8,
+    node: NodeUnderTest,
+    pub namespace: Namespace,
+    program: PathBuf,
+    wiring: Wiring,
+}
+
+impl Member {
+    pub fn new(
+        id: u8,
+        namespace: Namespace,
+        program: &Path,
+        wiring: Wiring,
+        settings: Settings,
+    ) -> Result<Self> {
+        let launcher = ["ip", "netns", "exec", namespace.name()]
+            .map(String::from)
+            .to_vec();
+        let node = NodeUnderTest::with(program, &Settings { launcher, ..settings });
+        let mut node = node.map_err(|source| LabError::io("configuration", source))?;
+        if wiring == Wiring::Veth {
+            node.daemon
+                .set_environment("HOLDFAST_FAULT_INJECTION", "link-resets");
+        }
+        let program = program.to_owned();
+        Ok(Self {
+            id,
+            node,
+            namespace,
+            program,
+            wiring,
+        })
+    }
+
+    /// Waits for the links and for LACP. The router refuses the connection as soon as it is reachable.
+    pub fn wait_for_router(&self) -> Result<()> {
+        let is_refused = |network| {
+            let connected =
+                TcpStream::connect_timeout(&([10, network, self.id, 1], 9).into(), Duration::from_secs(1));
+            connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+        };
+        wait_for("the router", || self.namespace.enter(|| (1..=3).all(is_refused)))
+    }
+
+    pub fn spawn(&mut self) -> Result<()> {
+        self.node.daemon.spawn().map_err(LabError::unmet)
+    }
+
+    /// Returns when the daemon has died too, a moment after its parent.
+    pub fn kill(&mut self) -> Result<()> {
+        self.node.daemon.kill().map_err(LabError::unmet)?;
+        let lock = self.node.data_folder().join("lock");
+        let free = File::open(&lock).and_then(|lock| lock.lock());
+        free.map_err(|source| LabError::io(&lock, source))
+    }
+
+    pub fn terminate(&mut self) -> Result<()> {
+        let status = self.node.daemon.terminate().map_err(LabError::unmet)?;
+        expect_that(status.success(), || {
+            format!("node {} ended with {status}", self.id)
+        })
+    }
+
+    /// Runs a command of the command line for this node.
+    pub fn order(&self, words: &str) -> Result<String> {
+        let config = self.node.folder().join("holdfast.toml");
+        run(Command::new(&self.program)
+            .args(words.split(' '))
+            .arg("--config")
+            .arg(config))
+    }
+
+    /// Makes the keeper detach the program.
+    pub fn end_keeper(&self) -> Result<()> {
+        run(self.namespace.command(&self.program).args(["keeper", "--end"])).map(drop)
+    }
+
+    /// The default while the node does not answer.
+    pub fn fast_path(&self) -> FastPathStatus {
+        let status = node_api::status(&self.node.socket()).ok();
+        status.and_then(|status| status.fast_path).unwrap_or_default()
+    }
+
+    /// Waits until the fast path uses the NICs below `access` and `core`, and the keeper holds it.
+    pub fn wait_until_on(&self) -> Result<()> {
+        let nics: &[&str] = match self.wiring {
+            Wiring::Veth => &["access", "core"],
+            Wiring::Igb => &["bond"],
+        };
+        wait_for(&format!("the fast path of node {}", self.id), || {
+            let fast = self.fast_path();
+            Ok(fast.linger_s > 0
+                && nics
+                    .iter()
+                    .all(|nic| fast.interfaces.iter().any(|open| open == nic)))
+        })
+    }
+
+    /// The number of interfaces with an XDP program among those that `ip link show` lists for `which`.
+    pub fn programs(&self, which: &str) -> Result<usize> {
+        Ok(self
+            .namespace
+            .ip(&format!("link show {which}"))?
+            .matches("prog/xdp")
+            .count())
+    }
+
+    /// The number of link resets so far. On igb, the kernel counts them for each NIC. On veth, the log tells how many the node has risked.
+    pub fn resets(&self) -> Result<usize> {
+        if self.wiring == Wiring::Veth {
+            return Ok(self.log().matches("which resets its link").count());
+        }
+        let files = ["left", "right", "spare"].map(|nic| format!("/sys/class/net/{nic}/carrier_down_count"));
+        let counts = run(self.namespace.command("cat").args(files))?;
+        counts
+            .lines()
+            .map(|count| count.parse::<usize>().map_err(LabError::unmet))
+            .sum()
+    }
+
+    /// Whether the table that BIRD would announce has any route.
+    pub fn is_announced(&self) -> Result<bool> {
+        Ok(self.namespace.ip("route show table all")?.contains("table 1701"))
+    }
+
+    /// The number of tunnel groups that this member owns.
+    pub fn groups(&self) -> Result<u64> {
+        let status: Value =
+            serde_json::from_str(&self.order("cluster status --json")?).map_err(LabError::unmet)?;
+        let mut nodes = status["nodes"].as_array().into_iter().flatten();
+        let groups = nodes
+            .find(|node| node["id"] == self.id)
+            .and_then(|node| node["groups"].as_u64());
+        groups.ok_or_else(|| LabError::unmet(format!("node {} is missing in {status}", self.id)))
+    }
+
+    /// Moves the default route to `spare`.
+    pub fn use_spare(&self) -> Result<()> {
+        self.namespace
+            .ip(&format!("route replace default via 10.3.{}.1", self.id))
+            .map(drop)
+    }
+
+    pub fn log(&self) -> String {
+        self.node.daemon.printed().unwrap_or_default()
+    }
+}

@@ -1,0 +1,64 @@
+//! Link resets: the XDP program is attached when a node starts, stays attached, and is attached later only in turn.
+//!
+//! The scenarios run on veth pairs, which the nodes are told to treat as NICs that reset. With `--long` they also run on emulated igb NICs,
+//! whose driver does reset the link, with LACP bonds and VLANs.
+
+mod bed;
+mod member;
+mod scenarios;
+
+use std::path::Path;
+use std::time::Duration;
+
+use self::bed::Wiring;
+use super::cargo::transcribe;
+use super::{Context, Outcome};
+use crate::lab::emulated::Machine;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::process::own_program;
+
+/// The emulated machine takes about ten minutes on a busy host.
+const LIMIT: Duration = Duration::from_secs(3600);
+/// The machine's exit code says nothing about the test, so the test prints this line.
+const PASSED: &str = "the scenario on igb has passed";
+
+pub fn run(context: &Context) -> Outcome {
+    context.with_node(|node| {
+        let mut outcome = Outcome::default();
+        let mut test = |name: &str, scenario: &dyn Fn() -> Result<()>| {
+            if name.contains(&context.filter) {
+                outcome.add(name, scenario().map_err(|error| error.to_string()));
+            }
+        };
+        test("a cluster on veth", &|| scenarios::cluster(node, Wiring::Veth));
+        test("a standalone node on veth", &|| scenarios::standalone(node));
+        if context.long {
+            test("a cluster on igb", &|| on_igb(node));
+        }
+        outcome
+    })
+}
+
+/// The part of [`on_igb`] that runs inside the emulated machine.
+pub fn in_emulated_machine(node: &Path) {
+    match scenarios::cluster(node, Wiring::Igb) {
+        Ok(()) => println!("{PASSED}"),
+        Err(error) => println!("{error}"),
+    }
+}
+
+fn on_igb(node: &Path) -> Result<()> {
+    let folder = tempfile::tempdir().map_err(|source| LabError::io("temporary directory", source))?;
+    let machine = Machine::with_igb(bed::IGB_CABLES)?.with_program("holdfast", node);
+    let arguments = ["test", "--in-emulated-machine", "/bin/holdfast"];
+    let (_, transcript) = transcribe(
+        &mut machine.command(&own_program(), &arguments, folder.path())?,
+        LIMIT,
+    );
+    expect_that(transcript.contains(PASSED), || transcript.clone())?;
+    transcript
+        .lines()
+        .filter(|line| line.starts_with("    "))
+        .for_each(|line| println!("{line}"));
+    Ok(())
+}

@@ -1,0 +1,247 @@
+//! What happens to the nodes, and how many link resets that may cost.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
+
+use holdfast::io::netlink::Untracked;
+
+use super::bed::{Bed, Wiring};
+use super::member::Member;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::load_generator::{Command, Simulator};
+use crate::suites::keeper::{wait_for, wait_within};
+
+/// Three turns, each of which the leader reserves for 15 seconds longer than it takes.
+const TURNS_LIMIT: Duration = Duration::from_secs(240);
+
+type Step = fn(&mut Stage) -> Result<()>;
+
+struct Stage {
+    lac: Simulator,
+    bed: Bed,
+}
+
+/// After the start, no link is reset until a route moves to another NIC.
+pub fn cluster(program: &Path, wiring: Wiring) -> Result<()> {
+    let steps: [(&str, Step); 5] = [
+        (
+            "the first call, kill -9 and flushed neighbours",
+            Stage::killed_after_first_call,
+        ),
+        ("the last call ends", Stage::last_call_ends),
+        ("a firewall rule, and a restart with it", Stage::firewall),
+        ("reload", Stage::reload),
+        ("an orderly restart", Stage::restart),
+    ];
+    Stage::play(Bed::build(program, wiring, 3)?, |stage| {
+        let at_start = stage.resets()?;
+        for (name, step) in steps {
+            step(stage).map_err(|error| LabError::unmet(format!("{name}: {error}")))?;
+            stage.expect_resets(name, at_start)?;
+        }
+        // Each further member would add 15 seconds to the quick run.
+        let moved = if wiring == Wiring::Igb { 3 } else { 2 };
+        stage.attach_in_turn(moved)?;
+        stage.expect_resets("routes move to another NIC", at_start + moved)
+    })
+}
+
+/// With a subscriber online, only a reload attaches the program to another NIC. Only `keeper --end` detaches it.
+pub fn standalone(program: &Path) -> Result<()> {
+    Stage::play(Bed::build(program, Wiring::Veth, 1)?, |stage| {
+        stage.call()?;
+        let node = &stage.bed.members[0];
+        node.use_spare()?;
+        wait_for("status to ask for a reload", || {
+            Ok(node.fast_path().text.contains("holdfast reload"))
+        })?;
+        stage.expect_resets("a route moves while a subscriber is online", 2)?;
+        node.order("reload")?;
+        wait_for("spare to open", || Ok(node.fast_path().interfaces.len() == 3))?;
+        stage.expect_pings()?;
+        stage.hang_up()?;
+        let node = &mut stage.bed.members[0];
+        node.terminate()?;
+        expect_that(node.programs("")? == 3, || {
+            "a stop has detached the program".to_owned()
+        })?;
+        node.end_keeper()?;
+        wait_for("the keeper to detach the program", || Ok(node.programs("")? == 0))
+    })
+}
+
+impl Stage {
+    fn play(bed: Bed, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let mut stage = Self { lac: bed.lac()?, bed };
+        let played = stage.wait_until_on().and_then(|()| scenario(&mut stage));
+        played.map_err(|error| stage.bed.explain(error))
+    }
+
+    fn killed_after_first_call(&mut self) -> Result<()> {
+        self.call()?;
+        let first = &mut self.bed.members[0];
+        first.kill()?;
+        first.namespace.ip("neigh flush all")?;
+        self.expect_pings()?;
+        self.bed.members[0].spawn()?;
+        self.wait_until_on()?;
+        self.expect_pings()
+    }
+
+    fn last_call_ends(&mut self) -> Result<()> {
+        self.hang_up()?;
+        self.poll_nics()?;
+        self.wait_until_on()?;
+        self.call()
+    }
+
+    fn firewall(&mut self) -> Result<()> {
+        let add_rules = |member: &Member| {
+            let made = member.namespace.enter(|| Untracked::make("elsewhere", &[9]))?;
+            made.map_err(|source| LabError::io("nftables", source))
+        };
+        let rules = self
+            .bed
+            .members
+            .iter()
+            .map(add_rules)
+            .collect::<Result<Vec<_>>>()?;
+        self.poll_nics()?;
+        let is_off = |member: &Member| {
+            member
+                .fast_path()
+                .text
+                .starts_with("off: the host applies firewall")
+        };
+        wait_for("the fast path to close", || {
+            Ok(self.bed.members.iter().all(is_off))
+        })?;
+        self.restart_first()?;
+        wait_for("node 1", || Ok(is_off(&self.bed.members[0])))?;
+        self.expect_pings()?;
+        drop(rules);
+        self.poll_nics()?;
+        self.wait_until_on()
+    }
+
+    fn reload(&mut self) -> Result<()> {
+        self.poll_nics()?;
+        self.expect_pings()
+    }
+
+    fn restart(&mut self) -> Result<()> {
+        self.restart_first()?;
+        self.wait_until_on()?;
+        self.expect_pings()
+    }
+
+    /// While the member is stopped, its NICs keep the program.
+    fn restart_first(&mut self) -> Result<()> {
+        self.bed.route_to(2)?;
+        let first = &mut self.bed.members[0];
+        let before = first.programs("")?;
+        first.terminate()?;
+        self.expect_pings()?;
+        let first = &mut self.bed.members[0];
+        expect_that(before > 0 && first.programs("")? == before, || {
+            "a stop has detached the program".to_owned()
+        })?;
+        first.spawn()?;
+        wait_for("node 1 to announce its routes", || first.is_announced())?;
+        self.bed.route_to(1)
+    }
+
+    /// The default routes of some members move to `spare` at the same moment.
+    fn attach_in_turn(&mut self, count: usize) -> Result<()> {
+        self.bed.members[0].order("cluster rebalance")?;
+        let members = &self.bed.members[..count];
+        members.iter().try_for_each(Member::use_spare)?;
+        self.poll_nics()?;
+        let mut stepped_aside = BTreeSet::new();
+        wait_within(TURNS_LIMIT, "all turns", || {
+            sleep(Duration::from_millis(100));
+            let (mut withdrawn, mut done) = (Vec::new(), 0);
+            for member in members {
+                let (id, has_program) = (member.id, member.programs("spare")? > 0);
+                expect_that(!has_program || stepped_aside.contains(&id), || {
+                    format!("node {id} has attached the program without stepping aside")
+                })?;
+                if member.is_announced()? {
+                    done += usize::from(has_program && member.groups()? > 0);
+                    continue;
+                }
+                withdrawn.push(id);
+                if member.groups()? == 0 && member.programs("spare")? == 0 {
+                    stepped_aside.insert(id);
+                }
+            }
+            expect_that(withdrawn.len() < 2, || {
+                format!("the nodes {withdrawn:?} are withdrawn together")
+            })?;
+            Ok(done == count)
+        })?;
+        let uses_spare = |member: &Member| member.fast_path().interfaces.iter().any(|nic| nic == "spare");
+        wait_for("spare to open", || Ok(members.iter().all(uses_spare)))?;
+        self.expect_pings()
+    }
+
+    /// Returns when the subscriber is in the XDP maps of node 1.
+    fn call(&mut self) -> Result<()> {
+        self.lac.dial(1, None).map_err(LabError::unmet)?;
+        wait_for("the call", || {
+            let report = self.lac.report().map_err(LabError::unmet)?;
+            Ok(report.sessions_open == 1 && self.bed.members[0].fast_path().sessions == 1)
+        })
+    }
+
+    fn hang_up(&mut self) -> Result<()> {
+        let all = Command::HangUp {
+            from: 0,
+            sessions: None,
+            by: Default::default(),
+        };
+        self.lac.ask(&all).map_err(LabError::unmet)?;
+        let is_empty = |member: &Member| member.fast_path().sessions == 0;
+        wait_for("the end of the call", || {
+            Ok(self.bed.members.iter().all(is_empty))
+        })
+    }
+
+    /// Ten more pings are answered, and no session has been lost.
+    fn expect_pings(&mut self) -> Result<()> {
+        let mut first = None;
+        wait_for("answers to the subscriber's pings", || {
+            let report = self.lac.report().map_err(LabError::unmet)?;
+            expect_that(report.sessions_lost == 0, || {
+                format!("a session was lost: {:?}", report.losses)
+            })?;
+            Ok(report.pings_answered >= *first.get_or_insert(report.pings_answered) + 10)
+        })
+    }
+
+    /// A reload makes each node poll its NICs at once.
+    fn poll_nics(&self) -> Result<()> {
+        self.bed
+            .members
+            .iter()
+            .try_for_each(|member| member.order("reload").map(drop))
+    }
+
+    fn wait_until_on(&self) -> Result<()> {
+        self.bed.members.iter().try_for_each(Member::wait_until_on)
+    }
+
+    fn resets(&self) -> Result<usize> {
+        self.bed.members.iter().map(Member::resets).sum()
+    }
+
+    fn expect_resets(&self, after: &str, expected: usize) -> Result<()> {
+        let resets = self.resets()?;
+        println!("    {after}: {resets} link resets so far");
+        expect_that(resets == expected, || {
+            format!("{after}: {resets} link resets instead of {expected}")
+        })
+    }
+}
