@@ -52,7 +52,7 @@ pub struct Own {
     always: Kept,
     /// The marker [`HOLD`].
     hold: Kept,
-    /// For deposits of links alone, which an older keeper would release when the real lease expires.
+    /// For deposits made while no NIC is open, which an older keeper would release when the real lease expires.
     endless_lease: Kept,
     tun: Arc<File>,
     folder: PathBuf,
@@ -233,11 +233,14 @@ impl Deposit {
         else {
             return;
         };
+        let loaded = self.dataplane.fast().filter(|fast| fast.maps().is_some());
         let wanted = state.wanted(&self.dataplane);
         let now = state.give(wanted).unwrap_or_else(|error| {
             state.retry_at = clock::since_boot() + RETRY;
             Prospect::Ends(error.to_string())
         });
+        let Some(fast) = loaded else { return };
+        fast.note_deposited();
         if *self.prospect.swap(Arc::new(now.clone())) != now && now != Prospect::Idle {
             tracing::info!("keeper: {now}");
         }
@@ -250,7 +253,7 @@ impl Deposit {
 
 impl State {
     fn is_taking_over(&self) -> bool {
-        self.earlier.forwards()
+        self.earlier.one(LEDGER).is_some()
     }
 
     /// This process's permanent descriptors, those of earlier processes, and the hooks.
@@ -270,19 +273,19 @@ impl State {
         let Some(fast) = dataplane.fast() else {
             return Kept::default();
         };
-        let (mut kept, maps) = (self.with_hooks(dataplane), fast.maps());
-        if fast.is_broken() || !kept.hooks().iter().any(|hook| hook.is_open) {
-            let mut links = kept.links();
-            if !links.is_empty() {
-                links.0.extend_from_slice(&self.own.endless_lease.0);
-                // A NIC may open before the next deposit, so the next process must be able to end the real lease.
-                maps.into_iter().for_each(|maps| links.add(LEASE, maps.lease));
-            }
-            return links;
-        }
-        if let Some(maps) = maps {
+        let mut kept = self.with_hooks(dataplane);
+        if let Some(maps) = fast.maps() {
             kept.add(LEASE, maps.lease);
             kept.add(format!("{SLOTS} {}", self.own.number), maps.slots);
+        }
+        if fast.is_broken() || !kept.hooks().iter().any(|hook| hook.is_open) {
+            if kept.links().is_empty() {
+                return Kept::default();
+            }
+            // The lease and the counters stay, because a NIC may open before the next deposit.
+            kept.0.retain(|(label, _)| label != SOCKET);
+            kept.0.extend_from_slice(&self.own.endless_lease.0);
+            return kept;
         }
         // A member's TUN must disappear with the process, because that withdraws its routes.
         if self.is_taking_over() || dataplane.forwards_for_ever() {

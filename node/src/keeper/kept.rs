@@ -75,7 +75,7 @@ impl Kept {
 
     /// Whether it has everything that forwarding needs, and not only links.
     pub fn forwards(&self) -> bool {
-        self.one(LEDGER).is_some()
+        self.one(SOCKET).is_some()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::cluster_orders::move_groups;
 use super::{membership, turns};
 use crate::actors::context::Shared;
-use crate::anycast::Presence;
 use crate::api::{ApiError, ClusterOrder, ErrorCode};
 use crate::io::Dataplane;
 use crate::io::fast::{Carriers, Expected, FastPath};
@@ -37,8 +36,9 @@ const TURN_MAX: Duration = Duration::from_secs(120);
 /// The pause after a turn that had to be abandoned.
 const RETRY: Duration = Duration::from_secs(30);
 
-/// Attaches the program to NICs that come into use while the node runs. Runs until its task is aborted.
-pub async fn schedule(shared: Arc<Shared>, presence: Option<Arc<Presence>>) {
+/// Attaches the program to NICs that come into use while the node runs. Runs until its task is aborted. `withdraw(true)` keeps the
+/// node's routes withdrawn until `withdraw(false)`.
+pub async fn schedule(shared: Arc<Shared>, withdraw: impl Fn(bool)) {
     let Some(fast) = shared.dataplane.fast() else {
         return;
     };
@@ -49,7 +49,7 @@ pub async fn schedule(shared: Arc<Shared>, presence: Option<Arc<Presence>>) {
             let expected = Expected::of(&shared.config.load());
             blocking(&shared.dataplane, |fast| fast.retry(expected)).await;
         }
-        if fast.standing().pending.is_empty() {
+        if fast.standing().pending.is_empty() || fast.is_broken() {
             continue;
         }
         match shared
@@ -57,7 +57,7 @@ pub async fn schedule(shared: Arc<Shared>, presence: Option<Arc<Presence>>) {
             .as_deref()
             .filter(|members| has_stand_in(&shared, members))
         {
-            Some(members) => try_turn(&shared, members, fast, presence.as_deref()).await,
+            Some(members) => try_turn(&shared, members, fast, &withdraw).await,
             None if is_reloaded || shared.directory.sessions() == 0 => attach(&shared.dataplane, log).await,
             None => fast.explain_pending(
                 "no other node can take over, so this waits until no subscriber is online or until you run \
@@ -124,7 +124,7 @@ fn has_stand_in(shared: &Shared, members: &Members) -> bool {
 }
 
 /// Asks for the turn once, and uses it if it is granted.
-async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, presence: Option<&Presence>) {
+async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw: &impl Fn(bool)) {
     let explain =
         |error: &ApiError| fast.explain_pending(format!("this node waits for its turn: {}", error.message));
     let leads = || shared.table.published().status().leader_id == shared.config.load().node.id;
@@ -146,7 +146,7 @@ async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, presence:
         std::future::pending().await
     };
     let used = tokio::select! {
-        used = use_turn(shared, members, presence) => used,
+        used = use_turn(shared, members, withdraw) => used,
         never = renewals => never,
     };
     if let Err(error) = used {
@@ -168,35 +168,31 @@ async fn renew_turn(shared: &Shared, members: &Members) {
 }
 
 /// Steps aside, attaches the program and comes back. A member that was drained stays empty.
-async fn use_turn(shared: &Shared, members: &Members, presence: Option<&Presence>) -> Result<(), ApiError> {
+async fn use_turn(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) -> Result<(), ApiError> {
     let had_groups = owns_groups(shared);
     if had_groups {
         // In case the process ends before it has taken its share back.
         turns::expect_share(&shared.config.load().node.data_dir);
     }
-    let stepped_aside = step_aside(shared, members, presence).await;
+    let stepped_aside = step_aside(shared, members, withdraw).await;
     if stepped_aside.is_ok() {
         attach(&shared.dataplane, log).await;
     }
-    if let Some(presence) = presence {
-        presence.hold_withdrawn(false);
-    }
+    withdraw(false);
     if had_groups {
         turns::take_share(shared, members).await;
     }
     stepped_aside
 }
 
-async fn step_aside(shared: &Shared, members: &Members, presence: Option<&Presence>) -> Result<(), ApiError> {
+async fn step_aside(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) -> Result<(), ApiError> {
     let node = shared.config.load().node.id;
     let groups = move_groups(shared, members, ClusterOrder::Drain { node }).await?;
     tracing::info!(
         groups,
         "fast path: handed over the tunnel groups; withdrawing the routes for a link reset"
     );
-    if let Some(presence) = presence {
-        presence.hold_withdrawn(true);
-    }
+    withdraw(true);
     sleep(CONVERGENCE).await;
     // The leader may have changed, or another member may have failed.
     turns::ask_leader(shared, members).await?;

@@ -256,7 +256,7 @@ impl Node {
             "ready"
         );
         Ok(Self {
-            attaching: tokio::spawn(link_resets::schedule(shared.clone(), presence.clone())),
+            attaching: attach_later(shared.clone(), presence.clone()),
             shared,
             process,
             table_thread: Some(table_thread),
@@ -285,6 +285,7 @@ fn what_to_leave(
     if own.is_none() {
         claim.give_up();
     }
+    claim.succession.awaits_deposit = own.is_some();
     own
 }
 
@@ -296,6 +297,15 @@ async fn attach_at_start(dataplane: &Dataplane, front: &Front) {
             .await;
         front.waits.say(None);
     }
+}
+
+fn attach_later(shared: Arc<Shared>, presence: Option<Arc<Presence>>) -> tokio::task::JoinHandle<()> {
+    let withdraw = move |is_held| {
+        presence
+            .iter()
+            .for_each(|presence| presence.hold_withdrawn(is_held))
+    };
+    tokio::spawn(link_resets::schedule(shared, withdraw))
 }
 
 async fn take_over(deposit: Option<Arc<Deposit>>) -> Result<(), StartError> {

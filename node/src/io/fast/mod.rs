@@ -80,6 +80,9 @@ pub struct Succession {
     pub hooks: Vec<Hook>,
     /// That program still forwards, and is left to it until [`FastPath::take_over`].
     pub is_at_work: bool,
+    /// This process's program gets no lease until [`FastPath::note_deposited`]. Otherwise it could outlive the process with a lease that
+    /// the keeper cannot end and counters that it cannot save.
+    pub awaits_deposit: bool,
 }
 
 /// A handle. When it is dropped, the NICs lose the program unless another process holds their hooks.
@@ -111,6 +114,8 @@ struct Shared {
     hooks: Mutex<Vec<Hook>>,
     /// See [`Succession::is_at_work`].
     holds_back: AtomicBool,
+    /// See [`Succession::awaits_deposit`].
+    awaits_deposit: AtomicBool,
     /// See [`FastPath::suspend`].
     is_suspended: AtomicBool,
     forward_until_ms: Arc<AtomicU64>,
@@ -169,6 +174,7 @@ impl FastPath {
             standing: Mutex::default(),
             hooks: Mutex::new(succession.hooks),
             holds_back: succession.is_at_work.into(),
+            awaits_deposit: succession.awaits_deposit.into(),
             is_suspended: false.into(),
             forward_until_ms,
             linger: succession.linger,
@@ -263,6 +269,13 @@ impl FastPath {
         self.shared.holds_back.store(false, Ordering::Relaxed);
         self.shared.look(Resets::Forbidden);
         wait_for_packets();
+    }
+
+    /// The keeper has been offered the [maps](Self::maps).
+    pub fn note_deposited(&self) {
+        if self.shared.awaits_deposit.swap(false, Ordering::Relaxed) {
+            self.renew();
+        }
     }
 
     /// While it is so the kernel has no lease, and so none when this process ends.
@@ -373,7 +386,8 @@ impl Shared {
         // Read with the lock held, so that an older time never replaces a newer one.
         let Some(mut state) = self.state() else { return };
         let own = Duration::from_millis(self.forward_until_ms.load(Ordering::Relaxed));
-        let rests = self.is_suspended.load(Ordering::Relaxed) || self.holds_back.load(Ordering::Relaxed);
+        let rests = [&self.is_suspended, &self.holds_back, &self.awaits_deposit];
+        let rests = rests.iter().any(|is_so| is_so.load(Ordering::Relaxed));
         let until = match state.is_broken || rests {
             true => Duration::ZERO,
             false => own.min(clock::since_boot() + self.linger + LEASE),

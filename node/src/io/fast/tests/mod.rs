@@ -91,13 +91,9 @@ fn build_network() {
 /// Without this a veth takes no packets that come from a program.
 fn take_redirected(interface: &str) {
     const ETHTOOL_SGRO: u32 = 0x2c;
-    ethtool(interface, &mut [ETHTOOL_SGRO, 1]);
-}
-
-/// `value` is the command's whole structure.
-fn ethtool(interface: &str, value: &mut [u32]) {
+    let mut value = [ETHTOOL_SGRO, 1];
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").expect("a socket");
-    // SAFETY: the kernel reads the structure by the pointer, which is valid during the call.
+    // SAFETY: the kernel reads two words by the pointer, which is valid during the call.
     let done = unsafe {
         let mut request: libc::ifreq = std::mem::zeroed();
         for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {

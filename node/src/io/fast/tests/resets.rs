@@ -1,8 +1,11 @@
 //! When the program is attached, and that it stays. The veth pairs stand in for NICs whose drivers reset the link.
 
+use aya::programs::XdpMode;
+
 use super::cards::{begin, build, dial_in, is_off, is_whole, shell, wait_for};
 use super::*;
-use crate::io::fast::{FastPath, resets};
+use crate::io::fast::kernel::PROGRAM;
+use crate::io::fast::{FastPath, ports, resets};
 use crate::io::netlink::{Link, Netlink, Untracked};
 
 fn links() -> Vec<Link> {
@@ -107,22 +110,25 @@ fn with_an_obstacle_at_the_start_nothing_is_attached() {
     assert_eq!(attached(), [""; 0]);
 }
 
-/// veth refuses a program if it has fewer receive queues than its peer has transmit queues.
+/// The kernel refuses a program on an interface whose bridge has one, and the interface's own settings do not show that.
 #[test]
 fn a_refused_attach_is_retried_on_request() {
-    const ETHTOOL_SCHANNELS: u32 = 0x3d;
-    let set_queues = |count| ethtool("core", &mut [ETHTOOL_SCHANNELS, 0, 0, 0, 0, count, count, 0, 0]);
     let _far = build(&["lac", "isp"]);
-    set_queues(1);
+    shell("ip link add upper type bridge; ip link set core master upper");
+    let mut other = Kernel::load(place(&[], &[])).expect("the kernel takes it");
+    let program = ports::xdp(other.program.as_mut().expect("it has its program"), PROGRAM);
+    program
+        .attach("upper", XdpMode::Skb)
+        .expect("every interface supports generic XDP");
     let fast = start(&routers(), Vec::new());
     dial_in(&fast);
     fast.attach();
     let said = fast.standing().to_string();
     assert!(
-        said.starts_with("off: core: cannot attach") && said.contains("holdfast reload"),
+        said.starts_with("off: core: another XDP program") && said.contains("holdfast reload"),
         "{said}"
     );
-    set_queues(2);
+    shell("ip link del upper");
     assert!(
         fast.attach().is_none(),
         "no link is reset for a NIC that has refused"

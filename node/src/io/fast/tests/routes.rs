@@ -116,6 +116,7 @@ fn the_lease_is_never_longer_than_the_node_may_forward() {
     let (until_ms, linger) = (Arc::new(AtomicU64::new(u64::MAX)), Duration::from_secs(60));
     let succession = Succession {
         linger,
+        awaits_deposit: true,
         ..Succession::default()
     };
     let before = clock::since_boot();
@@ -128,6 +129,8 @@ fn the_lease_is_never_longer_than_the_node_may_forward() {
     let fast = fast.expect("it works");
     let word = Mapping::of(fast.maps().expect("it is loaded").lease, 1).expect("a map");
     let lease = || Duration::from_nanos(word[0].0[0].load(Relaxed));
+    assert_eq!(lease(), Duration::ZERO);
+    fast.note_deposited();
     assert!(lease() >= before + linger && lease() < clock::since_boot() + 2 * linger);
     until_ms.store(1234, Relaxed);
     fast.renew();
@@ -171,6 +174,7 @@ fn a_program_outlives_its_fast_path_and_gives_way_to_the_next() {
             linger: Duration::from_secs(600),
             is_at_work: !hooks.is_empty(),
             hooks,
+            awaits_deposit: false,
         };
         let fast = FastPath::start(
             place(&interfaces, &listen),
