@@ -24,7 +24,11 @@ const BACKPORTS: &[&str] = &[
     "qemu-system-data",
     "seabios",
 ];
+/// For SR-IOV, an igb in slot N also reserves the slots N + 16 and N + 17 of its bus, which has 32.
+const NICS_PER_BUS: u8 = 6;
+/// Loaded before [`MODULES`]. The cloud kernel has the first one built in.
 const IGB_MODULES: &[&str] = &[
+    "crypto/crc32c_generic",
     "drivers/net/tun",
     "drivers/dca/dca",
     "drivers/i2c/algos/i2c-algo-bit",
@@ -47,7 +51,7 @@ const PACKAGES: &[&str] = &[
     "libxtables12",
     "zlib1g",
 ];
-/// Kernel modules, each after those that it needs: veth, bonds, VLANs, a shaping qdisc and the firewall.
+/// Kernel modules, each after those that it needs: veth, bonds, VLANs, bridges, a shaping qdisc and the firewall.
 const MODULES: &[&str] = &[
     "drivers/net/veth",
     "net/tls/tls",
@@ -57,6 +61,7 @@ const MODULES: &[&str] = &[
     "net/802/garp",
     "net/802/mrp",
     "net/8021q/8021q",
+    "net/bridge/bridge",
     "net/sched/sch_tbf",
     "lib/libcrc32c",
     "net/netfilter/nfnetlink",
@@ -127,8 +132,18 @@ impl Igb {
         command.args(["-machine", "q35", "-cpu", "qemu64,+rdrand", "-m", "4G"]);
         command.args(["-icount", "shift=0,sleep=off"]);
         for nic in 0..2 * self.cables {
+            let (bus, place) = (nic / NICS_PER_BUS, nic % NICS_PER_BUS);
+            if place == 0 {
+                command.args([
+                    "-device",
+                    &format!("pci-bridge,id=b{bus},chassis_nr={},shpc=off", bus + 1),
+                ]);
+            }
             command.args(["-netdev", &format!("hubport,id=n{nic},hubid={}", nic / 2)]);
-            command.args(["-device", &format!("igb,netdev=n{nic},romfile=")]);
+            command.args([
+                "-device",
+                &format!("igb,bus=b{bus},addr={:x},netdev=n{nic},romfile=", 2 * place + 1),
+            ]);
         }
         command
     }
@@ -209,7 +224,7 @@ impl Machine {
         let of_igb = IGB_MODULES.iter().filter(|_| self.igb.is_some());
         let written = fs::create_dir_all(&modules)
             .and_then(|()| fs::create_dir(own.join("bin")))
-            .and_then(|()| MODULES.iter().chain(of_igb).enumerate().try_for_each(take))
+            .and_then(|()| of_igb.chain(MODULES).enumerate().try_for_each(take))
             .and_then(|()| fs::write(&init, INIT))
             .and_then(|()| fs::set_permissions(&init, Permissions::from_mode(0o755)));
         written.map_err(|source| LabError::io(&own, source))?;

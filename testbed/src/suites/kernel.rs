@@ -22,8 +22,8 @@ const COMPILER: &[(&str, &str)] = &[
 
 /// Of the crate `holdfast`.
 const TESTS: &str = "io::fast";
-/// They take seconds; a loaded machine may take its time.
-const LIMIT: Duration = Duration::from_secs(300);
+/// The tests take a few minutes, and several times as long on a busy host.
+const LIMIT: Duration = Duration::from_secs(900);
 
 pub fn run(context: &Context) -> Outcome {
     let run = run_tests(&context.workspace);

@@ -17,7 +17,7 @@ use crate::lab::emulated::Machine;
 use crate::lab::error::{LabError, Result, expect_that};
 use crate::lab::process::own_program;
 
-/// The emulated machine takes about ten minutes on a busy host.
+/// The emulated machine takes about ten minutes of CPU time, and several times as long on a busy host.
 const LIMIT: Duration = Duration::from_secs(3600);
 /// The machine's exit code says nothing about the test, so the test prints this line.
 const PASSED: &str = "the scenario on igb has passed";

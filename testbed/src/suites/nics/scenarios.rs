@@ -161,7 +161,7 @@ impl Stage {
         self.poll_nics()?;
         let mut stepped_aside = BTreeSet::new();
         wait_within(TURNS_LIMIT, "all turns", || {
-            sleep(Duration::from_millis(100));
+            sleep(Duration::from_millis(250));
             let (mut withdrawn, mut done) = (Vec::new(), 0);
             for member in members {
                 let (id, has_program) = (member.id, member.programs("spare")? > 0);
