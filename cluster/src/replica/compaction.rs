@@ -57,6 +57,14 @@ impl Replica {
         self.compaction = Compaction::Requested;
     }
 
+    /// Makes the commit index durable, so that a restart does not report the effects of applied entries again. Returns whether that succeeded.
+    pub fn sync_log(&mut self) -> bool {
+        if self.sync_error.is_none() {
+            self.sync_error = self.consensus.log_mut().sync().err();
+        }
+        self.sync_error.is_none()
+    }
+
     /// Whether [`Self::compact`] has yet to complete.
     pub fn is_compacting(&self) -> bool {
         self.compaction != Compaction::Idle

@@ -211,6 +211,8 @@ pub struct Replica {
     ticked: Option<Duration>,
     ticks: u32,
     compaction: Compaction,
+    /// From [`Self::sync_log`]; the next [`Self::exchange`] returns it.
+    sync_error: Option<LogError>,
 }
 
 /// Who a message says it is from, whatever else it says; `None` if it is none. Who knows whence it came compares.
@@ -269,6 +271,7 @@ impl Replica {
             ticked: None,
             ticks: 0,
             compaction: Compaction::default(),
+            sync_error: None,
         };
         while replica.apply_next()? {}
         // Whoever opens a replica begins with its table.
@@ -316,6 +319,9 @@ impl Replica {
 
     /// The first part of [`Self::advance`]: proposes, writes and sends. What is committed waits for [`Self::apply_next`].
     pub fn exchange(&mut self) -> Result<(), ReplicaError> {
+        if let Some(error) = self.sync_error.take() {
+            return Err(error.into());
+        }
         if self.unapplied.len() >= UNAPPLIED_MAX {
             return Ok(());
         }

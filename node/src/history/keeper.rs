@@ -9,7 +9,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use holdfast_cluster::records::Why;
+use holdfast_cluster::replica::Replica;
 use prost::Message;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::Receiver;
 
 use super::compaction::Compaction;
@@ -65,6 +67,7 @@ impl History {
             folder: folder.clone(),
             disk: None,
             noted: HashMap::new(),
+            runtime: Handle::current(),
         };
         let events = common.table.published().calls_over.take();
         let work = move || {
@@ -136,6 +139,7 @@ struct Keeper {
     disk: Option<Disk>,
     /// When who was last turned away, and why.
     noted: HashMap<(Option<IpAddr>, i32), u64>,
+    runtime: Handle,
 }
 
 impl Keeper {
@@ -245,7 +249,7 @@ impl Keeper {
     /// Deletes a user's calls (see [`of_user`]) and starts to erase the name from the session table's files. Returns the number of calls.
     fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
         let data_dir = self.common.config.load().node.data_dir.clone();
-        let scheduled = self.compaction.forget(user);
+        let scheduled = self.compaction.forget(user).and(self.sync_log());
         let deleted = self.delete_calls(user).inspect_err(|_| self.disk = None);
         let outcome = scheduled
             .and(deleted)
@@ -264,6 +268,15 @@ impl Keeper {
         };
         tracing::error!("{text}");
         Err(text)
+    }
+
+    /// Otherwise a crash right after `forget` would replay the end of the user's last call, and record it again.
+    fn sync_log(&self) -> io::Result<()> {
+        let synced = self.runtime.block_on(self.common.table.steer(Replica::sync_log));
+        match synced {
+            Some(true) => Ok(()),
+            _ => Err(io::Error::other("the Raft log could not be synchronized")),
+        }
     }
 
     fn delete_calls(&mut self, user: &[u8]) -> io::Result<u64> {
