@@ -227,24 +227,41 @@ impl Drop for Held {
     }
 }
 
-/// `packets-0` sleeps in poll(2), as nobody sends anything: that alone is no hang. The other is the control thread.
+/// The packet thread sleeps in poll(2) while no packets arrive, which is not a hang.
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn one_hung_thread_loses_the_link_and_an_idle_one_does_not() {
+fn a_hung_packet_thread_loses_the_link_and_an_idle_one_does_not() {
     let namespace = Namespace::new();
     let node = Node::start(&namespace, "");
-    for name in ["packets-0", "actix-rt|system"] {
-        for _ in 0..100 {
-            sleep(STEP);
-            assert!(namespace.link_is_up(), "idle");
-        }
-        let held = Held::new(node.child(), name);
-        wait_until("the link is down", || !namespace.link_is_up());
-        drop(held);
-        wait_until("the link is up and announced", || {
-            namespace.link_is_up() && announced(&namespace)
-        });
+    for _ in 0..100 {
+        sleep(STEP);
+        assert!(namespace.link_is_up(), "idle");
     }
+    let held = Held::new(node.child(), "packets-0");
+    wait_until("the link is down", || !namespace.link_is_up());
+    drop(held);
+    wait_until("the link is up and announced", || {
+        namespace.link_is_up() && announced(&namespace)
+    });
+}
+
+#[test]
+#[ignore = "needs root: run by the test command"]
+fn a_hung_control_thread_makes_the_node_the_last_resort() {
+    let namespace = Namespace::new();
+    let node = Node::start(&namespace, "");
+    let is_last_resort = || namespace.shows("route show table 1701 192.0.2.1", "metric 200");
+    for _ in 0..100 {
+        sleep(STEP);
+        assert!(!is_last_resort(), "idle");
+    }
+    let held = Held::new(node.child(), "actix-rt|system");
+    wait_until("the routes are those of last resort", is_last_resort);
+    assert!(namespace.link_is_up() && announced(&namespace));
+    drop(held);
+    wait_until("the routes are preferred again", || {
+        !is_last_resort() && announced(&namespace)
+    });
 }
 
 #[test]

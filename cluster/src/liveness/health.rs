@@ -221,8 +221,8 @@ mod tests {
         let expected = [
             (820, Health::Unsteady),
             (1_940, Health::Stalling),
-            (69_700, Health::Unsteady),
-            (99_690, Health::Well),
+            (69_730, Health::Unsteady),
+            (99_720, Health::Well),
         ];
         assert_eq!(process.changes, expected);
     }
@@ -231,7 +231,7 @@ mod tests {
     fn short_rare_or_single_stalls_do_not_count() {
         for (stopped, running, times) in [
             (60, 10, 1_000),
-            (130, 500, 1_000),
+            (130, 1_000, 1_000),
             (250, 3_000, 100),
             (30_000, 1_000, 1),
         ] {

@@ -147,6 +147,7 @@ fn a_leader_without_a_way_holds_itself_for_stale_and_gives_its_own_groups_away()
         owner: NodeId::new(2),
         ..group
     });
+    liveness.handle_verdict(NodeId::new(1), 10);
     assert_eq!(liveness.reassign(at(1_241), &given, &BTreeSet::new()), []);
     assert!(
         liveness.fresh_until() > Some(at(1_240)),
