@@ -364,7 +364,9 @@ int fast(struct xdp_md *ctx)
 
 	if (!read_ethernet(ctx, &frame))
 		goto other;
-	/* What a switch shows to others too is not theirs. */
+	/* Before the address is checked: a VLAN can have its own. */
+	hear(&frame);
+	/* A switch also floods frames that are for other hosts. */
 	address = bpf_map_lookup_elem(&own, &card);
 	if (!address || (*(__u64 *)frame.data & 0xffffffffffffULL) != *address)
 		goto other;
@@ -381,7 +383,6 @@ int fast(struct xdp_md *ctx)
 		is_udp = ip6->nexthdr == IPPROTO_UDP;
 		length = sizeof(*ip6);
 	} else {
-		hear(&frame);
 		goto other;
 	}
 	recent = recent_if_leased();

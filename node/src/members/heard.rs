@@ -57,6 +57,8 @@ pub struct Heard {
     pub(crate) newcomer: AtomicBool,
     /// An operator has drained this node.
     pub(crate) drained: AtomicBool,
+    /// This node has stepped aside to attach the XDP program.
+    pub(crate) resets_links: AtomicBool,
     /// Members that are being stopped.
     pub(crate) stopping: ArcSwap<BTreeSet<NodeId>>,
     /// Who may be restarted, while this node leads.
@@ -92,6 +94,7 @@ impl Heard {
             knocks: Knocks::default(),
             newcomer: AtomicBool::new(false),
             drained: AtomicBool::new(false),
+            resets_links: AtomicBool::new(false),
             entrance: OnceLock::new(),
         }
     }

@@ -196,6 +196,16 @@ impl Members {
         self.heard.drained.swap(false, Relaxed)
     }
 
+    /// While this is set, the node does not ask for groups.
+    pub fn set_resetting_links(&self, is_so: bool) {
+        self.heard.resets_links.store(is_so, Relaxed);
+    }
+
+    /// See [`Self::set_resetting_links`].
+    pub fn is_resetting_links(&self) -> bool {
+        self.heard.resets_links.load(Relaxed)
+    }
+
     /// To the members of the file, and to those who are in the file no more and still belong to the group: they have to be taken out first.
     fn connect(&self, config: &Config) {
         let group = self.group();
@@ -411,6 +421,15 @@ impl Members {
         let turns = &self.heard.turns;
         let mut turns = turns.lock().expect("nothing panics with the turns locked");
         turns.handle_wish(node, term, &voters, now)
+    }
+
+    /// Whether another member could do all the work of `node` now.
+    pub fn has_healthy_stand_in(&self, node: NodeId) -> bool {
+        let group = self.group();
+        let others = group.voters.iter().filter(|voter| **voter != node);
+        others
+            .map(|voter| self.voter(*voter, node))
+            .any(|voter| !voter.is_witness && !voter.is_stopping && voter.lacks.is_none())
     }
 
     /// What a member lacks that `other` has: where nobody has a way, nobody is needed for it.

@@ -4,7 +4,7 @@
 //! was elected just now may not know whom the last one has given it to, so it waits until that member has said that it stops.
 //!
 //! A member that resets its links for the XDP program takes the same turn. It stays the same process, so it renews the turn while it needs
-//! it, and the turn ends [`UNUSED`] after the last renewal.
+//! it, and the turn ends [`UNUSED`] after the last renewal, or [`RESTART`] after it if the member's link has not recovered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -112,7 +112,9 @@ impl Turns {
                 .find(|voter| voter.node == given.node)
                 .is_none_or(|voter| {
                     let is_well = !voter.is_stopping && voter.lacks.is_none();
+                    let was_not_restarted = !voter.is_stopping && voter.boot == given.boot;
                     is_well && (voter.boot != given.boot || now >= given.at + UNUSED)
+                        || was_not_restarted && now >= given.at + RESTART
                 })
         });
     }
@@ -213,6 +215,19 @@ mod tests {
         assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()));
         assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG + UNUSED / 2), Ok(()));
         assert!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED).is_err());
+    }
+
+    #[test]
+    fn a_link_that_stays_down_frees_the_turn_but_a_failed_restart_does_not() {
+        for (is_stopping, is_free) in [(false, true), (true, false)] {
+            let (mut turns, mut voters) = (turns(), voters(5));
+            assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()));
+            voters[0].lacks = Some("does not answer");
+            voters[0].is_stopping = is_stopping;
+            assert!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED).is_err());
+            let later = turns.handle_wish(id(2), 7, &voters, LONG + 2 * RESTART);
+            assert_eq!(later.is_ok(), is_free);
+        }
     }
 
     #[test]

@@ -146,6 +146,18 @@ impl NodeBackend {
         }
     }
 
+    /// The same at an operator's request, which also permits a link reset for the fast path.
+    ///
+    /// # Errors
+    /// See [`Self::reload_now`].
+    pub async fn reload_on_request(&self) -> Result<ReloadReport, ApiError> {
+        let report = self.reload_now().await?;
+        if let Some(fast) = self.shared.dataplane.fast() {
+            fast.request_retry();
+        }
+        Ok(report)
+    }
+
     async fn ask<R: Send + 'static>(
         &self,
         read: impl FnOnce(&Table) -> R + Send + 'static,
@@ -404,7 +416,7 @@ impl Backend for NodeBackend {
     }
 
     async fn reload(&self) -> Result<ReloadReport, ApiError> {
-        self.reload_now().await
+        self.reload_on_request().await
     }
 
     async fn cluster(&self, order: ClusterOrder) -> Result<ClusterStatus, ApiError> {

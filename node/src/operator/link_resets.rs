@@ -4,7 +4,7 @@
 //! |---|---|
 //! | The node starts | Before the node votes, serves or announces routes. |
 //! | Another member can take over | In this member's turn, after it has handed over its groups and withdrawn its routes. |
-//! | No other node can take over | When no subscriber is online, or after a reload. |
+//! | No other node can take over | When no subscriber is online, or after `holdfast reload`. |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,12 +42,19 @@ pub async fn schedule(shared: Arc<Shared>, withdraw: impl Fn(bool)) {
     let Some(fast) = shared.dataplane.fast() else {
         return;
     };
+    let mut config = shared.config.load_full();
     loop {
         sleep(POLL).await;
-        let is_reloaded = fast.take_retry_request();
-        if is_reloaded {
-            let expected = Expected::of(&shared.config.load());
-            blocking(&shared.dataplane, |fast| fast.retry(expected)).await;
+        let is_requested = fast.take_retry_request();
+        let before = std::mem::replace(&mut config, shared.config.load_full());
+        if is_requested || !Arc::ptr_eq(&before, &config) {
+            let expected = Expected::of(&config);
+            let apply = if is_requested {
+                FastPath::retry
+            } else {
+                FastPath::reconfigure
+            };
+            blocking(&shared.dataplane, move |fast| apply(fast, expected)).await;
         }
         if fast.standing().pending.is_empty() || fast.is_broken() {
             continue;
@@ -58,7 +65,7 @@ pub async fn schedule(shared: Arc<Shared>, withdraw: impl Fn(bool)) {
             .filter(|members| has_stand_in(&shared, members))
         {
             Some(members) => try_turn(&shared, members, fast, &withdraw).await,
-            None if is_reloaded || shared.directory.sessions() == 0 => attach(&shared.dataplane, log).await,
+            None if is_requested || shared.directory.sessions() == 0 => attach(&shared.dataplane, log).await,
             None => fast.explain_pending(
                 "no other node can take over, so this waits until no subscriber is online or until you run \
                  \"holdfast reload\""
@@ -131,7 +138,7 @@ async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw:
     if leads() {
         sleep(LEADER_DELAY).await;
     }
-    if let Err(error) = turns::ask_leader(shared, members).await {
+    if let Err(error) = ask_for_turn(shared, members).await {
         explain(&error);
         return sleep(ASK_INTERVAL).await;
     }
@@ -159,6 +166,17 @@ async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw:
     }
 }
 
+/// The leader allows any turn in a cluster of two, because a restart there cannot wait for a better time. A link reset can.
+async fn ask_for_turn(shared: &Shared, members: &Members) -> Result<(), ApiError> {
+    if !members.has_healthy_stand_in(shared.config.load().node.id) {
+        return Err(ApiError::new(
+            ErrorCode::NotYet,
+            "no other node can serve subscribers at the moment",
+        ));
+    }
+    turns::ask_leader(shared, members).await
+}
+
 async fn renew_turn(shared: &Shared, members: &Members) {
     loop {
         sleep(ASK_INTERVAL).await;
@@ -174,11 +192,13 @@ async fn use_turn(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) 
         // In case the process ends before it has taken its share back.
         turns::expect_share(&shared.config.load().node.data_dir);
     }
+    members.set_resetting_links(true);
     let stepped_aside = step_aside(shared, members, withdraw).await;
     if stepped_aside.is_ok() {
         attach(&shared.dataplane, log).await;
     }
     withdraw(false);
+    members.set_resetting_links(false);
     if had_groups {
         turns::take_share(shared, members).await;
     }
@@ -187,7 +207,11 @@ async fn use_turn(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) 
 
 async fn step_aside(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) -> Result<(), ApiError> {
     let node = shared.config.load().node.id;
-    let groups = move_groups(shared, members, ClusterOrder::Drain { node }).await?;
+    // Draining a node that is empty because it was sick would keep it empty after it has recovered.
+    let groups = match owns_groups(shared) {
+        true => move_groups(shared, members, ClusterOrder::Drain { node }).await?,
+        false => 0,
+    };
     tracing::info!(
         groups,
         "fast path: handed over the tunnel groups; withdrawing the routes for a link reset"
@@ -195,7 +219,7 @@ async fn step_aside(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)
     withdraw(true);
     sleep(CONVERGENCE).await;
     // The leader may have changed, or another member may have failed.
-    turns::ask_leader(shared, members).await?;
+    ask_for_turn(shared, members).await?;
     match owns_groups(shared) {
         true => Err(ApiError::new(
             ErrorCode::NotYet,

@@ -93,9 +93,6 @@ pub fn apply(
     shared.config.store(Arc::new(config));
     shared.subscribers.link_configs.clear();
     shared.publish_limits();
-    if let Some(fast) = shared.dataplane.fast() {
-        fast.request_retry();
-    }
     shared.metrics.count(Counter::Reloads);
     let report = ReloadReport {
         applied,

@@ -136,6 +136,9 @@ pub async fn take_share(shared: &Shared, members: &Members) {
     let mut is_said = false;
     loop {
         sleep(LOOK).await;
+        if members.is_resetting_links() {
+            continue;
+        }
         let moved = match members.is_witness(node) {
             true => Ok(0),
             false => move_groups(shared, members, ClusterOrder::Undrain { node }).await,

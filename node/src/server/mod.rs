@@ -206,7 +206,7 @@ async fn wait(
             }
             _ = signals.hangup.recv() => {
                 // What changed is logged by the reload itself.
-                let _ = backend.reload_now().await;
+                let _ = backend.reload_on_request().await;
             }
             stop = stops.recv() => return stop.unwrap_or(Stop::Keep),
         }

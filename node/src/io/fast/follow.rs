@@ -61,7 +61,7 @@ struct Card {
     exits: BTreeSet<Exit>,
 }
 
-/// A failed attempt to attach the program. It is repeated when these settings change, or after a reload.
+/// A failed attempt to attach the program. It is repeated when these settings change, or after `holdfast reload`.
 #[derive(Debug)]
 struct Refusal {
     settings: (u32, Option<Bond>),
@@ -120,9 +120,13 @@ impl Follower {
         Some(standing)
     }
 
-    /// Takes a new configuration, and gives the NICs that have refused the program another chance.
+    /// Takes a new configuration.
     pub fn reconfigure(&mut self, expected: Expected) {
         self.expected = expected;
+    }
+
+    /// Gives the NICs that have refused the program another chance.
+    pub fn forget_refusals(&mut self) {
         self.refused.clear();
     }
 
@@ -209,6 +213,9 @@ impl Follower {
                 continue;
             };
             if is_inherited && !self.named.is_empty() && !cards::is_named(index, &self.named, links) {
+                if self.resets(link, links) {
+                    self.reset.push(link.name.clone());
+                }
                 self.detach(index);
                 continue;
             }
@@ -342,6 +349,11 @@ impl Follower {
         let mut cards = Vec::new();
         for index in self.cards.keys().copied().collect::<Vec<_>>() {
             let link = around.link(index).expect("removed NICs have been forgotten");
+            // Listing interfaces switches the checks of the host off, so it must not open any others.
+            if !self.named.is_empty() && !cards::is_named(index, &self.named, &around.links) {
+                self.set_exits(index, Vec::new()).expect("closing cannot fail");
+                continue;
+            }
             match self.open(link, around) {
                 Ok(()) => cards.push(link.name.clone()),
                 Err(reason) if choice.used.contains(&index) => drop(why.get_or_insert(reason)),
@@ -385,7 +397,7 @@ impl Follower {
     fn probe(&mut self, card: u32, requests: &[probe::Request]) -> Asked {
         // The previous program would count the replies, and the start must not wait.
         if self.ports.is_inherited() {
-            return Asked::Refused("the node is starting".to_owned());
+            return Asked::NotYet;
         }
         if let Some(why) = &self.no_probes {
             return Asked::Refused(why.clone());

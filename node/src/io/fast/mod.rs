@@ -98,6 +98,8 @@ struct Shared {
     awaits_subscriber: AtomicBool,
     /// See [`FastPath::may_reset_at_start`].
     may_reset_at_start: bool,
+    /// Noted before the first poll, which can already reset a link by replacing or detaching an inherited program.
+    carriers_at_start: Mutex<Option<Carriers>>,
     /// See [`FastPath::needs_hooks_held`].
     needs_hooks_held: AtomicBool,
     /// See [`FastPath::request_retry`].
@@ -160,11 +162,13 @@ impl FastPath {
     ) -> Result<Self, FastError> {
         check_privileges()?;
         let (wake, woken) = mpsc::sync_channel(1);
+        let may_reset_at_start = !succession.is_at_work && resets::are_due_at_start(place, &succession.hooks);
         let shared = Arc::new(Shared {
             wake,
             awaits_lac: false.into(),
             awaits_subscriber: false.into(),
-            may_reset_at_start: !succession.is_at_work && resets::are_due_at_start(place, &succession.hooks),
+            may_reset_at_start,
+            carriers_at_start: Mutex::new(may_reset_at_start.then(Carriers::note)),
             needs_hooks_held: resets::on_detach(place, &succession.hooks).into(),
             is_retry_requested: false.into(),
             pending_note: Mutex::default(),
@@ -217,7 +221,8 @@ impl FastPath {
     /// Attaches the program to all NICs that need it, even if that resets their links. Blocks until the program is loaded. Returns the links
     /// to wait for, or `None` if the node's links were left alone.
     pub fn attach(&self) -> Option<Carriers> {
-        let carriers = Carriers::note();
+        let noted = lock(&self.shared.carriers_at_start).take();
+        let carriers = noted.unwrap_or_else(Carriers::note);
         self.wait_until_loaded();
         self.shared.look(Resets::Allowed);
         let mut follower = lock(self.shared.follower.get()?.as_ref()?);
@@ -231,7 +236,7 @@ impl FastPath {
         self.shared.wake();
     }
 
-    /// Notes that the configuration was reloaded. The task that schedules link resets then calls [`Self::retry`].
+    /// Notes that an operator has reloaded the configuration. The task that schedules link resets then calls [`Self::retry`].
     pub fn request_retry(&self) {
         self.shared.is_retry_requested.store(true, Ordering::Relaxed);
     }
@@ -241,12 +246,20 @@ impl FastPath {
         self.shared.is_retry_requested.swap(false, Ordering::Relaxed)
     }
 
-    /// Forgets which NICs have refused the program, and polls with a new configuration. Resets no link. Blocks.
-    pub fn retry(&self, expected: Expected) {
+    /// Polls with a new configuration. Resets no link. Blocks.
+    pub fn reconfigure(&self, expected: Expected) {
         if let Some(follower) = self.shared.follower.wait() {
             lock(follower).reconfigure(expected);
             self.shared.look(Resets::Forbidden);
         }
+    }
+
+    /// The same, but first forgets which NICs have refused the program.
+    pub fn retry(&self, expected: Expected) {
+        if let Some(follower) = self.shared.follower.wait() {
+            lock(follower).forget_refusals();
+        }
+        self.reconfigure(expected);
     }
 
     /// Whether the program is attached to a NIC whose link would be reset if its hook were closed.

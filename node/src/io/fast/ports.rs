@@ -104,7 +104,7 @@ impl Ports {
                 tracing::warn!(
                     card = hook.card,
                     %error,
-                    "fast path: cannot replace the XDP program on an interface; attaching it again"
+                    "fast path: cannot replace the XDP program on an interface; detaching the old one"
                 );
                 refusing.push(hook.card);
             }

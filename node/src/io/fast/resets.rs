@@ -89,7 +89,12 @@ pub fn are_due_at_start(place: Place<'_>, inherited: &[Hook]) -> bool {
         }
         named => candidates.any(|card| cards::is_named(card.index, named, &links)),
     };
-    may_attach || hooked(inherited, &links).any(|card| on_replace(card, &links))
+    let is_detached = |card: &Link| {
+        !place.interfaces.is_empty()
+            && !cards::is_named(card.index, place.interfaces, &links)
+            && (place.simulates_resets || on_attach(card, &links))
+    };
+    may_attach || hooked(inherited, &links).any(|card| on_replace(card, &links) || is_detached(card))
 }
 
 fn hooked<'a>(hooks: &[Hook], links: &'a [Link]) -> impl Iterator<Item = &'a Link> {

@@ -138,10 +138,10 @@ impl Surroundings {
             .collect()
     }
 
-    /// An address of the interface, preferably in the next hop's subnet.
+    /// An address of the interface, preferably in the next hop's subnet. An unnumbered interface borrows one, as the kernel does.
     fn own_address(&self, interface: u32, next_hop: Ipv4Addr) -> Option<Ipv4Addr> {
-        let own = self.addresses.iter().filter(|own| own.interface == interface);
-        let best = own.min_by_key(|own| !own.net.contains(&next_hop));
+        let own = self.addresses.iter().filter(|own| !own.net.addr().is_loopback());
+        let best = own.min_by_key(|own| (own.interface != interface, !own.net.contains(&next_hop)));
         best.map(|own| own.net.addr())
     }
 }

@@ -12,8 +12,10 @@ pub enum Asked {
     Answered,
     /// No next hop has answered. This is the first of them.
     Silent(Ipv4Addr),
-    /// There is no IPv4 next hop, or the interface has no IPv4 address.
+    /// There is no IPv4 next hop, or the host has no IPv4 address.
     NoNextHop,
+    /// The node is starting, and will probe at the next poll.
+    NotYet,
     /// Why no probe was sent.
     Refused(String),
 }
@@ -39,12 +41,13 @@ impl Trial {
         self.silent = match asked {
             Asked::Answered => Some(0),
             Asked::Silent(_) => self.silent.map(|silent| silent.saturating_add(1)),
-            Asked::NoNextHop | Asked::Refused(_) => self.silent,
+            Asked::NoNextHop | Asked::NotYet | Asked::Refused(_) => self.silent,
         };
         match asked {
             _ if self.silent.is_some_and(|silent| silent < SILENT_MAX) => Ok(()),
             Asked::Answered => Ok(()),
             Asked::Silent(first) => Err(format!("{first} has not answered the ARP probe sent through XDP")),
+            Asked::NotYet => Err("the interface has not been tested yet".to_owned()),
             _ if sends == Some(true) => Ok(()),
             Asked::NoNextHop => Err("cannot test the interface: it has no IPv4 next hop to probe".to_owned()),
             Asked::Refused(why) => Err(format!("cannot test the interface: {why}")),
@@ -71,6 +74,12 @@ mod tests {
             [0, 0, 1, 0, 0, 0, 0, 0, 1].map(&mut is_open),
             [0, 0, 1, 1, 1, 1, 0, 0, 1]
         );
+    }
+
+    #[test]
+    fn a_restart_opens_only_the_nics_that_were_open() {
+        let judge = |mut trial: Trial| trial.judge(&Asked::NotYet, Some(true)).is_ok();
+        assert_eq!([Trial::passed(), Trial::default()].map(judge), [true, false]);
     }
 
     #[test]

@@ -27,7 +27,9 @@ pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
             comeback.is_drained = true;
         }
         let owns = published.own_groups().next().is_some();
-        if !comeback.is_due(clock::since_boot(), pulses.condition().health, owns) {
+        if !comeback.is_due(clock::since_boot(), pulses.condition().health, owns)
+            || members.is_resetting_links()
+        {
             continue;
         }
         match move_groups(&shared, members, ClusterOrder::Undrain { node: published.me() }).await {

@@ -252,27 +252,31 @@ fn request(next_hop: std::net::Ipv4Addr) -> probe::Request {
     }
 }
 
-/// The peer drops redirected frames, so the only reply in the window is the one to the kernel's own request.
-#[test]
-#[ignore = "needs a kernel that sends probes"]
-fn a_reply_to_the_kernel_does_not_pass_the_test() {
-    let far = build(&["lac"]);
-    let (core, mut ports) = attach_core();
-    let router = std::net::Ipv4Addr::new(203, 0, 113, 2);
-    let mut test = || probe::test(&mut ports, core, &[request(router)]).expect("the kernel sends probes");
-    shell("ip neigh flush dev core");
-    let asked = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            std::thread::sleep(Duration::from_millis(200));
-            let resolved = Netlink::open().and_then(|mut netlink| netlink.resolve(core, router.into()));
-            resolved.expect("root may");
+mod debian_kernel {
+    use super::*;
+
+    /// The peer drops redirected frames, so the only reply in the window is the one to the kernel's own request.
+    #[test]
+    #[ignore = "needs a kernel that sends probes: run by the suite `kernel`"]
+    fn a_reply_to_the_kernel_does_not_pass_the_test() {
+        let far = build(&["lac"]);
+        let (core, mut ports) = attach_core();
+        let router = std::net::Ipv4Addr::new(203, 0, 113, 2);
+        let mut test = || probe::test(&mut ports, core, &[request(router)]).expect("the kernel sends probes");
+        shell("ip neigh flush dev core");
+        let asked = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                std::thread::sleep(Duration::from_millis(200));
+                let resolved = Netlink::open().and_then(|mut netlink| netlink.resolve(core, router.into()));
+                resolved.expect("root may");
+            });
+            test()
         });
-        test()
-    });
-    assert_eq!(asked, Asked::Silent(router));
-    shell("case $(ip neigh show 203.0.113.2) in *lladdr*) ;; *) exit 1;; esac");
-    far.run(|| take_redirected("isp"));
-    assert!((0..100).any(|_| test() == Asked::Answered));
+        assert_eq!(asked, Asked::Silent(router));
+        shell("case $(ip neigh show 203.0.113.2) in *lladdr*) ;; *) exit 1;; esac");
+        far.run(|| take_redirected("isp"));
+        assert!((0..100).any(|_| test() == Asked::Answered));
+    }
 }
 
 /// Whether this kernel sends probes. Where it refuses, what it says of a card is all there is.

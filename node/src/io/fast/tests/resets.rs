@@ -133,6 +133,8 @@ fn a_refused_attach_is_retried_on_request() {
         fast.attach().is_none(),
         "no link is reset for a NIC that has refused"
     );
+    fast.reconfigure(routers());
+    assert!(fast.attach().is_none(), "an automatic reload does not retry");
     fast.retry(routers());
     assert!(fast.standing().pending.contains(&"core".to_owned()));
     fast.attach();
