@@ -7,7 +7,6 @@ mod process;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
-use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 use std::time::Instant;
@@ -23,11 +22,6 @@ struct Lns {
     folder: tempfile::TempDir,
     port: u16,
     _daemon: Daemon,
-}
-
-fn free_port() -> u16 {
-    let socket = UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
-    socket.expect("a free port").port()
 }
 
 fn command(folder: &tempfile::TempDir, args: &[&str]) -> Command {
@@ -59,7 +53,7 @@ impl Lns {
     }
 
     fn dev() -> Self {
-        let port = free_port();
+        let port = process::free_port();
         let args = ["run", "--dev", "--data", "data", "--socket", "socket", "--port"];
         let folder = tempfile::tempdir().expect("a folder");
         Self::start(folder, port, &[&args[..], &[&port.to_string()]].concat())
@@ -67,7 +61,7 @@ impl Lns {
 
     /// With a secret for its tunnels.
     fn with_secret() -> Self {
-        let (folder, port) = (tempfile::tempdir().expect("a folder"), free_port());
+        let (folder, port) = (tempfile::tempdir().expect("a folder"), process::free_port());
         let place = folder.path().display();
         let text = format!(
             "[node]\ndata_dir = \"{place}/data\"\nlisten = [\"127.0.0.1:{port}\"]\n[api]\nsocket = \"{place}/socket\"\n\
@@ -221,7 +215,7 @@ fn a_call_that_is_stopped_hangs_up() {
 #[test]
 fn nobody_listens() {
     let folder = tempfile::tempdir().expect("a folder");
-    let lns = format!("127.0.0.1:{}", free_port());
+    let lns = format!("127.0.0.1:{}", process::free_port());
     let mut call = command(&folder, &["call", &lns, "--user", "demo"]);
     call.env("HOLDFAST_CALL_PASSWORD", PASSWORD);
     let expected = format!("tunnel failed: nothing is listening on UDP {lns}");

@@ -28,12 +28,9 @@ struct Site {
 impl Site {
     fn new() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let free = UdpSocket::bind("127.0.0.1:0")
-            .and_then(|socket| socket.local_addr())
-            .expect("a free port");
         let site = Self {
             folder,
-            port: free.port(),
+            port: process::free_port(),
         };
         site.configure("h", "");
         site

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use holdfast_testbed::{
-    bench, chaos, chart, cleanup, demo, faults, image, kubernetes, load_generator, package, restart, sim,
-    suites, test_command,
+    bench, chaos, chart, cleanup, demo, faults, fuzz, image, kubernetes, load_generator, package, restart,
+    sim, suites, test_command,
 };
 
 /// Test tool for Holdfast: demo, benchmarks, LAC simulator, fault injection and test suites.
@@ -52,7 +52,7 @@ enum Command {
     /// Build the Debian package
     Package(package::Options),
     /// Fuzz the decoders
-    Fuzz(suites::fuzz::Arguments),
+    Fuzz(fuzz::Arguments),
 }
 
 impl Cli {
@@ -83,7 +83,7 @@ impl Cli {
             Command::Package(options) => options.run(),
             Command::Kubernetes(options) => options.run(),
             Command::ChartSchema => chart::write_schema(),
-            Command::Fuzz(arguments) => Ok(suites::fuzz::command(&arguments)),
+            Command::Fuzz(arguments) => Ok(fuzz::command(&arguments)),
         }
     }
 }

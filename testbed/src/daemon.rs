@@ -2,10 +2,14 @@
 
 use std::fs::{self, OpenOptions};
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
@@ -20,6 +24,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(2);
 /// Lines of the log that an error shows.
 const TAIL_LINES: usize = 20;
+
+/// Below the ports that the kernel gives to clients, and above those of the tests in `node`.
+const PORTS: Range<u16> = 12_000..32_768;
+const PORT_ATTEMPTS: u32 = 100;
 
 /// Why a node could not be used.
 #[derive(Debug, thiserror::Error)]
@@ -296,9 +304,21 @@ impl Drop for Daemon {
     }
 }
 
-/// A loopback UDP port that nobody uses now.
+/// A loopback port that is free for UDP and TCP, and that no other test takes while this process runs, even while its node is down.
 pub fn unused_port() -> io::Result<u16> {
-    Ok(UdpSocket::bind("127.0.0.1:0")?.local_addr()?.port())
+    static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
+    let claim = |port: u16| {
+        let name = UnixAddress::from_abstract_name(format!("holdfast-testbed-port-{port}"))?;
+        let claim = UnixDatagram::bind_addr(&name)?;
+        UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+        CLAIMS.lock().expect("nothing panics with it locked").push(claim);
+        Ok(port)
+    };
+    let mut attempts = (0..PORT_ATTEMPTS).map(|_| claim(rand::random_range(PORTS)));
+    attempts
+        .find(io::Result::is_ok)
+        .unwrap_or_else(|| Err(io::Error::other("no free loopback port")))
 }
 
 /// Whether some process has bound the UDP port of `address`, there or on all addresses, in the network namespace of the

@@ -9,6 +9,7 @@ pub mod cleanup;
 pub mod daemon;
 pub mod demo;
 pub mod faults;
+pub mod fuzz;
 pub mod image;
 pub mod invariants;
 pub mod kubernetes;

@@ -23,17 +23,6 @@ pub fn cargo() -> Command {
     command
 }
 
-/// The same for a build beside other work, which gets what that leaves of the machine.
-pub fn cargo_beside() -> Command {
-    let cargo = cargo();
-    let mut command = Command::new("nice");
-    command.args(["-n", "19"]).arg(cargo.get_program());
-    for (name, _) in cargo.get_envs() {
-        command.env_remove(name);
-    }
-    command
-}
-
 /// What `cargo metadata` says of the workspace and all that it builds on.
 pub fn metadata<T: DeserializeOwned>(workspace: &Path) -> Result<T, String> {
     let mut command = cargo();

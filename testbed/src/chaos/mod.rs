@@ -220,6 +220,11 @@ impl Options {
     }
 }
 
+/// The names of all scenarios.
+pub fn scenario_names() -> impl Iterator<Item = &'static str> {
+    scenarios::ALL.iter().map(|scenario| scenario.name)
+}
+
 /// What a [`Bed`] needs of the machine.
 ///
 /// # Errors

@@ -1,6 +1,6 @@
 //! Debian packages: installed on the machine where a program is missing, or fetched to be unpacked elsewhere.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Once;
@@ -31,6 +31,7 @@ pub fn install_missing(wanted: &[(&str, &str)]) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
+    let _turn = take_turn()?;
     update();
     println!("apt-get install {}", missing.join(" "));
     run(apt_get()
@@ -42,6 +43,7 @@ pub fn install_missing(wanted: &[(&str, &str)]) -> Result<()> {
 /// Fetches the packages that `folder` does not hold yet and returns their files in the order asked for.
 pub fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
     fs::create_dir_all(folder).map_err(|source| LabError::io(folder, source))?;
+    let _turn = take_turn()?;
     let missing: Vec<_> = packages
         .iter()
         .filter(|package| find(folder, package).is_none())
@@ -159,6 +161,14 @@ fn find(folder: &Path, package: &str) -> Option<PathBuf> {
     files
         .find(|file| file.file_name().to_string_lossy().starts_with(&start))
         .map(|file| file.path())
+}
+
+/// Suites run side by side, and apt fails if another instance has its locks.
+fn take_turn() -> Result<File> {
+    let path = cache_folder().join("apt-lock");
+    let file = fs::create_dir_all(cache_folder()).and_then(|()| File::create(&path));
+    let locked = file.and_then(|file| file.lock().map(|()| file));
+    locked.map_err(|source| LabError::io(&path, source))
 }
 
 fn apt_get() -> Command {

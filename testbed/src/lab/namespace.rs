@@ -139,7 +139,7 @@ fn owner_of(name: &str) -> Option<u32> {
 
 /// Whether a process is (still) this program rather than another one that got its number, or a dead one not yet reaped.
 /// Several builds of it may run beside each other under different names.
-fn is_testbed(pid: u32) -> bool {
+pub(super) fn is_testbed(pid: u32) -> bool {
     let alive = fs::read_link(format!("/proc/{pid}/exe")).is_ok();
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     alive && name.contains(PROGRAM)

@@ -11,9 +11,13 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
 use super::error::{LabError, Result};
+use super::namespace::is_testbed;
 
 /// Every process group that lives; what a signal to the program has to kill.
 static GROUPS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
+
+/// How long an interrupted testbed process may take to clean up.
+const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
 
 /// How often a wait looks again.
 pub const POLL: Duration = Duration::from_millis(10);
@@ -135,9 +139,18 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// Kills every group; afterwards none can be started, as the set stays locked. Only for the end of the program.
+/// Ends every group; afterwards none can be started, as the set stays locked. Only for the end of the program.
 pub fn kill_all_for_exit() {
     let groups = GROUPS.lock().expect("no panic while the set of groups is locked");
+    // Another process of the testbed needs the chance to end the groups that it has started.
+    let testbeds = groups.iter().filter(|group| is_testbed(group.cast_unsigned()));
+    let testbeds: Vec<_> = testbeds
+        .filter(|group| kill(Pid::from_raw(**group), Signal::SIGTERM).is_ok())
+        .collect();
+    let until = Instant::now() + CLEANUP_LIMIT;
+    while testbeds.iter().any(|group| is_testbed(group.cast_unsigned())) && Instant::now() < until {
+        std::thread::sleep(POLL);
+    }
     for group in groups.iter() {
         let _ = killpg(Pid::from_raw(*group), Signal::SIGKILL);
     }

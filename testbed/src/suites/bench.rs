@@ -19,7 +19,6 @@ const LIMIT: Duration = Duration::from_secs(600);
 const OUTAGE_SESSIONS: &str = "500";
 
 pub fn run(context: &Context) -> Outcome {
-    context.until_quiet();
     context.with_node(measure)
 }
 

@@ -15,8 +15,8 @@ const SIM_LIMIT: Duration = Duration::from_secs(120);
 const LONG_SIM_LIMIT: Duration = Duration::from_secs(1000);
 const RESTART_LIMIT: Duration = Duration::from_secs(600);
 const CHAOS_LIMIT: Duration = Duration::from_secs(900);
-/// Every scenario with 1,000 sessions.
-const LONG_CHAOS_LIMIT: Duration = Duration::from_secs(7200);
+/// One scenario with 1,000 sessions, including the build that `upgrade` needs.
+const LONG_CHAOS_LIMIT: Duration = Duration::from_secs(2400);
 /// One scenario of each kind of bed between routers of another make.
 const WITH_FRR: &[&str] = &["chaos", "kill-owner", "core-link", "--routers", "frr"];
 const FAULTS_LIMIT: Duration = Duration::from_secs(400);
@@ -67,9 +67,13 @@ pub fn restart(context: &Context) -> Outcome {
 pub fn chaos(context: &Context) -> Outcome {
     if context.long {
         return context.with_node(|node| {
-            let mut outcome = scenarios(node, &["chaos", "--all"], LONG_CHAOS_LIMIT);
-            outcome.merge(scenarios(node, WITH_FRR, CHAOS_LIMIT));
-            outcome
+            let play = |arguments: &[&str]| {
+                context.progress.step(&arguments.join(" "), || {
+                    scenarios(node, arguments, LONG_CHAOS_LIMIT)
+                })
+            };
+            let each = crate::chaos::scenario_names().map(|name| play(&["chaos", name]));
+            each.chain(std::iter::once_with(|| play(WITH_FRR))).collect()
         });
     }
     let arguments = [

@@ -16,12 +16,65 @@ const DEMO_LIMIT: Duration = Duration::from_secs(120);
 
 pub fn run_all(context: &Context) -> Outcome {
     let folder = target_folder().join("install");
-    let installed = published(&context.workspace, &folder.join("repository"))
-        .and_then(|repository| install(&context.workspace, &repository, &folder))
-        .and_then(|program| serve(&program));
+    let repository = match published(&context.workspace, &folder.join("repository")) {
+        Ok(repository) => repository,
+        Err(error) => return Outcome::single("a repository of the sources", Err(error)),
+    };
+    let mut outcome = context.with_node(|node| {
+        Outcome::single(
+            "a clone has all that a build needs",
+            is_complete(&context.workspace, &repository, node),
+        )
+    });
+    if !context.long {
+        return outcome;
+    }
+    let installed = install(&context.workspace, &repository, &folder).and_then(|program| serve(&program));
     // Cargo moves the program out of its folder, where other suites look for it.
     let restored = node_program::find_or_build(None).map_err(|error| error.to_string());
-    Outcome::single("cargo install --git", installed.and(restored.map(drop)))
+    outcome.add("cargo install --git", installed.and(restored.map(drop)));
+    outcome
+}
+
+/// Checks without compiling that a clone resolves with its lock file, and has every source file that went into `node`.
+fn is_complete(sources: &Path, repository: &Path, node: &Path) -> Result<(), String> {
+    let clone = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let mut git = Command::new("git");
+    run(git.args(["clone", "--quiet"]).args([repository, clone.path()]))
+        .map_err(|error| error.to_string())?;
+    let mut tree = cargo();
+    tree.args(["tree", "--locked", "--package", "holdfast"])
+        .current_dir(clone.path());
+    run(&mut tree).map_err(|error| error.to_string())?;
+    let inputs = fs::read_to_string(node.with_extension("d"))
+        .map_err(|error| format!("cargo's list of inputs: {error}"))?;
+    // Cargo writes a space in a path as a backslash and a space.
+    let inputs = inputs.replace("\\ ", "\0");
+    let inputs = inputs
+        .split_whitespace()
+        .skip(1)
+        .map(|path| PathBuf::from(path.replace('\0', " ")));
+    let own: Vec<_> = inputs
+        .filter(|path| path.is_file() && !path.starts_with(target_folder()))
+        .filter_map(|path| {
+            Some(
+                path.canonicalize()
+                    .ok()?
+                    .strip_prefix(sources.canonicalize().ok()?)
+                    .ok()?
+                    .to_owned(),
+            )
+        })
+        .filter(|path| !path.starts_with(".git"))
+        .collect();
+    match own.iter().find(|path| !clone.path().join(path).is_file()) {
+        Some(missing) => Err(format!(
+            "git ignores {}, which the build needs",
+            missing.display()
+        )),
+        None if own.is_empty() => Err("cargo lists no source file as an input of holdfast".to_owned()),
+        None => Ok(()),
+    }
 }
 
 /// A repository with the sources as they are now, whether these lie in one or not.

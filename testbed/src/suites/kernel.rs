@@ -26,7 +26,7 @@ const TESTS: &str = "io::fast";
 const LIMIT: Duration = Duration::from_secs(900);
 
 pub fn run(context: &Context) -> Outcome {
-    let run = run_tests(&context.workspace);
+    let run = run_tests(context);
     let mut outcome = run.map_or_else(
         |error| Outcome::single("an emulated machine", Err(error)),
         |run| run.outcome(),
@@ -51,12 +51,14 @@ fn compile_anew(folder: &Path) -> Result<(), Box<dyn Error>> {
     }
 }
 
-fn run_tests(workspace: &Path) -> Result<TestRun, String> {
-    let (built, programs) = unit::build(workspace, &["--lib"]);
+fn run_tests(context: &Context) -> Result<TestRun, String> {
+    let (built, programs) = unit::built(context);
     if !built.success {
         return Ok(built);
     }
-    let of_node = programs.iter().find(|program| program.folder.ends_with("node"));
+    let of_node = programs
+        .iter()
+        .find(|program| program.is_of_node() && program.is_library);
     let tests = &of_node.ok_or("cargo names no tests of the node")?.file;
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
     let machine = Machine::prepare().map_err(|error| error.to_string())?;

@@ -1,7 +1,7 @@
 //! Runs laboratory tests side by side, as many as the machine carries.
 
-use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex};
 use std::thread;
 use std::time::Instant;
@@ -36,35 +36,30 @@ pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> Outcome {
         .copied()
         .collect();
     largest_first.sort_by_key(|test| std::cmp::Reverse(test.guests));
-    let queue = Mutex::new(VecDeque::from(largest_first));
     let slots = Slots {
         free: Mutex::new(room),
         freed: Condvar::new(),
         all: room,
     };
-    let outcome = Mutex::new(Outcome::default());
+    let run = |test: &LabTest| {
+        let _taken = slots.take(test.guests);
+        Outcome::single(test.name, run_one(image, test))
+    };
+    side_by_side(&largest_first, room, run).into_iter().collect()
+}
+
+/// Works through the items in their order, on so many threads. The results are in no particular order.
+pub fn side_by_side<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let taken = AtomicUsize::new(0);
+    let next = || items.get(taken.fetch_add(1, Ordering::Relaxed));
     thread::scope(|scope| {
-        for _ in 0..room {
-            scope.spawn(|| {
-                loop {
-                    let next = queue
-                        .lock()
-                        .expect("no panic while the queue is locked")
-                        .pop_front();
-                    let Some(test) = next else { return };
-                    let _taken = slots.take(test.guests);
-                    let result = run_one(image, &test);
-                    outcome
-                        .lock()
-                        .expect("no panic while the outcome is locked")
-                        .add(test.name, result);
-                }
-            });
-        }
-    });
-    outcome
-        .into_inner()
-        .expect("no panic while the outcome is locked")
+        let spawn = |_| scope.spawn(|| std::iter::from_fn(next).map(&work).collect::<Vec<_>>());
+        let workers: Vec<_> = (0..threads).map(spawn).collect();
+        let results = workers
+            .into_iter()
+            .map(|worker| worker.join().expect("a test reports its failure"));
+        results.flatten().collect()
+    })
 }
 
 fn run_one(image: &Image, test: &LabTest) -> std::result::Result<(), String> {

@@ -5,19 +5,37 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
+use std::time::Instant;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::cargo::{LIMIT, cargo, transcribe};
+use super::parallel::side_by_side;
 use super::{Context, Failure, Outcome};
 use crate::toolchain::own_profile;
 
-pub fn run(context: &Context) -> Outcome {
-    let run = context.test_run();
+/// Test programs that use real time wait most of the time, so they get more threads than there are cores.
+const WAITING_THREADS: usize = 4;
+/// A test program that takes this long is listed in the output.
+const SLOW_SECONDS: u64 = 10;
+
+/// The suite `build`.
+pub fn build_suite(context: &Context) -> Outcome {
+    let (mut run, _) = built(context);
+    let compiled = built_once(&run.transcript);
+    if run.success {
+        let doc = ["test", "--profile", &own_profile(), "--workspace", "--doc"];
+        run.take(cargo(&context.workspace, &doc));
+    }
     let mut outcome = run.outcome();
-    outcome.add("nothing is built twice", built_once(&run.transcript));
+    outcome.add("nothing is built twice", compiled);
     outcome
+}
+
+/// The suite `unit`.
+pub fn run(context: &Context) -> Outcome {
+    test_run(context).outcome()
 }
 
 /// The build of this program has compiled all crates of others that the tests need, with the features that they need:
@@ -38,7 +56,7 @@ fn built_once(transcript: &str) -> Result<(), String> {
 }
 
 /// What `cargo test` did.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct TestRun {
     pub success: bool,
     pub passed: usize,
@@ -48,41 +66,31 @@ pub struct TestRun {
     pub transcript: String,
 }
 
-/// Builds all tests of the workspace and runs them, those that need root too.
-pub fn run_tests(workspace: &Path) -> TestRun {
-    let (mut run, programs) = build(workspace, &[]);
-    if !run.success {
-        return run;
-    }
-    let (node, others): (Vec<_>, Vec<_>) = programs
-        .into_iter()
-        .partition(|program| program.folder.ends_with("node"));
-    let lanes = thread::scope(|scope| {
-        [(node, "0"), (others, "10")]
-            .map(|(lane, niceness)| {
-                scope.spawn(move || {
-                    lane.iter()
-                        .map(|program| program.run(niceness))
-                        .collect::<Vec<_>>()
-                })
-            })
-            .map(|lane| {
-                lane.join()
-                    .expect("a program that fails says so instead of panicking")
-            })
-    });
-    let doc = ["test", "--profile", &own_profile(), "--workspace", "--doc"];
-    run.take(cargo(workspace, &doc));
-    lanes.into_iter().flatten().for_each(|result| run.take(result));
-    run
+/// Runs the tests of all crates, including those that need root, once in a run of the test command.
+pub fn test_run(context: &Context) -> TestRun {
+    context.once("test-run", || {
+        let (mut run, programs) = built(context);
+        if !run.success {
+            return run;
+        }
+        let (waiting, computing): (Vec<_>, Vec<_>) = programs.into_iter().partition(Program::is_of_node);
+        let run_lane = |lane: &Vec<Program>| lane.iter().map(Program::run).collect::<Vec<_>>();
+        let results = side_by_side(&[waiting, computing], 2, run_lane);
+        results.into_iter().flatten().for_each(|result| run.take(result));
+        run
+    })
 }
 
-/// Builds the tests of the workspace, or those that `chosen` names to cargo. None has run yet.
-pub fn build(workspace: &Path, chosen: &[&str]) -> (TestRun, Vec<Program>) {
+/// The test programs of the workspace, built once in a run of the test command.
+pub fn built(context: &Context) -> (TestRun, Vec<Program>) {
+    context.once("test-programs", || build(&context.workspace))
+}
+
+fn build(workspace: &Path) -> (TestRun, Vec<Program>) {
     let profile = own_profile();
     let test = ["test", "--profile", &profile, "--workspace", "--no-run"];
     let format = ["--message-format=json-render-diagnostics"];
-    let (success, messages) = cargo(workspace, &[&test, chosen, &format].concat());
+    let (success, messages) = cargo(workspace, &[&test[..], &format].concat());
     let words = messages.lines().filter(|line| !line.starts_with('{'));
     let run = TestRun {
         success,
@@ -93,15 +101,23 @@ pub fn build(workspace: &Path, chosen: &[&str]) -> (TestRun, Vec<Program>) {
 }
 
 /// A program of tests.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Program {
     pub file: PathBuf,
     /// Of its crate: where cargo would run it.
     pub folder: PathBuf,
+    /// Whether it has the unit tests of the crate's library.
+    pub is_library: bool,
 }
 
 impl Program {
-    fn run(&self, niceness: &str) -> (bool, String) {
+    /// Whether it tests the daemon.
+    pub fn is_of_node(&self) -> bool {
+        self.folder.ends_with("node")
+    }
+
+    fn run(&self) -> (bool, String) {
+        let (niceness, start) = (if self.is_of_node() { "0" } else { "10" }, Instant::now());
         let mut command = Command::new("nice");
         command
             .args(["-n", niceness])
@@ -110,7 +126,18 @@ impl Program {
             .args(["--include-ignored", "--skip", "::debian_kernel::"])
             .current_dir(&self.folder)
             .env("CARGO_MANIFEST_DIR", &self.folder);
-        transcribe(&mut command, LIMIT)
+        if self.is_of_node() && !self.is_library {
+            command.arg(format!("--test-threads={WAITING_THREADS}"));
+        }
+        let result = transcribe(&mut command, LIMIT);
+        let (name, seconds) = (
+            self.file.file_name().unwrap_or_default(),
+            start.elapsed().as_secs(),
+        );
+        if seconds >= SLOW_SECONDS {
+            println!("    {} took {seconds} s", name.display());
+        }
+        result
     }
 }
 
@@ -123,6 +150,7 @@ fn program_of(message: &str) -> Option<Program> {
     Some(Program {
         file: file.into(),
         folder: manifest.parent()?.to_path_buf(),
+        is_library: message["target"]["kind"][0] == "lib",
     })
 }
 

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use catalogue::SCENARIOS;
 
 use super::purity::{relative, sources};
-use super::unit::TestRun;
+use super::unit::{self, TestRun};
 use super::{Context, Outcome};
 use crate::toolchain;
 
@@ -40,11 +40,11 @@ struct NumberedTest {
 
 pub fn run(context: &Context) -> Outcome {
     let tests = numbered_tests(&context.workspace);
-    let mut outcome = Outcome::default();
+    let (mut outcome, run) = (Outcome::default(), unit::test_run(context));
     outcome.add("the table is up to date", check_table(&context.workspace, &tests));
     outcome.add("every number exists", check_numbers(&tests));
     for scenario in SCENARIOS.iter().filter(|scenario| scenario.not_due.is_none()) {
-        let result = check_scenario(scenario.number, &tests, context.test_run());
+        let result = check_scenario(scenario.number, &tests, &run);
         outcome.add(&format!("S-{}", scenario.number), result);
     }
     outcome

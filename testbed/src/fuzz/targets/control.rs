@@ -1,14 +1,11 @@
 //! L2TP header and control messages: nothing panics, and what was understood is written so that it is understood alike.
 
-#![no_main]
-
 use holdfast_protocol::avp::Context;
 use holdfast_protocol::header::{Packet, decode};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Secret, header};
-use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|datagram: &[u8]| {
+pub fn run(datagram: &[u8]) {
     let Ok(Packet::Control(packet)) = decode(datagram) else {
         return;
     };
@@ -35,7 +32,7 @@ fuzz_target!(|datagram: &[u8]| {
             Err(fault) => drop((fault.reaction(), fault.to_string())),
         }
     }
-});
+}
 
 /// Writes a message and reads it back.
 fn same_again(message: &Message, header: header::ControlHeader) {

@@ -1,12 +1,9 @@
 //! AVPs one by one, hidden ones too: nothing panics, and hiding is undone by unhiding.
 
-#![no_main]
-
 use holdfast_protocol::Secret;
 use holdfast_protocol::avp::{Avps, hide, unhide};
-use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|body: &[u8]| {
+pub fn run(body: &[u8]) {
     let secret = Secret::new(*b"tunnel-secret");
     let random_vector = body.get(..16).unwrap_or(body);
     for avp in Avps::new(body).flatten() {
@@ -17,4 +14,4 @@ fuzz_target!(|body: &[u8]| {
             assert_eq!(unhide(avp.attribute, &hidden, &secret, random_vector), Ok(value));
         }
     }
-});
+}

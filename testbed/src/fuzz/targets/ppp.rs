@@ -4,10 +4,7 @@
 //! What the fuzzer cannot know, identifiers and random values, it need not: an empty frame acknowledges our last
 //! Configure-Request, a frame of one octet answers our last CHAP Challenge.
 
-#![no_main]
-
-#[path = "chunks.rs"]
-mod chunks;
+use super::chunks;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -18,13 +15,12 @@ use holdfast_ppp::iana::{chap_code, code, protocol};
 use holdfast_ppp::{
     AuthMethod, AuthRequest, IpcpConfig, Ipv6cpConfig, Link, LinkConfig, Output, Secret, Transition, Verdict,
 };
-use libfuzzer_sys::fuzz_target;
 
 /// Where the code stands in a frame: behind address, control and protocol.
 const CODE_AT: usize = 4;
 const STEP: Duration = Duration::from_millis(400);
 
-fuzz_target!(|input: &[u8]| {
+pub fn run(input: &[u8]) {
     // The first octet decides how the peer has to authenticate itself, as PAP is out of reach behind CHAP.
     let Some((choice, input)) = input.split_first() else {
         return;
@@ -63,7 +59,7 @@ fuzz_target!(|input: &[u8]| {
         let resumed = Link::resume(now, config, &row, 2);
         assert_eq!(resumed.row(), Some(&row));
     }
-});
+}
 
 /// Our last frames that ask for an answer, as far as they have none.
 #[derive(Default)]

@@ -4,8 +4,6 @@
 //! The input is a list of edits, six octets each: the file, what to do, where (two octets), a value, a length. Edits may
 //! repair the checksums of frames, so that damage behind them is reached too; then any outcome but a panic is right.
 
-#![no_main]
-
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -13,7 +11,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use holdfast_cluster::Table;
 use holdfast_cluster::log::{Disk, DiskFile, DiskLog, DiskLogOptions, LogStore, SnapshotMeta};
-use libfuzzer_sys::fuzz_target;
 use raft::eraftpb::{ConfState, Entry};
 
 /// Octets; a few dozen entries fill one.
@@ -29,7 +26,7 @@ const FRAME_MAGIC: [u8; 4] = *b"HfR\xa7";
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-fuzz_target!(|edits: &[u8]| {
+pub fn run(edits: &[u8]) {
     static UNDAMAGED: OnceLock<Files> = OnceLock::new();
     let mut files = UNDAMAGED.get_or_init(undamaged).clone();
     let mut forged = false;
@@ -54,7 +51,7 @@ fuzz_target!(|edits: &[u8]| {
             assert_eq!(*found, entry(found.index));
         }
     }
-});
+}
 
 /// Does one edit; tells whether it made wrong octets look right, which no accident does.
 fn apply(files: &mut Files, edit: &[u8]) -> bool {

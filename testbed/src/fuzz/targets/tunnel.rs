@@ -4,10 +4,7 @@
 //! The sequence and session numbers of each message are the input's; only the header's tunnel id is made to fit, as the
 //! tunnel would not see the message otherwise.
 
-#![no_main]
-
-#[path = "chunks.rs"]
-mod chunks;
+use super::chunks;
 
 use std::time::Duration;
 
@@ -15,12 +12,11 @@ use holdfast_protocol::avp::Context;
 use holdfast_protocol::header::{Packet, decode};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, TunnelId};
-use libfuzzer_sys::fuzz_target;
 
 /// Between two messages; long enough for retransmissions and timeouts to come into play.
 const STEP: Duration = Duration::from_millis(700);
 
-fuzz_target!(|input: &[u8]| {
+pub fn run(input: &[u8]) {
     let mut messages = chunks::chunks(input);
     let Some(mut connection) = messages.next().and_then(open) else {
         return;
@@ -47,7 +43,7 @@ fuzz_target!(|input: &[u8]| {
         let again = Connection::restore(settings(), now, &snapshot).snapshot();
         assert_eq!(again, snapshot);
     }
-});
+}
 
 /// A tunnel for an SCCRQ.
 fn open(datagram: &[u8]) -> Option<Connection> {

@@ -1,7 +1,5 @@
 //! Datagrams from a LAC and packets from the core on the packet path: decapsulation, clamping, fragments, errors, large packets.
 
-#![no_main]
-
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -20,13 +18,12 @@ use holdfast::dataplane::{
     Magics, Protected, SessionEntry, SessionShared, Table, TableUpdate, TunnelEntry, ecn, gateway,
 };
 use holdfast_protocol::{SessionId, TunnelId};
-use libfuzzer_sys::fuzz_target;
 
 const LAC: ([u8; 4], u16) = ([192, 0, 2, 1], 1701);
 const SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 2);
 const MTU: u16 = 100;
 
-fuzz_target!(|datagram: &[u8]| {
+pub fn run(datagram: &[u8]) {
     let mut table = table();
     let policy = Policy {
         shard: 0,
@@ -65,7 +62,7 @@ fuzz_target!(|datagram: &[u8]| {
     filtered(datagram);
     large(datagram);
     joined(datagram);
-});
+}
 
 /// A packet of a subscriber whose filter permits what has ports alone: whatever it is told fits and is well formed.
 fn filtered(packet: &[u8]) {

@@ -1,14 +1,11 @@
 //! RADIUS packets: nothing panics, whoever they claim to be from, and what was understood is written so that it is understood alike.
 
-#![no_main]
-
 use holdfast::aaa::radius::reply::{self, Asked};
 use holdfast::aaa::radius::{Builder, Code, Packet, verify_reply, verify_request};
-use libfuzzer_sys::fuzz_target;
 
 const SECRET: &[u8] = b"secret";
 
-fuzz_target!(|received: &[u8]| {
+pub fn run(received: &[u8]) {
     let _ = verify_request(received, SECRET);
     let _ = verify_reply(received, SECRET, &[0; 16], true);
     let Ok(packet) = Packet::parse(received) else {
@@ -40,4 +37,4 @@ fuzz_target!(|received: &[u8]| {
     let octets = builder.finish_request(SECRET).expect("it fitted before");
     let again = Packet::parse(&octets).expect("it is well-formed");
     assert!(again.attributes().eq(packet.attributes()));
-});
+}

@@ -1,17 +1,13 @@
 //! What a LAC has negotiated and heard for us, AVPs 26 to 33: each value behind its length in two octets.
 
-#![no_main]
-
-#[path = "chunks.rs"]
-mod chunks;
+use super::chunks;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ppp::{Link, LinkConfig, Output, Proxy, Secret, Verdict};
-use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|input: &[u8]| {
+pub fn run(input: &[u8]) {
     let mut values = chunks::chunks(input).map(<[u8]>::to_vec);
     let proxy = Proxy {
         last_sent: values.next(),
@@ -40,4 +36,4 @@ fuzz_target!(|input: &[u8]| {
             );
         }
     }
-});
+}

@@ -1,15 +1,12 @@
 //! What the disk and other nodes may hold for the session table: commands are judged without a panic, the table says the
 //! same after a snapshot, and any octets at all may stand where a snapshot should.
 
-#![no_main]
-
 use holdfast_cluster::Table;
 use holdfast_cluster::commands::CommandBatch;
 use holdfast_cluster::table::Restore;
-use libfuzzer_sys::fuzz_target;
 use prost::Message;
 
-fuzz_target!(|input: &[u8]| {
+pub fn run(input: &[u8]) {
     let mut restore = Restore::default();
     if restore.part(input).is_ok()
         && let Ok(table) = restore.finish()
@@ -24,7 +21,7 @@ fuzz_target!(|input: &[u8]| {
     assert_eq!(verdicts, twin.apply(1, batch, &mut Vec::new()));
     assert_eq!(table.digest(), twin.digest());
     same_after_snapshot(&table);
-});
+}
 
 /// Writes the table and reads it back.
 fn same_after_snapshot(table: &Table) {

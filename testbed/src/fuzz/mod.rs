@@ -1,0 +1,156 @@
+//! Fuzzing of all decoders: with libFuzzer, or quickly and without a build of its own by mutating the seeds.
+
+mod guided;
+mod mutation;
+mod seeds;
+mod targets;
+
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use self::targets::Target;
+use crate::lab::process::own_program;
+use crate::suites::cargo::transcribe;
+use crate::suites::parallel::side_by_side;
+use crate::suites::{Context, Outcome};
+
+/// For each target, in the test command.
+const QUICK_SECONDS: u32 = 5;
+const LONG: Extent = Extent::Seconds(120);
+/// Targets that run side by side.
+const AT_ONCE: usize = 2;
+/// A target that runs this much longer than it should hangs on an input.
+const OVERTIME: Duration = Duration::from_secs(60);
+/// Ten million runs of the slowest target take less.
+const RUNS_LIMIT: Duration = Duration::from_secs(6 * 3600);
+/// How libFuzzer reports its number of runs.
+const RUNS: &str = "stat::number_of_executed_units:";
+
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// Number of executions per target, instead of a time limit
+    #[arg(long)]
+    runs: Option<u64>,
+    /// Time limit per target, in seconds
+    #[arg(long, default_value_t = 15)]
+    seconds: u32,
+    /// Fuzz only this target; may be repeated
+    #[arg(long, value_name = "TARGET", value_parser = parse_target)]
+    only: Vec<Target>,
+    /// Mutate the seed inputs with this random seed, instead of using libFuzzer
+    #[arg(long)]
+    seed: Option<u64>,
+}
+
+/// When a target has had enough.
+#[derive(Debug, Clone, Copy)]
+enum Extent {
+    Seconds(u32),
+    Runs(u64),
+}
+
+/// The suite.
+pub fn run(context: &Context) -> Outcome {
+    let seed = rand::random::<u64>().to_string();
+    // Each target has its own process, so that a hang or an abort names the target.
+    let mut outcome = run_all(targets::ALL, Extent::Seconds(QUICK_SECONDS), |target| {
+        let mut command = Command::new(own_program());
+        command.args([
+            "fuzz",
+            "--only",
+            target.name,
+            "--seed",
+            &seed,
+            "--seconds",
+            &QUICK_SECONDS.to_string(),
+        ]);
+        Ok(command)
+    });
+    if context.long {
+        outcome.merge(with_libfuzzer(targets::ALL, LONG));
+    }
+    outcome
+}
+
+/// `holdfast-testbed fuzz`.
+pub fn command(arguments: &Arguments) -> ExitCode {
+    let extent = arguments
+        .runs
+        .map_or(Extent::Seconds(arguments.seconds), Extent::Runs);
+    let targets = if arguments.only.is_empty() {
+        targets::ALL
+    } else {
+        &arguments.only
+    };
+    let outcome = match arguments.seed {
+        Some(seed) => targets
+            .iter()
+            .map(|target| Outcome::single(target.name, mutate(*target, seed, extent)))
+            .collect(),
+        None => with_libfuzzer(targets, extent),
+    };
+    for failure in &outcome.failures {
+        println!("---- {}\n{}\n----", failure.name, failure.output);
+    }
+    println!("{} passed, {} failed", outcome.passed, outcome.failures.len());
+    ExitCode::from(u8::from(!outcome.failures.is_empty()))
+}
+
+fn parse_target(name: &str) -> Result<Target, String> {
+    let names: Vec<_> = targets::ALL.iter().map(|target| target.name).collect();
+    targets::find(name).ok_or_else(|| format!("the targets are {}", names.join(", ")))
+}
+
+fn mutate(target: Target, seed: u64, extent: Extent) -> Result<(), String> {
+    let runs = mutation::fuzz(target, &seeds::of(target)?, seed, extent).map_err(|input| {
+        let (name, hex) = (target.name, input.iter().map(|byte| format!("{byte:02x}")));
+        format!(
+            "the target panicked with --seed {seed}; add this input to testbed/fuzz/seeds/{name}.hex:\n{}",
+            hex.collect::<String>()
+        )
+    })?;
+    println!("{RUNS} {runs}");
+    Ok(())
+}
+
+fn with_libfuzzer(targets: &[Target], extent: Extent) -> Outcome {
+    match guided::build() {
+        Ok(program) => run_all(targets, extent, |target| {
+            guided::command(&program, target, extent)
+        }),
+        Err(output) => Outcome::single("build of the libFuzzer program", Err(output)),
+    }
+}
+
+fn run_all(
+    targets: &[Target],
+    extent: Extent,
+    command: impl Fn(Target) -> Result<Command, String> + Sync,
+) -> Outcome {
+    let run = |target: &Target| {
+        Outcome::single(
+            target.name,
+            command(*target).and_then(|command| run_one(*target, extent, command)),
+        )
+    };
+    side_by_side(targets, AT_ONCE, run).into_iter().collect()
+}
+
+fn run_one(target: Target, extent: Extent, mut command: Command) -> Result<(), String> {
+    // The target `log` needs a real lock file, which should cost no disk access.
+    let temporary = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+    let temporary = temporary.map_err(|error| format!("a temporary directory: {error}"))?;
+    let limit = match extent {
+        Extent::Seconds(seconds) => Duration::from_secs(seconds.into()) + OVERTIME,
+        Extent::Runs(_) => RUNS_LIMIT,
+    };
+    let (success, transcript) = transcribe(command.env("TMPDIR", temporary.path()), limit);
+    let runs = transcript.lines().find_map(|line| line.strip_prefix(RUNS));
+    let verdict = if success { "ok" } else { "FAILED" };
+    println!(
+        "    {verdict:6} {:<12} {} executions",
+        target.name,
+        runs.unwrap_or("?").trim()
+    );
+    if success { Ok(()) } else { Err(transcript) }
+}

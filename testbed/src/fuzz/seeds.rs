@@ -1,0 +1,58 @@
+//! The inputs from which fuzzing starts, in `testbed/fuzz/seeds`.
+
+use std::fs;
+
+use super::targets::Target;
+use crate::toolchain;
+
+/// Each line of `NAME.hex` is one seed, and so is each file in the directory `NAME`.
+pub fn of(target: Target) -> Result<Vec<Vec<u8>>, String> {
+    let directory = toolchain::workspace()
+        .join("testbed/fuzz/seeds")
+        .join(target.name);
+    let path = directory.with_extension("hex");
+    let mut seeds = Vec::new();
+    for (number, line) in fs::read_to_string(&path).unwrap_or_default().lines().enumerate() {
+        if !line.is_empty() && !line.starts_with('#') {
+            seeds.push(
+                bytes_of(line)
+                    .ok_or_else(|| format!("{}:{}: not hexadecimal", path.display(), number + 1))?,
+            );
+        }
+    }
+    let entries = fs::read_dir(&directory).into_iter().flatten().flatten();
+    let mut files: Vec<_> = entries.map(|entry| entry.path()).collect();
+    files.sort();
+    for file in files {
+        seeds.push(fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?);
+    }
+    match seeds.is_empty() {
+        true => Err(format!("no seeds in {}", path.display())),
+        false => Ok(seeds),
+    }
+}
+
+fn bytes_of(line: &str) -> Option<Vec<u8>> {
+    let digits: Vec<u8> = line
+        .chars()
+        .filter(|c| !c.is_whitespace())
+        .map(|c| c.to_digit(16).map(|d| d as u8))
+        .collect::<Option<_>>()?;
+    let pairs = digits.chunks_exact(2);
+    pairs
+        .remainder()
+        .is_empty()
+        .then(|| pairs.map(|pair| pair[0] << 4 | pair[1]).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::bytes_of;
+
+    #[test]
+    fn seeds_are_hexadecimal() {
+        assert_eq!(bytes_of("c8 02 0a"), Some(vec![0xc8, 0x02, 0x0a]));
+        assert_eq!(bytes_of("c8 0"), None);
+        assert_eq!(bytes_of("no"), None);
+    }
+}

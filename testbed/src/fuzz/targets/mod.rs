@@ -1,0 +1,51 @@
+//! One fuzz target for each family of decoders. A target panics if it finds a fault.
+//!
+//! `testbed/fuzz` compiles these files too, for libFuzzer, so they must not use anything else of the testbed.
+
+mod avp;
+mod chunks;
+mod config;
+mod control;
+mod dhcp6;
+mod log;
+mod packet;
+mod ppp;
+mod proxy;
+mod radius;
+mod table;
+mod tunnel;
+
+/// A function that takes any input.
+#[derive(Clone, Copy, Debug)]
+pub struct Target {
+    pub name: &'static str,
+    /// The length of the longest input, in bytes.
+    pub longest: usize,
+    pub run: fn(&[u8]),
+}
+
+/// The environment variable that tells the libFuzzer program which target to run.
+pub const SELECTOR: &str = "HOLDFAST_FUZZ_TARGET";
+
+pub const ALL: &[Target] = &[
+    target("control", 2048, control::run),
+    target("avp", 1100, avp::run),
+    target("tunnel", 2048, tunnel::run),
+    target("ppp", 1024, ppp::run),
+    target("proxy", 512, proxy::run),
+    target("table", 2048, table::run),
+    target("log", 120, log::run),
+    target("config", 4096, config::run),
+    target("packet", 600, packet::run),
+    target("radius", 1024, radius::run),
+    target("dhcp6", 1400, dhcp6::run),
+];
+
+/// The target with this name.
+pub fn find(name: &str) -> Option<Target> {
+    ALL.iter().find(|target| target.name == name).copied()
+}
+
+const fn target(name: &'static str, longest: usize, run: fn(&[u8])) -> Target {
+    Target { name, longest, run }
+}

@@ -1,0 +1,60 @@
+//! What the test command gives each suite.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Outcome;
+use crate::kubernetes::Place;
+use crate::test_command::Progress;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Context {
+    /// The directory of the workspace's `Cargo.toml`.
+    pub workspace: PathBuf,
+    /// What the name of a lab test has to contain.
+    pub filter: String,
+    /// All scenarios and more seeds, instead of one scenario of each kind.
+    pub long: bool,
+    /// Where the chart may be installed.
+    pub kubernetes: Place,
+    /// What an earlier run with `--long` has passed.
+    pub progress: Progress,
+    /// A directory that all suites of this run share. Each suite is a process of its own.
+    pub scratch: PathBuf,
+}
+
+impl Context {
+    /// The result of work that is done once in a run, by the first suite that needs it.
+    pub fn once<T: Serialize + DeserializeOwned>(&self, name: &str, work: impl FnOnce() -> T) -> T {
+        let path = self.scratch.join(format!("once-{name}.json"));
+        let stored = fs::read(&path)
+            .ok()
+            .and_then(|json| serde_json::from_slice(&json).ok());
+        stored.unwrap_or_else(|| {
+            let result = work();
+            let json = serde_json::to_vec(&result).expect("it is plain data");
+            // If this fails, the next suite repeats the work.
+            let _ = fs::write(path, json);
+            result
+        })
+    }
+
+    /// The `holdfast` program. The test command builds it before the first suite starts.
+    pub fn node(&self) -> Result<PathBuf, String> {
+        self.once("node", || {
+            crate::node_program::find_or_build(None).map_err(|error| error.to_string())
+        })
+    }
+
+    /// Runs a suite with that program.
+    pub fn with_node(&self, suite: impl FnOnce(&Path) -> Outcome) -> Outcome {
+        match self.node() {
+            Ok(program) => suite(&program),
+            Err(error) => Outcome::single("build of holdfast", Err(error)),
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! `holdfast-testbed test`: installs what is needed, runs the suites, reports.
+
+mod progress;
+mod report;
+mod schedule;
+mod worker;
+
+use std::num::NonZero;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Instant;
+
+pub use progress::Progress;
+
+use crate::lab::{apt, cleanup};
+use crate::suites::{self, Context, KUBERNETES, Suite};
+use crate::{kubernetes, toolchain};
+
+/// Programs that the suites call and the packages that bring them.
+const NEEDED: &[(&str, &str)] = &[
+    ("ip", "iproute2"),
+    ("cc", "gcc"),
+    ("dpkg-deb", "dpkg"),
+    ("tar", "tar"),
+    ("chroot", "coreutils"),
+    ("bird", "bird2"),
+    ("ethtool", "ethtool"),
+    ("iperf3", "iperf3"),
+];
+
+/// Suites that wait and run side by side. More of them disturb each other's timers on two cores.
+const JOBS: usize = 2;
+
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// Run only this suite; may be repeated
+    #[arg(long, value_name = "SUITE")]
+    only: Vec<String>,
+    /// Run only the lab tests whose name contains this text
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    filter: String,
+    /// Run all scenarios and more seeds; takes hours instead of minutes, and resumes where it stopped
+    #[arg(long)]
+    long: bool,
+    /// With --long, forget what has passed in earlier runs
+    #[arg(long, requires = "long")]
+    restart: bool,
+    /// Number of suites with real processes that run side by side [default: 2; always 1 with --long]
+    #[arg(long, value_name = "NUMBER", conflicts_with = "long")]
+    jobs: Option<NonZero<usize>>,
+    #[command(flatten)]
+    kubernetes: kubernetes::Place,
+    /// List the suites and exit
+    #[arg(long)]
+    list: bool,
+    /// Internal: the suite `nics` runs its scenario with this program inside an emulated machine
+    #[arg(long, hide = true, value_name = "PROGRAM")]
+    in_emulated_machine: Option<PathBuf>,
+    /// Internal: run this suite in this process, and write its result to the scratch directory
+    #[arg(long, hide = true, requires = "scratch")]
+    worker: Option<String>,
+    #[arg(long, hide = true)]
+    scratch: Option<PathBuf>,
+    #[arg(long, hide = true)]
+    progress: Option<PathBuf>,
+}
+
+/// Runs what was asked for; the exit code is 1 if any test failed.
+pub fn run(arguments: &Arguments) -> ExitCode {
+    if let Some(node) = &arguments.in_emulated_machine {
+        suites::nics::in_emulated_machine(node);
+        return ExitCode::SUCCESS;
+    }
+    if arguments.list {
+        suites::ALL
+            .iter()
+            .for_each(|suite| println!("{:<12} {}", suite.name, suite.about));
+        return ExitCode::SUCCESS;
+    }
+    if let Some(unknown) = arguments
+        .only
+        .iter()
+        .find(|name| suites::ALL.iter().all(|suite| suite.name != **name))
+    {
+        eprintln!("unknown suite {unknown:?}; --list shows all suites");
+        return ExitCode::from(2);
+    }
+    let result = prepare().and_then(|()| match (&arguments.worker, &arguments.scratch) {
+        (Some(name), Some(scratch)) => {
+            let suite = suites::ALL
+                .iter()
+                .find(|suite| suite.name == name)
+                .ok_or("unknown suite")?;
+            let progress = Progress {
+                directory: arguments.progress.clone(),
+            };
+            Ok(worker::run_here(suite, &arguments.context(scratch, progress)))
+        }
+        _ => run_suites(arguments),
+    });
+    result.unwrap_or_else(|error| {
+        eprintln!("{error}");
+        ExitCode::FAILURE
+    })
+}
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+fn prepare() -> Result<()> {
+    if !nix::unistd::Uid::effective().is_root() {
+        return Err("the tests create network namespaces and install packages; run them as root".into());
+    }
+    cleanup::install().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    Ok(apt::install_missing(NEEDED)?)
+}
+
+fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
+    let (start, scratch) = (
+        Instant::now(),
+        crate::cleanup::temporary_folder("holdfast-test-")?,
+    );
+    let context = arguments.context(scratch.path(), arguments.progress()?);
+    // Later, another suite may hold cargo's lock for minutes.
+    context.node()?;
+    let suites: Vec<_> = suites::ALL
+        .iter()
+        .filter(|suite| arguments.wants(suite))
+        .collect();
+    // With --long, suites replace the built program, and load the machine to its limit.
+    let is_serial = arguments.long || suites.len() == 1;
+    let jobs = if is_serial {
+        1
+    } else {
+        arguments.jobs.map_or(JOBS, NonZero::get)
+    };
+    let results = worker::run_all(suites, jobs, &context);
+    if arguments.only.is_empty() && !arguments.long {
+        println!("\nOnly one scenario of each kind was run. Use `--long` to run all scenarios.");
+    }
+    if arguments.only.is_empty() && arguments.kubernetes.context.is_none() {
+        println!(
+            "The kubernetes suite was skipped. To run it, use `--context NAME` with a Kubernetes cluster \
+             whose nodes may be destroyed."
+        );
+    }
+    let code = report::summarize(&results, start.elapsed());
+    if code == ExitCode::SUCCESS && arguments.only.is_empty() {
+        context.progress.clear()?;
+    }
+    Ok(code)
+}
+
+impl Arguments {
+    fn wants(&self, suite: &Suite) -> bool {
+        match self.only.is_empty() {
+            true => suite.name != KUBERNETES || self.kubernetes.context.is_some(),
+            false => self.only.iter().any(|name| name == suite.name),
+        }
+    }
+
+    /// A suite that ran with a filter has not passed as a whole, so such a run has no progress.
+    fn progress(&self) -> std::io::Result<Progress> {
+        if !self.long || !self.filter.is_empty() {
+            return Ok(Progress::default());
+        }
+        let progress = Progress::of_sources()?;
+        if self.restart {
+            progress.clear()?;
+        }
+        Ok(progress)
+    }
+
+    fn context(&self, scratch: &Path, progress: Progress) -> Context {
+        Context {
+            workspace: toolchain::workspace().to_path_buf(),
+            filter: self.filter.clone(),
+            long: self.long,
+            kubernetes: self.kubernetes.clone(),
+            progress,
+            scratch: scratch.to_owned(),
+        }
+    }
+}

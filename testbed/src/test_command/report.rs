@@ -1,0 +1,101 @@
+//! What the test command prints about its suites.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::suites::Outcome;
+
+/// Of each end of a failure's output, in the summary.
+const EXCERPT_LINES: usize = 10;
+
+/// A suite that has ended.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Finished {
+    pub name: String,
+    pub outcome: Outcome,
+    pub elapsed: Duration,
+    /// Of the suite's process and of the children that were waited for.
+    pub cpu: Duration,
+}
+
+impl Finished {
+    /// The suite's line, and the whole output of its failures.
+    pub fn text(&self) -> String {
+        let failures = self.outcome.failures.iter().map(|failure| {
+            format!(
+                "\n---- {}: {}\n{}\n----",
+                self.name,
+                failure.name,
+                failure.output.trim_end()
+            )
+        });
+        self.line() + &failures.collect::<String>()
+    }
+
+    fn line(&self) -> String {
+        let failed = self.outcome.failures.len();
+        let verdict = if failed == 0 { "ok" } else { "FAILED" };
+        let passed = self.outcome.passed;
+        format!(
+            "{:<12} {verdict:<6} {passed:5} passed {failed:4} failed {:6} s {:6} s of CPU",
+            self.name,
+            self.elapsed.as_secs(),
+            self.cpu.as_secs()
+        )
+    }
+}
+
+/// Prints the summary, and returns the exit code of the test command.
+pub fn summarize(results: &[Finished], elapsed: Duration) -> ExitCode {
+    println!("\nSummary after {} s", elapsed.as_secs());
+    results
+        .iter()
+        .for_each(|finished| println!("{}", finished.line()));
+    for finished in results {
+        for failure in &finished.outcome.failures {
+            println!("  failed: {} {}", finished.name, failure.name);
+            for line in excerpt(&failure.output) {
+                println!("      {line}");
+            }
+        }
+    }
+    let passed: usize = results.iter().map(|finished| finished.outcome.passed).sum();
+    let failed: usize = results
+        .iter()
+        .map(|finished| finished.outcome.failures.len())
+        .sum();
+    println!("{passed} passed, {failed} failed");
+    if failed == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+/// Beginning and end of what a failure has said, for those who see the end of a long log alone.
+fn excerpt(output: &str) -> Vec<&str> {
+    let mut lines: Vec<&str> = output.trim().lines().collect();
+    if lines.len() > 2 * EXCERPT_LINES + 1 {
+        lines.splice(EXCERPT_LINES..lines.len() - EXCERPT_LINES, ["..."]);
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_has_both_ends_of_a_long_failure() {
+        assert_eq!(excerpt("cause\nlog\n"), ["cause", "log"]);
+        let long = format!("cause\n{}verdict\n", "log\n".repeat(500));
+        let short = excerpt(&long);
+        assert_eq!(short.len(), 2 * EXCERPT_LINES + 1);
+        assert_eq!(
+            (short[0], short[EXCERPT_LINES], short[2 * EXCERPT_LINES]),
+            ("cause", "...", "verdict")
+        );
+    }
+}

@@ -1,0 +1,103 @@
+//! Decides which suite starts next. Pure.
+//!
+//! Suites that compute run one at a time, because each of them can use all cores, and because cargo locks its target directory. They get the
+//! CPU time that the suites that wait leave unused.
+
+use crate::suites::{Load, Suite};
+
+/// See the module.
+#[derive(Debug)]
+pub struct Schedule {
+    queued: Vec<&'static Suite>,
+    running: Vec<&'static Suite>,
+    /// How many suites that wait may run at once. With 1, no two suites of any kind do.
+    jobs: usize,
+}
+
+impl Schedule {
+    pub fn new(queued: Vec<&'static Suite>, jobs: usize) -> Self {
+        Self {
+            queued,
+            running: Vec::new(),
+            jobs,
+        }
+    }
+
+    /// A suite that may start now, and that counts as running from now on.
+    pub fn start_next(&mut self) -> Option<&'static Suite> {
+        let next = self.queued.iter().position(|suite| self.may_start(suite))?;
+        let suite = self.queued.remove(next);
+        self.running.push(suite);
+        Some(suite)
+    }
+
+    pub fn handle_end(&mut self, name: &str) {
+        self.running.retain(|suite| suite.name != name);
+    }
+
+    fn may_start(&self, suite: &Suite) -> bool {
+        let running = |load| self.running.iter().filter(|other| other.load == load).count();
+        let mut unfinished = self.queued.iter().chain(&self.running);
+        if unfinished.any(|other| Some(other.name) == suite.after) {
+            return false;
+        }
+        match suite.load {
+            _ if self.jobs == 1 => self.running.is_empty(),
+            Load::Computes => running(Load::Computes) == 0,
+            Load::Waits => running(Load::Waits) < self.jobs && running(Load::Measures) == 0,
+            Load::Measures => running(Load::Waits) + running(Load::Measures) == 0,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::suites::ALL;
+
+    fn schedule(names: &[&str], jobs: usize) -> Schedule {
+        let find = |name: &&str| ALL.iter().find(|suite| suite.name == *name).expect("it exists");
+        Schedule::new(names.iter().map(find).collect(), jobs)
+    }
+
+    fn started_after(schedule: &mut Schedule, ended: &str) -> Vec<&'static str> {
+        schedule.handle_end(ended);
+        std::iter::from_fn(|| schedule.start_next())
+            .map(|suite| suite.name)
+            .collect()
+    }
+
+    #[test]
+    fn suites_that_wait_run_beside_one_that_computes_and_never_beside_one_that_measures() {
+        let mut schedule = schedule(
+            &["build", "clippy", "unit", "radius", "chaos", "demo", "bench"],
+            2,
+        );
+        let mut after = |ended| started_after(&mut schedule, ended);
+        assert_eq!(after(""), ["build", "radius", "chaos"]);
+        assert_eq!(after("radius"), ["demo"], "unit needs the build");
+        assert_eq!(after("chaos"), [""; 0]);
+        assert_eq!(after("demo"), ["bench"]);
+        assert_eq!(after("build"), ["clippy"]);
+        assert_eq!(after("bench"), ["unit"]);
+    }
+
+    #[test]
+    fn every_suite_runs_once_with_any_number_of_jobs() {
+        for jobs in 1..=4 {
+            let mut schedule = Schedule::new(ALL.iter().collect(), jobs);
+            let (mut running, mut ended) = (started_after(&mut schedule, ""), 0);
+            while let Some(name) = running.pop() {
+                assert!(jobs > 1 || running.is_empty());
+                running.extend(started_after(&mut schedule, name));
+                ended += 1;
+            }
+            assert_eq!(ended, ALL.len());
+        }
+    }
+
+    #[test]
+    fn a_suite_does_not_wait_for_one_that_was_not_selected() {
+        assert_eq!(started_after(&mut schedule(&["unit"], 2), ""), ["unit"]);
+    }
+}

@@ -1,0 +1,113 @@
+//! Runs each suite in a process of its own, so that suites can run side by side with separate output, priority and CPU time.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+
+use super::report::Finished;
+use super::schedule::Schedule;
+use crate::lab::process::{ProcessGroup, own_program};
+use crate::suites::cargo::transcribe;
+use crate::suites::{Context, Load, Outcome, Suite};
+
+/// Each suite has its own, shorter limits.
+const LIMIT: Duration = Duration::from_secs(24 * 3600);
+
+/// Runs the suites. With more than one job, a suite's output is printed when the suite ends.
+pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &Context) -> Vec<Finished> {
+    let (count, mut schedule) = (suites.len(), Schedule::new(suites, jobs));
+    let (sender, receiver) = mpsc::channel();
+    let mut results = Vec::new();
+    thread::scope(|scope| {
+        while results.len() < count {
+            while let Some(suite) = schedule.start_next() {
+                println!("{:<12} {} ...", suite.name, suite.about);
+                let sender = sender.clone();
+                scope.spawn(move || sender.send(run_process(suite, context, jobs > 1)));
+            }
+            let (output, finished) = receiver.recv().expect("a suite is running");
+            println!("{output}{}", finished.text());
+            schedule.handle_end(&finished.name);
+            results.push(finished);
+        }
+    });
+    results
+}
+
+/// The work of a suite's process.
+pub fn run_here(suite: &Suite, context: &Context) -> ExitCode {
+    let start = Instant::now();
+    let outcome = context.progress.step(suite.name, || (suite.run)(context));
+    let finished = Finished {
+        name: suite.name.to_owned(),
+        outcome,
+        elapsed: start.elapsed(),
+        cpu: cpu_time(),
+    };
+    let json = serde_json::to_vec(&finished).expect("it is plain data");
+    match fs::write(result_file(&context.scratch, suite), json) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("cannot write the result of the suite: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Returns the output that was held back, and the result.
+fn run_process(suite: &Suite, context: &Context, is_shared: bool) -> (String, Finished) {
+    let niceness = if is_shared && suite.load == Load::Computes {
+        "19"
+    } else {
+        "0"
+    };
+    let mut command = Command::new("nice");
+    command
+        .args(["-n", niceness])
+        .arg(own_program())
+        .args(std::env::args_os().skip(1));
+    command
+        .args(["--worker", suite.name, "--scratch"])
+        .arg(&context.scratch);
+    if let Some(directory) = &context.progress.directory {
+        command.arg("--progress").arg(directory);
+    }
+    let start = Instant::now();
+    let output = match is_shared {
+        true => transcribe(&mut command, LIMIT).1,
+        false => {
+            let ended = ProcessGroup::spawn(command.stdin(std::process::Stdio::null()))
+                .and_then(|mut process| process.wait(LIMIT));
+            ended.err().map(|error| format!("{error}\n")).unwrap_or_default()
+        }
+    };
+    let json = fs::read(result_file(&context.scratch, suite)).unwrap_or_default();
+    let finished = serde_json::from_slice(&json).unwrap_or_else(|_| Finished {
+        name: suite.name.to_owned(),
+        outcome: Outcome::single("the suite ended without a result", Err(output.clone())),
+        elapsed: start.elapsed(),
+        cpu: Duration::ZERO,
+    });
+    (output, finished)
+}
+
+fn result_file(scratch: &Path, suite: &Suite) -> PathBuf {
+    scratch.join(format!("result-{}.json", suite.name))
+}
+
+fn cpu_time() -> Duration {
+    let usages = [UsageWho::RUSAGE_SELF, UsageWho::RUSAGE_CHILDREN].map(getrusage);
+    let times = usages
+        .iter()
+        .flatten()
+        .map(|usage| usage.user_time() + usage.system_time());
+    times
+        .map(|time| Duration::from_millis(time.num_milliseconds().unsigned_abs()))
+        .sum()
+}
