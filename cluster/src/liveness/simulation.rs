@@ -293,12 +293,6 @@ fn loss_of_a_twentieth_takes_nobody_for_dead() {
 }
 
 #[test]
-#[ignore = "minutes, in release"]
-fn loss_of_a_twentieth_takes_nobody_for_dead_for_hours() {
-    lose_a_twentieth(4 * 3_600);
-}
-
-#[test]
 fn a_death_is_seen_by_all_within_450_ms() {
     for seed in 0..200 {
         let size = 3 + 2 * (seed % 2);
@@ -524,5 +518,15 @@ fn elect(world: &mut World, size: u64, leader: u64, term: &mut u64) {
             world.show(voter, leader, *term);
             voters += 1;
         }
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn loss_of_a_twentieth_takes_nobody_for_dead_for_hours() {
+        lose_a_twentieth(4 * 3_600);
     }
 }

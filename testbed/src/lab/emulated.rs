@@ -196,7 +196,8 @@ impl Machine {
     pub fn command(&self, program: &Path, arguments: &[&str], folder: &Path) -> Result<Command> {
         let initramfs = self.pack(program, folder)?;
         let mut plain = Command::new("qemu-system-x86_64");
-        plain.args(["-smp", "2", "-m", "2G"]);
+        // The kernel frees the maps of a finished test only some time later.
+        plain.args(["-smp", "2", "-m", "4G"]);
         let mut command = self.igb.as_ref().map_or(plain, Igb::emulator);
         command
             .args(["-accel", "tcg"])

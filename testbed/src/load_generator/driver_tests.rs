@@ -111,26 +111,30 @@ fn sessions_come_up_answer_and_end_over_real_sockets() {
     );
 }
 
-/// Not a test of ours but of the simulator's own limits: `cargo test --release -- --ignored --nocapture ceiling`.
-#[test]
-#[ignore = "a measurement"]
-fn ceiling_of_the_simulator_itself() {
-    let lns = Lns::start();
-    let (lacs, tunnels, sessions) = (8, 200, 100_000);
-    let plan = Plan {
-        target: lns.address,
-        lacs,
-        tunnels,
-        sessions,
-        ..Plan::default()
-    };
-    let mut simulator = Simulator::start_thread(&plan).unwrap();
-    simulator.dial(sessions, Some(200)).unwrap();
-    let report = simulator
-        .wait_until("all up", Duration::from_secs(120), |report| {
-            report.sessions_pending == 0 && report.sessions_asked > 99_999
-        })
-        .unwrap();
-    println!("{report:#?}");
-    println!("{:?}", simulator.check(Duration::from_secs(30)).unwrap());
+mod long {
+    use super::*;
+
+    /// Not a test of ours but of the simulator's own limits: `cargo test --release -- --ignored --nocapture ceiling`.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn ceiling_of_the_simulator_itself() {
+        let lns = Lns::start();
+        let (lacs, tunnels, sessions) = (8, 200, 100_000);
+        let plan = Plan {
+            target: lns.address,
+            lacs,
+            tunnels,
+            sessions,
+            ..Plan::default()
+        };
+        let mut simulator = Simulator::start_thread(&plan).unwrap();
+        simulator.dial(sessions, Some(200)).unwrap();
+        let report = simulator
+            .wait_until("all up", Duration::from_secs(120), |report| {
+                report.sessions_pending == 0 && report.sessions_asked > 99_999
+            })
+            .unwrap();
+        println!("{report:#?}");
+        println!("{:?}", simulator.check(Duration::from_secs(30)).unwrap());
+    }
 }

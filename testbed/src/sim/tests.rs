@@ -248,11 +248,6 @@ fn a_stale_owner_that_speaks_is_found_in_twenty_seeds() {
     found_by(Bug::StaleOwnerSpeaks, 20);
 }
 
-#[test]
-fn a_lac_that_is_never_asked_is_found_in_fifty_seeds() {
-    assert_eq!(found_by(Bug::NeverAsks, 50), "half-dead");
-}
-
 /// It matters only where a process is back before the others have noticed that it was gone.
 #[test]
 fn an_incarnation_that_is_kept_is_found_in_ten_hasty_seeds() {
@@ -262,21 +257,6 @@ fn an_incarnation_that_is_kept_is_found_in_ten_hasty_seeds() {
     };
     let found = (1..=10).any(|seed| run(&hasty(seed)).failure.is_some());
     assert!(found);
-}
-
-#[test]
-fn what_is_relayed_twice_is_found_in_forty_seeds() {
-    assert_eq!(found_by(Bug::RelayedTwice, 40), "relayed");
-}
-
-#[test]
-fn an_ignored_refusal_is_found_in_forty_seeds() {
-    found_by(Bug::RefusalIgnored, 40);
-}
-
-#[test]
-fn a_change_that_is_not_proposed_again_is_found_in_sixty_seeds() {
-    found_by(Bug::NoResubmission, 60);
 }
 
 #[test]
@@ -322,4 +302,32 @@ fn a_doubt_that_a_node_conceals_is_found_in_five_seeds() {
 #[test]
 fn a_half_dead_node_that_announces_itself_is_found_in_five_seeds() {
     assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "ways");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_lac_that_is_never_asked_is_found_in_fifty_seeds() {
+        assert_eq!(found_by(Bug::NeverAsks, 50), "half-dead");
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn what_is_relayed_twice_is_found_in_forty_seeds() {
+        assert_eq!(found_by(Bug::RelayedTwice, 40), "relayed");
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn an_ignored_refusal_is_found_in_forty_seeds() {
+        found_by(Bug::RefusalIgnored, 40);
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_change_that_is_not_proposed_again_is_found_in_sixty_seeds() {
+        found_by(Bug::NoResubmission, 60);
+    }
 }

@@ -23,16 +23,21 @@ const NOT_LOADED: &str = "off: no interface has been tested yet";
 /// What a container has, and what its fast path says then.
 struct Case {
     capabilities: &'static [&'static str],
-    fast_path: &'static str,
+    /// One of these.
+    fast_path: &'static [&'static str],
 }
 
 const LEAST: Case = Case {
     capabilities: &["CAP_NET_ADMIN"],
-    fast_path: "CAP_BPF and CAP_PERFMON are missing",
+    fast_path: &["CAP_BPF and CAP_PERFMON are missing"],
 };
 const CHARTS: Case = Case {
     capabilities: &["CAP_NET_ADMIN", "CAP_BPF", "CAP_PERFMON"],
-    fast_path: "no subscriber is online",
+    // The second applies if the host has loaded the iptables module. Both show that the kernel has accepted the program.
+    fast_path: &[
+        "no subscriber is online",
+        "iptables-legacy rules are assumed to exist",
+    ],
 };
 
 pub fn run(context: &Context) -> Outcome {
@@ -140,8 +145,13 @@ fn judge(name: &str, case: &Case) -> Result<()> {
         format!("it has no TUN interface: {}", status["tun"])
     })?;
     let said = &status["fast_path"]["text"];
-    expect_that(said == &format!("off: {}", case.fast_path), || {
-        format!("the fast path says {said}")
-    })?;
+    let reason = said
+        .as_str()
+        .and_then(|text| text.strip_prefix("off: "))
+        .unwrap_or_default();
+    expect_that(
+        case.fast_path.iter().any(|start| reason.starts_with(start)),
+        || format!("the fast path says {said}"),
+    )?;
     inside(&["/usr/bin/bird", "--version"]).map(drop)
 }

@@ -21,7 +21,9 @@ const COMPILER: &[(&str, &str)] = &[
 ];
 
 /// Of the crate `holdfast`.
-const TESTS: &str = "io::fast";
+const ALL_TESTS: &[&str] = &["io::fast"];
+/// Without `--long`: the verifier accepts the program, it forwards correctly, and the tests pass that the host's kernel may be unable to run.
+const QUICK_TESTS: &[&str] = &["both_paths_write_the_same_octets", "::debian_kernel::"];
 /// The tests take a few minutes, and several times as long on a busy host.
 const LIMIT: Duration = Duration::from_secs(900);
 
@@ -62,7 +64,8 @@ fn run_tests(context: &Context) -> Result<TestRun, String> {
     let tests = &of_node.ok_or("cargo names no tests of the node")?.file;
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
     let machine = Machine::prepare().map_err(|error| error.to_string())?;
-    let command = machine.command(tests, &[TESTS, "--include-ignored"], folder.path());
+    let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
+    let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), folder.path());
     let mut command = command.map_err(|error| error.to_string())?;
     Ok(judge(transcribe(&mut command, LIMIT)))
 }

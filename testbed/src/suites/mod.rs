@@ -184,7 +184,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "package",
-        about: "the Debian package on a fresh Debian 12 with systemd, from install to purge",
+        about: "the contents of the Debian package; with --long, from install to purge on Debian 12",
         load: Load::Waits,
         after: None,
         run: package::run,

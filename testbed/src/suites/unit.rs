@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::cargo::{LIMIT, cargo, transcribe};
 use super::parallel::side_by_side;
 use super::{Context, Failure, Outcome};
-use crate::toolchain::own_profile;
+use crate::toolchain::{self, own_profile};
 
 /// Test programs that use real time wait most of the time, so they get more threads than there are cores.
 const WAITING_THREADS: usize = 4;
@@ -74,7 +74,11 @@ pub fn test_run(context: &Context) -> TestRun {
             return run;
         }
         let (waiting, computing): (Vec<_>, Vec<_>) = programs.into_iter().partition(Program::is_of_node);
-        let run_lane = |lane: &Vec<Program>| lane.iter().map(Program::run).collect::<Vec<_>>();
+        let run_lane = |lane: &Vec<Program>| {
+            lane.iter()
+                .map(|program| program.run(context.long))
+                .collect::<Vec<_>>()
+        };
         let results = side_by_side(&[waiting, computing], 2, run_lane);
         results.into_iter().flatten().for_each(|result| run.take(result));
         run
@@ -90,7 +94,13 @@ fn build(workspace: &Path) -> (TestRun, Vec<Program>) {
     let profile = own_profile();
     let test = ["test", "--profile", &profile, "--workspace", "--no-run"];
     let format = ["--message-format=json-render-diagnostics"];
-    let (success, messages) = cargo(workspace, &[&test[..], &format].concat());
+    let mut command = toolchain::cargo();
+    command.args(test).args(format).current_dir(workspace);
+    // A wrapper that the user has set, such as a compiler cache, takes precedence.
+    if std::env::var_os("RUSTC_WRAPPER").is_none() {
+        command.env("RUSTC_WRAPPER", workspace.join("testbed/rustc-for-tests"));
+    }
+    let (success, messages) = transcribe(&mut command, LIMIT);
     let words = messages.lines().filter(|line| !line.starts_with('{'));
     let run = TestRun {
         success,
@@ -116,7 +126,7 @@ impl Program {
         self.folder.ends_with("node")
     }
 
-    fn run(&self) -> (bool, String) {
+    fn run(&self, long: bool) -> (bool, String) {
         let (niceness, start) = (if self.is_of_node() { "0" } else { "10" }, Instant::now());
         let mut command = Command::new("nice");
         command
@@ -126,6 +136,9 @@ impl Program {
             .args(["--include-ignored", "--skip", "::debian_kernel::"])
             .current_dir(&self.folder)
             .env("CARGO_MANIFEST_DIR", &self.folder);
+        if !long {
+            command.args(["--skip", "::long::"]);
+        }
         if self.is_of_node() && !self.is_library {
             command.arg(format!("--test-threads={WAITING_THREADS}"));
         }

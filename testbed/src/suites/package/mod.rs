@@ -1,5 +1,6 @@
-//! The Debian package on a fresh Debian 12 with systemd.
+//! The Debian package: its contents, and with `--long` its life on a fresh Debian 12 with systemd.
 
+mod contents;
 mod life;
 mod turn;
 
@@ -20,13 +21,19 @@ const LOOK: Duration = Duration::from_millis(500);
 
 pub fn run(context: &Context) -> Outcome {
     context.with_node(|node| {
-        // Of a program that differs, or of the same one in another package.
-        let next = match context.long {
-            true => node_program::build_next(),
-            false => Ok(node.to_path_buf()),
-        };
-        let played = next.map_err(LabError::unmet).and_then(|next| play(node, &next));
-        played.unwrap_or_else(|error| Outcome::single("build of the packages", Err(error.to_string())))
+        let mut outcome = Outcome::single(
+            "its contents",
+            contents::check(node).map_err(|error| error.to_string()),
+        );
+        if context.long {
+            let next = node_program::build_next().map_err(LabError::unmet);
+            let played = next.and_then(|next| play(node, &next));
+            outcome
+                .merge(played.unwrap_or_else(|error| {
+                    Outcome::single("build of the packages", Err(error.to_string()))
+                }));
+        }
+        outcome
     })
 }
 

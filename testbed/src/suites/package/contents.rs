@@ -1,0 +1,69 @@
+//! The quick check of the package, which needs no guest: it builds, and what it contains can run.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use super::FIRST;
+use crate::lab::apt;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::process::run;
+use crate::{cleanup, package};
+
+const UNITS: [&str; 3] = [
+    "holdfast.service",
+    "holdfast-keeper.service",
+    "holdfast-watch.service",
+];
+
+/// With the libraries that a minimal Debian lacks.
+const SYSTEMD: &[&str] = &[
+    "systemd",
+    "libsystemd-shared",
+    "libapparmor1",
+    "libip4tc2",
+    "libkmod2",
+];
+
+pub fn check(node: &Path) -> Result<()> {
+    let directory = cleanup::temporary_folder("holdfast-package-")
+        .map_err(|source| LabError::io("temporary directory", source))?;
+    let (package, root) = (
+        package::build(node, FIRST, directory.path())?,
+        directory.path().join("root"),
+    );
+    run(Command::new("dpkg-deb")
+        .arg("--raw-extract")
+        .arg(package)
+        .arg(&root))?;
+    run(Command::new("md5sum")
+        .args(["--check", "--quiet", "DEBIAN/md5sums"])
+        .current_dir(&root))?;
+    for script in ["postinst", "prerm", "postrm"] {
+        run(Command::new("sh").arg("-n").arg(root.join("DEBIAN").join(script)))?;
+    }
+    let holdfast = || Command::new(root.join("usr/bin/holdfast"));
+    let configuration = root.join("etc/holdfast/holdfast.toml");
+    run(holdfast().arg("init").arg(&configuration))?;
+    run(holdfast().args(["check", "--config"]).arg(&configuration))?;
+    verify_units(&root)
+}
+
+/// systemd only warns of a key that it does not know, so any output is a failure.
+fn verify_units(root: &Path) -> Result<()> {
+    let systemd = apt::unpacked("systemd", SYSTEMD)?;
+    let host = format!("{}-linux-gnu", std::env::consts::ARCH);
+    let libraries = format!("{0}/usr/lib/{host}/systemd:{0}/usr/lib/{host}", systemd.display());
+    let units = root.join("usr/lib/systemd/system");
+    for target in ["sysinit.target", "network-online.target"] {
+        fs::write(units.join(target), "[Unit]\n").map_err(|source| LabError::io(&units, source))?;
+    }
+    let mut verify = Command::new(systemd.join("usr/bin/systemd-analyze"));
+    verify
+        .env("LD_LIBRARY_PATH", libraries)
+        .args(["verify", "--man=no", "--root"])
+        .arg(root)
+        .args(UNITS);
+    let (succeeded, output) = crate::suites::cargo::transcribe(&mut verify, super::PATIENCE);
+    expect_that(succeeded && output.is_empty(), || output.clone())
+}
