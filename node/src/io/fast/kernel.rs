@@ -47,10 +47,14 @@ pub const OUTCOMES: [&str; 20] = [
     "marks",
     "rate_up",
 ];
-/// Behind those: packets for subscribers, and those from tunnel to tunnel. The first of them are packets from subscribers.
-const COUNTERS: u32 = OUTCOMES.len() as u32 + 2;
-/// The index of `LAST_KNOWN` in `enum outcome`.
-const LAST_KNOWN: u32 = COUNTERS;
+/// The index of `FAST` in `enum outcome`: packets forwarded from subscribers.
+const FAST: u32 = 0;
+/// The index of `DOWN`: packets forwarded to subscribers.
+const DOWN: u32 = OUTCOMES.len() as u32;
+/// The index of `ONWARD_TO`: packets forwarded from tunnel to tunnel.
+const ONWARD_TO: u32 = DOWN + 1;
+/// The index of `LAST_KNOWN`.
+const LAST_KNOWN: u32 = ONWARD_TO + 1;
 
 /// Packets since the start.
 #[derive(Clone, Debug, Default)]
@@ -64,13 +68,16 @@ pub struct Counted {
 }
 
 impl Counted {
-    /// One of [`OUTCOMES`].
+    /// The packets with this outcome.
+    ///
+    /// # Panics
+    /// If the name is not in [`OUTCOMES`].
     pub fn of(&self, outcome: &str) -> u64 {
-        let counted = OUTCOMES.iter().zip(&self.outcomes);
-        counted
-            .filter(|(known, _)| **known == outcome)
-            .map(|(_, packets)| packets)
-            .sum()
+        let Some(at) = OUTCOMES.iter().position(|known| *known == outcome) else {
+            panic!("{outcome:?} is not an outcome of the fast path");
+        };
+        // The default value has no counters.
+        self.outcomes.get(at).copied().unwrap_or(0)
     }
 }
 
@@ -249,10 +256,9 @@ impl Kernel {
 
     /// The outcomes of all packets so far.
     pub fn counted(&self) -> Counted {
-        let mut all: Vec<u64> = (0..COUNTERS).map(|at| self.counter(at)).collect();
-        let [up, down, onward] = [0, OUTCOMES.len(), OUTCOMES.len() + 1].map(|at| all[at]);
-        all[0] = up + down + onward;
-        all.truncate(OUTCOMES.len());
+        let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
+        let [up, down, onward] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
+        all[FAST as usize] = up + down + onward;
         Counted {
             up: up + onward,
             down: down + onward,
@@ -368,5 +374,38 @@ pub fn wait_for_packets() {
     if waited != 0 {
         // A kernel without it: longer than a program runs.
         std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The constants of `enum outcome` in `fast.h`, in order.
+    fn names_in_c() -> Vec<String> {
+        let header = include_str!("../../../bpf/fast.h");
+        let (_, rest) = header.split_once("enum outcome {").expect("fast.h has the enum");
+        let (body, _) = rest.split_once("};").expect("the enum ends");
+        let code = body
+            .split("/*")
+            .map(|part| part.split_once("*/").map_or(part, |(_, code)| code));
+        let code: String = code.collect();
+        code.split(',').map(|name| name.trim().to_owned()).collect()
+    }
+
+    #[test]
+    fn the_outcomes_have_the_names_and_indexes_of_the_c_enum() {
+        let in_c = names_in_c();
+        let (outcomes, others) = in_c.split_at(OUTCOMES.len());
+        assert_eq!(outcomes, OUTCOMES.map(str::to_uppercase));
+        assert_eq!(others, ["DOWN", "ONWARD_TO", "LAST_KNOWN", "OUTCOMES"]);
+        let named = [FAST, DOWN, ONWARD_TO, LAST_KNOWN].map(|at| &in_c[at as usize]);
+        assert_eq!(named, ["FAST", "DOWN", "ONWARD_TO", "LAST_KNOWN"]);
+    }
+
+    #[test]
+    #[should_panic(expected = "is not an outcome")]
+    fn an_unknown_outcome_does_not_count_as_zero() {
+        Counted::default().of("rate-up");
     }
 }
