@@ -7,6 +7,15 @@ use std::{env, fs};
 const NEXT_FIELD: &str =
     "// Version of the table in which an owner last wrote the row.\n  uint32 written_in = 1000;\n";
 
+/// Public messages and `oneof`s that may gain fields or variants. The names have no leading dot, because a fully
+/// qualified name would also match the types nested in it.
+const EXTENSIBLE: [&str; 4] = [
+    "commands.ExtendedBatch",
+    "commands.ExtendedCommand",
+    "commands.ExtendedCommand.kind",
+    "records.TimersRow",
+];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
     let sources = [
@@ -15,6 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "snapshot.proto",
         "log.proto",
         "probes.proto",
+        "datagrams.proto",
         "peer.proto",
     ];
     let mut folders = vec![PathBuf::from("proto")];
@@ -22,7 +32,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         folders.insert(0, next_records()?);
     }
     let files = protox::compile(sources, folders)?;
-    prost_build::Config::new()
+    let mut config = prost_build::Config::new();
+    for name in EXTENSIBLE {
+        config.type_attribute(name, "#[non_exhaustive]");
+    }
+    config
         // Few rows have one, and a table has many rows.
         .boxed(".holdfast.records.SessionRow.site")
         .compile_fds(files)?;

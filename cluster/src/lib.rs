@@ -11,6 +11,15 @@
 //!
 //! There are no clocks, sockets or tasks here. The disk is behind [`log::Disk`], peers are behind
 //! [`replica::Transport`], and time is passed in. [`log::DiskLog`] alone starts a thread, to write snapshots.
+//!
+//! # Compatibility
+//!
+//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do not remove
+//! or change a public item, and add no variant or field to a public type that is exhaustive. Extensions go into new
+//! `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
+//!
+//! The rule includes the types that are generated from `proto/`. New commands go into [`commands::ExtendedCommand`], and
+//! new probe fields into the private `proto/datagrams.proto`. `build.rs` lists the messages that are `non_exhaustive`.
 
 pub mod hold;
 pub mod limits;
@@ -20,6 +29,7 @@ pub mod replica;
 pub mod table;
 pub mod ways;
 
+mod extended;
 mod ids;
 #[cfg(test)]
 mod testing;
@@ -54,7 +64,14 @@ mod log_records {
     include!(concat!(env!("OUT_DIR"), "/holdfast.log.rs"));
 }
 
-/// What nodes ask each other to learn who is alive (proto/probes.proto).
+/// The failure detector's probes, with all fields (proto/datagrams.proto).
+#[allow(clippy::all)]
+mod datagrams {
+    include!(concat!(env!("OUT_DIR"), "/holdfast.datagrams.rs"));
+}
+
+/// The failure detector's probes, with the fields of table version 9 (proto/probes.proto). Decoding skips later fields;
+/// [`liveness::Report`] reads a member's health.
 #[allow(clippy::all)]
 pub mod probes {
     include!(concat!(env!("OUT_DIR"), "/holdfast.probes.rs"));

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::commands::{
-    ChangeTunnel, Command, CommandBatch, CreateTunnel, PutSession, RemoveSession, Take, Tick,
+    ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, PutSession, RemoveSession, Take, Tick,
 };
 use crate::ids::{Epoch, Life, NodeId};
 use crate::records::{
@@ -64,20 +64,20 @@ impl Bench {
     }
 
     /// One command as an entry of its own.
-    pub(crate) fn run(&mut self, command: impl Into<Command>) -> Verdict {
+    pub(crate) fn run(&mut self, command: impl Into<ExtendedCommand>) -> Verdict {
         self.run_from(1, command)
     }
 
     /// The same, proposed by another node than the first.
-    pub(crate) fn run_from(&mut self, origin: u64, command: impl Into<Command>) -> Verdict {
+    pub(crate) fn run_from(&mut self, origin: u64, command: impl Into<ExtendedCommand>) -> Verdict {
         self.index += 1;
         self.effects.clear();
-        let batch = CommandBatch {
+        let batch = ExtendedBatch {
             origin,
             commands: vec![command.into()],
-            ..CommandBatch::default()
+            ..ExtendedBatch::default()
         };
-        let verdicts = self.table.apply(self.index, batch, &mut self.effects);
+        let verdicts = self.table.apply_extended(self.index, batch, &mut self.effects);
         verdicts.into_iter().next().expect("one verdict a command")
     }
 

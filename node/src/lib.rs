@@ -1,4 +1,6 @@
 //! The Holdfast server. ARCHITECTURE.md says what each room is for and which others it may use.
+//!
+//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 pub mod aaa;
 pub mod accounting;

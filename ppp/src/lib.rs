@@ -16,6 +16,12 @@
 //!
 //! Invariant: the peer sees a network protocol open, or leave open, only after the owner of the link has said that the
 //! change is accepted ([`Link::commit_accepted`]).
+//!
+//! # Compatibility
+//!
+//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do not remove
+//! or change a public item, and add no variant or field to a public type that is exhaustive. Extensions go into new
+//! `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
 
 pub mod auth;
 mod automaton;

@@ -5,6 +5,12 @@
 //! * [`challenge`] authenticates a tunnel.
 //!
 //! Time is passed in as a [`std::time::Duration`] since an origin of the caller's choice; it never goes back.
+//!
+//! # Compatibility
+//!
+//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do not remove
+//! or change a public item, and add no variant or field to a public type that is exhaustive. Extensions go into new
+//! `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
 
 pub mod avp;
 mod call;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use prost::Message;
 
 use super::{Liveness, Output, ProbeError};
+use crate::datagrams::{Datagram, Probe, ProbeAck, ReportedHealth, Standing, datagram::Body};
 use crate::ids::NodeId;
 use crate::limits::{LONELY_MS, PROBE_INTERVAL_MS};
-use crate::probes::{Datagram, Probe, ProbeAck, ReportedHealth, Standing, datagram::Body};
 use crate::timers::Timers;
 
 impl Liveness {

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use prost::Message;
 
+use crate::datagrams::{Datagram, ReportedHealth, datagram::Body};
 use crate::ids::NodeId;
 use crate::limits::{RECOVERY_MS, THREAD_STALL_MS};
-use crate::probes::{Datagram, ReportedHealth, datagram::Body};
 use crate::ways::{Extent, Ways};
 
 /// A single long pause, such as the migration of a virtual machine, adds only this much to the score. A second one within [`RELAPSE`] counts in
@@ -144,6 +144,7 @@ impl Monitor {
 
 /// What a member's probe says about its fitness to stand in for another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Report {
     /// Of its threads.
     pub health: Health,

@@ -77,10 +77,10 @@ use self::peer::{Peer, State};
 use self::support::Support;
 use self::takeover::{Circumstances, Takeover};
 use self::tuning::Tuning;
+use crate::datagrams::{Datagram, datagram::Body};
 use crate::limits::{
     LEASE_DOUBT_MS, LEASE_MARGIN_MS, LEASE_MS, LONELY_MS, PROBE_OCTETS_MAX, SILENCE_MS, START_GRACE_MS,
 };
-use crate::probes::{Datagram, datagram::Body};
 use crate::table::Ownership;
 use crate::timers::Timers;
 use crate::ways::{self, Ways};

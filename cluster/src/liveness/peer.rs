@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use super::health::Health;
 use super::tuning::RoundTrip;
+use crate::datagrams::Standing;
 use crate::limits::START_GRACE_MS;
-use crate::probes::Standing;
 use crate::timers::Timers;
 use crate::ways::Ways;
 

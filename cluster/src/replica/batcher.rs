@@ -11,8 +11,8 @@ use std::collections::{HashMap, VecDeque};
 
 use prost::Message;
 
-use crate::commands::Command;
-use crate::commands::command::Kind;
+use crate::commands::extended_command::Kind;
+use crate::commands::{Command, ExtendedCommand};
 use crate::limits::{
     BATCH_COMMANDS_MAX, BATCH_OCTETS_MAX, COMMAND_OCTETS_MAX, QUEUE_COMMANDS_MAX, QUEUE_OCTETS_MAX,
 };
@@ -34,10 +34,50 @@ pub enum ProposeError {
     },
 }
 
-/// Commands that wait to be proposed. `T` names whoever wants the verdict.
+/// Commands that wait to be proposed. `T` identifies the receiver of the verdict.
 #[derive(Debug)]
-pub struct Batcher<T> {
-    waiting: VecDeque<(T, Command, usize)>,
+pub struct Batcher<T>(Queue<T>);
+
+impl<T> Default for Batcher<T> {
+    fn default() -> Self {
+        Self(Queue::default())
+    }
+}
+
+impl<T> Batcher<T> {
+    /// Puts a command behind the others, unless it is urgent.
+    pub fn push(&mut self, token: T, command: Command) -> Result<(), ProposeError> {
+        self.0.push(token, command.into())
+    }
+
+    /// Takes as much from the front as one log entry holds.
+    pub fn take(&mut self) -> (Vec<T>, Vec<Command>) {
+        let (tokens, commands) = self.0.take();
+        let commands = commands.into_iter().map(ExtendedCommand::into_command);
+        (tokens, commands.collect())
+    }
+
+    /// Puts back in front what `take` returned.
+    pub fn put_back(&mut self, tokens: Vec<T>, commands: Vec<Command>) {
+        self.0
+            .put_back(tokens, commands.into_iter().map(Into::into).collect());
+    }
+
+    /// The number of waiting commands.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether no command waits.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// A [`Batcher`] for commands of any table version.
+#[derive(Debug)]
+pub(super) struct Queue<T> {
+    waiting: VecDeque<(T, ExtendedCommand, usize)>,
     octets: usize,
     /// The changes among them, each with whether it is among those [`Self::ahead`].
     changes: HashMap<ChangeKey, bool>,
@@ -48,7 +88,7 @@ pub struct Batcher<T> {
 /// What tells a change of a tunnel from every other one: the tunnel's id, life and revision.
 type ChangeKey = (u32, u64, u64);
 
-impl<T> Default for Batcher<T> {
+impl<T> Default for Queue<T> {
     fn default() -> Self {
         Self {
             waiting: VecDeque::new(),
@@ -59,9 +99,9 @@ impl<T> Default for Batcher<T> {
     }
 }
 
-impl<T> Batcher<T> {
+impl<T> Queue<T> {
     /// Puts a command behind the others, unless it is urgent.
-    pub fn push(&mut self, token: T, command: Command) -> Result<(), ProposeError> {
+    pub(super) fn push(&mut self, token: T, command: ExtendedCommand) -> Result<(), ProposeError> {
         let octets = command.encoded_len();
         if octets > COMMAND_OCTETS_MAX {
             return Err(ProposeError::TooLarge { octets });
@@ -86,7 +126,7 @@ impl<T> Batcher<T> {
     }
 
     /// A change never overtakes an earlier change of its tunnel.
-    fn is_urgent(&self, command: &Command) -> bool {
+    fn is_urgent(&self, command: &ExtendedCommand) -> bool {
         match &command.kind {
             Some(Kind::Assign(_) | Kind::Tick(_) | Kind::SetTimers(_)) => true,
             Some(Kind::ChangeTunnel(change)) => {
@@ -100,7 +140,7 @@ impl<T> Batcher<T> {
     }
 
     /// Takes as much from the front as one log entry holds.
-    pub fn take(&mut self) -> (Vec<T>, Vec<Command>) {
+    pub(super) fn take(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
         let most = self.waiting.len().min(BATCH_COMMANDS_MAX);
         let (mut tokens, mut commands) = (Vec::with_capacity(most), Vec::with_capacity(most));
         let mut room = BATCH_OCTETS_MAX;
@@ -123,7 +163,7 @@ impl<T> Batcher<T> {
     }
 
     /// Puts back in front what `take` gave.
-    pub fn put_back(&mut self, tokens: Vec<T>, commands: Vec<Command>) {
+    pub(super) fn put_back(&mut self, tokens: Vec<T>, commands: Vec<ExtendedCommand>) {
         self.ahead += commands.len();
         for (token, command) in tokens.into_iter().zip(commands).rev() {
             let octets = command.encoded_len();
@@ -134,17 +174,17 @@ impl<T> Batcher<T> {
     }
 
     /// How many wait.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.waiting.len()
     }
 
     /// Whether nothing waits.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 }
 
-fn change_key(command: &Command) -> Option<ChangeKey> {
+fn change_key(command: &ExtendedCommand) -> Option<ChangeKey> {
     match &command.kind {
         Some(Kind::ChangeTunnel(change)) => Some((change.tunnel_id, change.life, change.revision)),
         _ => None,

@@ -51,10 +51,11 @@ pub use lineage::{Lineage, is_fresh};
 pub use members::{MemberChange, Members, MembersError, Progress, TransferError};
 pub use recover::{Others, RecoverError, Survivor};
 
+use self::batcher::Queue;
 use self::compaction::Compaction;
 use self::raft_group::RaftGroup;
-use crate::commands::command::Kind;
-use crate::commands::{Command, CommandBatch, Raise, Tick};
+use crate::commands::extended_command::Kind;
+use crate::commands::{Command, ExtendedBatch, ExtendedCommand, Raise, Tick};
 use crate::limits::{
     BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_MAX, CLOCKS_DIFFER_S, COMMAND_VERSION,
     MAINTENANCE_TICKS, TABLE_TIME_STEP_MS, UNAPPLIED_MAX,
@@ -196,7 +197,7 @@ pub struct Replica {
     table: Table,
     consensus: Box<dyn Consensus>,
     /// Commands without a token are the replica's own.
-    batcher: Batcher<Option<u64>>,
+    batcher: Queue<Option<u64>>,
     /// Oldest first. Only the newest may still hold up the next.
     unjudged: VecDeque<InFlight>,
     sequence: u64,
@@ -261,7 +262,7 @@ impl Replica {
             config,
             table,
             consensus: Box::new(consensus),
-            batcher: Batcher::default(),
+            batcher: Queue::default(),
             unjudged: VecDeque::new(),
             sequence: 0,
             unapplied: committed.into(),
@@ -281,6 +282,11 @@ impl Replica {
 
     /// Queues a command; its verdict comes with `token`. Call `advance` when all that is at hand is queued.
     pub fn propose(&mut self, token: u64, command: Command) -> Result<(), ProposeError> {
+        self.propose_extended(token, command.into())
+    }
+
+    /// Like [`Self::propose`], for a command of any table version.
+    pub fn propose_extended(&mut self, token: u64, command: ExtendedCommand) -> Result<(), ProposeError> {
         self.batcher.push(Some(token), command)
     }
 
@@ -492,7 +498,7 @@ impl Replica {
         self.sequence += 1;
         #[cfg(holdfast_next)]
         let commands = next::written_in(self.table.version(), commands);
-        let batch = CommandBatch {
+        let batch = ExtendedBatch {
             version: self.table.version(),
             origin: self.config.node_id.get(),
             boot: self.config.boot,
@@ -515,10 +521,10 @@ impl Replica {
     fn drop_judged_elsewhere(
         &mut self,
         tokens: Vec<Option<u64>>,
-        commands: Vec<Command>,
-    ) -> (Vec<Option<u64>>, Vec<Command>) {
+        commands: Vec<ExtendedCommand>,
+    ) -> (Vec<Option<u64>>, Vec<ExtendedCommand>) {
         let Leadership { term, is_self, .. } = self.leadership();
-        let stands = |command: &Command| match &command.kind {
+        let stands = |command: &ExtendedCommand| match &command.kind {
             Some(Kind::Assign(assign)) => assign.term == 0 || (is_self && assign.term == term),
             _ => true,
         };
@@ -540,7 +546,7 @@ impl Replica {
         let ours = (batch.origin, batch.boot) == (self.config.node_id.get(), self.config.boot);
         let sequence = batch.sequence;
         let mut effects = Vec::new();
-        let verdicts = self.table.apply(index, batch, &mut effects);
+        let verdicts = self.table.apply_extended(index, batch, &mut effects);
         self.outputs.extend(effects.into_iter().map(Output::Effect));
         let judged = self
             .unjudged
@@ -641,8 +647,8 @@ impl Replica {
 }
 
 /// What an entry holds, if this program can apply it.
-fn decode_batch(index: u64, data: &[u8]) -> Result<CommandBatch, ReplicaError> {
-    let batch = CommandBatch::decode(data).map_err(|error| ReplicaError::Entry { index, error })?;
+fn decode_batch(index: u64, data: &[u8]) -> Result<ExtendedBatch, ReplicaError> {
+    let batch = ExtendedBatch::decode(data).map_err(|error| ReplicaError::Entry { index, error })?;
     let raised = batch.commands.iter().map(|command| match &command.kind {
         Some(Kind::Raise(raise)) => raise.version,
         _ => 0,

@@ -3,12 +3,12 @@
 //! The rule that any new field follows: it is written only once the table has the version that knows it. An older program drops
 //! the fields that it does not know, so the rows of two nodes would differ.
 
-use crate::commands::command::Kind;
-use crate::commands::{Command, session_change};
+use crate::commands::extended_command::Kind;
+use crate::commands::{ExtendedCommand, session_change};
 use crate::limits::COMMAND_VERSION;
 
 /// The commands with the new field in the rows that they bring, as soon as every member knows it.
-pub(super) fn written_in(table_version: u32, mut commands: Vec<Command>) -> Vec<Command> {
+pub(super) fn written_in(table_version: u32, mut commands: Vec<ExtendedCommand>) -> Vec<ExtendedCommand> {
     if table_version < COMMAND_VERSION {
         return commands;
     }

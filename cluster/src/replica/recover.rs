@@ -152,7 +152,7 @@ fn apply(entry: Entry, table: &mut Table, members: &mut Members) -> Result<(), R
     match entry.entry_type() {
         EntryType::EntryNormal if entry.data.is_empty() => table.skip_to(index),
         EntryType::EntryNormal => {
-            table.apply(index, decode_batch(index, &entry.data)?, &mut Vec::new());
+            table.apply_extended(index, decode_batch(index, &entry.data)?, &mut Vec::new());
         }
         EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
             let undecodable = |error| ReplicaError::Entry { index, error };

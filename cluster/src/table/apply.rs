@@ -7,9 +7,10 @@ use prost::Message;
 
 use super::verdict::{Effect, Refusal, Verdict};
 use super::{PeerKey, Table, Tunnel};
-use crate::commands::command::Kind;
+use crate::commands::extended_command::Kind;
 use crate::commands::{
-    Acknowledge, Command, CommandBatch, CreateTunnel, Finalize, Raise, Reclaim, RemoveTunnel, Tick,
+    Acknowledge, CommandBatch, CreateTunnel, ExtendedBatch, ExtendedCommand, Finalize, Raise, Reclaim,
+    RemoveTunnel, Tick,
 };
 use crate::ids::{Life, NodeId, tunnel_id};
 use crate::limits::{
@@ -21,6 +22,16 @@ use crate::records::{TimersRow, TunnelRow, TunnelState};
 impl Table {
     /// Judges the commands of the log entry `index`, in order. One verdict a command; effects are appended.
     pub fn apply(&mut self, index: u64, batch: CommandBatch, effects: &mut Vec<Effect>) -> Vec<Verdict> {
+        self.apply_extended(index, batch.into(), effects)
+    }
+
+    /// Like [`Self::apply`], for a log entry of any table version.
+    pub fn apply_extended(
+        &mut self,
+        index: u64,
+        batch: ExtendedBatch,
+        effects: &mut Vec<Effect>,
+    ) -> Vec<Verdict> {
         let origin = batch.origin;
         let verdicts = batch
             .commands
@@ -39,7 +50,12 @@ impl Table {
         self.applied = self.applied.max(index);
     }
 
-    fn judge(&mut self, origin: u64, command: Command, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
+    fn judge(
+        &mut self,
+        origin: u64,
+        command: ExtendedCommand,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Refusal> {
         self.check_proposer(origin, &command)?;
         match command.kind {
             Some(Kind::Take(take)) => self.take(&take, effects),
@@ -217,7 +233,7 @@ impl Table {
 
     /// Tunnels are their owner's. Whoever proposes under a life knows whose it is: an epoch has one owner. So this refuses nobody
     /// who does as he should, and a life that was read off the table, not earned, is of no use to anybody else.
-    fn check_proposer(&self, origin: u64, command: &Command) -> Result<(), Refusal> {
+    fn check_proposer(&self, origin: u64, command: &ExtendedCommand) -> Result<(), Refusal> {
         let tunnel = match &command.kind {
             Some(Kind::CreateTunnel(create)) => create.row.as_ref().map_or(0, |row| row.tunnel_id),
             Some(Kind::ChangeTunnel(change)) => change.tunnel_id,

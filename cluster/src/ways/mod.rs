@@ -13,8 +13,9 @@ pub use sample::Sample;
 
 use std::collections::BTreeMap;
 
+use crate::datagrams::Standing;
 use crate::ids::NodeId;
-use crate::probes::{Standing, WaySaid};
+use crate::probes::WaySaid;
 
 /// What a node knows of one of its ways.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

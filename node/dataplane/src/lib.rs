@@ -12,6 +12,8 @@
 //!
 //! Deliberately absent: reassembly of outer fragments (the kernel does it), TTL (the kernel routes), compression,
 //! Multilink.
+//!
+//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 pub mod checksum;
 pub mod counters;

@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use crossbeam_channel::Receiver;
-use holdfast_cluster::commands::Command;
+use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
@@ -122,10 +122,10 @@ impl TableThread {
         })
     }
 
-    fn propose(&mut self, reply: ReplyTo, command: Command) {
+    fn propose(&mut self, reply: ReplyTo, command: ExtendedCommand) {
         let token = self.next_token;
         self.next_token += 1;
-        match self.replica.propose(token, command) {
+        match self.replica.propose_extended(token, command) {
             Ok(()) => {
                 self.replies.insert(token, reply);
             }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::Timers;
+use crate::datagrams::ReportedHealth;
 use crate::liveness::Health::{self, Hung, Stalling, Unsteady, Well};
-use crate::probes::ReportedHealth;
 
 /// Node 1 has led for a second, and for the last half of it nodes 1 to 3 have had this health. Returns whose groups go to which nodes.
 fn lead(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)>) {

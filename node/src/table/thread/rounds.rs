@@ -68,7 +68,7 @@ impl TableThread {
         }
         for _ in 0..MESSAGES_PER_ROUND {
             match self.requests.try_recv() {
-                Ok(Request::Propose(reply, command)) => self.propose(reply, *command),
+                Ok(Request::Propose(reply, command)) => self.propose(reply, (*command).into()),
                 Ok(Request::Query(query)) => self.defer(Some(query)),
                 Ok(Request::Steer(steer)) => steer(&mut self.replica),
                 Ok(Request::Filters(filters)) => self.forwarding.set_filters(filters),

@@ -2,7 +2,7 @@
 //! same after a snapshot, and any octets at all may stand where a snapshot should.
 
 use holdfast_cluster::Table;
-use holdfast_cluster::commands::CommandBatch;
+use holdfast_cluster::commands::ExtendedBatch;
 use holdfast_cluster::table::Restore;
 use prost::Message;
 
@@ -13,12 +13,12 @@ pub fn run(input: &[u8]) {
     {
         same_after_snapshot(&table);
     }
-    let Ok(batch) = CommandBatch::decode(input) else {
+    let Ok(batch) = ExtendedBatch::decode(input) else {
         return;
     };
     let (mut table, mut twin) = (Table::new(), Table::new());
-    let verdicts = table.apply(1, batch.clone(), &mut Vec::new());
-    assert_eq!(verdicts, twin.apply(1, batch, &mut Vec::new()));
+    let verdicts = table.apply_extended(1, batch.clone(), &mut Vec::new());
+    assert_eq!(verdicts, twin.apply_extended(1, batch, &mut Vec::new()));
     assert_eq!(table.digest(), twin.digest());
     same_after_snapshot(&table);
 }

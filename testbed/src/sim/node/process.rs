@@ -19,7 +19,7 @@ use holdfast::lns::repeats::{Known, PeerKey};
 use holdfast::lns::session::Session;
 use holdfast::lns::timers::TimerTable;
 use holdfast::lns::tunnel::Tunnel;
-use holdfast_cluster::commands::Command;
+use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::hold::HoldQueue;
 use holdfast_cluster::liveness::{self, Liveness, View};
 use holdfast_cluster::log::SimulatedDisk;
@@ -316,7 +316,7 @@ impl Process {
         self.out.push(Out::Fact(fact));
     }
 
-    pub(super) fn propose(&mut self, reply: Reply, command: impl Into<Command>) {
+    pub(super) fn propose(&mut self, reply: Reply, command: impl Into<ExtendedCommand>) {
         self.inbox
             .push_back(Input::Propose(reply, Box::new(command.into())));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast::lns::repeats::{Known, PeerKey};
-use holdfast_cluster::commands::Command;
+use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_cluster::replica::{MemberChange, Output, ReplicaError};
 use holdfast_cluster::{Effect, Life, NodeId, Verdict};
@@ -20,7 +20,7 @@ use crate::sim::facts::Fact;
 /// What waits for the table's thread.
 #[derive(Debug)]
 pub(super) enum Input {
-    Propose(Reply, Box<Command>),
+    Propose(Reply, Box<ExtendedCommand>),
     /// Of another member.
     Message(Vec<u8>),
     Members(MemberChange),
@@ -106,7 +106,7 @@ impl Process {
                 Input::Propose(reply, command) => {
                     let token = self.next_token;
                     self.next_token += 1;
-                    match self.replica.propose(token, *command) {
+                    match self.replica.propose_extended(token, *command) {
                         Ok(()) => drop(self.replies.insert(token, reply)),
                         Err(_) => self.never_judged(&reply),
                     }

@@ -1,0 +1,128 @@
+//! Conversions between the commands of table version 9 and the extensible types that the log holds.
+//!
+//! [`Command`] and [`CommandBatch`] are exhaustive, so a new command would break programs that match on them. New
+//! commands go into [`ExtendedCommand`] only. Both have the same encoding for the commands that they share.
+
+use crate::commands::{
+    self, Command, CommandBatch, ExtendedBatch, ExtendedCommand, command, extended_command,
+};
+
+macro_rules! shared_commands {
+    ($($name:ident),*) => {
+        impl From<Command> for ExtendedCommand {
+            fn from(command: Command) -> Self {
+                let kind = command.kind.map(|kind| match kind {
+                    $(command::Kind::$name(inner) => extended_command::Kind::$name(inner),)*
+                });
+                Self { kind }
+            }
+        }
+
+        impl ExtendedCommand {
+            /// The command as table version 9 decodes it: a later command has no kind.
+            pub(crate) fn into_command(self) -> Command {
+                let kind = match self.kind {
+                    $(Some(extended_command::Kind::$name(inner)) => Some(command::Kind::$name(inner)),)*
+                    _ => None,
+                };
+                Command { kind }
+            }
+        }
+
+        $(impl From<commands::$name> for ExtendedCommand {
+            fn from(command: commands::$name) -> Self {
+                Self { kind: Some(extended_command::Kind::$name(command)) }
+            }
+        })*
+
+        #[cfg(test)]
+        fn one_of_each() -> Vec<Command> {
+            vec![$(commands::$name::default().into()),*]
+        }
+    };
+}
+
+shared_commands!(
+    Take,
+    CreateTunnel,
+    ChangeTunnel,
+    Reclaim,
+    RemoveTunnel,
+    Tick,
+    Acknowledge,
+    Assign,
+    Move,
+    Raise,
+    Finalize
+);
+
+impl From<CommandBatch> for ExtendedBatch {
+    fn from(batch: CommandBatch) -> Self {
+        Self {
+            version: batch.version,
+            origin: batch.origin,
+            boot: batch.boot,
+            sequence: batch.sequence,
+            commands: batch.commands.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+    use crate::{Timers, datagrams, probes};
+
+    #[test]
+    fn shared_commands_have_the_same_encoding() {
+        let batch = CommandBatch {
+            version: 1,
+            origin: 2,
+            boot: 3,
+            sequence: 4,
+            commands: one_of_each(),
+        };
+        let extended = ExtendedBatch::from(batch.clone());
+        assert_eq!(extended.encode_to_vec(), batch.encode_to_vec());
+        let back = extended.commands.into_iter().map(ExtendedCommand::into_command);
+        assert_eq!(back.collect::<Vec<_>>(), batch.commands);
+    }
+
+    #[test]
+    fn the_timers_are_command_12() {
+        let bytes = [0x62, 6, 0x10, 0xac, 2, 0x18, 0xc8, 1];
+        let command = ExtendedCommand::from(Timers::default());
+        assert_eq!(command.encode_to_vec(), bytes);
+        assert_eq!(ExtendedCommand::decode(&bytes[..]), Ok(command.clone()));
+        assert_eq!(Command::decode(&bytes[..]), Ok(command.into_command()));
+    }
+
+    #[test]
+    fn the_public_probes_have_the_encoding_of_the_private_ones() {
+        macro_rules! encoded {
+            ($module:ident $(, $later:ident)*) => {{
+                let standing = Some($module::Standing {
+                    term: 1,
+                    leader: 2,
+                    applied: 3,
+                    incarnation: 4,
+                    wayless: true,
+                    way_in_doubt: true,
+                    full: true,
+                    horizon: 5,
+                    lacs: 2,
+                    core: 3,
+                    $($later: 0,)*
+                });
+                let (sequence, boot, lease_ms, other_support_ms) = (6, 7, 8, 9);
+                let probe = $module::Probe { sequence, boot, standing };
+                let ack = $module::ProbeAck { sequence, boot, standing, lease_ms, other_support_ms };
+                [$module::datagram::Body::Probe(probe), $module::datagram::Body::Ack(ack)]
+                    .map(|body| $module::Datagram { body: Some(body) }.encode_to_vec())
+            }};
+        }
+        assert_eq!(encoded!(probes), encoded!(datagrams, health, wanted_timeout_ms));
+    }
+}
