@@ -20,8 +20,10 @@
 //!
 //! The rule includes the types that are generated from `proto/`. New commands go into [`commands::ExtendedCommand`], and
 //! new probe fields into the private `proto/datagrams.proto`. `build.rs` lists the messages that are `non_exhaustive`.
+//! [`legacy`] keeps items of earlier versions.
 
 pub mod hold;
+pub mod legacy;
 pub mod limits;
 pub mod liveness;
 pub mod log;
@@ -36,6 +38,7 @@ mod testing;
 mod timers;
 
 pub use ids::{Epoch, Life, NodeId};
+pub use legacy::{first_life, way};
 pub use replica::{Output, Replica, ReplicaConfig, ReplicaError};
 pub use table::{AddressRefusal, Effect, Refusal, Table, Verdict};
 pub use timers::Timers;

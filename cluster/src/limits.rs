@@ -52,6 +52,9 @@ pub const OLDEST_COMMAND_VERSION: u32 = 1;
 /// has a generation, which a program that knows version 1 alone would drop.
 pub const SNAPSHOT_VERSION: u32 = 2;
 
+/// The number of tunnel groups; the same as [`holdfast_protocol::Group::COUNT`].
+pub const GROUPS: usize = holdfast_protocol::Group::COUNT;
+
 /// The leader advances table time by proposing a tick every so many milliseconds. Events between two ticks bear
 /// the time of the earlier one, so whatever must last a time is given one step more.
 pub const TABLE_TIME_STEP_MS: u64 = 1_000;

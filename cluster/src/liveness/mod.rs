@@ -66,6 +66,7 @@ use prost::Message;
 
 use crate::ids::NodeId;
 
+pub use crate::legacy::WayToLacs;
 pub use aside::{Service, most_able};
 pub use health::{Health, Monitor, Report, without_sick};
 pub use members::Members;

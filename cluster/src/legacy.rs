@@ -1,0 +1,167 @@
+//! Items of commit 8cfcd63 that later versions replaced, implemented with their replacements.
+//!
+//! They keep their plain integer IDs, and all but [`Group`] are also exported under their original paths. Holdfast
+//! itself does not use them. `docs/upgrade.md` lists the changes that such wrappers cannot hide.
+
+use std::collections::BTreeSet;
+
+use crate::ids::{Epoch, Life};
+use crate::liveness::Liveness;
+use crate::table::Table;
+use crate::ways::{Way, Ways};
+
+/// The first generation of a tunnel in an epoch. Replaced by [`Life::first_of`].
+pub fn first_life(epoch: u32) -> u64 {
+    Life::first_of(Epoch::new(epoch)).get()
+}
+
+/// The owner of a group. Replaced by [`crate::table::Ownership`].
+///
+/// It is not exported as `table::Group`, where glob imports would confuse it with [`holdfast_protocol::Group`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    /// The owner's node ID, or 0 if there is none.
+    pub owner: u64,
+    /// Counts the changes of ownership.
+    pub epoch: u32,
+    /// The owner's process that took the group.
+    pub incarnation: u64,
+}
+
+impl Table {
+    /// The owner of a group. Replaced by [`Self::ownership`].
+    pub fn group(&self, group: u8) -> Group {
+        let ownership = self.ownership(holdfast_protocol::Group::new(group));
+        Group {
+            owner: ownership.owner.get(),
+            epoch: ownership.epoch.get(),
+            incarnation: ownership.incarnation,
+        }
+    }
+}
+
+/// Whether a node reaches the LACs. Replaced by [`Ways`], which also covers the core.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WayToLacs {
+    /// The node has no route, so its groups must move.
+    pub lost: bool,
+    /// The node may have no route, so it gets no groups.
+    pub in_doubt: bool,
+}
+
+impl Liveness {
+    /// Sets whether this node reaches the LACs. Replaced by [`Self::set_ways`].
+    pub fn set_way(&mut self, way: WayToLacs) {
+        let lacs = match (way.lost, way.in_doubt) {
+            (true, _) => Way::Lost,
+            (false, true) => Way::InDoubt,
+            (false, false) => Way::Unsaid,
+        };
+        self.set_ways(Ways { lacs, ..Ways::UNSAID });
+    }
+
+    /// The living members that have lost their routes to the LACs. Replaced by [`Self::ways`].
+    pub fn wayless(&self) -> BTreeSet<u64> {
+        let lost = self.ways().into_iter().filter(|(_, ways)| ways.lacs == Way::Lost);
+        lost.map(|(node, _)| node.get()).collect()
+    }
+
+    /// The living members that have a full disk or may not reach the LACs. Replaced by [`Self::services`].
+    pub fn unfit(&self) -> BTreeSet<u64> {
+        let unsure = self.ways().into_iter().filter(|(_, ways)| !ways.lacs.is_sure());
+        let unfit = unsure.map(|(node, _)| node).chain(self.full());
+        unfit.map(|node| node.get()).collect()
+    }
+}
+
+/// Whether a node has routes to the LACs. Replaced by [`crate::ways`].
+pub mod way {
+    use std::collections::BTreeMap;
+    use std::net::IpAddr;
+
+    use crate::ways::{self, Lookout};
+    pub use crate::ways::{Found, Sample};
+
+    /// A [`Lookout`] that assumes that all routers are up.
+    #[derive(Debug, Default)]
+    pub struct Way {
+        lookout: Lookout,
+        is_lost: bool,
+    }
+
+    impl Way {
+        /// Takes the routes to all sampled LACs. Returns `true` if the LACs have just become unreachable, and `false` if
+        /// they have just become reachable again.
+        pub fn handle_look(&mut self, looked: &BTreeMap<IpAddr, Found>) -> Option<bool> {
+            let change = self.lookout.handle_look(looked, true);
+            self.is_lost = change.unwrap_or(self.is_lost);
+            change
+        }
+
+        /// A route lookup failed. Returns whether the failures have just reached their limit.
+        pub fn handle_failure(&mut self) -> bool {
+            self.lookout.handle_failure()
+        }
+
+        /// Whether the failures have reached their limit.
+        pub fn is_unknown(&self) -> bool {
+            self.lookout.is_unknown()
+        }
+
+        /// Whether the LACs are unreachable.
+        pub fn is_lost(&self) -> bool {
+            self.is_lost
+        }
+
+        /// Whether the LACs are or may be unreachable.
+        pub fn is_doubtful(&self) -> bool {
+            self.is_lost || self.lookout.way() == ways::Way::InDoubt
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::NodeId;
+    use crate::limits::{WAY_BACK_LOOKS, WAY_LOST_LOOKS};
+    use crate::liveness::Members;
+    use crate::testing::Bench;
+
+    #[test]
+    fn a_group_and_its_first_life_are_plain_integers() {
+        let group = Bench::new().table.group(7);
+        assert_eq!((group.owner, group.epoch, group.incarnation), (1, 1, 1));
+        assert_eq!(first_life(group.epoch), 1 << 32);
+    }
+
+    #[test]
+    fn a_node_in_doubt_is_unfit_and_one_without_routes_is_also_wayless() {
+        let me = NodeId::new(1);
+        let mut liveness = Liveness::new(me, 1, Members::voting([me]), Duration::ZERO);
+        for (lost, in_doubt) in [(false, false), (false, true), (true, true)] {
+            liveness.set_way(WayToLacs { lost, in_doubt });
+            assert_eq!(liveness.wayless().contains(&1), lost);
+            assert_eq!(liveness.unfit().contains(&1), in_doubt);
+        }
+    }
+
+    #[test]
+    fn routes_are_doubted_then_lost_then_back() {
+        let mut way = way::Way::default();
+        let mut after = |looks, found| {
+            for _ in 0..looks {
+                way.handle_look(&[(IpAddr::from([192, 0, 2, 1]), found)].into());
+            }
+            (way.is_doubtful(), way.is_lost())
+        };
+        assert_eq!(after(1, way::Found::Default), (false, false));
+        assert_eq!(after(WAY_LOST_LOOKS - 1, way::Found::Nothing), (true, false));
+        assert_eq!(after(1, way::Found::Nothing), (true, true));
+        assert_eq!(after(WAY_BACK_LOOKS - 1, way::Found::Specific), (true, true));
+        assert_eq!(after(1, way::Found::Specific), (false, false));
+    }
+}
