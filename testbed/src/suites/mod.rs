@@ -11,6 +11,7 @@ mod keeper;
 mod kernel;
 mod kubernetes;
 pub mod lab;
+pub mod libraries;
 mod monitoring;
 pub mod nics;
 mod package;
@@ -104,6 +105,13 @@ pub const ALL: &[Suite] = &[
         load: Load::Computes,
         after: None,
         run: protoc::run,
+    },
+    Suite {
+        name: libraries::NAME,
+        about: "with --long: protocol, ppp and cluster keep the API of earlier releases",
+        load: Load::Computes,
+        after: None,
+        run: libraries::run,
     },
     Suite {
         name: "install",
