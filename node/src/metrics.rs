@@ -60,6 +60,8 @@ counters! {
         "Control messages dropped: invalid header, outside the receive window, or for a closed tunnel.";
     PppEarly => "ppp_early_total",
         "PPP control frames buffered because they arrived before their session was created.";
+    SetupStale => "setup_stale_total",
+        "SCCRQs and PPP setup frames dropped because they had waited while a control thread stalled for a second or more.";
     PppUnknownSession => "ppp_unknown_session_total",
         "PPP control frames dropped because their session is unknown or the buffer for early frames was \
          full.";

@@ -20,6 +20,7 @@ use super::accept;
 use super::relay;
 use super::session::SessionActor;
 use super::sites::Sites;
+use super::stale::StalePackets;
 use super::tunnel::TunnelActor;
 use crate::aaa::{AttributeCounts, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
 use crate::config::Config;
@@ -261,6 +262,8 @@ pub struct ShardContext {
     pub table_took: Cell<Duration>,
     /// About this many packets of admitted tunnels wait for this shard.
     pub backlog: Cell<usize>,
+    /// Which of those have waited through a stall.
+    pub stale: RefCell<StalePackets>,
     /// Seeds for the cores; itself seeded by the operating system.
     pub entropy: RefCell<Entropy>,
     /// Lines of our own.
@@ -288,6 +291,7 @@ impl ShardContext {
             held: RefCell::default(),
             table_took: Cell::default(),
             backlog: Cell::default(),
+            stale: RefCell::default(),
             entropy: RefCell::new(Entropy::new(seed)),
             sites: RefCell::default(),
             unsent: Cell::new(0),

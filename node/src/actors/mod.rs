@@ -25,6 +25,7 @@ mod relay;
 pub mod session;
 pub mod shard;
 pub mod sites;
+mod stale;
 pub mod subscriber;
 pub mod supervision;
 pub mod traced;

@@ -42,6 +42,8 @@ const PACKETS_PER_TURN: usize = 256;
 enum Arrival {
     Input(ShardInput),
     Packet(Inbound),
+    /// See [`super::stale`].
+    StalePacket,
 }
 
 /// The inbox as a stream; verdicts first, since they set held output free.
@@ -54,6 +56,15 @@ struct Arrivals {
 }
 
 impl Arrivals {
+    fn classify(&mut self, packet: Inbound) -> Arrival {
+        self.note_backlog(&packet);
+        let mut stale = self.context.stale.borrow_mut();
+        match stale.is_stale(clock::since_boot(), &packet, self.inbox.packets.len()) {
+            true => Arrival::StalePacket,
+            false => Arrival::Packet(packet),
+        }
+    }
+
     /// Estimates how many packets of admitted tunnels wait. SCCRQs do not count, or a flood of them would keep all LACs out.
     fn note_backlog(&mut self, taken: &Inbound) {
         let is_of_tunnel = relayed::tunnel_of(taken).is_some();
@@ -79,11 +90,7 @@ impl tokio_stream::Stream for Arrivals {
         }
         self.packets_in_turn += 1;
         let packet = std::task::ready!(self.inbox.packets.poll_recv(task));
-        Poll::Ready(
-            packet
-                .inspect(|packet| self.note_backlog(packet))
-                .map(Arrival::Packet),
-        )
+        Poll::Ready(packet.map(|packet| self.classify(packet)))
     }
 }
 
@@ -353,7 +360,9 @@ impl ShardActor {
 
     /// Who has much to do hangs as little as who has nothing to do.
     fn beat(&self) {
-        self.pulse.beat(clock::since_boot());
+        let now = clock::since_boot();
+        self.pulse.beat(now);
+        self.context.stale.borrow_mut().note_running(now);
     }
 
     fn wake_due(&self) {
@@ -402,6 +411,7 @@ impl StreamHandler<Arrival> for ShardActor {
         match arrival {
             Arrival::Input(input) => self.on_input(input),
             Arrival::Packet(packet) => self.on_packet(packet),
+            Arrival::StalePacket => self.context.shared.metrics.count(Counter::SetupStale),
         }
     }
 

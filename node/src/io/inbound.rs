@@ -1,6 +1,7 @@
 //! What the packet threads tell the control side.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use holdfast_cluster::Epoch;
 use holdfast_protocol::{SessionId, TunnelId};
@@ -68,6 +69,15 @@ pub fn is_terminate_request(frame: &[u8]) -> bool {
     let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
     frame.starts_with(&[0xc0, 0x21, 5])
 }
+
+/// Whether a PPP frame is an LCP Echo-Request or Echo-Reply.
+pub fn is_echo(frame: &[u8]) -> bool {
+    let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
+    matches!(frame, [0xc0, 0x21, 9 | 10, ..])
+}
+
+/// After a longer stall, a PPP frame or an SCCRQ may have been retransmitted to another node, and its old copy would restart the setup.
+pub const SETUP_LIFE: Duration = Duration::from_secs(1);
 
 /// One bounded channel a shard.
 pub fn channels(shards: usize) -> (Vec<mpsc::Sender<Inbound>>, Vec<mpsc::Receiver<Inbound>>) {

@@ -18,6 +18,7 @@ use crate::dataplane::offload::vnet::VNET_HEADER;
 use crate::dataplane::uplink::Uplink;
 use crate::io::batch::{BATCH, ReceiveBatch};
 use crate::io::clock;
+use crate::io::inbound::SETUP_LIFE;
 use crate::io::mailbox::PASSED_CAPACITY;
 use crate::io::stall::StallDetector;
 use crate::io::tun::TunQueue;
@@ -28,8 +29,6 @@ use crate::throttled;
 /// clearing gets beyond it, and a flood holds the thread for some ten milliseconds.
 const BACKLOG_LIMIT: u64 = 16_384;
 
-/// After a longer stall, a PPP frame or an SCCRQ may have been retransmitted to another node, and its old copy would restart the setup.
-const SETUP_LIFE: Duration = Duration::from_secs(1);
 /// After a longer stall, the LAC has retransmitted every control message (RFC 2661 §5.8 suggests at most 8 seconds between copies).
 const CONTROL_LIFE: Duration = Duration::from_secs(10);
 

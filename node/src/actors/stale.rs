@@ -1,0 +1,99 @@
+//! Finds the packets that have waited in a shard's inbox during a stall of its thread, and that would now restart a call's setup. Pure.
+//!
+//! Meanwhile the sender has retransmitted them, perhaps to a new owner that has completed the setup. An old Configure-Request would make
+//! that session renegotiate (RFC 1661 §4.1).
+
+use std::time::Duration;
+
+use crate::io::Inbound;
+use crate::io::inbound::{SETUP_LIFE, is_echo, is_terminate_request};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct StalePackets {
+    /// When the thread last ran.
+    ran: Option<Duration>,
+    /// The end of a stall whose packets have not been counted yet.
+    resumed: Option<Duration>,
+    /// The packets at the front of the inbox that arrived during a stall.
+    left: usize,
+}
+
+impl StalePackets {
+    /// The thread runs. To be called regularly, also while no packets arrive.
+    pub fn note_running(&mut self, now: Duration) {
+        if self.ran.replace(now).is_some_and(|ran| now >= ran + SETUP_LIFE) {
+            self.resumed = Some(now);
+        }
+    }
+
+    /// Whether a packet that was just taken from the inbox must be dropped. `waiting` more are behind it.
+    pub fn is_stale(&mut self, now: Duration, packet: &Inbound, waiting: usize) -> bool {
+        self.note_running(now);
+        if self
+            .resumed
+            .take()
+            .is_some_and(|resumed| now < resumed + SETUP_LIFE)
+        {
+            self.left = 1 + waiting;
+        }
+        let is_old = self.left > 0;
+        self.left = self.left.saturating_sub(1);
+        is_old && is_setup(packet)
+    }
+}
+
+fn is_setup(packet: &Inbound) -> bool {
+    match packet {
+        Inbound::Control { tunnel, .. } => *tunnel == 0,
+        Inbound::Ppp { frame, .. } => !is_echo(frame) && !is_terminate_request(frame),
+        Inbound::Relayed { message, .. } => is_setup(message),
+        Inbound::Disconnect { .. } | Inbound::SequenceLow { .. } => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_protocol::{SessionId, TunnelId};
+
+    use super::*;
+
+    const CONFIGURE_REQUEST: u8 = 1;
+    const ECHO_REQUEST: u8 = 9;
+
+    fn is_stale(stale: &mut StalePackets, now_ms: u64, lcp_code: u8, waiting: usize) -> bool {
+        let packet = Inbound::Ppp {
+            tunnel: TunnelId::new(1).unwrap(),
+            session: SessionId::new(1).unwrap(),
+            frame: vec![0xc0, 0x21, lcp_code, 1, 0, 4],
+        };
+        stale.is_stale(Duration::from_millis(now_ms), &packet, waiting)
+    }
+
+    #[test]
+    fn only_setup_that_has_waited_through_a_stall_is_dropped() {
+        let mut stale = StalePackets::default();
+        assert!(!is_stale(&mut stale, 5_000, CONFIGURE_REQUEST, 0));
+        assert!(
+            !is_stale(&mut stale, 5_900, CONFIGURE_REQUEST, 0),
+            "a short stall"
+        );
+        stale.note_running(Duration::from_secs(9));
+        assert!(is_stale(&mut stale, 9_000, CONFIGURE_REQUEST, 2));
+        assert!(!is_stale(&mut stale, 9_000, ECHO_REQUEST, 2));
+        assert!(is_stale(&mut stale, 9_000, CONFIGURE_REQUEST, 1));
+        assert!(
+            !is_stale(&mut stale, 9_000, CONFIGURE_REQUEST, 0),
+            "it arrived later"
+        );
+    }
+
+    #[test]
+    fn a_stall_with_an_empty_inbox_costs_no_later_packet() {
+        let mut stale = StalePackets::default();
+        for now_ms in [0, 5_000, 5_500, 6_000] {
+            stale.note_running(Duration::from_millis(now_ms));
+        }
+        assert!(!is_stale(&mut stale, 6_010, CONFIGURE_REQUEST, 0));
+    }
+}
