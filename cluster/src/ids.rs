@@ -39,6 +39,15 @@ pub struct Epoch(u32);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life(u64);
 
+/// Which side has opened a tunnel or requested a call. It says nothing about which side is the LNS, or terminates PPP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Initiator {
+    /// The other side.
+    Peer,
+    /// This cluster.
+    Local,
+}
+
 impl NodeId {
     pub const NONE: Self = Self(0);
 
@@ -145,6 +154,14 @@ impl TunnelRow {
     /// Our id; rows in the table have one.
     pub fn id(&self) -> Option<TunnelId> {
         tunnel_id(self.tunnel_id)
+    }
+
+    /// Which side has sent the SCCRQ.
+    pub fn initiator(&self) -> Initiator {
+        match self.dialled {
+            true => Initiator::Local,
+            false => Initiator::Peer,
+        }
     }
 }
 

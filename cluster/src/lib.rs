@@ -37,7 +37,7 @@ mod ids;
 mod testing;
 mod timers;
 
-pub use ids::{Epoch, Life, NodeId};
+pub use ids::{Epoch, Initiator, Life, NodeId};
 pub use legacy::{first_life, way};
 pub use replica::{Output, Replica, ReplicaConfig, ReplicaError};
 pub use table::{AddressRefusal, Effect, Refusal, Table, Verdict};

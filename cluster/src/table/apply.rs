@@ -12,7 +12,7 @@ use crate::commands::{
     Acknowledge, CommandBatch, CreateTunnel, ExtendedBatch, ExtendedCommand, Finalize, Raise, Reclaim,
     RemoveTunnel, Tick,
 };
-use crate::ids::{Life, NodeId, tunnel_id};
+use crate::ids::{Initiator, Life, NodeId, tunnel_id};
 use crate::limits::{
     COMMAND_VERSION, ELAPSED_FROM, ID_REST_MS, ONWARD_FROM, PROPOSER_CHECKED_FROM, TABLE_TIME_JUMP_MAX_MS,
     TABLE_TIME_STEP_MS, TIMERS_FROM, TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
@@ -96,7 +96,7 @@ impl Table {
         }
         // Of a tunnel that we open the peer has no id yet, and it never asks for it twice.
         let key = peer_key(&row);
-        if key.is_none() && !(row.dialled && self.version >= ONWARD_FROM) {
+        if key.is_none() && !(row.initiator() == Initiator::Local && self.version >= ONWARD_FROM) {
             return Err(Refusal::Malformed("no peer"));
         }
         check_new_row(&row)?;
@@ -325,7 +325,7 @@ pub(super) fn check_row_size(row: &TunnelRow) -> Result<(), Refusal> {
 
 /// By which a peer's request is known again; `None` for a tunnel that we open.
 pub(super) fn peer_key(row: &TunnelRow) -> Option<PeerKey> {
-    if row.dialled {
+    if row.initiator() == Initiator::Local {
         return None;
     }
     let peer = row.peer.as_ref()?.to_std()?;

@@ -7,7 +7,7 @@ use super::apply::{check_row_size, peer_key};
 use super::stage::Stage;
 use super::verdict::{Effect, Refusal};
 use crate::commands::{ChangeTunnel, TunnelUpdate};
-use crate::ids::Life;
+use crate::ids::{Initiator, Life};
 use crate::limits::SESSION_CHANGES_MAX;
 use crate::records::{TunnelRow, TunnelState};
 
@@ -78,10 +78,11 @@ impl Table {
         if let Some(window) = update.peer_window {
             row.peer_window = window;
         }
-        if let Some(peer_tunnel) = update.peer_tunnel_id.filter(|_| row.dialled) {
+        let is_outbound = row.initiator() == Initiator::Local;
+        if let Some(peer_tunnel) = update.peer_tunnel_id.filter(|_| is_outbound) {
             row.peer_tunnel_id = peer_tunnel;
         }
-        if let Some(host_name) = update.host_name.filter(|_| row.dialled) {
+        if let Some(host_name) = update.host_name.filter(|_| is_outbound) {
             row.host_name = host_name;
         }
         if let Some(peer) = update.peer {

@@ -9,7 +9,7 @@ use super::apply::peer_key;
 use super::outbox::Owed;
 use super::spans::{Holder, Release, Span};
 use super::{Ownership, Session, Table, Tunnel};
-use crate::ids::{Epoch, NodeId, session_id, tunnel_id};
+use crate::ids::{Epoch, Initiator, NodeId, session_id, tunnel_id};
 use crate::limits::{COMMAND_VERSION, SNAPSHOT_VERSION};
 use crate::records::TunnelState;
 use crate::snapshot;
@@ -136,7 +136,7 @@ impl Restore {
         if let Some(row) = record.row {
             let id = row.id().ok_or(RestoreError::Inconsistent("invalid tunnel ID"))?;
             self.last_tunnel = Some(id);
-            if row.state() == TunnelState::HalfOpen && !row.dialled {
+            if row.state() == TunnelState::HalfOpen && row.initiator() == Initiator::Peer {
                 let key = peer_key(&row).ok_or(RestoreError::Inconsistent("invalid tunnel peer"))?;
                 self.table.half_open.insert(key, id);
             }

@@ -20,6 +20,7 @@ pub mod granted;
 pub mod handover;
 pub mod inherited;
 pub mod ipv6;
+pub mod kind;
 pub mod names;
 pub mod onward;
 pub mod ordered;

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{
     CloseReason as CloseReasonRow, NcpRow, PppRow, QueuedMessage, SessionRow, SessionState, TunnelRow,
     TunnelState,
@@ -12,9 +13,10 @@ use holdfast_ppp::{AuthMethod, Cause, Ncp, NcpConfig, OpenLink, OpenNcp};
 use holdfast_protocol::avp::{DisconnectCause, ResultCode};
 use holdfast_protocol::message::{Cdn, Iccn, Icrq};
 use holdfast_protocol::{
-    CallRole, CallSnapshot, CallState, CloseReason, Connection, Peer, SessionId, Snapshot, State, TunnelId,
+    CallSnapshot, CallState, CloseReason, Connection, Peer, SessionId, Snapshot, State, TunnelId,
 };
 
+use super::kind::Call;
 use super::session::{Grant, SEQUENCE_BLOCK};
 use super::{Now, access_line, granted, terminate_cause};
 
@@ -60,19 +62,15 @@ pub fn snapshot(
 
 fn call_snapshot(row: &SessionRow, now: Now, connect_timeout: Duration) -> Option<CallSnapshot> {
     let waits = row.state() == SessionState::WaitConnect;
-    let role = if row.caller.is_some() || row.site.is_some() {
-        CallRole::Lac
-    } else {
-        CallRole::Lns
-    };
+    let Call { initiator, role } = Call::of(row);
     let age = Duration::from_millis(now.table_ms.saturating_sub(row.created_ms));
     Some(CallSnapshot {
         local: row.id()?,
         peer: u16::try_from(row.peer_session_id).ok().and_then(SessionId::new),
         role,
-        state: match (waits, role) {
-            (true, CallRole::Lns) => CallState::WaitConnect,
-            (true, CallRole::Lac) => CallState::WaitReply,
+        state: match (waits, initiator) {
+            (true, Initiator::Peer) => CallState::WaitConnect,
+            (true, Initiator::Local) => CallState::WaitReply,
             (false, _) => CallState::Established,
         },
         deadline: waits.then(|| now.monotonic + connect_timeout.saturating_sub(age)),
@@ -129,8 +127,10 @@ pub fn tunnel_state(state: State) -> TunnelState {
 
 fn connection_state(row: &TunnelRow) -> State {
     match row.state() {
-        TunnelState::HalfOpen if row.dialled => State::WaitCtlReply,
-        TunnelState::HalfOpen => State::WaitCtlConn,
+        TunnelState::HalfOpen => match row.initiator() {
+            Initiator::Local => State::WaitCtlReply,
+            Initiator::Peer => State::WaitCtlConn,
+        },
         TunnelState::Established => State::Established,
         TunnelState::Closing => State::Closing,
         TunnelState::Closed => State::Closed,
@@ -425,7 +425,7 @@ pub fn cdn(cause: Cause) -> (Cdn, u32) {
 pub fn peer(row: &TunnelRow) -> Option<std::net::SocketAddr> {
     let mut peer = row.peer.as_ref()?.to_std()?;
     let port = (row.peer_window >> u16::BITS) as u16;
-    if row.dialled && port != 0 {
+    if row.initiator() == Initiator::Local && port != 0 {
         peer.set_port(port);
     }
     Some(peer)

@@ -245,7 +245,7 @@ impl Session {
         };
         session.timeouts.follow(now, &session.row);
         session.follow_delegation(now);
-        if rows::has_open(&session.row, Ncp::Ipv6cp) && !session.is_own_line() {
+        if rows::has_open(&session.row, Ncp::Ipv6cp) && !session.is_ppp_client() {
             let seed = session.entropy.seed();
             session.ipv6 = Some(Box::new(Services::go_on(now.monotonic, seed)));
         }
@@ -308,7 +308,7 @@ impl Session {
             Some(Frame {
                 protocol: protocol::IPV6,
                 information,
-            }) if self.is_own_line() => self.hear_far_end(now, information),
+            }) if self.is_ppp_client() => self.hear_far_end(now, information),
             Some(Frame {
                 protocol: protocol::IPV6,
                 information,
@@ -378,7 +378,7 @@ impl Session {
 
     /// The subscriber is who they say and has an address.
     pub fn handle_grant(&mut self, now: Now, serial: u32, mut grant: Grant) {
-        let (ipcp, ipv6cp) = match self.is_own_line() {
+        let (ipcp, ipv6cp) = match self.is_ppp_client() {
             true => self.wishes(&grant),
             false => (ipcp(&grant), self.ipv6cp(&mut grant)),
         };
@@ -543,7 +543,7 @@ impl Session {
                 Why::Internal,
                 "the session table did not commit the session in time; check that the cluster has a quorum",
             ),
-            (None, cause) if self.is_own_line() => reason::of_own_link(cause),
+            (None, cause) if self.is_ppp_client() => reason::of_own_link(cause),
             (None, cause) => reason::of_link(cause),
         };
         match self.row.user() {
@@ -610,7 +610,7 @@ impl Session {
                 Output::Finished(cause) => self.finish(cause),
                 Output::Count(counter) => self.commands.push_back(Command::Count(counter)),
                 Output::Refused(text) => self.on_turned_away(&text),
-                Output::Up(Ncp::Ipv6cp) if self.is_own_line() => {}
+                Output::Up(Ncp::Ipv6cp) if self.is_ppp_client() => {}
                 Output::Up(Ncp::Ipv6cp) => {
                     let seed = self.entropy.seed();
                     self.ipv6 = Some(Box::new(Services::begin(now.monotonic, seed)));

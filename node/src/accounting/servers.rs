@@ -105,7 +105,7 @@ impl Courier for Servers {
         let config = self.config.load();
         // RFC 2867 has no updates of links, and one without a Start opens a session of its own at many servers.
         if config.aaa.tunnel_links
-            && matches!(&request, Request::Interim(interim) if interim.session.onward.is_some())
+            && matches!(&request, Request::Interim(interim) if record::is_tunnel_link(&interim.session))
         {
             return Box::pin(async { Outcome::Cancelled });
         }

@@ -18,6 +18,7 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use tokio::time::{Instant, sleep};
 
 use super::context::Shared;
+use crate::lns::kind::{PppRole, SessionKind};
 use crate::lns::redials::Call;
 use crate::lns::session::SILENCE;
 use crate::members::remote_orders::{RemoteOrder, StillThere};
@@ -58,9 +59,12 @@ pub fn earlier(shared: &Shared, ids: SessionIds, row: &SessionRow, name: &[u8]) 
         false => theirs.calling_number == *line,
     };
     let mut sessions = shared.directory.latest_of_user(name, ids);
-    // A switched session has its PPP at another LNS, so it cannot be probed here.
+    let can_be_probed = |theirs: &SessionRow| match SessionKind::of(theirs).ppp_role() {
+        PppRole::Server | PppRole::Client => true,
+        PppRole::Relay => false,
+    };
     let (earlier, facts) =
-        sessions.find(|(_, facts)| facts.row.onward.is_none() && is_same_line(&facts.row))?;
+        sessions.find(|(_, facts)| can_be_probed(&facts.row) && is_same_line(&facts.row))?;
     Some(Earlier {
         ids: earlier,
         row: facts.row,

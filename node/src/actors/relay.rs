@@ -15,6 +15,7 @@ use holdfast_protocol::{Group, TunnelId};
 
 use super::context::ShardContext;
 use crate::io::Inbound;
+use crate::lns::kind;
 use crate::members::relayed;
 use crate::metrics::{Counter, Limit};
 use crate::peers::{Frame, PeersHandle, Relay};
@@ -214,7 +215,7 @@ fn is_of_unfinished_ppp(shard: &ShardContext, packet: &Inbound) -> bool {
 fn is_unfinished(row: &SessionRow) -> bool {
     match row.state() {
         SessionState::WaitConnect => false,
-        SessionState::Connected => !row.is_settled(),
+        SessionState::Connected => kind::is_connecting(row),
     }
 }
 

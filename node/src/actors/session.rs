@@ -19,6 +19,7 @@ use super::tunnel;
 use super::{prefixes, redial, sites, subscriber};
 use crate::dataplane::{SessionShared, TunnelShared, path};
 use crate::io::PppRoute;
+use crate::lns::kind::{self, SessionKind};
 use crate::lns::reason;
 use crate::lns::redials::Call;
 use crate::lns::session::{Command, Denial, Grant, Session};
@@ -337,40 +338,10 @@ impl SessionActor {
                 self.trace(|| Said::Sent(&frame));
                 send(&self.shard, (self.tunnel, self.id), frame);
             }
-            Command::Authenticate { serial, request } => {
-                if let Some(site) = self.site() {
-                    let granted = sites::grant(&self.shard.shared, &site);
-                    return self.decided(ctx, serial, granted);
-                }
-                let number = self.shard.entropy.borrow_mut().next_u64();
-                if self.goes_by_name(&request) {
-                    return;
-                }
-                self.question = Some(Question {
-                    number,
-                    serial,
-                    waits: Arc::new(()),
-                    is_sent: false,
-                });
-                self.wait_for_turn(ctx, number, request);
-            }
+            Command::Authenticate { serial, request } => self.authenticate(ctx, serial, request),
             Command::StillThere => redial::tell_all(&self.shard.shared, (self.tunnel, self.id)),
             Command::Request(request) => self.tell_tunnel(tunnel::Ask(self.id, request)),
-            Command::Online => {
-                if std::mem::take(&mut self.is_stuck_in_ncp) {
-                    self.tell_tunnel(tunnel::Ask(self.id, SessionRequest::Refused(None)));
-                }
-                self.shard.shared.metrics.count(Counter::SessionsOpened);
-                self.trace(|| Said::Words("the session is online".to_owned()));
-                if let Some(core) = &self.core {
-                    if let Some(site) = &core.row().site {
-                        return sites::log_up(&self.shard.shared, self.tunnel, &site.name);
-                    }
-                    let tunnel = self.shard.shared.directory.tunnel(self.tunnel);
-                    let lac = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
-                    online::log_online(self.tunnel, lac, core.row());
-                }
-            }
+            Command::Online => self.on_online(),
             Command::Renegotiated => self.shard.shared.metrics.count(Counter::Renegotiations),
             Command::Ended(cause) => {
                 let reason = self.core.as_ref().map(|core| core.reason(cause));
@@ -392,6 +363,44 @@ impl SessionActor {
         }
     }
 
+    fn authenticate(&mut self, ctx: &mut Context<Self>, serial: u32, request: Box<AuthRequest>) {
+        match self.kind() {
+            Some(SessionKind::Site(site)) => {
+                let granted = sites::grant(&self.shard.shared, &site.name);
+                return self.decided(ctx, serial, granted);
+            }
+            Some(SessionKind::Terminated | SessionKind::Switched(_)) | None => {}
+        }
+        let number = self.shard.entropy.borrow_mut().next_u64();
+        if self.goes_by_name(&request) {
+            return;
+        }
+        self.question = Some(Question {
+            number,
+            serial,
+            waits: Arc::new(()),
+            is_sent: false,
+        });
+        self.wait_for_turn(ctx, number, request);
+    }
+
+    fn on_online(&mut self) {
+        if std::mem::take(&mut self.is_stuck_in_ncp) {
+            self.tell_tunnel(tunnel::Ask(self.id, SessionRequest::Refused(None)));
+        }
+        self.shard.shared.metrics.count(Counter::SessionsOpened);
+        self.trace(|| Said::Words("the session is online".to_owned()));
+        let Some(core) = &self.core else { return };
+        match SessionKind::of(core.row()) {
+            SessionKind::Site(site) => sites::log_up(&self.shard.shared, self.tunnel, &site.name),
+            SessionKind::Terminated | SessionKind::Switched(_) => {
+                let tunnel = self.shard.shared.directory.tunnel(self.tunnel);
+                let lac = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
+                online::log_online(self.tunnel, lac, core.row());
+            }
+        }
+    }
+
     /// Whether nothing that is said now would leave: this node does not know for sure that it is the owner still, as with a slow disk. Who was not
     /// asked for a sign of life is not silent.
     fn is_mute(&self) -> bool {
@@ -399,10 +408,9 @@ impl SessionActor {
         members.is_some_and(|members| members.fresh_until() < self.shard.now().monotonic)
     }
 
-    /// The name of the site, if this is a line of our own.
-    fn site(&self) -> Option<String> {
-        let site = self.core.as_ref()?.row().site.as_ref()?;
-        Some(site.name.clone())
+    /// `None` unless PPP runs in this actor.
+    fn kind(&self) -> Option<SessionKind<'_>> {
+        Some(SessionKind::of(self.core.as_ref()?.row()))
     }
 
     /// Tells whoever traces this session. Costs a look at a flag where nobody does.
@@ -417,7 +425,10 @@ impl SessionActor {
     }
 
     fn decided(&mut self, ctx: &mut Context<Self>, serial: u32, decision: Result<Grant, Denial>) {
-        if decision.is_ok() && !self.shard.shared.gate.carries && self.site().is_none() {
+        if decision.is_ok()
+            && !self.shard.shared.gate.carries
+            && self.kind().is_none_or(SessionKind::has_subscriber)
+        {
             return self.clear_for_want_of_tun();
         }
         self.trace(|| Said::decided(&decision));
@@ -607,8 +618,7 @@ impl SessionActor {
         if std::mem::take(&mut self.begins_anew) {
             self.tell_tunnel(tunnel::Ask(self.id, SessionRequest::BegunAnew));
         }
-        let is_served_here = (row.is_open() && row.onward.is_none()) || row.site.is_some();
-        if !is_served_here && self.goes_onward(&row, proxy.as_deref()) {
+        if kind::may_be_switched(&row) && self.goes_onward(&row, proxy.as_deref()) {
             return;
         }
         // What an earlier core was asked is lost with it, sequence numbers too.
@@ -618,9 +628,9 @@ impl SessionActor {
         self.shared = Some(session.shared);
         let overhead = path::overhead(&tunnel.peer, row.sequencing_required);
         self.path = Some((tunnel.shared, overhead));
-        let config = match &row.site {
-            Some(site) => Arc::new(sites::link_config(&shared.config.load(), &site.name)),
-            None => shared.link_config(&tunnel.profile),
+        let config = match SessionKind::of(&row) {
+            SessionKind::Site(site) => Arc::new(sites::link_config(&shared.config.load(), &site.name)),
+            SessionKind::Terminated | SessionKind::Switched(_) => shared.link_config(&tunnel.profile),
         };
         let (now, seed) = (self.shard.now(), self.shard.seed());
         match contain(|| Box::new(Session::born(now, config, row, proxy.as_deref(), seed))) {
@@ -651,7 +661,7 @@ impl SessionActor {
             .map(|members| members.timing().timers);
         let from = taken.monotonic + timers.unwrap_or_default().former_owner();
         let waits =
-            !row.is_settled() && row.created_ms <= taken.table_ms && self.shard.now().monotonic < from;
+            kind::is_connecting(row) && row.created_ms <= taken.table_ms && self.shard.now().monotonic < from;
         waits.then_some(from)
     }
 }

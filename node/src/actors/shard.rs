@@ -11,9 +11,9 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
 use actix::prelude::*;
-use holdfast_cluster::Refusal;
 use holdfast_cluster::commands::Reclaim;
 use holdfast_cluster::records::{Reason, TunnelState};
+use holdfast_cluster::{Initiator, Refusal};
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, TunnelId};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
@@ -26,6 +26,7 @@ use super::sites;
 use super::tunnel::{self, TunnelActor};
 use crate::io::inbound::is_terminate_request;
 use crate::io::{Inbound, Pulse, clock};
+use crate::lns::kind::SessionKind;
 use crate::members::relayed;
 use crate::messages::{Image, Inbox, SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::{Counter, Limit};
@@ -261,7 +262,10 @@ impl ShardActor {
     fn keep_early(&self, tunnel: TunnelId, session: SessionId, frame: Vec<u8>) {
         let facts = self.context.shared.directory.session(tunnel, session);
         // What another LNS says before the packet threads know to whom.
-        if let Some(caller) = facts.as_ref().and_then(|facts| facts.row.caller()) {
+        if let Some((caller, _)) = facts
+            .as_ref()
+            .and_then(|facts| SessionKind::of(&facts.row).caller())
+        {
             // Only a copy, which the subscriber must not get twice.
             if !is_terminate_request(&frame) {
                 session::send(&self.context, caller, frame);
@@ -322,7 +326,7 @@ impl ShardActor {
     fn on_birth(&self, tunnel: TunnelId, image: Option<Box<Image>>, refusal: Option<Refusal>) {
         match image {
             Some(image) => {
-                if image.row.state() == TunnelState::HalfOpen && !image.row.dialled {
+                if image.row.state() == TunnelState::HalfOpen && image.row.initiator() == Initiator::Peer {
                     let born = (self.context.now().monotonic, tunnel);
                     self.context.half_open.borrow_mut().push_back(born);
                 }

@@ -21,6 +21,7 @@ use super::dialler::{self, Target};
 use crate::config::{Config, SiteConfig};
 use crate::lns::endpoint::Endpoint;
 use crate::lns::fnv1a;
+use crate::lns::kind::SessionKind;
 use crate::lns::patience::Patience;
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Service};
 use crate::lns::session::{Denial, Grant};
@@ -186,7 +187,7 @@ pub fn not_dialled(shared: &Shared, site: &SiteConfig) -> Option<String> {
 pub fn is_called_by_peer(shared: &Shared, site: &SiteConfig) -> bool {
     let Some(user) = &site.peer_user else { return false };
     let mut sessions = shared.directory.of_user(user.as_bytes());
-    sessions.any(|(_, facts)| facts.row.site.is_none())
+    sessions.any(|(_, facts)| SessionKind::of(&facts.row).has_subscriber())
 }
 
 /// The open session of a line.

@@ -10,6 +10,7 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use super::context::Shared;
 use crate::io::clock;
 use crate::io::tap::Tapped;
+use crate::lns::kind::SessionKind;
 use crate::lns::session::{Denial, Grant, Session};
 use crate::support::{
     Call, Line, LineIds, Subject, data_message, frame_in_words, frame_without_secrets, words,
@@ -221,10 +222,7 @@ fn subscriber(shared: &Shared, tunnel: TunnelId, row: &SessionRow) -> Subject {
     Subject {
         circuit_id: line.circuit_id.to_vec(),
         remote_id: line.remote_id.to_vec(),
-        site: row
-            .site
-            .as_ref()
-            .map_or_else(String::new, |site| site.name.clone()),
+        site: SessionKind::of(row).site_name().to_owned(),
         user: row.user().unwrap_or_default().to_vec(),
         calling_number: row.calling_number.clone(),
         address: address(row).map(IpAddr::V4),

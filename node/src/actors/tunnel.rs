@@ -9,7 +9,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use holdfast_cluster::commands::RemoveTunnel;
 use holdfast_cluster::records::{Caller, Reason, SessionRow, SessionState, Why};
-use holdfast_cluster::{Life, Refusal};
+use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code, stop_result};
 use holdfast_protocol::message::Cdn;
@@ -20,6 +20,7 @@ use super::shard::reclaim_tunnel;
 use super::supervision::{PanicHistory, contain};
 use super::{accept, dialler, goodbye, session, sites, traced};
 use crate::dataplane::TunnelShared;
+use crate::lns::kind::{self, SessionKind};
 use crate::lns::reason::{self, End};
 use crate::lns::terminate_cause;
 use crate::lns::tunnel::{
@@ -95,8 +96,7 @@ pub struct TunnelActor {
     peer: SocketAddr,
     local: Option<SocketAddr>,
     profile: String,
-    /// We have opened it.
-    dialled: bool,
+    initiator: Initiator,
     shared: Option<Arc<TunnelShared>>,
     panics: PanicHistory,
     give_up: bool,
@@ -174,7 +174,7 @@ impl TunnelActor {
             peer: SocketAddr::from(([0, 0, 0, 0], 0)),
             local: None,
             profile: String::new(),
-            dialled: false,
+            initiator: Initiator::Peer,
             shared: None,
             panics: PanicHistory::default(),
             give_up: false,
@@ -310,11 +310,17 @@ impl TunnelActor {
 
     fn on_closed(&self, reason: &CloseReason) {
         let _span = self.span();
-        let metrics = &self.shard.shared.metrics;
-        metrics.count(Counter::TunnelsClosed);
-        if self.dialled {
-            return dialler::on_closed(&self.shard.shared, self.id, &self.profile, self.peer, reason);
+        self.shard.shared.metrics.count(Counter::TunnelsClosed);
+        match self.initiator {
+            Initiator::Local => {
+                dialler::on_closed(&self.shard.shared, self.id, &self.profile, self.peer, reason)
+            }
+            Initiator::Peer => self.on_lac_closed(reason),
         }
+    }
+
+    fn on_lac_closed(&self, reason: &CloseReason) {
+        let metrics = &self.shard.shared.metrics;
         match reason {
             CloseReason::NoAnswer => metrics.count(Counter::TunnelsNoAnswer),
             CloseReason::Local(result) if result.result == stop_result::NOT_AUTHORIZED => {
@@ -429,7 +435,7 @@ impl TunnelActor {
         self.peer = peer;
         self.local = local;
         self.profile.clone_from(&row.profile);
-        self.dialled = row.dialled;
+        self.initiator = row.initiator();
         self.shared = self
             .shard
             .shared
@@ -445,12 +451,12 @@ impl TunnelActor {
             accounting_prefix: self.shard.shared.incarnation,
             max_sessions: config.l2tp.max_sessions_per_tunnel,
         };
-        let settings = match row.dialled {
-            true => Settings {
+        let settings = match self.initiator {
+            Initiator::Local => Settings {
                 tie_breaker: tie_breaker(row),
                 ..dialler::settings_of(&self.shard.shared, self.id, &row.profile)
             },
-            false => accept::settings(&config, &row.profile, None),
+            Initiator::Peer => accept::settings(&config, &row.profile, None),
         };
         // The word that they are over may have been lost with an earlier core.
         stop_sessions(&self.shard, self.id, |session| {
@@ -460,7 +466,8 @@ impl TunnelActor {
                 .binary_search_by_key(&id, |row| row.session_id)
                 .is_err()
         });
-        let begun = |row: &&Arc<SessionRow>| row.state() == SessionState::Connected && !row.is_settled();
+        let begun =
+            |row: &&Arc<SessionRow>| row.state() == SessionState::Connected && kind::is_connecting(row);
         self.begun = image
             .sessions
             .iter()
@@ -511,16 +518,16 @@ impl TunnelActor {
         let brought = image
             .sessions
             .iter()
-            .filter_map(|row| Some((row.id()?, row.caller()?)));
-        for (session, caller) in brought {
+            .filter_map(|row| Some((row.id()?, SessionKind::of(row).caller()?)));
+        for (session, (caller, _)) in brought {
             let directory = &self.shard.shared.directory;
             let is_his = directory.onward(caller) == Some((self.id, session));
             if !is_his || directory.session(caller.0, caller.1).is_none() {
                 self.clear_brought(ctx, session, None);
             }
         }
-        let line = sites::call_of(&self.shard.shared.config.load(), &self.profile).filter(|_| self.dialled);
-        if let Some(line) = line {
+        let line = sites::call_of(&self.shard.shared.config.load(), &self.profile);
+        if let Some(line) = line.filter(|_| self.initiator == Initiator::Local) {
             self.run(ctx, |core, now| core.dial_out(now, line));
         }
         for order in std::mem::take(&mut self.waiting) {

@@ -23,7 +23,7 @@ pub use server::{Backend, serve};
 pub use site::SiteInfo;
 pub use types::{
     ApiError, Envelope, ErrorCode, FastPathStatus, Fault, Page, PoolStatus, PrefixPoolStatus, RadiusStatus,
-    ReloadReport, Reply, Request, SessionInfo, ShardStatus, StateCount, StatusReport, TableStatus, Target,
-    TunStatus, TunnelInfo, VERSION,
+    ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus, StateCount, StatusReport,
+    TableStatus, Target, TunStatus, TunnelInfo, VERSION,
 };
 pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, WhyReport};

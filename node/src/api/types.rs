@@ -560,6 +560,28 @@ pub struct SessionInfo {
     pub diagnosis: Option<Diagnosis>,
 }
 
+/// The kind of a [`SessionInfo`], whose JSON form only implies it. The daemon decodes rows into `lns::kind::SessionKind` instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportedKind {
+    /// A subscriber whose PPP ends here.
+    Terminated,
+    /// A subscriber whose PPP ends at another LNS.
+    Switched,
+    /// A site-to-site link.
+    Site,
+}
+
+impl SessionInfo {
+    /// Decodes `site` and `onward`.
+    pub fn kind(&self) -> ReportedKind {
+        match (self.site.is_empty(), self.onward.is_empty()) {
+            (true, true) => ReportedKind::Terminated,
+            (true, false) => ReportedKind::Switched,
+            (false, _) => ReportedKind::Site,
+        }
+    }
+}
+
 /// `holdfast reload`, or SIGHUP.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReloadReport {

@@ -6,6 +6,7 @@ use holdfast_cluster::records::{Reason, SessionRow, Why};
 use ipnet::{IpNet, Ipv6Net};
 
 use crate::aaa::prefixes::of_row;
+use crate::lns::kind::SessionKind;
 use crate::support::{Identity, LineIds, words};
 use crate::table::forwarding::address;
 use crate::traffic::Totals;
@@ -76,14 +77,11 @@ impl Record {
         let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened_ms > 0 || ppp.is_open());
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
         let [link_prefix, delegated_prefix] = of_row(row).map(|net| net.map_or_else(Vec::new, octets_of_net));
-        let line = LineIds::of(row);
+        let (kind, line) = (SessionKind::of(row), LineIds::of(row));
         Self {
             circuit_id: line.circuit_id.to_vec(),
             remote_id: line.remote_id.to_vec(),
-            site: row
-                .site
-                .as_ref()
-                .map_or_else(String::new, |site| site.name.clone()),
+            site: kind.site_name().to_owned(),
             lasted_ms: table_ms.saturating_sub(row.created_ms),
             online_ms: ppp.map_or(0, |ppp| (ppp.lasted(elapsed_ms).as_millis() as u64).max(1)),
             user: row.user().unwrap_or(unnamed).to_vec(),
@@ -92,7 +90,7 @@ impl Record {
             link_prefix,
             delegated_prefix,
             session: row.acct_session_id.clone(),
-            is_line: row.site.is_some(),
+            is_line: kind.site().is_some(),
             mru: ppp.map_or(0, |ppp| ppp.peer_mru),
             policy: ppp
                 .and_then(|ppp| ppp.service.as_ref())

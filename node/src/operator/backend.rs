@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
-use holdfast_cluster::{NodeId, Table};
+use holdfast_cluster::{Initiator, NodeId, Table};
 use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::mpsc;
 
@@ -27,6 +27,7 @@ use crate::api::{
 use crate::history::History;
 use crate::io::{Pulses, clock};
 use crate::keeper::Deposit;
+use crate::lns::kind::SessionKind;
 use crate::logging::LogControl;
 use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::{Counter, Limit};
@@ -511,7 +512,10 @@ impl Census {
             if entry.row().state() != TunnelState::Closed {
                 census.tunnel_ids.push(id);
             }
-            for (_, row) in entry.sessions().filter(|(_, row)| row.caller.is_none()) {
+            for (_, row) in entry
+                .sessions()
+                .filter(|(_, row)| SessionKind::of(row).is_listed())
+            {
                 *census.sessions.entry(session_info::state(row)).or_default() += 1;
                 census.session_tunnels.push(id);
             }
@@ -544,7 +548,7 @@ fn rows_after(
         .tunnels()
         .filter(|(id, _)| first.is_none_or(|first| *id >= first))
         .flat_map(|(id, entry)| entry.sessions().map(move |(session, row)| (id, session, row)))
-        .filter(|(_, _, row)| row.caller.is_none())
+        .filter(|(_, _, row)| SessionKind::of(row).is_listed())
         .filter(|(id, session, _)| after.is_none_or(|after| Target::Session(*id, *session) > after))
         .filter(|(_, _, row)| is_wanted(row))
         .take(limit)
@@ -573,7 +577,7 @@ fn tunnel_info(id: TunnelId, row: &TunnelRow, sessions: usize, shards: usize, no
         peer: shown(crate::lns::rows::peer(row).map(Into::into).as_ref()),
         local: shown(row.local.as_ref()),
         profile: row.profile.clone(),
-        dialled: row.dialled,
+        dialled: row.initiator() == Initiator::Local,
         host_name: names::text(&row.host_name),
         vendor_name: names::text(&row.vendor_name),
         state: tunnel_state(row.state()).into(),

@@ -31,6 +31,7 @@ use crate::io::clock;
 use crate::io::coa::{CoaSocket, Datagram};
 use crate::lns::change::Change;
 use crate::lns::granted;
+use crate::lns::kind::{Leg, SessionKind};
 use crate::lns::ordered::ORDERS_REMEMBERED;
 use crate::lns::passing;
 use crate::logging::Escaped;
@@ -285,7 +286,11 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
         let cause = ErrorCause::MultipleSessionSelectionUnsupported;
         return Err(Refusal::new(cause, why));
     }
-    if !end && found.iter().any(|(_, row)| row.onward.is_some()) && !passing::can_apply(&change) {
+    let can_apply = |row: &SessionRow| match SessionKind::of(row) {
+        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Switched(Leg::Outbound(_)) => true,
+        SessionKind::Switched(Leg::Inbound(_)) => passing::can_apply(&change),
+    };
+    if !end && !found.iter().all(|(_, row)| can_apply(row)) {
         let why =
             "the session is switched to another LNS, and only that LNS can apply rate limits and filters";
         return Err(Refusal::new(ErrorCause::UnsupportedAttribute, why));

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -13,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::actors::context::Shared;
 use crate::io::clock;
+use crate::lns::kind::is_connecting;
 use crate::lns::session::Progress;
 use crate::members::inquiries::{Answer, Drops, Observation, Question};
 use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
@@ -40,11 +40,6 @@ pub(super) fn packed((tunnel, session): SessionIds) -> u32 {
 
 fn unpacked(ids: u32) -> Option<SessionIds> {
     TunnelId::new((ids >> 16) as u16).zip(SessionId::new(ids as u16))
-}
-
-/// Whether a subscriber's call is neither online nor switched yet.
-pub(super) fn is_connecting(row: &SessionRow) -> bool {
-    !row.is_settled() && row.onward.is_none()
 }
 
 /// Answers the other members. To be spawned.

@@ -12,6 +12,7 @@ use ipnet::IpNet;
 use super::observer::packed;
 use crate::aaa::prefixes::of_row;
 use crate::actors::context::Shared;
+use crate::lns::kind::SessionKind;
 use crate::support::{Identity, LineIds, Match, Who};
 use crate::table::forwarding;
 
@@ -42,8 +43,7 @@ pub(super) fn best(shared: &Shared, who: &Who, names: &Names) -> (Option<Match>,
             who.matches(&identity(ids, row, names))
                 .max(lacs.get(&ids.0).copied())
         };
-        // The outgoing leg of a switched session is not a session of its own.
-        row.caller.is_none().then(quality).flatten()
+        SessionKind::of(row).is_listed().then(quality).flatten()
     };
     // The limit applies afterwards, so that many weak matches cannot hide a better one.
     let mut found = directory.select(usize::MAX, |ids, row| quality(ids, row).is_some());
@@ -64,7 +64,7 @@ pub(super) fn identity<'a>(ids: SessionIds, row: &'a SessionRow, names: &'a Name
             .map(Vec::as_slice)
             .or(row.user())
             .unwrap_or_default(),
-        site: row.site.as_ref().map_or("", |site| &site.name),
+        site: SessionKind::of(row).site_name(),
         line: LineIds::of(row),
         lac: &[],
         networks: [None, address, link, delegated],

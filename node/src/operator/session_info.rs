@@ -11,6 +11,7 @@ use crate::accounting::Checkpoint;
 use crate::actors::context::Shared;
 use crate::api::SessionInfo;
 use crate::config;
+use crate::lns::kind::{Leg, SessionKind};
 use crate::lns::{granted, rows};
 use crate::names;
 use crate::support::LineIds;
@@ -52,10 +53,7 @@ pub fn tell(
         line_down_bits_per_second: line_rate(row, LINE_RATE_DOWN),
         line_up_bits_per_second: line_rate(row, LINE_RATE_UP),
         dns_servers: dns_servers.map(|server| server.to_string()).collect(),
-        site: row
-            .site
-            .as_ref()
-            .map_or_else(String::new, |site| site.name.clone()),
+        site: SessionKind::of(row).site_name().to_owned(),
         diagnosis: None,
         policy: service.policy,
         rate_up_bits_per_second: service.rate_up,
@@ -80,7 +78,7 @@ pub fn tell(
         tx_bits_per_second: row.tx_speed,
         rx_bits_per_second: row.rx_speed,
         connected_seconds: ppp.map(|ppp| ppp.lasted(elapsed_ms).as_secs()),
-        onward: row.onward.as_ref().map_or_else(String::new, onward),
+        onward: SessionKind::of(row).next_lns().map_or_else(String::new, onward),
         age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
         rx_packets: totals.rx_packets,
         rx_octets: totals.rx_octets,
@@ -123,10 +121,14 @@ fn onward(onward: &Onward) -> String {
 
 /// In one word.
 pub fn state(row: &SessionRow) -> &'static str {
-    match row.state() {
-        SessionState::WaitConnect => "wait_connect",
-        SessionState::Connected if row.onward.is_some() => "forwarded",
-        SessionState::Connected if row.is_open() => "open",
-        SessionState::Connected => "negotiating",
+    if row.state() == SessionState::WaitConnect {
+        return "wait_connect";
+    }
+    match SessionKind::of(row) {
+        SessionKind::Switched(Leg::Inbound(_)) => "forwarded",
+        SessionKind::Terminated | SessionKind::Site(_) if row.is_open() => "open",
+        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Switched(Leg::Outbound(_)) => {
+            "negotiating"
+        }
     }
 }

@@ -6,6 +6,7 @@ use crate::actors::context::Shared;
 use crate::actors::sites;
 use crate::api::SiteInfo;
 use crate::config::SiteConfig;
+use crate::lns::kind::SessionKind;
 use crate::lns::{ipv6, rows};
 use crate::support::words;
 
@@ -66,9 +67,8 @@ fn info(shared: &Shared, site: &SiteConfig, elapsed_ms: u64) -> SiteInfo {
 fn of_row(info: SiteInfo, row: &SessionRow, elapsed_ms: u64) -> SiteInfo {
     let [address, far_address] =
         rows::ends(row).map(|end| end.map_or_else(String::new, |end| end.to_string()));
-    let prefix = row
-        .site
-        .as_ref()
+    let prefix = SessionKind::of(row)
+        .site()
         .and_then(|site| ipv6::net(site.delegated.as_ref()));
     let open = row.ppp.as_ref().filter(|_| row.is_open());
     SiteInfo {

@@ -9,7 +9,7 @@ use holdfast_cluster::records::{SessionRow, TunnelState};
 use tokio::sync::oneshot;
 
 use super::backend::Process;
-use super::observer::{SESSIONS_MAX as SHOWN, is_connecting};
+use super::observer::SESSIONS_MAX as SHOWN;
 use super::search::{self, FOUND_MAX as COUNTED, Names, There};
 use super::subscribers::{self, Call};
 use super::{diagnosis, session_info, sites};
@@ -17,6 +17,7 @@ use crate::actors::context::Shared;
 use crate::api::{ApiError, ErrorCode, PastCall, Reply, SessionInfo, SiteInfo, Target, WhyReport};
 use crate::history::{Found, Record};
 use crate::io::clock;
+use crate::lns::kind::is_connecting;
 use crate::members::history;
 use crate::members::inquiries::Question;
 use crate::names;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use dashmap::DashMap;
+use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
@@ -15,6 +16,7 @@ use crate::aaa::coa::identify::{self, Name};
 use crate::dataplane::path::UNLIMITED;
 use crate::dataplane::{SessionShared, SessionTotals, TunnelShared};
 use crate::lns::endpoint::Endpoint;
+use crate::lns::kind::{Leg, SessionKind};
 use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::lns::{onward, rows};
@@ -40,8 +42,8 @@ pub struct TunnelFacts {
     pub host_name: Arc<[u8]>,
     /// As last applied.
     pub state: TunnelState,
-    /// We have opened it, to another LNS, for the `[[forward]]` or `[[site]]` that `profile` names.
-    pub dialled: bool,
+    /// If this side has opened the tunnel, `profile` names a `[[forward]]` or `[[site]]`.
+    pub initiator: Initiator,
     /// What we have dialled, as it is configured.
     pub endpoint: Option<Endpoint>,
     /// What we have said in its SCCRQ, if both ends may open one.
@@ -471,9 +473,9 @@ impl Directory {
 
     /// A tunnel's row as applied. Gives its state before.
     pub(super) fn put_tunnel(&self, tunnel: TunnelId, row: &TunnelRow) -> Option<TunnelState> {
-        let peer = rows::peer(row)?;
+        let (peer, initiator) = (rows::peer(row)?, row.initiator());
         // Who has not answered yet has no id. Nothing is sent to him but by his tunnel's actor, which knows that.
-        let unanswered = row.dialled.then_some(tunnel);
+        let unanswered = (initiator == Initiator::Local).then_some(tunnel);
         let peer_tunnel = TunnelId::new(u16::try_from(row.peer_tunnel_id).ok()?).or(unanswered)?;
         let local = row.local.as_ref().and_then(|address| address.to_std());
         let known = self.tunnels.get(&tunnel).map(|facts| facts.clone());
@@ -497,12 +499,12 @@ impl Directory {
                     let shard = tunnel.shard(load.len());
                     load[shard] += 1;
                 }
-                self.tunnel_count_changed(&profile, row.dialled, true);
+                self.tunnel_count_changed(&profile, initiator, true);
             }
             Some(TunnelState::Closed) => {}
             Some(_) if row.state() == TunnelState::Closed => {
                 self.unload(tunnel);
-                self.tunnel_count_changed(&profile, row.dialled, false);
+                self.tunnel_count_changed(&profile, initiator, false);
             }
             Some(_) => {}
         }
@@ -513,13 +515,13 @@ impl Directory {
             profile,
             host_name: row.host_name.as_slice().into(),
             state: row.state(),
-            dialled: row.dialled,
+            initiator,
             endpoint: dialled_endpoint(row),
             tie_breaker: tie_breaker(row),
             heard: known.as_ref().is_some_and(|facts| facts.heard),
             shared: known.map_or_else(Arc::default, |facts| facts.shared),
         };
-        if row.dialled {
+        if initiator == Initiator::Local {
             let is_up = matches!(facts.state, TunnelState::HalfOpen | TunnelState::Established);
             self.note_dialled(tunnel, &facts, is_up);
             facts
@@ -533,7 +535,7 @@ impl Directory {
 
     fn note_key(&self, key: PeerKey, tunnel: TunnelId, row: &TunnelRow) {
         // The key is of use against repeated requests of a LAC.
-        if row.dialled {
+        if row.initiator() == Initiator::Local {
             return;
         }
         match row.state() {
@@ -549,24 +551,24 @@ impl Directory {
     pub(super) fn remove_tunnel(&self, tunnel: TunnelId, free_from_ms: u64) {
         self.ids.note_resting(tunnel, free_from_ms);
         if let Some((_, facts)) = self.tunnels.remove(&tunnel) {
-            if facts.dialled {
+            if facts.initiator == Initiator::Local {
                 self.note_dialled(tunnel, &facts, false);
             }
             self.disclaim(&(facts.peer, facts.peer_tunnel), tunnel);
             if facts.state != TunnelState::Closed {
                 self.unload(tunnel);
-                self.tunnel_count_changed(&facts.profile, facts.dialled, false);
+                self.tunnel_count_changed(&facts.profile, facts.initiator, false);
             }
         }
     }
 
     /// Those that we have opened are nothing of a LAC's, whose profile may be called the same.
-    fn tunnel_count_changed(&self, profile: &Arc<str>, dialled: bool, more: bool) {
+    fn tunnel_count_changed(&self, profile: &Arc<str>, initiator: Initiator, more: bool) {
         match more {
             true => self.tunnel_count.fetch_add(1, Relaxed),
             false => self.tunnel_count.fetch_sub(1, Relaxed),
         };
-        if !dialled {
+        if initiator == Initiator::Peer {
             let mut used = self.profiles.entry(profile.clone()).or_default();
             used.tunnels = match more {
                 true => used.tunnels + 1,
@@ -692,39 +694,42 @@ impl Directory {
         if !facts.user().is_empty() {
             self.users.add(facts.user(), session, !was_open);
         }
-        let (names, is_brought) = (identify::names(&facts.row), facts.row.caller.is_some());
+        let (names, row) = (identify::names(&facts.row), facts.row.clone());
         let before = self.sessions.insert(session, facts);
         let names_before = before.as_ref().map(|before| identify::names(&before.row));
         self.names
             .replace(session, &names_before.unwrap_or_default(), &names);
         match &before {
             Some(before) => self.forget_user(before.user(), None),
-            None => {
-                if is_brought {
-                    self.count_brought(session.0, true);
-                } else {
-                    self.session_count.fetch_add(1, Relaxed);
-                }
-                if let Some(facts) = self.tunnels.get(&session.0).filter(|facts| !facts.dialled) {
-                    self.profiles.entry(facts.profile.clone()).or_default().sessions += 1;
-                }
-            }
+            None => self.session_count_changed(session.0, &row, true),
         }
         before
+    }
+
+    fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
+        match SessionKind::of(row) {
+            SessionKind::Switched(Leg::Outbound(_)) => self.count_brought(tunnel, more),
+            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) | SessionKind::Site(_) => {
+                match more {
+                    true => self.session_count.fetch_add(1, Relaxed),
+                    false => self.session_count.fetch_sub(1, Relaxed),
+                };
+            }
+        }
+        let facts = self.tunnels.get(&tunnel);
+        if let Some(facts) = facts.filter(|facts| facts.initiator == Initiator::Peer) {
+            let mut used = self.profiles.entry(facts.profile.clone()).or_default();
+            used.sessions = match more {
+                true => used.sessions + 1,
+                false => used.sessions.saturating_sub(1),
+            };
+        }
     }
 
     /// A session is gone; gives what was known of it.
     pub(super) fn remove_session(&self, session: SessionIds) -> Option<SessionFacts> {
         let (_, before) = self.sessions.remove(&session)?;
-        if before.row.caller.is_some() {
-            self.count_brought(session.0, false);
-        } else {
-            self.session_count.fetch_sub(1, Relaxed);
-        }
-        if let Some(facts) = self.tunnels.get(&session.0).filter(|facts| !facts.dialled) {
-            let mut used = self.profiles.entry(facts.profile.clone()).or_default();
-            used.sessions = used.sessions.saturating_sub(1);
-        }
+        self.session_count_changed(session.0, &before.row, false);
         self.names.replace(session, &identify::names(&before.row), &[]);
         self.forget_user(before.user(), Some(session));
         self.forget_address(session, before.address);

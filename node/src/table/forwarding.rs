@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::{PppRow, Reason, SessionRow, TunnelRow, TunnelState};
-use holdfast_cluster::{Effect, Table};
+use holdfast_cluster::{Effect, Initiator, Table};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
@@ -28,6 +28,7 @@ use crate::dataplane::table::NO_FILTERS;
 use crate::dataplane::{Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
 use crate::io::{Dataplane, clock};
 use crate::lns::admission::Admission;
+use crate::lns::kind::SessionKind;
 use crate::lns::repeats::PeerKey;
 use crate::lns::{ipv6, reason, rows};
 use crate::metrics::{Counter, Metrics};
@@ -208,7 +209,7 @@ impl Forwarding {
             } => {
                 self.note_line_over((*tunnel, *session), row, reason.as_ref());
                 self.remove_session(*tunnel, *session);
-                if let Some(caller) = row.caller() {
+                if let Some((caller, _)) = SessionKind::of(row).caller() {
                     self.directory.passes().remove((*tunnel, *session), row);
                     if self.directory.remove_onward(caller, (*tunnel, *session)) {
                         self.update(TableUpdate::Onward(caller, None));
@@ -233,7 +234,7 @@ impl Forwarding {
         self.sequenced.remove(&ids);
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
-            if let Some(site) = &facts.row.site {
+            if let Some(site) = SessionKind::of(&facts.row).site() {
                 self.directory.lines().forget_session(&site.name, ids);
             }
             self.directory.depart(facts, self.applied);
@@ -261,12 +262,13 @@ impl Forwarding {
         };
         let is_up = before == Some(TunnelState::HalfOpen) && row.state() == TunnelState::Established;
         // From here on the row has the port and the id of the LNS that we dialled, if it has answered.
-        let is_settled =
-            row.dialled && before == Some(TunnelState::HalfOpen) && row.state() != TunnelState::HalfOpen;
+        let is_settled = row.initiator() == Initiator::Local
+            && before == Some(TunnelState::HalfOpen)
+            && row.state() != TunnelState::HalfOpen;
         if is_settled && !is_up {
             self.note_not_reached(row, facts.peer);
         }
-        if !row.dialled {
+        if row.initiator() == Initiator::Peer {
             self.count_half_open(before, row.state(), facts.peer.ip());
             self.established.extend(is_up.then_some(tunnel));
         }
@@ -317,10 +319,16 @@ impl Forwarding {
             return;
         };
         let known = self.directory.session(tunnel, session);
-        if let Some(site) = &row.site {
-            self.directory.lines().put(&site.name, ids);
-        }
         let shared = known.map_or_else(|| self.new_shared(row), |facts| facts.shared);
+        match SessionKind::of(row) {
+            SessionKind::Terminated => {}
+            // `join` pairs the legs once the packet threads know both.
+            SessionKind::Switched(_) => {}
+            SessionKind::Site(site) => {
+                self.directory.lines().put(&site.name, ids);
+                shared.set_line(rows::ends(row));
+            }
+        }
         let newly_sequenced = row.sequencing_required && self.sequenced.insert(ids, shared.clone()).is_none();
         if newly_sequenced && self.numbered[tunnel.group().index()] {
             shared.sequence.begin_here();
@@ -353,9 +361,6 @@ impl Forwarding {
         }
         // From the ICRQ on: what the subscriber says first may come before the ICCN is accepted.
         let name_servers = self.name_servers.of(row);
-        if row.site.is_some() {
-            shared.set_line(rows::ends(row));
-        }
         let entry = self.entry(tunnel, session, peer_session, row, shared);
         self.update(TableUpdate::Session(SessionEntry {
             filters,
@@ -368,7 +373,7 @@ impl Forwarding {
 
     /// A line of our own is over.
     fn note_line_over(&self, ids: SessionIds, row: &SessionRow, reason: Option<&Arc<Reason>>) {
-        if let Some(site) = &row.site {
+        if let Some(site) = SessionKind::of(row).site() {
             let end = LastEnd {
                 endpoint: self.directory.tunnel(ids.0).map(|tunnel| tunnel.peer),
                 reason: reason.cloned().unwrap_or_default(),
@@ -390,11 +395,11 @@ impl Forwarding {
 
     /// The latest call for a session carries it, and no other.
     fn follow_call(&self, ids: SessionIds, row: &SessionRow) {
-        if let (Some(caller), Some(named)) = (row.caller(), &row.caller) {
+        if let Some((caller, attempt)) = SessionKind::of(row).caller() {
             self.directory.passes().put(ids, row);
-            let outdated = self.directory.outdated(caller, named.attempt, ids);
+            let outdated = self.directory.outdated(caller, attempt, ids);
             if outdated != Some(ids) {
-                self.directory.put_onward(caller, named.attempt, ids);
+                self.directory.put_onward(caller, attempt, ids);
             }
             if let Some(call) = outdated {
                 self.update(TableUpdate::Onward(call, None));
@@ -404,9 +409,10 @@ impl Forwarding {
 
     /// What comes from a session that is passed on leaves by the call of ours that does it, and the other way, once both are known.
     fn join(&self, ids: SessionIds, row: &SessionRow) {
-        let caller = row.caller().unwrap_or(ids);
+        let inbound = SessionKind::of(row).caller();
+        let caller = inbound.map_or(ids, |(caller, _)| caller);
         let call = self.directory.onward(caller);
-        let call = call.filter(|call| row.caller.is_none() || *call == ids);
+        let call = call.filter(|call| inbound.is_none() || *call == ids);
         let is_there = |(tunnel, session)| self.directory.session(tunnel, session).is_some();
         if let Some(call) = call.filter(|call| is_there(*call) && is_there(caller)) {
             self.update(TableUpdate::Onward(caller, Some(call)));

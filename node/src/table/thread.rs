@@ -28,6 +28,7 @@ use super::over::{Event, Over};
 use super::published::Published;
 use crate::anycast::Presence;
 use crate::io::{Pulse, Pulses, clock};
+use crate::lns::kind::SessionKind;
 use crate::lns::reason;
 use crate::members::FromPeer;
 use crate::messages::{Image, ShardInput, ShardSender, TunnelOrder};
@@ -289,8 +290,7 @@ impl TableThread {
         } = effect
         {
             self.metrics.count(Counter::SessionsClosed);
-            // Of a session that is passed on the LAC's call is told, and not ours.
-            if row.caller.is_none() {
+            if SessionKind::of(row).is_listed() {
                 self.note_over(*tunnel, row, reason.clone());
             }
         }

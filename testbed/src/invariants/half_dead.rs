@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::Life;
 use holdfast_protocol::SessionIds;
 
@@ -42,7 +43,7 @@ impl Invariant for HalfDead {
             .flat_map(|(id, tunnel)| tunnel.sessions().map(move |(session, row)| ((id, session), row)));
         let open: BTreeSet<SessionIds> = rows
             // A line of our own has no subscriber; the invariant of the lines follows those.
-            .filter(|(_, row)| row.is_open() && row.site.is_none())
+            .filter(|(_, row)| row.is_open() && SessionKind::of(row).has_subscriber())
             .map(|(key, _)| key)
             .collect();
         let online: BTreeSet<SessionIds> = world

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::{SessionId, TunnelId};
@@ -33,7 +34,7 @@ impl Invariant for Judged {
                         tunnel, session, row, ..
                     },
                 ..
-            } if row.is_open() && row.site.is_none() => {
+            } if row.is_open() && SessionKind::of(row).has_subscriber() => {
                 let identity = (*tunnel, *session, row.created_ms, row.call_serial);
                 self.is_online(world, identity, row)
             }

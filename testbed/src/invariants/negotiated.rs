@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use holdfast::lns::kind::{PppRole, SessionKind};
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::SessionRow;
 use holdfast_ppp::frame::Frame;
@@ -48,8 +49,11 @@ impl Invariant for Negotiated {
                 };
                 let code = frame.information.first().copied().unwrap_or_default();
                 let right = match frame.protocol {
-                    // Where we have dialled it is the far end that waits.
-                    IPCP if code == CONFIGURE_ACK => row.is_open() || row.site.is_some(),
+                    IPCP if code == CONFIGURE_ACK => match SessionKind::of(row).ppp_role() {
+                        PppRole::Server | PppRole::Relay => row.is_open(),
+                        // Only the server waits for its commit.
+                        PppRole::Client => true,
+                    },
                     LCP if code <= TERMINATE_ACK => self.may_negotiate((*tunnel, *session), row, known),
                     _ => true,
                 };

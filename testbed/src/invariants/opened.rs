@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::SessionIds;
@@ -41,7 +42,10 @@ impl Invariant for Opened {
                         ..
                     },
                 ..
-            } if row.site.is_none() && row.onward.is_none() => self.row_opens((*tunnel, *session), row),
+            } => match SessionKind::of(row) {
+                SessionKind::Terminated => self.row_opens((*tunnel, *session), row),
+                SessionKind::Switched(_) | SessionKind::Site(_) => Ok(()),
+            },
             // Who is passed on has his address of another LNS.
             Fact::ClientUp { lac, .. } if world.next_lns(*lac).is_some() => Ok(()),
             Fact::ClientUp {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::NodeId;
 
 use super::Violation;
@@ -77,7 +78,7 @@ pub fn rows_are_clients(world: &World) -> Result<(), Violation> {
         let open: BTreeSet<_> = table
             .tunnels()
             .flat_map(|(id, tunnel)| tunnel.sessions().map(move |(session, row)| ((id, session), row)))
-            .filter(|(_, row)| row.is_open() && row.site.is_none())
+            .filter(|(_, row)| row.is_open() && SessionKind::of(row).has_subscriber())
             .map(|(key, _)| key)
             .collect();
         if open != online {

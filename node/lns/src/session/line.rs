@@ -10,6 +10,7 @@ use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Ncp};
 
 use super::{Command, Grant, Serial, Session, made_up};
 use crate::ipv6::{Delegation, net};
+use crate::kind::{PppRole, SessionKind};
 use crate::{Now, granted, reason, rows};
 
 /// What IPCP begins with: the far end gives us an address and has its own.
@@ -20,8 +21,11 @@ const ANY: IpcpConfig = IpcpConfig {
 };
 
 impl Session {
-    pub(super) fn is_own_line(&self) -> bool {
-        self.row.site.is_some()
+    pub(super) fn is_ppp_client(&self) -> bool {
+        match SessionKind::of(&self.row).ppp_role() {
+            PppRole::Client => true,
+            PppRole::Server | PppRole::Relay => false,
+        }
     }
 
     /// The network protocols that we want.
@@ -43,7 +47,7 @@ impl Session {
 
     /// The row has changed: once IPv6 is open, a prefix is asked for.
     pub(super) fn follow_delegation(&mut self, now: Now) {
-        let Some(site) = self.row.site.as_ref().filter(|site| site.wants_prefix) else {
+        let Some(site) = SessionKind::of(&self.row).site().filter(|site| site.wants_prefix) else {
             return;
         };
         if !rows::has_open(&self.row, Ncp::Ipv6cp) {

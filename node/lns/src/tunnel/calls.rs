@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::call_result;
 use holdfast_protocol::message::{Cdn, Iccn, Icrq};
+use holdfast_protocol::{CallEnd, SessionId};
 
-use super::{CallRefusal, Command, Occurrence, Tunnel, put};
-use crate::{Now, rows};
+use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel, dialled, put};
+use crate::reason::{self, End};
+use crate::{Now, rows, terminate_cause};
 
 /// Draws of a session id before the tunnel counts as full. With half of the ids in use, 64 draws fail once in 2^64.
 const SESSION_ID_DRAWS: u32 = 64;
@@ -27,8 +28,11 @@ impl Tunnel {
     pub(super) fn on_call_requested(&mut self, now: Now, peer: SessionId, icrq: &Icrq) {
         self.count(Occurrence::CallReceived);
         let full = (self.sessions.len() >= self.max_sessions).then_some(CallRefusal::TunnelSessions);
-        // Who is asked to take calls brings none.
-        let foreign = self.dialled.then_some(CallRefusal::NotAllowed);
+        let foreign = match self.purpose {
+            Purpose::Access => None,
+            // The peer of these tunnels is an LNS, which places no incoming calls.
+            Purpose::Switching | Purpose::Site => Some(CallRefusal::NotAllowed),
+        };
         if let Some(why) = foreign.or(self.calls_refused).or(full) {
             return self.refuse_call(now, peer, why);
         }
@@ -80,5 +84,23 @@ impl Tunnel {
             row: Arc::new(row),
             proxy,
         });
+    }
+
+    /// A call has ended without a request of its session.
+    pub(super) fn on_call_closed(&mut self, now: Now, session: SessionId, how: &CallEnd) {
+        let was_connected = !self.waiting.contains_key(&session);
+        if !was_connected {
+            self.count(Occurrence::CallAbandoned);
+        }
+        let reason = match self.purpose {
+            Purpose::Access => reason::of_call(how, was_connected),
+            Purpose::Switching => dialled::reason_of_outbound_leg(how),
+            Purpose::Site => reason::of_own_call(how),
+        };
+        let end = self.ending.remove(&session).unwrap_or_else(|| End {
+            terminate_cause: terminate_cause::of_call(how),
+            reason: self.refusals.remove(&session).unwrap_or(reason),
+        });
+        self.forget_session(now, session, end);
     }
 }

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster::Initiator;
 use holdfast_cluster::commands::TunnelUpdate;
 use holdfast_cluster::records::{
     Caller, Reason, SessionRow, SessionState, Site, TunnelRow, TunnelState, Why,
@@ -19,8 +20,9 @@ use holdfast_protocol::iana::{call_result, error_code, framing, stop_result};
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Sccrq};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Dial, SessionId, SessionIds, Settings, TunnelId};
 
-use super::{Command, Occurrence, Tunnel, put};
+use super::{Command, Occurrence, Purpose, Tunnel, put};
 use crate::endpoint::Endpoint;
+use crate::kind::{Call, Leg, SessionKind};
 use crate::reason::{self, End};
 use crate::{Now, passing, rows, terminate_cause};
 
@@ -58,7 +60,7 @@ pub(super) struct Dialling {
 impl Dialling {
     pub(super) fn new(row: &TunnelRow) -> Self {
         Self {
-            peer: rows::peer(row).filter(|_| row.dialled),
+            peer: rows::peer(row),
             has_moved: rows::peer(row) != row.peer.as_ref().and_then(|dialled| dialled.to_std()),
             stalls: None,
         }
@@ -73,7 +75,11 @@ pub fn note_endpoint(row: &mut TunnelRow, endpoint: &Endpoint) {
 
 /// What [`note_endpoint`] recorded; the peer for a row of an earlier release. `None` for the tunnel of a LAC.
 pub fn dialled_endpoint(row: &TunnelRow) -> Option<Endpoint> {
-    let peer = row.peer.as_ref().filter(|_| row.dialled)?.to_std()?;
+    let peer = row
+        .peer
+        .as_ref()
+        .filter(|_| row.initiator() == Initiator::Local)?
+        .to_std()?;
     let noted = std::str::from_utf8(&row.sccrq_hash)
         .ok()
         .and_then(|text| text.parse().ok());
@@ -103,7 +109,7 @@ impl Tunnel {
     /// (RFC 2661 §8.1).
     pub fn handle_input_from(&mut self, now: Now, from: SocketAddr, datagram: &[u8]) {
         let has_answered = |tunnel: &Self| tunnel.connection.progress().received != 0;
-        if self.dialling.peer.is_none_or(|peer| peer.port() == from.port()) {
+        if self.dialled_peer().is_none_or(|peer| peer.port() == from.port()) {
             return self.handle_input(now, datagram);
         }
         if self.state != TunnelState::HalfOpen || has_answered(self) {
@@ -111,37 +117,41 @@ impl Tunnel {
         }
         self.receive(now, datagram);
         // A bare acknowledgement does not settle the port.
-        if has_answered(self) {
-            self.dialling
+        if has_answered(self)
+            && let Some(dialling) = &mut self.dialling
+        {
+            dialling
                 .peer
                 .iter_mut()
                 .for_each(|peer| peer.set_port(from.port()));
-            self.dialling.has_moved = true;
+            dialling.has_moved = true;
         }
         self.settle(now);
     }
 
     /// Where the messages of a tunnel that we opened go.
     pub fn dialled_peer(&self) -> Option<SocketAddr> {
-        self.dialling.peer
+        self.dialling.as_ref()?.peer
     }
 
     /// From when on a tunnel that we opened is to get no new calls, unless its peer answers before.
     pub fn stalls_at(&self) -> Option<Duration> {
-        self.dialling.stalls.map(|(_, at)| at)
+        self.dialling.as_ref()?.stalls.map(|(_, at)| at)
     }
 
     pub(super) fn watch_acknowledgements(&mut self, now: Now) {
+        let Some(dialling) = &mut self.dialling else {
+            return;
+        };
         let acknowledged = self.connection.progress().acknowledged;
         let (since, limit) = match self.state {
-            _ if !self.dialled => return,
             // Acknowledging the SCCRQ is not enough: the SCCRP has to come.
             TunnelState::HalfOpen => (0, STALLED_HALF_OPEN),
             TunnelState::Established if acknowledged != self.next_to_send => (acknowledged, STALLED),
-            _ => return self.dialling.stalls = None,
+            _ => return dialling.stalls = None,
         };
-        let unchanged = self.dialling.stalls.filter(|(known, _)| *known == since);
-        self.dialling.stalls = unchanged.or(Some((since, now.monotonic + limit)));
+        let unchanged = dialling.stalls.filter(|(known, _)| *known == since);
+        dialling.stalls = unchanged.or(Some((since, now.monotonic + limit)));
     }
 
     /// Brings a call, as soon as the tunnel is open. What becomes of it stands in its row; where it never had one, in a
@@ -159,7 +169,7 @@ impl Tunnel {
     /// Brings the call of a line of our own, unless it is there. The tunnel is closed with it.
     pub fn dial_out(&mut self, now: Now, site: Site) {
         if self.is_up() && self.sessions.is_empty() {
-            self.has_one_call = true;
+            self.purpose = Purpose::Site;
             let serial = self.entropy.next_u64() as u32;
             self.place(now, own_call(serial), |row| row.site = Some(Box::new(site)));
             self.settle(now);
@@ -204,7 +214,11 @@ impl Tunnel {
 
     /// A line of our own is over, and so is its tunnel: it is dialled anew from the beginning, perhaps to another address.
     pub(super) fn close_with_call(&mut self, now: Now) {
-        if self.has_one_call && self.sessions.is_empty() && self.is_up() {
+        let has_one_call = match self.purpose {
+            Purpose::Site => true,
+            Purpose::Access | Purpose::Switching => false,
+        };
+        if has_one_call && self.sessions.is_empty() && self.is_up() {
             // Why the line is over stands in its removal; with the tunnel it would go for the tunnel's reason.
             self.propose(now);
             let result = ResultCode::with_error(stop_result::GENERAL_REQUEST, error_code::NONE, "no calls");
@@ -223,9 +237,13 @@ impl Tunnel {
     }
 
     /// Who was to be passed on has gone elsewhere: his call is given up, if it was not answered yet.
-    pub fn give_up_brought(&mut self, now: Now, (tunnel, session): SessionIds) {
-        let is_his = |row: &&SessionRow| row.caller() == Some((tunnel, session));
-        let waiting = self.waiting.iter().find(|(_, row)| is_his(row));
+    pub fn give_up_brought(&mut self, now: Now, inbound: SessionIds) {
+        let is_its_leg = |row| {
+            SessionKind::of(row)
+                .caller()
+                .is_some_and(|(ids, _)| ids == inbound)
+        };
+        let waiting = self.waiting.iter().find(|(_, row)| is_its_leg(row));
         if let Some(id) = waiting.map(|(id, _)| *id) {
             let cdn = Cdn::new(ResultCode::new(call_result::NO_CARRIER));
             let end = reason::of(Why::OnwardSilent, "");
@@ -257,59 +275,44 @@ impl Tunnel {
                 ..row
             };
             self.changes.push_back(put(row.clone(), None));
-            if row.site.is_some() {
-                self.under_way.put(id, &row);
-                self.held.push(Command::StartSession {
-                    session: id,
-                    row: Arc::new(row),
-                    proxy: None,
-                });
+            self.under_way.put(id, &row);
+            let start = self.start_service(id, Arc::new(row));
+            self.held.extend(start);
+        }
+    }
+
+    /// The tunnel to the next LNS has closed, or never opened. Calls that have no row yet are told directly.
+    pub(super) fn on_next_lns_closed(&mut self, closed: &CloseReason) {
+        let why = match self.state == TunnelState::Established {
+            true => Why::OnwardCleared,
+            false => Why::OnwardSilent,
+        };
+        self.end.reason = reason::of(why, passing::tunnel_end(closed));
+        for row in self.unsaid.iter().filter_map(|id| self.waiting.get(id)) {
+            match SessionKind::of(row) {
+                SessionKind::Switched(Leg::Outbound(&caller)) => {
+                    let reason = self.end.reason.clone();
+                    self.held.push(Command::NotBrought { caller, reason });
+                }
+                SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) | SessionKind::Site(_) => {}
             }
         }
     }
 
-    /// A call of ours that passes a session on has ended other than by our word.
-    pub(super) fn on_brought_over(&mut self, now: Now, id: SessionId, end: &CallEnd) {
-        let reason = Reason {
-            why: Why::OnwardCleared.into(),
-            cdn: encoded(end),
-            ..reason::of_call(end, true)
+    /// The tunnel to a site has closed. Its peer is not a LAC, so the reason must not blame one.
+    pub(super) fn on_site_closed(&mut self) {
+        let why = match self.end.reason.why() {
+            Why::LacClosedTunnel => Why::SiteCleared,
+            Why::LacSilent => Why::SiteSilent,
+            why => why,
         };
-        let terminate_cause = terminate_cause::of_call(end);
-        self.forget_session(
-            now,
-            id,
-            End {
-                terminate_cause,
-                reason,
-            },
-        );
-    }
-
-    /// The other LNS is gone, or never was there.
-    pub(super) fn on_dialled_closed(&mut self, closed: &CloseReason) {
-        let was_open = self.state == TunnelState::Established;
-        let why = match (self.has_one_call, self.end.reason.why()) {
-            (true, Why::LacClosedTunnel) => Why::SiteCleared,
-            (true, Why::LacSilent) => Why::SiteSilent,
-            (true, why) => why,
-            (false, _) if was_open => Why::OnwardCleared,
-            (false, _) => Why::OnwardSilent,
-        };
-        if !self.has_one_call {
-            self.end.reason = reason::of(why, passing::tunnel_end(closed));
-        }
         self.end.reason.why = why.into();
-        for id in std::mem::take(&mut self.unsaid) {
-            if let Some(caller) = self.waiting.get(&id).and_then(|row| row.caller) {
-                let reason = self.end.reason.clone();
-                self.held.push(Command::NotBrought { caller, reason });
-            }
-        }
     }
 
+    /// Only the side that has opened a tunnel closes it for being idle.
     pub(super) fn watch_idle(&mut self, now: Now) {
-        let is_idle = self.dialled && self.state == TunnelState::Established && self.sessions.is_empty();
+        let is_idle =
+            self.dialling.is_some() && self.state == TunnelState::Established && self.sessions.is_empty();
         let until = self.idle_until.unwrap_or(now.monotonic + IDLE);
         self.idle_until = is_idle.then_some(until);
     }
@@ -323,7 +326,7 @@ impl Tunnel {
 
     /// After a birth: nobody knows any more what was to be said of a call that had no answer.
     pub(super) fn give_up_unanswered(&mut self, now: Now) {
-        let is_ours = |row: &SessionRow| row.caller.is_some() || row.site.is_some();
+        let is_ours = |row: &SessionRow| Call::of(row).initiator == Initiator::Local;
         let unanswered = self.waiting.iter().filter(|(_, row)| is_ours(row));
         let unanswered: Vec<_> = unanswered.map(|(id, _)| *id).collect();
         for id in unanswered {
@@ -341,16 +344,18 @@ impl Tunnel {
     /// What the peer of a tunnel of ours has told in its SCCRP.
     pub(super) fn answer_of_peer(&self) -> TunnelUpdate {
         let peer = self.connection.peer();
-        let moved = self.dialling.peer.filter(|_| self.dialling.has_moved);
-        let other_port = moved.map(|peer| peer.port());
-        match peer.tunnel.filter(|_| self.dialled) {
-            Some(id) => TunnelUpdate {
-                peer_tunnel_id: Some(id.get().into()),
-                host_name: Some(peer.host_name.clone()),
-                peer_window: Some(rows::window_and_port(peer.receive_window, other_port)),
-                ..TunnelUpdate::default()
-            },
-            None => TunnelUpdate::default(),
+        let (Some(dialling), Some(id)) = (&self.dialling, peer.tunnel) else {
+            return TunnelUpdate::default();
+        };
+        let other_port = dialling
+            .peer
+            .filter(|_| dialling.has_moved)
+            .map(|peer| peer.port());
+        TunnelUpdate {
+            peer_tunnel_id: Some(id.get().into()),
+            host_name: Some(peer.host_name.clone()),
+            peer_window: Some(rows::window_and_port(peer.receive_window, other_port)),
+            ..TunnelUpdate::default()
         }
     }
 }
@@ -380,10 +385,22 @@ fn own_call(serial: u32) -> Dial {
 
 /// The tie breaker of a tunnel that we are opening, from the SCCRQ in its row.
 pub fn tie_breaker(row: &TunnelRow) -> Option<u64> {
-    let sccrq = row.unacknowledged.first().filter(|_| row.dialled)?;
+    let sccrq = row
+        .unacknowledged
+        .first()
+        .filter(|_| row.initiator() == Initiator::Local)?;
     match Message::decode(sccrq.octets.get(CONTROL_HEADER_LEN..)?, &Context::default()) {
         Ok(Message::Sccrq(sccrq)) => sccrq.tie_breaker,
         _ => None,
+    }
+}
+
+/// Why an outbound leg has ended. It keeps the CDN, which is relayed to the LAC.
+pub(super) fn reason_of_outbound_leg(end: &CallEnd) -> Reason {
+    Reason {
+        why: Why::OnwardCleared.into(),
+        cdn: encoded(end),
+        ..reason::of_call(end, true)
     }
 }
 

@@ -17,7 +17,7 @@ use holdfast_cluster::limits::{ID_REST_MS, SESSION_CHANGES_MAX, TABLE_TIME_STEP_
 use holdfast_cluster::records::{
     QueuedMessage, Reason, SessionRow, SessionState, TunnelRow, TunnelState, Why,
 };
-use holdfast_cluster::{Life, Refusal};
+use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_ppp::Seed;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
@@ -25,6 +25,7 @@ use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{CloseReason, Connection, Event, Progress, SessionId, Settings, TunnelId};
 
 use super::entropy::Entropy;
+use super::kind::{Leg, SessionKind};
 use super::proposals::Proposals;
 use super::reason::{self, End};
 use super::{Now, ending, rows, terminate_cause};
@@ -45,6 +46,17 @@ pub use vocabulary::{CallRefusal, Command, Occurrence, RefusedSession, SessionRe
 
 /// How long a freed session id rests; a little longer than the table asks for, whose clock runs in steps.
 const SESSION_ID_REST: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_TIME_STEP_MS);
+
+/// Which calls a tunnel carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    /// The calls of a LAC's subscribers.
+    Access,
+    /// Outbound legs of switched sessions. The row does not tell a site's tunnel apart, so that one begins like this too.
+    Switching,
+    /// The single call of a site-to-site link.
+    Site,
+}
 
 /// What acceptance of a change sets free.
 #[derive(Debug)]
@@ -107,12 +119,9 @@ pub struct Tunnel {
     next_to_send: u16,
     /// Of the sessions that go with it.
     end: End,
-    /// We have opened it, and bring the calls.
-    dialled: bool,
-    /// Where and whether the peer of such a tunnel answers.
-    dialling: Dialling,
-    /// The call of a line of our own is all that it is for.
-    has_one_call: bool,
+    purpose: Purpose,
+    /// `None` if the peer has opened the tunnel.
+    dialling: Option<Dialling>,
     /// When it is closed if no call comes, as one of ours without any.
     idle_until: Option<Duration>,
     /// Calls of ours that wait for the tunnel: the table has no row of them yet.
@@ -132,6 +141,10 @@ impl Tunnel {
         let connect_timeout = settings.connect_timeout;
         let snapshot = rows::snapshot(birth.row, birth.sessions, now, connect_timeout);
         let connection = Connection::restore(settings, now.monotonic, &snapshot);
+        let (purpose, dialling) = match birth.row.initiator() {
+            Initiator::Peer => (Purpose::Access, None),
+            Initiator::Local => (Purpose::Switching, Some(Dialling::new(birth.row))),
+        };
         let mut tunnel = Self {
             id,
             life: birth.life,
@@ -161,9 +174,8 @@ impl Tunnel {
                 terminate_cause: terminate_cause::LOST_CARRIER,
                 reason: Reason::default(),
             },
-            dialled: birth.row.dialled,
-            dialling: Dialling::new(birth.row),
-            has_one_call: false,
+            purpose,
+            dialling,
             idle_until: None,
             unsaid: BTreeSet::new(),
             ending: BTreeMap::new(),
@@ -189,17 +201,24 @@ impl Tunnel {
                 SessionState::WaitConnect => {
                     self.waiting.insert(session, SessionRow::clone(row));
                 }
-                SessionState::Connected if row.caller.is_some() => {}
                 SessionState::Connected => {
-                    self.has_one_call |= row.site.is_some();
-                    self.commands.push_back(Command::StartSession {
-                        session,
-                        row: row.clone(),
-                        proxy: None,
-                    });
+                    let start = self.start_service(session, row.clone());
+                    self.commands.extend(start);
                 }
             }
         }
+    }
+
+    /// The command that starts the session of a connected call, if it needs one.
+    fn start_service(&mut self, session: SessionId, row: Arc<SessionRow>) -> Option<Command> {
+        match SessionKind::of(&row) {
+            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
+            // The session of the inbound leg acts for both.
+            SessionKind::Switched(Leg::Outbound(_)) => return None,
+            SessionKind::Site(_) => self.purpose = Purpose::Site,
+        }
+        let proxy = None;
+        Some(Command::StartSession { session, row, proxy })
     }
 
     /// Our id.
@@ -441,24 +460,7 @@ impl Tunnel {
                 local: Some(session),
                 reason,
                 ..
-            } => {
-                let was_connected = !self.waiting.contains_key(&session);
-                if !was_connected {
-                    self.count(Occurrence::CallAbandoned);
-                }
-                if self.dialled && !self.has_one_call {
-                    return self.on_brought_over(now, session, &reason);
-                }
-                let end = self.ending.remove(&session).unwrap_or_else(|| End {
-                    terminate_cause: terminate_cause::of_call(&reason),
-                    reason: match self.refusals.remove(&session) {
-                        Some(refusal) => refusal,
-                        None if self.has_one_call => reason::of_own_call(&reason),
-                        None => reason::of_call(&reason, was_connected),
-                    },
-                });
-                self.forget_session(now, session, end);
-            }
+            } => self.on_call_closed(now, session, &reason),
             Event::Closed(reason) => {
                 let own = std::mem::take(&mut self.end.reason);
                 self.end = End {
@@ -466,8 +468,10 @@ impl Tunnel {
                     reason: reason::of_tunnel(&reason, own),
                 };
                 self.close_reason = Some(reason.clone());
-                if self.dialled {
-                    self.on_dialled_closed(&reason);
+                match self.purpose {
+                    Purpose::Access => {}
+                    Purpose::Switching => self.on_next_lns_closed(&reason),
+                    Purpose::Site => self.on_site_closed(),
                 }
                 self.drop_sessions();
                 self.held.push(Command::Closed(reason));

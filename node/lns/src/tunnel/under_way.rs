@@ -7,11 +7,13 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_protocol::SessionId;
 use holdfast_protocol::iana::MessageType;
 
 use super::Tunnel;
+use crate::kind::{self, Call};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -27,22 +29,20 @@ pub(super) struct UnderWay {
 impl UnderWay {
     /// What a birth finds. Whether an ICRP has left before is not known; it leaves now.
     pub(super) fn adopt(&mut self, session: SessionId, row: &SessionRow) {
-        match row.state() {
-            SessionState::WaitConnect if row.caller.is_none() && row.site.is_none() => {
-                self.answered.insert(session);
-            }
-            SessionState::WaitConnect => {}
-            SessionState::Connected => self.put(session, row),
+        match (row.state(), Call::of(row).initiator) {
+            (SessionState::WaitConnect, Initiator::Peer) => _ = self.answered.insert(session),
+            (SessionState::WaitConnect, Initiator::Local) => {}
+            (SessionState::Connected, _) => self.put(session, row),
         }
     }
 
     /// A connected session has, or is about to have, this row.
     pub(super) fn put(&mut self, session: SessionId, row: &SessionRow) {
         self.answered.remove(&session);
-        if row.is_settled() {
-            self.negotiating.remove(&session);
-        } else {
+        if kind::is_connecting(row) {
             self.negotiating.insert(session);
+        } else {
+            self.negotiating.remove(&session);
         }
     }
 

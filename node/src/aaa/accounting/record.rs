@@ -7,13 +7,14 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use holdfast_cluster::records::{AccountingKind, Onward, PppRow, Prefix, SocketAddress, Traffic};
+use holdfast_cluster::records::{AccountingKind, Onward, PppRow, Prefix, SessionRow, SocketAddress, Traffic};
 use ipnet::Ipv6Net;
 
 use super::sender::Request;
 use crate::aaa::radius::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute};
 use crate::aaa::radius::request::{Content, NasIdentity, SessionFacts, nas_attributes, session_attributes};
 use crate::aaa::radius::{Builder, TooLong};
+use crate::lns::kind::SessionKind;
 
 /// Acct-Status-Type.
 mod status {
@@ -55,13 +56,21 @@ pub fn content(nas: &Nas, request: &Request) -> Result<Content, TooLong> {
     Ok(Content::accounting(packet))
 }
 
+/// Whether the session can be reported as a tunnel link (RFC 2867 §4.5).
+pub fn is_tunnel_link(row: &SessionRow) -> bool {
+    match SessionKind::of(row) {
+        SessionKind::Switched(_) => true,
+        SessionKind::Terminated | SessionKind::Site(_) => false,
+    }
+}
+
 fn write(packet: &mut Builder, nas: &Nas, request: &Request) {
     match request {
         Request::On { unix_s } => write_nas(packet, nas, (status::ACCOUNTING_ON, "on"), *unix_s),
         Request::Off { unix_s } => write_nas(packet, nas, (status::ACCOUNTING_OFF, "off"), *unix_s),
         Request::Owed(owed, traffic) => {
             let is_stop = owed.kind == AccountingKind::Stop;
-            let is_link = nas.tunnel_links && owed.session.onward.is_some();
+            let is_link = nas.tunnel_links && is_tunnel_link(&owed.session);
             let status = match (is_stop, is_link) {
                 (false, false) => status::START,
                 (true, false) => status::STOP,
@@ -115,7 +124,7 @@ fn write_session(packet: &mut Builder, nas: &Nas, status: u32, facts: &SessionFa
     }
     session_attributes(packet, &nas.identity, facts);
     if let Some(ppp) = &facts.row.ppp {
-        write_subscriber(packet, ppp, facts.row.onward.as_ref());
+        write_subscriber(packet, ppp, SessionKind::of(facts.row).next_lns());
     }
 }
 

@@ -22,6 +22,7 @@ use crate::actors::{goodbye, tunnel};
 use crate::config::Config;
 use crate::io::inbound::is_terminate_request;
 use crate::lns::change::Change;
+use crate::lns::kind::SessionKind;
 use crate::lns::onward::{self, PassedOn};
 use crate::lns::passing::{self, Moved, Terms};
 use crate::lns::profile::{Identity, Profile};
@@ -88,7 +89,9 @@ impl SessionActor {
         let call = shared.directory.onward((self.tunnel, self.id));
         let standing = call.and_then(|call| shared.directory.session(call.0, call.1));
         if let (Some(call), Some(facts)) = (call, standing) {
-            let attempt = facts.row.caller.map_or(0, |caller| caller.attempt);
+            let attempt = SessionKind::of(&facts.row)
+                .caller()
+                .map_or(0, |(_, attempt)| attempt);
             self.resume(row, call, attempt);
             return true;
         }
@@ -101,7 +104,7 @@ impl SessionActor {
             self.follow(|_, _| {});
             return true;
         }
-        if row.onward.is_some() || self.passed_on.is_some() {
+        if SessionKind::of(row).next_lns().is_some() || self.passed_on.is_some() {
             // What carried it ended while nobody owned it.
             self.clear_passed(
                 &reason::of(Why::OnwardCleared, ""),
@@ -128,8 +131,9 @@ impl SessionActor {
         self.core = None;
         let remembered = self.passed_on.take().map(|passed| passed.whose);
         let next = shared.directory.tunnel(call.0);
+        let recorded = SessionKind::of(row).next_lns();
         if remembered.is_none()
-            && row.onward.is_none()
+            && recorded.is_none()
             && next.is_some_and(|next| Config::is_ordered_by_radius(&next.profile))
         {
             // The name and the time limits from RADIUS were lost with the former owner. The subscriber dials again.
@@ -141,7 +145,7 @@ impl SessionActor {
             ..Whose::default()
         });
         self.passed_on = Some(Onwards::new(row, whose, PassedOn::standing(call, attempt), None));
-        match row.onward {
+        match recorded {
             // The former owner died before it could write the row.
             None => self.write_onward(call),
             Some(_) => self.follow_row(),

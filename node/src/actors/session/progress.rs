@@ -7,6 +7,7 @@ use holdfast_cluster::records::Why;
 
 use super::SessionActor;
 use crate::actors::{judgement, tunnel};
+use crate::lns::kind::SessionKind;
 use crate::lns::reason;
 use crate::lns::session::{Phase, Progress};
 use crate::lns::tunnel::SessionRequest;
@@ -43,7 +44,7 @@ impl SessionActor {
                 .core
                 .as_ref()
                 .filter(|core| is_there && !core.row().is_open());
-            let Some(core) = core.filter(|core| core.row().site.is_none()) else {
+            let Some(core) = core.filter(|core| SessionKind::of(core.row()).has_subscriber()) else {
                 return;
             };
             if core.progress(false).phase == Phase::Ncp {

@@ -1,6 +1,6 @@
 //! `holdfast session`: all details of one session.
 
-use crate::api::{Diagnosis, Reply, Request, SessionInfo};
+use crate::api::{Diagnosis, Reply, ReportedKind, Request, SessionInfo};
 use crate::cli::output::{self, Output};
 use crate::cli::story::{drops, findings};
 use crate::cli::{CliError, NodeArgs, connect, human, query};
@@ -92,12 +92,16 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
         .chain(&info.filter_rules)
         .map(String::as_str)
         .collect();
+    let (expects_dns, mtu) = match info.kind() {
+        ReportedKind::Terminated => (info.state == "open", info.mru),
+        // The next LNS negotiates the MTU of a switched session.
+        ReportedKind::Switched => (false, 0),
+        ReportedKind::Site => (false, info.mru),
+    };
     let dns = match info.dns_servers.join(", ") {
-        none if none.is_empty() && info.state == "open" && info.site.is_empty() => "none".to_owned(),
+        none if none.is_empty() && expects_dns => "none".to_owned(),
         servers => servers,
     };
-    // The next LNS negotiates the MTU of a switched session.
-    let mtu = if info.onward.is_empty() { info.mru } else { 0 };
     let phase = Some(&diagnosis.phase).filter(|phase| !phase.is_empty());
     vec![
         ("session", format!("{}/{}", info.tunnel_id, info.session_id)),

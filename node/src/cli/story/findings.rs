@@ -1,7 +1,7 @@
 //! What is wrong with a session that is there. Pure.
 
 use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
-use crate::api::{Diagnosis, DropCount, SessionInfo};
+use crate::api::{Diagnosis, DropCount, ReportedKind, SessionInfo};
 use crate::cli::human;
 use crate::cli::sessions::bit_rate;
 
@@ -58,11 +58,12 @@ pub fn of(session: &SessionInfo) -> Vec<Finding> {
             session ends when its LCP echoes time out.";
         findings.push(Finding::caveat(text.to_owned()));
     }
-    if !session.onward.is_empty() {
-        findings.push(Finding::caveat(format!(
+    match session.kind() {
+        ReportedKind::Terminated | ReportedKind::Site => {}
+        ReportedKind::Switched => findings.push(Finding::caveat(format!(
             "The session is switched to another LNS: {}. Only that LNS knows its address, account, filters and DNS servers.",
             session.onward
-        )));
+        ))),
     }
     match &session.diagnosis {
         Some(diagnosis) => findings.extend(missing_nodes(diagnosis)),
@@ -75,9 +76,11 @@ pub fn of(session: &SessionInfo) -> Vec<Finding> {
 
 /// Peers that do not acknowledge control messages.
 pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
-    let first = match session.site.is_empty() {
-        true => (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER),
-        false => (
+    let first = match session.kind() {
+        ReportedKind::Terminated | ReportedKind::Switched => {
+            (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER)
+        }
+        ReportedKind::Site => (
             format!("The remote site ({})", session.lac_address),
             "the remote site",
         ),
@@ -203,8 +206,11 @@ fn dropped(count: &DropCount) -> Finding {
 
 /// A site has its own DNS servers, and a switched session gets them from the next LNS.
 fn without_dns(session: &SessionInfo) -> Option<Finding> {
-    let is_served_here = session.site.is_empty() && session.onward.is_empty() && session.diagnosis.is_some();
-    (is_served_here && session.dns_servers.is_empty()).then(|| {
+    let expects_dns = match session.kind() {
+        ReportedKind::Terminated => session.diagnosis.is_some(),
+        ReportedKind::Switched | ReportedKind::Site => false,
+    };
+    (expects_dns && session.dns_servers.is_empty()).then(|| {
         let text = "The subscriber was given no DNS server, so names resolve only if one is configured in \
             the CPE.";
         Finding::fault(

@@ -9,6 +9,7 @@ use holdfast_cluster::records::{Reason, SessionState};
 use holdfast_protocol::SessionIds;
 
 use super::TableThread;
+use crate::lns::kind::SessionKind;
 use crate::messages::{Onwards, SessionOrder, ShardInput, TunnelOrder};
 
 impl TableThread {
@@ -18,9 +19,10 @@ impl TableThread {
             Effect::SessionChanged {
                 tunnel, session, row, ..
             } => {
-                let Some(caller) = row.caller() else { return };
+                let Some((caller, attempt)) = SessionKind::of(row).caller() else {
+                    return;
+                };
                 let call = (*tunnel, *session);
-                let attempt = row.caller.map_or(0, |caller| caller.attempt);
                 let outdated = self.forwarding.directory().outdated(caller, attempt, call);
                 if let Some(outdated) = outdated {
                     // Whoever had asked for it died, or did not wait for it.
@@ -38,12 +40,12 @@ impl TableThread {
                 session,
                 row,
                 reason,
-            } => match (row.caller(), &row.caller) {
-                (Some(caller), Some(named)) => {
+            } => match SessionKind::of(row).caller() {
+                Some((caller, attempt)) => {
                     let reason = reason.clone().unwrap_or_default();
-                    self.tell_caller(caller, named.attempt, Err(reason));
+                    self.tell_caller(caller, attempt, Err(reason));
                 }
-                _ => {
+                None => {
                     let call = self.forwarding.directory().onward((*tunnel, *session));
                     call.into_iter()
                         .for_each(|call| self.clear_call(call, reason.clone()));

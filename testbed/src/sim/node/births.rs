@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::lns::tunnel::{Birth, Tunnel};
+use holdfast_cluster::Initiator;
 use holdfast_cluster::commands::Reclaim;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::{Group, SessionIds, TunnelId};
@@ -108,7 +109,7 @@ impl Process {
         self.born_in.insert(id, life);
         self.tunnels.insert(id, core);
         let superseded = self.peers.values().any(|known| known.has_replaced(id));
-        let line = call_of(&row.profile).filter(|_| row.dialled);
+        let line = call_of(&row.profile).filter(|_| row.initiator() == Initiator::Local);
         self.at_tunnel(id, |core, now| {
             if superseded {
                 core.abandon(now);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast::lns::kind::SessionKind;
 use holdfast::lns::patience::Patience;
 use holdfast::lns::profile::{Assignment, Profile};
 use holdfast::lns::session::Grant;
@@ -114,7 +115,7 @@ impl Process {
         let is_line = self
             .sessions
             .get(&key)
-            .is_some_and(|core| core.row().site.is_some());
+            .is_some_and(|core| SessionKind::of(core.row()).site().is_some());
         if is_line {
             let wishes = Profile {
                 ipv4: Some(Assignment::Pool(None)),

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdfast::lns::endpoints::{Destination, Endpoints, Offer};
+use holdfast::lns::kind::{self, SessionKind};
 use holdfast::lns::onward::{self, PassedOn};
 use holdfast::lns::passing::{self, Terms, Told};
 use holdfast::lns::reason::{self, End};
@@ -60,7 +61,7 @@ impl Switch {
 
     /// The latest call for a session carries it; the other one has to go.
     fn follow_call(&mut self, call: SessionIds, row: &SessionRow) -> Option<SessionIds> {
-        let (caller, attempt) = (row.caller()?, row.caller.as_ref()?.attempt);
+        let (caller, attempt) = SessionKind::of(row).caller()?;
         let known = self.calls.get(&caller).copied();
         let outdated = known.and_then(|known| onward::outdated(known, (attempt, call)));
         if outdated != Some(call) {
@@ -121,7 +122,9 @@ impl Process {
             Effect::SessionChanged {
                 tunnel, session, row, ..
             } => {
-                let Some(caller) = row.caller() else { return };
+                let Some((caller, attempt)) = SessionKind::of(row).caller() else {
+                    return;
+                };
                 let call = (*tunnel, *session);
                 if let Some(outdated) = self.switch.follow_call(call, row) {
                     self.clear_call(outdated, None);
@@ -129,7 +132,7 @@ impl Process {
                 if self.replica.table().session(caller.0, caller.1).is_none() {
                     self.clear_call(call, None);
                 } else if row.state() == SessionState::Connected {
-                    self.tell_caller(row, Ok(call));
+                    self.tell_outcome(caller, attempt, Ok(call));
                 }
             }
             Effect::SessionRemoved {
@@ -139,22 +142,16 @@ impl Process {
                 reason,
             } => {
                 let ids = (*tunnel, *session);
-                if let Some(caller) = row.caller() {
+                if let Some((caller, attempt)) = SessionKind::of(row).caller() {
                     if self.switch.call(caller) == Some(ids) {
                         self.switch.calls.remove(&caller);
                     }
-                    self.tell_caller(row, Err(reason.clone().unwrap_or_default()));
+                    self.tell_outcome(caller, attempt, Err(reason.clone().unwrap_or_default()));
                 } else if let Some(call) = self.switch.call(ids) {
                     self.clear_call(call, reason.clone());
                 }
             }
             _ => {}
-        }
-    }
-
-    fn tell_caller(&mut self, call: &SessionRow, outcome: Result<SessionIds, Arc<Reason>>) {
-        if let (Some(ids), Some(caller)) = (call.caller(), &call.caller) {
-            self.tell_outcome(ids, caller.attempt, outcome);
         }
     }
 
@@ -184,7 +181,7 @@ impl Process {
             .into_iter()
             .flat_map(|found| found.sessions());
         let is_gone = |id: SessionId, row: &SessionRow| {
-            row.caller().is_some_and(|caller| {
+            SessionKind::of(row).caller().is_some_and(|(caller, _)| {
                 let is_his = self.switch.call(caller) == Some((tunnel, id));
                 !is_his || table.session(caller.0, caller.1).is_none()
             })
@@ -207,23 +204,24 @@ impl Process {
 
     /// Whether the session that is being born is passed on, or was.
     pub(super) fn goes_onward(&mut self, key: SessionIds, row: &SessionRow) -> bool {
-        if row.site.is_some() || row.is_open() && row.onward.is_none() {
+        if !kind::may_be_switched(row) {
             return false;
         }
+        let recorded = SessionKind::of(row).next_lns();
         let call = self.switch.call(key);
         let standing = call.and_then(|call| self.replica.table().session(call.0, call.1));
         let standing = standing.filter(|row| row.state() == SessionState::Connected);
         if let (Some(call), Some(found)) = (call, standing) {
-            let attempt = found.caller.as_ref().map_or(0, |caller| caller.attempt);
+            let attempt = SessionKind::of(found).caller().map_or(0, |(_, attempt)| attempt);
             self.switch
                 .sessions
                 .insert(key, PassedOn::standing(call, attempt));
-            if row.onward.is_none() {
+            if recorded.is_none() {
                 self.write_onward(key, call);
             }
             return true;
         }
-        if row.onward.is_some() {
+        if recorded.is_some() {
             self.end_passed(key, &reason::of(Why::OnwardCleared, ""));
             return true;
         }
@@ -385,7 +383,7 @@ impl Process {
             let row = table.session(tunnel, session);
             row.filter(|row| row.peer_session_id != 0)
         };
-        let caller = row(ids)?.caller();
+        let caller = SessionKind::of(row(ids)?).caller().map(|(caller, _)| caller);
         let call = self.switch.call(caller.unwrap_or(ids))?;
         let other = match caller {
             Some(_) if call != ids => return None,

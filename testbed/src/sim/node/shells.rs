@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdfast::aaa::Seat;
 use holdfast::lns::Now;
+use holdfast::lns::kind::SessionKind;
 use holdfast::lns::profile::Profile;
 use holdfast::lns::session::{self, Grant, Session};
 use holdfast::lns::terminate_cause;
@@ -112,9 +113,9 @@ impl Process {
                         return;
                     }
                     let seed = self.dice.seed();
-                    let link = match row.site {
-                        Some(_) => self.line_link.clone(),
-                        None => self.link.clone(),
+                    let link = match SessionKind::of(&row) {
+                        SessionKind::Site(_) => self.line_link.clone(),
+                        SessionKind::Terminated | SessionKind::Switched(_) => self.link.clone(),
                     };
                     let core = Session::born(self.clocks(), link, row, proxy.as_deref(), seed);
                     self.sessions.insert((tunnel, session), core);

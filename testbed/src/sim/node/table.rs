@@ -7,7 +7,7 @@ use holdfast::lns::repeats::{Known, PeerKey};
 use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_cluster::replica::{MemberChange, Output, ReplicaError};
-use holdfast_cluster::{Effect, Life, NodeId, Verdict};
+use holdfast_cluster::{Effect, Initiator, Life, NodeId, Verdict};
 use holdfast_protocol::TunnelId;
 
 use super::orders::voting;
@@ -190,7 +190,7 @@ impl Process {
 
     /// Who answers to a LAC's address, port and tunnel id.
     pub(super) fn note_peer(&mut self, tunnel: TunnelId, row: &TunnelRow) {
-        if row.dialled {
+        if row.initiator() == Initiator::Local {
             return;
         }
         let peer = row.peer.as_ref().and_then(|peer| peer.to_std());

@@ -1,0 +1,187 @@
+//! What kind of session a row describes.
+//!
+//! The stored row only implies its kind, by the optional fields `site`, `caller` and `onward`. No other module tests those fields.
+//! Three questions have separate types, because their answers do not follow from each other: an outgoing call (RFC 2661 §7.5) is placed
+//! by the side that also terminates PPP.
+//!
+//! | [`SessionKind`] | [`Call`]: initiator, role | [`PppRole`] |
+//! |---|---|---|
+//! | terminated | peer, LNS | server |
+//! | switched, inbound leg | peer, LNS | relay |
+//! | switched, outbound leg | local, LAC | relay |
+//! | site | local, LAC | client |
+//!
+//! Match these enums without wildcards, and avoid `if let` and `matches!`, so that a new kind fails to compile wherever it needs a
+//! decision. They are not in `cluster` because that library may not add variants to its enums.
+
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::{Caller, Onward, SessionRow, Site};
+use holdfast_protocol::{CallRole, SessionIds};
+
+/// The service that a session's call carries.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum SessionKind<'a> {
+    /// A subscriber whose PPP ends here. Every call from a LAC has this kind until another LNS has accepted it.
+    Terminated,
+    /// One of the two calls of a subscriber whose PPP ends at another LNS.
+    Switched(Leg<'a>),
+    /// A site-to-site link that this side has dialled.
+    Site(&'a Site),
+}
+
+/// Which of a switched session's two calls a row describes.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Leg<'a> {
+    /// The call from the LAC, with the LNS that has accepted the session.
+    Inbound(&'a Onward),
+    /// The call to the next LNS, with the inbound leg that it belongs to.
+    Outbound(&'a Caller),
+}
+
+/// The L2TP call of a session, regardless of the service on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Call {
+    /// Which side has requested the call.
+    pub initiator: Initiator,
+    /// Which state machine of RFC 2661 §7.4 this side runs.
+    pub role: CallRole,
+}
+
+/// What this side does with a session's PPP frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PppRole {
+    /// Authenticates the peer and assigns its addresses.
+    Server,
+    /// Logs in to the peer and requests addresses.
+    Client,
+    /// Forwards the frames unchanged.
+    Relay,
+}
+
+impl<'a> SessionKind<'a> {
+    /// Decodes a row. A row has at most one of the three fields.
+    pub fn of(row: &'a SessionRow) -> Self {
+        match (&row.site, &row.caller, &row.onward) {
+            (None, None, None) => Self::Terminated,
+            (None, None, Some(onward)) => Self::Switched(Leg::Inbound(onward)),
+            (None, Some(caller), _) => Self::Switched(Leg::Outbound(caller)),
+            (Some(site), _, _) => Self::Site(site),
+        }
+    }
+
+    /// What this side does with the PPP frames.
+    pub fn ppp_role(self) -> PppRole {
+        match self {
+            Self::Terminated => PppRole::Server,
+            Self::Switched(_) => PppRole::Relay,
+            Self::Site(_) => PppRole::Client,
+        }
+    }
+
+    /// Whether the session carries a subscriber's traffic.
+    pub fn has_subscriber(self) -> bool {
+        match self {
+            Self::Terminated | Self::Switched(_) => true,
+            Self::Site(_) => false,
+        }
+    }
+
+    /// Whether the row appears in lists, counts and the history. A switched session appears once, as its inbound leg.
+    pub fn is_listed(self) -> bool {
+        match self {
+            Self::Terminated | Self::Switched(Leg::Inbound(_)) | Self::Site(_) => true,
+            Self::Switched(Leg::Outbound(_)) => false,
+        }
+    }
+
+    /// The site of a site-to-site link.
+    pub fn site(self) -> Option<&'a Site> {
+        match self {
+            Self::Site(site) => Some(site),
+            Self::Terminated | Self::Switched(_) => None,
+        }
+    }
+
+    /// The site's name; empty for other kinds.
+    pub fn site_name(self) -> &'a str {
+        self.site().map_or("", |site| &site.name)
+    }
+
+    /// For an inbound leg: the LNS that has accepted the session.
+    pub fn next_lns(self) -> Option<&'a Onward> {
+        match self {
+            Self::Switched(Leg::Inbound(onward)) => Some(onward),
+            Self::Terminated | Self::Switched(Leg::Outbound(_)) | Self::Site(_) => None,
+        }
+    }
+
+    /// For an outbound leg: the IDs of its inbound leg, and the number of the attempt that placed the call.
+    pub fn caller(self) -> Option<(SessionIds, u32)> {
+        match self {
+            Self::Switched(Leg::Outbound(caller)) => Some((caller.ids()?, caller.attempt)),
+            Self::Terminated | Self::Switched(Leg::Inbound(_)) | Self::Site(_) => None,
+        }
+    }
+}
+
+impl Call {
+    /// Decodes a row.
+    pub fn of(row: &SessionRow) -> Self {
+        let (initiator, role) = match SessionKind::of(row) {
+            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {
+                (Initiator::Peer, CallRole::Lns)
+            }
+            SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Site(_) => {
+                (Initiator::Local, CallRole::Lac)
+            }
+        };
+        Self { initiator, role }
+    }
+}
+
+/// Whether this side has yet to open the session's PPP.
+pub fn is_connecting(row: &SessionRow) -> bool {
+    match SessionKind::of(row).ppp_role() {
+        PppRole::Server | PppRole::Client => !row.is_open(),
+        PppRole::Relay => false,
+    }
+}
+
+/// Whether a session that starts from this row is switched, or may still be. The outbound leg is written before the inbound leg
+/// changes its kind, so the row of a call that is not online yet does not tell.
+pub fn may_be_switched(row: &SessionRow) -> bool {
+    match SessionKind::of(row) {
+        SessionKind::Terminated => !row.is_open(),
+        SessionKind::Switched(_) => true,
+        SessionKind::Site(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_stored_form_has_its_call_and_its_ppp_role() {
+        let row = |site, caller, onward| SessionRow {
+            site,
+            caller,
+            onward,
+            ..SessionRow::default()
+        };
+        let (received, placed) = (
+            (Initiator::Peer, CallRole::Lns),
+            (Initiator::Local, CallRole::Lac),
+        );
+        for (row, call, ppp_role) in [
+            (row(None, None, None), received, PppRole::Server),
+            (row(None, None, Some(Onward::default())), received, PppRole::Relay),
+            (row(None, Some(Caller::default()), None), placed, PppRole::Relay),
+            (row(Some(Box::default()), None, None), placed, PppRole::Client),
+        ] {
+            let Call { initiator, role } = Call::of(&row);
+            assert_eq!((initiator, role), call, "{row:?}");
+            assert_eq!(SessionKind::of(&row).ppp_role(), ppp_role, "{row:?}");
+        }
+    }
+}
