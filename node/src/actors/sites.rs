@@ -101,9 +101,9 @@ fn see_to(shard: &Rc<ShardContext>, site: &SiteConfig, attempts: &mut Attempts) 
     let Some(targets) = targets(shared, site) else {
         return;
     };
-    let addresses: Vec<_> = targets.iter().map(|(address, _)| *address).collect();
+    let addresses: Vec<_> = targets.iter().filter_map(|target| target.address).collect();
     let next = next_endpoint(&addresses, attempts.endpoint);
-    let Some((address, endpoint)) = targets.into_iter().find(|(address, _)| Some(*address) == next) else {
+    let Some(target) = targets.iter().find(|target| target.address == next) else {
         return;
     };
     if !attempts
@@ -112,30 +112,24 @@ fn see_to(shard: &Rc<ShardContext>, site: &SiteConfig, attempts: &mut Attempts) 
     {
         return;
     }
-    attempts.endpoint = Some(address);
-    if let Some(host) = endpoint.host() {
-        // The next lookup is needed only when this tunnel has failed, and must not return the same cached answer.
-        dialler::endpoints(shared).names.expire(host);
-    }
+    attempts.endpoint = next;
     shared.metrics.count(Counter::SitesDialled);
-    // Both ends may dial at once; then one tunnel is enough (RFC 2661 §4.4.3).
-    let tie_breaker = site.peer_user.as_ref().map(|_| rand::random());
-    dialler::open(shard, &Target::to(site, endpoint), address, tie_breaker);
+    dialler::dial(shard, target);
 }
 
-/// All addresses of the far end, each once. `None`: a DNS lookup is still running.
-fn targets<'a>(shared: &Arc<Shared>, site: &'a SiteConfig) -> Option<Vec<(SocketAddr, &'a Endpoint)>> {
-    let (mut targets, mut is_pending) = (Vec::new(), false);
-    for endpoint in &site.endpoints {
-        let resolved = dialler::resolve(shared, endpoint);
+/// The far end at each of its addresses. `None`: a DNS lookup is still running.
+fn targets(shared: &Arc<Shared>, site: &SiteConfig) -> Option<Vec<Target>> {
+    let (mut listed, mut is_pending) = (Vec::new(), false);
+    for target in Target::of_site(site) {
+        let resolved = dialler::resolve(shared, &target.endpoint);
         is_pending |= resolved.is_pending;
         for address in resolved.addresses {
-            if is_dialable(shared, site, address) && targets.iter().all(|(known, _)| *known != address) {
-                targets.push((address, endpoint));
+            if is_dialable(shared, site, address) {
+                target.list_at(address, &mut listed);
             }
         }
     }
-    (!is_pending).then_some(targets)
+    (!is_pending).then_some(listed)
 }
 
 /// What `holdfast check` verifies for an address, and cannot for a DNS name.

@@ -171,7 +171,7 @@ impl SessionActor {
 
     /// Whom a RADIUS server sends to one of these.
     pub(super) fn goes_by_order(&mut self, request: &AuthRequest, profile: Profile) {
-        let targets = profile.next.into_iter().map(Target::ordered).collect();
+        let targets = profile.next.into_iter().map(Target::of_radius).collect();
         let terms = Terms {
             identity: profile.identity,
             interim_interval_s: profile.interim_interval_s,
@@ -189,7 +189,7 @@ impl SessionActor {
         let lac = profile.as_deref().unwrap_or_default();
         let forward = config.forward(lac, user)?;
         Some((
-            Target::all_of(forward),
+            Target::of_forward(forward),
             terms(&config, lac, user.unwrap_or_default()),
         ))
     }

@@ -66,11 +66,7 @@ impl Search {
     ) -> Option<TunnelId> {
         let (target, now) = (core.target()?.clone(), shard.now().monotonic);
         self.asked = None;
-        let Some(address) = target.address else {
-            self.resolve(shard, core, &target);
-            return None;
-        };
-        match dialler::tunnel_to(shard, &target, address) {
+        match dialler::dial(shard, &target) {
             Found::Tunnel(tunnel) => {
                 self.asked = Some((tunnel, is_established(&shard.shared, tunnel)));
                 core.handle_tunnel(now, Some(tunnel));
@@ -78,6 +74,7 @@ impl Search {
             }
             Found::Opening => core.handle_tunnel(now, None),
             Found::Refused(reason) => core.handle_unusable(reason),
+            Found::Unresolved => self.resolve(shard, core, &target),
         }
         None
     }
@@ -100,12 +97,11 @@ impl Search {
     fn list(&mut self, shared: &Shared, target: &Target, addresses: &[SocketAddr]) -> Vec<Target> {
         let first = self.listed.len();
         for address in addresses {
-            let new = target.at(Some(*address));
             if self.is_loop(shared, *address) {
                 self.failure
                     .get_or_insert_with(|| reason::of(Why::OnwardSilent, LOOP));
-            } else if !self.listed.iter().any(|known| known.is_same_tunnel(&new)) {
-                self.listed.push(new);
+            } else {
+                target.list_at(*address, &mut self.listed);
             }
         }
         self.listed[first..].to_vec()

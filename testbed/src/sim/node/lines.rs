@@ -7,16 +7,12 @@ use holdfast::lns::patience::Patience;
 use holdfast::lns::profile::{Assignment, Profile};
 use holdfast::lns::session::Grant;
 use holdfast::lns::terminate_cause;
-use holdfast::lns::tunnel::first_row;
-use holdfast_cluster::Life;
-use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Site, TunnelState};
 use holdfast_ppp::{Calling, LinkConfig, Login, Secret};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::{Group, SessionIds, TunnelId};
 
 use super::process::Process;
-use super::table::Reply;
 use crate::sim::far;
 
 /// Ticks from one look to the next.
@@ -90,24 +86,9 @@ impl Process {
 
     fn dial(&mut self, line: usize) {
         let random = self.dice.below(1 << 16) as u16;
-        if !self.lines[line].dials(self.now, random) {
-            return;
+        if self.lines[line].dials(self.now, random) {
+            self.open_tunnel(&name(line), far::address(line));
         }
-        let Some(local) = self.draw_tunnel_id() else {
-            return;
-        };
-        let ways = (None, far::address(line));
-        let row = first_row(self.clocks(), self.settings.clone(), local, &name(line), ways);
-        let epoch = self.groups[local.group().index()].epoch;
-        let create = CreateTunnel {
-            life: Life::first_of(epoch).get(),
-            row: Some(row),
-        };
-        let reply = Reply::Birth {
-            tunnel: local,
-            key: None,
-        };
-        self.propose(reply, create);
     }
 
     /// What a line is granted; `false`: it is none.

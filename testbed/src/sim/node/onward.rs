@@ -312,22 +312,28 @@ impl Process {
             .next();
         let destination = Destination::new(NAME, target, &Offer::default());
         if known.is_none() && self.switch.endpoints.opening(self.now, &destination).is_none() {
-            let local = self.draw_tunnel_id()?;
+            let local = self.open_tunnel(NAME, target)?;
             let endpoints = &mut self.switch.endpoints;
             endpoints.note_opening(self.now, local, destination, Offer::default());
-            let row = first_row(self.clocks(), self.settings.clone(), local, NAME, (None, target));
-            let epoch = self.groups[local.group().index()].epoch;
-            let create = CreateTunnel {
-                life: Life::first_of(epoch).get(),
-                row: Some(row),
-            };
-            let reply = Reply::Birth {
-                tunnel: local,
-                key: None,
-            };
-            self.propose(reply, create);
         }
         known
+    }
+
+    /// Proposes a tunnel to another LNS, for switched sessions or for a site.
+    pub(super) fn open_tunnel(&mut self, name: &str, to: SocketAddr) -> Option<TunnelId> {
+        let local = self.draw_tunnel_id()?;
+        let row = first_row(self.clocks(), self.settings.clone(), local, name, (None, to));
+        let epoch = self.groups[local.group().index()].epoch;
+        let create = CreateTunnel {
+            life: Life::first_of(epoch).get(),
+            row: Some(row),
+        };
+        let reply = Reply::Birth {
+            tunnel: local,
+            key: None,
+        };
+        self.propose(reply, create);
+        Some(local)
     }
 
     fn write_onward(&mut self, key: SessionIds, call: SessionIds) {
