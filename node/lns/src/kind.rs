@@ -1,17 +1,17 @@
 //! What kind of session a row describes.
 //!
-//! The stored row only implies its kind, by the optional fields `site`, `caller` and `onward`. No other module tests those fields.
+//! The stored row only implies its kind, by the optional fields `site`, `caller` and `onward`. The daemon tests those fields only here.
 //! Three questions have separate types, because their answers do not follow from each other: an outgoing call (RFC 2661 §7.5) is placed
 //! by the side that also terminates PPP.
 //!
-//! | [`SessionKind`] | [`Call`]: initiator, role | [`PppRole`] |
+//! | [`SessionKind`] | [`L2tpCall`]: initiator, role | [`PppRole`] |
 //! |---|---|---|
 //! | terminated | peer, LNS | server |
 //! | switched, inbound leg | peer, LNS | relay |
 //! | switched, outbound leg | local, LAC | relay |
 //! | site | local, LAC | client |
 //!
-//! Match these enums without wildcards, and avoid `if let` and `matches!`, so that a new kind fails to compile wherever it needs a
+//! Match these enums without wildcards, or use a method here that does, so that a new kind fails to compile wherever it needs a
 //! decision. They are not in `cluster` because that library may not add variants to its enums.
 
 use holdfast_cluster::Initiator;
@@ -40,7 +40,7 @@ pub enum Leg<'a> {
 
 /// The L2TP call of a session, regardless of the service on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Call {
+pub struct L2tpCall {
     /// Which side has requested the call.
     pub initiator: Initiator,
     /// Which state machine of RFC 2661 §7.4 this side runs.
@@ -124,7 +124,7 @@ impl<'a> SessionKind<'a> {
     }
 }
 
-impl Call {
+impl L2tpCall {
     /// Decodes a row.
     pub fn of(row: &SessionRow) -> Self {
         let (initiator, role) = match SessionKind::of(row) {
@@ -179,7 +179,7 @@ mod tests {
             (row(None, Some(Caller::default()), None), placed, PppRole::Relay),
             (row(Some(Box::default()), None, None), placed, PppRole::Client),
         ] {
-            let Call { initiator, role } = Call::of(&row);
+            let L2tpCall { initiator, role } = L2tpCall::of(&row);
             assert_eq!((initiator, role), call, "{row:?}");
             assert_eq!(SessionKind::of(&row).ppp_role(), ppp_role, "{row:?}");
         }

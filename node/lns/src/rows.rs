@@ -16,7 +16,7 @@ use holdfast_protocol::{
     CallSnapshot, CallState, CloseReason, Connection, Peer, SessionId, Snapshot, State, TunnelId,
 };
 
-use super::kind::Call;
+use super::kind::L2tpCall;
 use super::session::{Grant, SEQUENCE_BLOCK};
 use super::{Now, access_line, granted, terminate_cause};
 
@@ -62,7 +62,7 @@ pub fn snapshot(
 
 fn call_snapshot(row: &SessionRow, now: Now, connect_timeout: Duration) -> Option<CallSnapshot> {
     let waits = row.state() == SessionState::WaitConnect;
-    let Call { initiator, role } = Call::of(row);
+    let L2tpCall { initiator, role } = L2tpCall::of(row);
     let age = Duration::from_millis(now.table_ms.saturating_sub(row.created_ms));
     Some(CallSnapshot {
         local: row.id()?,

@@ -22,7 +22,7 @@ use holdfast_protocol::{CallEnd, CloseReason, Connection, Dial, SessionId, Sessi
 
 use super::{Command, Occurrence, Purpose, Tunnel, put};
 use crate::endpoint::Endpoint;
-use crate::kind::{Call, Leg, SessionKind};
+use crate::kind::{L2tpCall, Leg, SessionKind};
 use crate::reason::{self, End};
 use crate::{Now, passing, rows, terminate_cause};
 
@@ -326,7 +326,7 @@ impl Tunnel {
 
     /// After a birth: nobody knows any more what was to be said of a call that had no answer.
     pub(super) fn give_up_unanswered(&mut self, now: Now) {
-        let is_ours = |row: &SessionRow| Call::of(row).initiator == Initiator::Local;
+        let is_ours = |row: &SessionRow| L2tpCall::of(row).initiator == Initiator::Local;
         let unanswered = self.waiting.iter().filter(|(_, row)| is_ours(row));
         let unanswered: Vec<_> = unanswered.map(|(id, _)| *id).collect();
         for id in unanswered {

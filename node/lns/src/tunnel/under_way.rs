@@ -13,7 +13,7 @@ use holdfast_protocol::SessionId;
 use holdfast_protocol::iana::MessageType;
 
 use super::Tunnel;
-use crate::kind::{self, Call};
+use crate::kind::{self, L2tpCall};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub(super) struct UnderWay {
 impl UnderWay {
     /// What a birth finds. Whether an ICRP has left before is not known; it leaves now.
     pub(super) fn adopt(&mut self, session: SessionId, row: &SessionRow) {
-        match (row.state(), Call::of(row).initiator) {
+        match (row.state(), L2tpCall::of(row).initiator) {
             (SessionState::WaitConnect, Initiator::Peer) => _ = self.answered.insert(session),
             (SessionState::WaitConnect, Initiator::Local) => {}
             (SessionState::Connected, _) => self.put(session, row),

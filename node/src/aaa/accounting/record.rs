@@ -56,7 +56,7 @@ pub fn content(nas: &Nas, request: &Request) -> Result<Content, TooLong> {
     Ok(Content::accounting(packet))
 }
 
-/// Whether the session can be reported as a tunnel link (RFC 2867 §4.5).
+/// Whether the session can be reported as a tunnel link (RFC 2867).
 pub fn is_tunnel_link(row: &SessionRow) -> bool {
     match SessionKind::of(row) {
         SessionKind::Switched(_) => true,
