@@ -145,7 +145,6 @@ impl Monitor {
 /// What a member's probe says about its fitness to stand in for another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[non_exhaustive]
 pub struct Report {
     /// Of its threads.
     pub health: Health,
