@@ -4,7 +4,7 @@
 /// the version that all members know ([`crate::Table::version`]), and begins with version 1. Version 2 knows `Assign`, `Move` and
 /// `Raise`; from version 3 on it matters who proposes; version 4 knows `Finalize`, and may replace another user's session; version 5
 /// knows a session's orders; version 6 knows for how long nobody led; version 7 drops accounting records of whoever owes most; version 8
-/// knows tunnels that we open and sessions that are passed on; version 9 knows lines of our own; version 10 stores the timers of
+/// adds outbound tunnels and switched sessions; version 9 adds site-to-site tunnels; version 10 stores the timers of
 /// failure detection.
 ///
 /// A build with `--cfg holdfast_next` stands for a later release: one version more, and rows with one field more, which is
