@@ -58,7 +58,7 @@ pub async fn joins(config: &Config, metrics: &Arc<Metrics>, waits: &Waits) -> Re
         let Some(peers) = PeersConfig::of(config, boot, ours, fresh, metrics.clone()) else {
             return Ok(false);
         };
-        let heard = Arc::new(Heard::default());
+        let heard = Heard::default();
         let peers = Peers::start(peers, heard.clone())?;
         let finding = ask(me, boot, &others, &peers, &heard, waits).await;
         // It waits for its thread.
@@ -159,8 +159,8 @@ pub async fn knock(config: &Config, members: Option<&Arc<Members>>) -> Infallibl
 }
 
 /// What those who were connected remember.
-#[derive(Debug, Default)]
-struct Heard(Mutex<BTreeMap<NodeId, Past>>);
+#[derive(Clone, Debug, Default)]
+struct Heard(Arc<Mutex<BTreeMap<NodeId, Past>>>);
 
 impl Heard {
     fn pasts(&self) -> BTreeMap<NodeId, Past> {
@@ -169,7 +169,7 @@ impl Heard {
 }
 
 /// Nothing but their first words counts.
-impl PeerEvents for Arc<Heard> {
+impl PeerEvents for Heard {
     fn on_frame(&self, _from: NodeId, _frame: Frame) {}
 
     fn on_datagram(&self, _from: NodeId, _octets: Vec<u8>) {}

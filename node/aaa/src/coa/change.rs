@@ -1,0 +1,389 @@
+//! What a request wants changed (RFC 5176 §3.2, §3.3): all of it or nothing.
+//!
+//! An attribute that is there replaces all values that the session had of it; one that is not leaves them. Rates stand for themselves
+//! whatever attribute brings them, so a Filter-Id with a rate leaves the filters alone, and one with a name the rates.
+
+use super::answer::{ErrorCause, Refusal};
+use super::identify::identifies;
+use super::remainder::Replaced;
+use crate::attributes::{Action, Service, Session};
+use crate::lns::change::Change;
+use crate::radius::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
+use crate::radius::findings::{Finding, Outcome};
+use crate::radius::items::{Item, items};
+use crate::radius::reply::{interim_interval, shorten};
+use crate::radius::service::{self, Context, Wanted};
+use crate::radius::{Attribute, Packet, WrongValue};
+
+/// Class attributes that a session may have; a request with more is refused.
+const CLASSES_MAX: usize = 16;
+
+const UNCHANGEABLE: &str = "cannot be changed in an active session";
+const OTHER_SERVICE: &str = "must be Framed-User";
+
+/// A request that was read.
+#[derive(Debug)]
+pub struct Reading<'a> {
+    /// What is to change.
+    pub change: Result<Change, Refusal>,
+    /// The traffic that its access lists are for.
+    pub replaced: Replaced,
+    /// What became of each attribute that does not just name the session.
+    pub findings: Vec<Finding<'a>>,
+}
+
+/// What a CoA-Request wants.
+pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
+    let (mut change, mut service) = (Change::default(), service::Draft::new(context));
+    let mut findings = findings(packet, context, |place, item| {
+        match (service.take(place, item), item.action) {
+            // The server is told that nothing has changed, which it would not be after an ACK.
+            (Some(Outcome::Ignored(why)), Action::Service(Service::OptionalFilter)) => Outcome::Rejected(why),
+            (Some(Outcome::Ignored(_)), _) => Outcome::Rejected(UNCHANGEABLE),
+            (Some(outcome), _) => outcome,
+            (None, Action::Session(kind)) => {
+                take(&mut change, &item.value, kind).unwrap_or_else(Outcome::rejected)
+            }
+            (None, _) => Outcome::Rejected(UNCHANGEABLE),
+        }
+    });
+    let wanted = service.finish(&mut findings);
+    let replaced = replaced(&wanted, context);
+    let change = with_service(change, wanted);
+    let change = match refusal(&findings) {
+        Some(refusal) => Err(refusal),
+        None if change.is_empty() => Err(Refusal::new(
+            ErrorCause::MissingAttribute,
+            "the request has no attribute that changes the session",
+        )),
+        None => Ok(change),
+    };
+    Reading {
+        change,
+        replaced,
+        findings,
+    }
+}
+
+/// What a Disconnect-Request wants changed before the end: the classes that the Stop is to bear, if it names any.
+pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
+    let mut change = Change::default();
+    let findings = findings(packet, context, |_, item| {
+        match (item.whole.vendor, item.whole.kind) {
+            (None, attribute::CLASS) => {
+                take(&mut change, &item.value, Session::Class).unwrap_or_else(Outcome::rejected)
+            }
+            (None, attribute::ACCT_TERMINATE_CAUSE) => Outcome::Applied,
+            _ => Outcome::Rejected(UNCHANGEABLE),
+        }
+    });
+    let change = refusal(&findings).map_or(Ok(change), Err);
+    Reading {
+        change,
+        replaced: Replaced::default(),
+        findings,
+    }
+}
+
+/// Has `take` decide on each item that asks for a change.
+fn findings<'a>(
+    packet: &Packet<'a>,
+    context: Context<'_>,
+    mut take: impl FnMut(usize, &Item<'a>) -> Outcome,
+) -> Vec<Finding<'a>> {
+    let changes_nothing = |item: &Item<'_>| {
+        let is_of_the_packet = matches!(
+            item.action,
+            Action::Session(Session::Envelope | Session::State | Session::ReplyMessage)
+        );
+        let is_standard = item.whole.vendor.is_none();
+        is_of_the_packet || (is_standard && (identifies(item.whole.kind) || item.whole.value.is_empty()))
+    };
+    let finding = |(place, item): (usize, Item<'a>)| Finding {
+        outcome: match context.settings.ignores(&item.name) {
+            true => Outcome::IgnoredOnPurpose,
+            false => take(place, &item),
+        },
+        item,
+    };
+    let items = items(packet).into_iter().filter(|item| !changes_nothing(item));
+    items.enumerate().map(finding).collect()
+}
+
+/// Unknown names are left to [`crate::Policies::complete_change`].
+fn refusal(findings: &[Finding<'_>]) -> Option<Refusal> {
+    findings.iter().find_map(|finding| {
+        let cause = match finding.outcome {
+            Outcome::Rejected(UNCHANGEABLE) => ErrorCause::UnsupportedAttribute,
+            Outcome::Rejected(OTHER_SERVICE) => ErrorCause::UnsupportedService,
+            Outcome::Rejected(_) => ErrorCause::InvalidAttributeValue,
+            _ => return None,
+        };
+        Some(Refusal::new(cause, finding.to_string()))
+    })
+}
+
+fn take(change: &mut Change, a: &Attribute<'_>, kind: Session) -> Result<Outcome, WrongValue> {
+    match kind {
+        Session::ServiceType if a.u32()? != service_type::FRAMED => return Err(a.wrong(OTHER_SERVICE)),
+        Session::FramedProtocol if a.u32()? != FRAMED_PROTOCOL_PPP => return Err(a.wrong("must be PPP")),
+        Session::ServiceType | Session::FramedProtocol => {}
+        Session::SessionTimeout => shorten(change.session_timeout_s.get_or_insert(0), a)?,
+        Session::IdleTimeout => shorten(change.idle_timeout_s.get_or_insert(0), a)?,
+        Session::InterimInterval => change.interim_interval_s = Some(interim_interval(a)?),
+        Session::Class => {
+            let classes = change.classes.get_or_insert_default();
+            classes.push(a.value.to_vec());
+            if classes.len() > CLASSES_MAX {
+                return Err(a.wrong("a session may have at most 16 Class attributes"));
+            }
+        }
+        _ => return Err(a.wrong(UNCHANGEABLE)),
+    }
+    Ok(Outcome::Applied)
+}
+
+fn replaced(Wanted { service, lists, .. }: &Wanted, context: Context<'_>) -> Replaced {
+    // A QoS attribute replaces all filters with those of its policy.
+    let names_policy = !service.policy.is_empty() || !service.policy_down.is_empty();
+    let named = service.filters.iter().filter(|_| !names_policy);
+    Replaced {
+        filters: named
+            .filter_map(|name| Some(context.policies.resolve(name)?.1))
+            .collect(),
+        rules: lists.clone(),
+    }
+}
+
+fn with_service(
+    change: Change,
+    Wanted {
+        service, up, down, ..
+    }: Wanted,
+) -> Change {
+    let named = |policy: String| Some(policy).filter(|policy| !policy.is_empty());
+    let listed = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
+    Change {
+        policy: named(service.policy),
+        policy_down: named(service.policy_down),
+        filters: listed(service.filters),
+        rules: listed(service.rules),
+        rate_up: up.map(|limit| limit.rate),
+        rate_down: down.map(|limit| limit.rate),
+        // A new rate without a burst has the default burst, not the old one.
+        burst_up: up.map(|limit| limit.burst),
+        burst_down: down.map(|limit| limit.burst),
+        ..change
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::radius::Builder;
+    use crate::radius::dictionary::Code;
+
+    fn ask(
+        read: for<'a> fn(&Packet<'a>, Context<'_>) -> Reading<'a>,
+        fill: impl FnOnce(&mut Builder),
+    ) -> Result<Change, ErrorCause> {
+        let mut builder = Builder::new(Code::COA_REQUEST, 1);
+        builder
+            .text(1, "bob")
+            .octets(33, b"p")
+            .octets(24, b"s")
+            .u32(55, 7)
+            .u32(5, 9);
+        fill(&mut builder);
+        let octets = builder.finish_request(b"s").expect("it fits");
+        let packet = Packet::parse(&octets).expect("well-formed");
+        read(&packet, Context::default())
+            .change
+            .map_err(|refusal| refusal.cause)
+    }
+
+    fn coa(fill: impl FnOnce(&mut Builder)) -> Result<Change, ErrorCause> {
+        ask(of_coa, fill)
+    }
+
+    fn rates(up: u64, down: u64) -> Change {
+        let said = |rate| Some(rate).filter(|rate| *rate > 0);
+        Change {
+            rate_up: said(up),
+            rate_down: said(down),
+            burst_up: said(up).map(|_| 0),
+            burst_down: said(down).map(|_| 0),
+            ..Change::default()
+        }
+    }
+
+    #[test]
+    fn every_attribute_that_can_change() {
+        let change = coa(|b| {
+            b.u32(27, 3600).u32(28, 0).u32(85, 5).u32(6, 2).u32(7, 1);
+            b.octets(25, b"gold")
+                .octets(25, b"\x00\x01")
+                .text(11, "garden")
+                .text(11, "no-smtp")
+                .text(92, "deny in ip from any to any");
+            b.vendor(4874, 26, b"slow");
+        });
+        let expected = Change {
+            policy: Some("slow".to_owned()),
+            filters: Some(vec!["garden".to_owned(), "no-smtp".to_owned()]),
+            rules: Some(vec!["deny in ip from any to any".to_owned()]),
+            session_timeout_s: Some(3600),
+            idle_timeout_s: Some(0),
+            interim_interval_s: Some(60),
+            classes: Some(vec![b"gold".to_vec(), vec![0, 1]]),
+            ..Change::default()
+        };
+        assert_eq!(change, Ok(expected));
+    }
+
+    #[test]
+    fn rates_in_every_form() {
+        let million = 1_000_000;
+        assert_eq!(
+            coa(|b| _ = b.text(11, "20M/5M")),
+            Ok(rates(5 * million, 20 * million))
+        );
+        assert_eq!(
+            coa(|b| _ = b.vendor(14122, 8, &2_000_000_u32.to_be_bytes())),
+            Ok(rates(0, 2 * million))
+        );
+        assert_eq!(
+            coa(|b| _ = b.vendor(14988, 8, b"1M/2M")),
+            Ok(rates(million, 2 * million))
+        );
+        let command = b"lcp:interface-config#1=rate-limit input 3000000 9000";
+        let change = coa(|b| _ = b.vendor(9, 1, command)).map(|change| (change.rate_up, change.burst_up));
+        assert_eq!(change, Ok((Some(3 * million), Some(9000))));
+    }
+
+    #[test]
+    fn filters_in_the_words_of_vendors() {
+        let filters = |change: Result<Change, _>| change.map(|change| change.filters);
+        let garden = Ok(Some(vec!["garden".to_owned()]));
+        assert_eq!(
+            filters(coa(
+                |b| _ = b.vendor(4874, 10, b"garden").vendor(4874, 11, b"garden")
+            )),
+            garden
+        );
+        assert_eq!(filters(coa(|b| _ = b.vendor(9, 57, b"garden"))), garden);
+        let many = coa(|b| {
+            for number in 0..17 {
+                b.vendor(9, 57, format!("acl-{number}").as_bytes());
+            }
+        });
+        assert_eq!(many, Err(ErrorCause::InvalidAttributeValue));
+    }
+
+    /// One attribute that can be changed and one that nobody knows: nothing is.
+    #[test]
+    fn s_158_one_unknown_attribute_refuses_all() {
+        let unknown = Err(ErrorCause::UnsupportedAttribute);
+        assert_eq!(coa(|b| _ = b.u32(27, 60).octets(200, b"x")), unknown);
+        assert_eq!(coa(|b| _ = b.octets(200, b"x").u32(27, 60)), unknown);
+        assert_eq!(coa(|b| _ = b.u32(27, 60).vendor(99_999, 1, b"x")), unknown);
+        assert_eq!(coa(|b| _ = b.u32(27, 60).vendor(9, 1, b"ip:vrf-id=a")), unknown);
+        assert_eq!(
+            coa(|b| _ = b.u32(27, 60).vendor(14988, 19, b"nowhere")),
+            Err(ErrorCause::InvalidAttributeValue)
+        );
+        assert_eq!(
+            coa(|b| _ = b.u32(27, 60).octets(26, &[0, 0, 1, 55, 1, 0])),
+            unknown,
+            "no usual form"
+        );
+        // Addresses are given when the session opens.
+        assert_eq!(coa(|b| _ = b.u32(27, 60).text(88, "other-pool")), unknown);
+        let known = [&[0, 0, 0x37, 0x2a, 8, 6][..], &2_000_000_u32.to_be_bytes()].concat();
+        let with = |tail: &[u8]| coa(|b| _ = b.octets(26, &[&known, tail].concat()));
+        assert!(with(&[]).is_ok());
+        // Another attribute, and what is none: without a length, longer than there is room, without a value.
+        for tail in [&[77, 3, 1][..], &[77], &[77, 9, 1], &[77, 2]] {
+            assert_eq!(with(tail), unknown, "{tail:?}");
+        }
+    }
+
+    #[test]
+    fn cisco_access_lists() {
+        let named = coa(|b| _ = b.vendor(9, 1, b"ip:inacl=garden")).expect("a name");
+        assert_eq!(
+            (named.filters, named.rules),
+            (Some(vec!["garden.in".to_owned()]), None)
+        );
+        let listed = coa(|b| _ = b.vendor(9, 1, b"ip:outacl#1=deny ip any any")).expect("a list");
+        let rules = ["deny out ip from any to any", "permit both ip from any to any"];
+        assert_eq!(
+            (listed.filters, listed.rules),
+            (None, Some(rules.map(str::to_owned).to_vec()))
+        );
+        assert_eq!(
+            coa(|b| _ = b.vendor(9, 1, b"ip:inacl#1=deny ip any any tos 1")),
+            Err(ErrorCause::InvalidAttributeValue)
+        );
+    }
+
+    #[test]
+    fn an_attribute_that_is_ignored_on_purpose_refuses_nothing() {
+        let settings = crate::config::AttributeSettings {
+            ignored: vec!["Framed-Pool".parse().expect("a name")],
+            rates: Vec::new(),
+        };
+        let context = Context {
+            settings: &settings,
+            ..Context::default()
+        };
+        let mut builder = Builder::new(Code::COA_REQUEST, 1);
+        builder.text(1, "bob").text(88, "other-pool").text(25, "gold");
+        let octets = builder.finish_request(b"s").expect("it fits");
+        let packet = Packet::parse(&octets).expect("well-formed");
+        for read in [of_coa, of_disconnect] {
+            let classes = read(&packet, context).change.map(|change| change.classes);
+            assert_eq!(classes, Ok(Some(vec![b"gold".to_vec()])));
+        }
+    }
+
+    #[test]
+    fn a_rate_of_0_lifts_the_limit() {
+        let up = coa(|b| _ = b.vendor(14122, 7, &[0; 4])).expect("a rate");
+        assert_eq!((up.rate_up, up.rate_down), (Some(0), None));
+        let both = coa(|b| _ = b.text(11, "0/0")).expect("rates");
+        assert_eq!((both.rate_up, both.rate_down), (Some(0), Some(0)));
+    }
+
+    #[test]
+    fn what_cannot_be_meant() {
+        let wrong = Err(ErrorCause::InvalidAttributeValue);
+        assert_eq!(coa(|b| _ = b.octets(27, &[1])), wrong);
+        assert_eq!(coa(|b| _ = b.u32(7, 2)), wrong);
+        assert_eq!(coa(|b| _ = b.text(11, "0/999999999")), wrong, "no rate");
+        assert_eq!(coa(|b| _ = b.vendor(14122, 7, &[0, 0, 0, 9])), wrong);
+        assert_eq!(coa(|b| _ = b.octets(11, b"\xff")), wrong);
+        assert_eq!(
+            coa(|b| (0..17).for_each(|n| _ = b.text(11, &format!("f{n}")))),
+            wrong
+        );
+        assert_eq!(coa(|b| (0..17).for_each(|_| _ = b.text(25, "c"))), wrong);
+        assert_eq!(coa(|b| _ = b.u32(6, 17)), Err(ErrorCause::UnsupportedService));
+        assert_eq!(coa(|b| _ = b.u32(6, 1)), Err(ErrorCause::UnsupportedService));
+        assert_eq!(coa(|_| ()), Err(ErrorCause::MissingAttribute));
+    }
+
+    #[test]
+    fn a_disconnect_names_a_session_and_at_most_classes() {
+        let ask = |fill: fn(&mut Builder)| ask(of_disconnect, fill);
+        assert_eq!(ask(|b| _ = b.u32(49, 6).text(18, "bye")), Ok(Change::default()));
+        let classes = ask(|b| _ = b.text(25, "last")).map(|change| change.classes);
+        assert_eq!(classes, Ok(Some(vec![b"last".to_vec()])));
+        assert_eq!(ask(|b| _ = b.u32(27, 60)), Err(ErrorCause::UnsupportedAttribute));
+        assert_eq!(
+            ask(|b| _ = b.u32(6, 17)),
+            Err(ErrorCause::UnsupportedAttribute),
+            "405 is never for a Disconnect"
+        );
+    }
+}

@@ -1,0 +1,93 @@
+//! The prefixes of one shelf that nobody has, by the part of the pool they lie in.
+
+use std::net::Ipv6Addr;
+use std::time::Duration;
+
+use ipnet::Ipv6Net;
+
+use super::super::bins::{Bins, Rest};
+use super::super::pool::Seat;
+use crate::pool_slices::{self, Part};
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Stock {
+    /// Sorted; they do not overlap.
+    prefixes: Vec<Ipv6Net>,
+    /// Of what is given out.
+    length: u8,
+    /// By number: the bits that count of the address.
+    bins: Bins<u128>,
+}
+
+impl Stock {
+    /// All of them, and nobody had any.
+    pub(super) fn new(prefixes: &[Ipv6Net], length: u8) -> Self {
+        let mut this = Self {
+            prefixes: prefixes.to_vec(),
+            length,
+            bins: Bins::default(),
+        };
+        this.prefixes.sort_unstable();
+        for prefix in prefixes {
+            for slice in pool_slices::slices_of_units(*prefix, length) {
+                let part = Part::of_unit(*prefix, length, slice.network());
+                let (first, last) = (this.number(slice.network()), this.number(slice.broadcast()));
+                this.bins.add(part, first, last);
+            }
+        }
+        this
+    }
+
+    /// Somebody has it, or is the only one who may.
+    pub(super) fn take(&mut self, prefix: Ipv6Net) {
+        if let Some(part) = self.part_of(prefix) {
+            self.bins.take(part, self.number(prefix.network()));
+        }
+    }
+
+    /// Somebody had it; it rests.
+    pub(super) fn put(&mut self, rest: Rest, prefix: Ipv6Net) {
+        if let Some(part) = self.part_of(prefix) {
+            self.bins.put(part, rest, self.number(prefix.network()));
+        }
+    }
+
+    /// What was [`Self::put`] is somebody's again.
+    pub(super) fn take_back(&mut self, rest: Rest, prefix: Ipv6Net) {
+        if let Some(part) = self.part_of(prefix) {
+            self.bins.take_back(part, rest, self.number(prefix.network()));
+        }
+    }
+
+    /// See [`Bins::pick`]. `blocked` gives a network that somebody has, larger or smaller, which shares addresses with a prefix.
+    pub(super) fn pick(
+        &self,
+        now: Duration,
+        wait: Duration,
+        seat: Seat<'_>,
+        blocked: impl Fn(Ipv6Net) -> Option<Ipv6Net>,
+    ) -> Option<Ipv6Net> {
+        let units = |net: Ipv6Net| (self.number(net.network()), self.number(net.broadcast()));
+        let blocked = |number| blocked(self.prefix(number)).map(units);
+        let number = self.bins.pick(now, wait, seat, &blocked)?;
+        Some(self.prefix(number))
+    }
+
+    fn prefix(&self, number: u128) -> Ipv6Net {
+        let address = Ipv6Addr::from(number << (128 - self.length));
+        Ipv6Net::new(address, self.length).expect("not beyond 128")
+    }
+
+    fn number(&self, address: Ipv6Addr) -> u128 {
+        u128::from(address) >> (128 - self.length)
+    }
+
+    fn part_of(&self, prefix: Ipv6Net) -> Option<Part> {
+        let at = self
+            .prefixes
+            .partition_point(|pool| pool.broadcast() < prefix.network());
+        let pool = self.prefixes.get(at).filter(|pool| pool.contains(&prefix))?;
+        (prefix.prefix_len() == self.length).then(|| Part::of_unit(*pool, self.length, prefix.network()))
+    }
+}

@@ -1,0 +1,260 @@
+//! Describes what Holdfast would do with a reply, for `holdfast radius test`. The reply is read by the code that reads it for a login.
+
+use serde::Serialize;
+
+use super::dictionary::vendor::{ERX, MICROSOFT, microsoft};
+use super::dictionary::{Code, attribute};
+use super::findings::{Finding, Outcome};
+use super::items::{Item, items};
+use super::packet::Packet;
+use super::reply::{self, Asked, Decision};
+use crate::attributes::{Action, Network, Service};
+use crate::config::Config;
+use crate::config::networks::{self, Own};
+use crate::lns::profile::{Assignment, PrefixAssignment, Profile};
+use crate::login;
+use crate::names;
+
+/// Attributes whose values are passwords or keys: MS-CHAP-MPPE-Keys, MS-MPPE-Send-Key, MS-MPPE-Recv-Key, ERX-Tunnel-Password and so on.
+const SECRET: [(Option<u32>, u8); 7] = [
+    (None, attribute::USER_PASSWORD),
+    (None, attribute::TUNNEL_PASSWORD),
+    (Some(MICROSOFT), 12),
+    (Some(MICROSOFT), 16),
+    (Some(MICROSOFT), 17),
+    (Some(MICROSOFT), microsoft::MS_CHAP2_SUCCESS),
+    (Some(ERX), 9),
+];
+
+/// The result of a dry run.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    /// The type of the reply, such as `Access-Accept`.
+    pub reply: &'static str,
+    /// Every attribute of the reply.
+    pub attributes: Vec<Line>,
+    /// What would happen to the login.
+    pub result: Verdict,
+    /// Why it would be rejected; empty if it would not.
+    pub reason: String,
+    /// What the session would get.
+    pub session: Option<Granted>,
+}
+
+/// What would happen to a login.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// Holdfast would terminate the session.
+    Accepted,
+    /// Holdfast would switch the session to another LNS.
+    Switched,
+    /// The subscriber would not get online.
+    Rejected,
+}
+
+/// One attribute.
+#[derive(Debug, Serialize)]
+pub struct Line {
+    /// Its name, as `[aaa] ignore_attributes` takes it.
+    pub attribute: String,
+    /// Its value, unless that is secret.
+    pub value: String,
+    /// `applied`, `ignored` or `rejected`.
+    pub action: &'static str,
+    /// Its effect, or the reason why it has none.
+    pub detail: String,
+}
+
+/// The settings of a session, after its policies were applied.
+#[allow(missing_docs)]
+#[derive(Debug, Serialize)]
+pub struct Granted {
+    pub switched_to: Vec<String>,
+    pub ipv4: String,
+    pub link_prefix: String,
+    pub delegated_prefix: String,
+    pub policy: String,
+    pub rate_down_bits_per_second: u64,
+    pub rate_up_bits_per_second: u64,
+    pub filters: Vec<String>,
+    pub filter_rules: Vec<String>,
+    pub session_timeout_seconds: u32,
+    pub idle_timeout_seconds: u32,
+}
+
+/// Reads a verified reply as a login would.
+pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config, lac: &str) -> Report {
+    let reading = reply::read(packet, asked);
+    let fallback = config.aaa.unknown_policy.as_deref();
+    let (reply, attributes) = match packet.code() {
+        Code::ACCESS_ACCEPT => (
+            "Access-Accept",
+            reading
+                .findings
+                .iter()
+                .map(|finding| line(finding, fallback))
+                .collect(),
+        ),
+        Code::ACCESS_CHALLENGE => ("Access-Challenge", of_refusal(packet)),
+        _ => ("Access-Reject", of_refusal(packet)),
+    };
+    let granted = match reading.decision {
+        Decision::Accept(profile) => granted(*profile, asked, config, lac),
+        Decision::Refuse(refusal) => Err(refusal
+            .why
+            .unwrap_or("the server rejected the user name or the password")
+            .to_owned()),
+        Decision::Unusable(why) | Decision::UnknownName(_, why) => Err(why),
+    };
+    Report {
+        reply,
+        attributes,
+        result: match &granted {
+            Ok(session) if session.switched_to.is_empty() => Verdict::Accepted,
+            Ok(_) => Verdict::Switched,
+            Err(_) => Verdict::Rejected,
+        },
+        reason: granted.as_ref().err().cloned().unwrap_or_default(),
+        session: granted.ok(),
+    }
+}
+
+fn line(finding: &Finding<'_>, fallback: Option<&str>) -> Line {
+    let (action, detail) = match (&finding.outcome, fallback) {
+        (Outcome::UnknownName(_), Some(policy)) => (
+            "applied",
+            format!("unknown name, so [aaa] unknown_policy applies: {policy}"),
+        ),
+        (Outcome::Applied, _) => ("applied", finding.detail()),
+        (Outcome::IgnoredOnPurpose | Outcome::Ignored(_) | Outcome::Invalid(_), _) => {
+            ("ignored", finding.detail())
+        }
+        (Outcome::Rejected(_) | Outcome::UnknownName(_), _) => ("rejected", finding.detail()),
+    };
+    Line {
+        attribute: finding.item.name.to_string(),
+        value: value(&finding.item),
+        action,
+        detail,
+    }
+}
+
+/// Only the texts of a refusal reach the subscriber.
+fn of_refusal(packet: &Packet<'_>) -> Vec<Line> {
+    let finding = |item: Item<'_>| {
+        let outcome = match (item.whole.vendor, item.whole.kind) {
+            (None, attribute::REPLY_MESSAGE | attribute::MESSAGE_AUTHENTICATOR) => Outcome::Applied,
+            (Some(MICROSOFT), microsoft::MS_CHAP_ERROR) => Outcome::Applied,
+            _ => Outcome::Ignored("has no effect in a reply that rejects the login"),
+        };
+        line(&Finding { item, outcome }, None)
+    };
+    items(packet).into_iter().map(finding).collect()
+}
+
+fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) -> Result<Granted, String> {
+    let is_local = profile.next.is_empty();
+    if is_local {
+        asked
+            .context
+            .policies
+            .complete_login(&mut profile)
+            .map_err(|unknown| unknown.to_string())?;
+        login::complete(config, lac, &mut profile).map_err(|error| error.to_string())?;
+        networks::check(&profile, &Own::of(config)).map_err(|misfit| misfit.to_string())?;
+    }
+    let pool = |name: &Option<String>| {
+        name.as_ref()
+            .map_or("default pool".to_owned(), |name| format!("pool {name}"))
+    };
+    let prefix = |prefix: &Option<PrefixAssignment>| match prefix {
+        Some(PrefixAssignment::Fixed(net)) => net.to_string(),
+        Some(PrefixAssignment::Pool(name)) => pool(name),
+        None => String::new(),
+    };
+    let ipv4 = match profile.ipv4.as_ref().filter(|_| is_local) {
+        Some(Assignment::Pool(Some(name))) if !config.pools.iter().any(|pool| pool.name == *name) => {
+            return Err(format!(
+                "the reply names the pool {name:?}, which the configuration does not have"
+            ));
+        }
+        Some(Assignment::Pool(name)) => pool(name),
+        Some(Assignment::Fixed(address)) => address.to_string(),
+        None => String::new(),
+    };
+    Ok(Granted {
+        switched_to: profile
+            .next
+            .iter()
+            .map(|next| next.endpoint.to_string())
+            .collect(),
+        ipv4,
+        link_prefix: prefix(&profile.link_prefix),
+        delegated_prefix: prefix(&profile.delegated_prefix),
+        policy: profile.service.policy,
+        rate_down_bits_per_second: profile.service.rate_down,
+        rate_up_bits_per_second: profile.service.rate_up,
+        filters: profile.service.filters,
+        filter_rules: profile.service.rules,
+        session_timeout_seconds: profile.session_timeout_s,
+        idle_timeout_seconds: profile.idle_timeout_s,
+    })
+}
+
+/// The value as its action reads it. Without a dictionary of types, that of any other attribute is guessed.
+fn value(item: &Item<'_>) -> String {
+    let a = &item.value;
+    let is_pair = !item.name.key().is_empty();
+    let lower = item.whole.value.to_ascii_lowercase();
+    let mentions = |word: &[u8]| lower.windows(word.len()).any(|part| part == word);
+    if SECRET.contains(&(a.vendor, a.kind)) || (is_pair && (mentions(b"password") || mentions(b"secret"))) {
+        return "(hidden)".to_owned();
+    }
+    let typed = match item.action {
+        Action::Network(Network::Address | Network::Netmask | Network::Dns { .. }) => {
+            a.ipv4().map(|it| it.to_string()).ok()
+        }
+        Action::Network(Network::Address6 | Network::Dns6 { .. }) => a.ipv6().map(|it| it.to_string()).ok(),
+        Action::Network(Network::LinkPrefix | Network::DelegatedPrefix) => {
+            a.prefix().map(|it| it.to_string()).ok()
+        }
+        Action::Service(Service::Rate(..) | Service::PeakRate(_) | Service::AscendDataRate) => {
+            a.u32().map(|it| it.to_string()).ok()
+        }
+        Action::Service(Service::FilterRules) => Some(names::text(a.value).replace("\\x{00}", "; ")),
+        Action::Tunnel { .. } if !is_pair => Some(tagged(item)),
+        _ => None,
+    };
+    typed
+        .or_else(|| a.text().map(str::to_owned).ok())
+        .or_else(|| a.u32().map(|it| it.to_string()).ok())
+        .unwrap_or_else(|| hexadecimal(a.value))
+}
+
+fn tagged(item: &Item<'_>) -> String {
+    let a = &item.value;
+    let is_number = [
+        attribute::TUNNEL_TYPE,
+        attribute::TUNNEL_MEDIUM_TYPE,
+        attribute::TUNNEL_PREFERENCE,
+    ]
+    .contains(&a.kind);
+    let (tag, value) = match a.tagged_u24() {
+        Ok((tag, number)) if is_number && a.vendor.is_none() => (tag, number.to_string()),
+        _ => (a.tagged_octets().0, names::text(a.tagged_octets().1)),
+    };
+    match tag {
+        0 => value,
+        tag => format!("{value} (tag {tag})"),
+    }
+}
+
+fn hexadecimal(bytes: &[u8]) -> String {
+    let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    if digits.is_empty() {
+        digits
+    } else {
+        format!("0x{digits}")
+    }
+}

@@ -1,0 +1,276 @@
+//! Reads a RADIUS server's reply into a [`Profile`] or a refusal, and records what became of each attribute.
+//!
+//! [`crate::attributes::table`] decides what each attribute does. An attribute that restricts the subscriber and cannot be applied rejects
+//! the login. Any other attribute that has no effect is reported.
+
+mod ms_chap;
+mod network;
+mod routes;
+mod switching;
+
+use self::network::Network;
+use super::attributes::Attribute;
+use super::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
+use super::error::WrongValue;
+use super::findings::{Finding, Outcome};
+use super::items::{Item, items};
+use super::packet::Packet;
+use super::service::{self, Context};
+use crate::attributes::{Action, Session, Unsupported};
+use crate::lns::profile::Profile;
+use crate::policy::UnknownPolicy;
+
+/// The shortest interim interval, seconds (RFC 2869 §5.16); a shorter one is raised to it.
+const SHORTEST_INTERIM_S: u32 = 60;
+/// The longest Reply-Message in all, bytes: what a PAP Ack or Nak holds (RFC 1334 §2.2.2).
+const LONGEST_MESSAGE: usize = 255;
+/// MS-MPPE-Encryption-Policy: Encryption-Allowed (RFC 2548 §2.4.4).
+const ENCRYPTION_ALLOWED: u32 = 1;
+
+const SWITCHED: &str = "the session is switched, so the next LNS provides its service";
+const OTHER_SERVICE: &str = "accepted for a Service-Type other than Framed";
+const OTHER_PROTOCOL: &str = "accepted for a Framed-Protocol other than PPP";
+
+/// What the Access-Request was about.
+#[derive(Clone, Copy, Debug)]
+pub struct Asked<'a> {
+    /// As the subscriber gave it.
+    pub name: &'a [u8],
+    /// Whose sessions count together: the name as text.
+    pub user: &'a str,
+    /// By MS-CHAPv2: an Accept has to prove that the server knows the password.
+    pub ms_chap: bool,
+    /// The group of servers that was asked.
+    pub group: &'a str,
+    /// Whether the server may have the session switched to another LNS.
+    pub passes_on: bool,
+    /// What the configuration says about attributes.
+    pub context: Context<'a>,
+}
+
+/// A reply that was read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reading<'a> {
+    /// What happens to the login.
+    pub decision: Decision,
+    /// What became of each attribute of an Access-Accept.
+    pub findings: Vec<Finding<'a>>,
+}
+
+/// What happens to a login.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// The subscriber is accepted.
+    Accept(Box<Profile>),
+    /// The server has refused the subscriber.
+    Refuse(Refusal),
+    /// The server has accepted the subscriber on terms that Holdfast cannot apply. The text names the attribute.
+    Unusable(String),
+    /// The server names a policy or filter that the configuration does not have. The text names the attribute.
+    UnknownName(UnknownPolicy, String),
+}
+
+/// Why the server has refused a subscriber.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Refusal {
+    /// For the subscriber.
+    pub message: Vec<u8>,
+    /// The `E=` number of MS-CHAP.
+    pub ms_chap_error: Option<u16>,
+    /// For the log, where it is not simply a Reject.
+    pub why: Option<&'static str>,
+}
+
+/// Reads a reply that was verified.
+pub fn read<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
+    let why = match packet.code() {
+        Code::ACCESS_ACCEPT => return accept(packet, asked),
+        Code::ACCESS_CHALLENGE => {
+            Some("the server sent an Access-Challenge, which PAP and CHAP cannot answer")
+        }
+        _ => None,
+    };
+    Reading {
+        decision: Decision::Refuse(refusal(packet, why)),
+        findings: Vec::new(),
+    }
+}
+
+/// The interval that an Acct-Interim-Interval stands for, seconds; 0 is the configured one.
+pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, WrongValue> {
+    a.u32().map(|seconds| {
+        if seconds == 0 {
+            0
+        } else {
+            seconds.max(SHORTEST_INTERIM_S)
+        }
+    })
+}
+
+fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
+    let finding = |item: Item<'a>| Finding {
+        outcome: match asked.context.settings.ignores(&item.name) {
+            true => Outcome::IgnoredOnPurpose,
+            false => Outcome::Applied,
+        },
+        item,
+    };
+    let mut findings: Vec<Finding<'a>> = items(packet).into_iter().map(finding).collect();
+    let mut profile = Profile {
+        user: asked.user.to_owned(),
+        next: switching::read(&mut findings, asked.passes_on),
+        ..Profile::default()
+    };
+    profile.identity.server_group = asked.group.to_owned();
+    let is_switched = !profile.next.is_empty();
+    let (mut service, mut network) = (service::Draft::new(asked.context), Network::default());
+    for (place, Finding { item, outcome }) in findings.iter_mut().enumerate() {
+        if *outcome != Outcome::Applied {
+            continue;
+        }
+        let as_service = if is_switched {
+            None
+        } else {
+            service.take(place, item)
+        };
+        *outcome = match (item.action, as_service) {
+            (_, Some(rejected @ Outcome::Rejected(_))) => rejected,
+            (Action::Session(kind), _) => take(&mut profile, &item.value, kind, asked),
+            (Action::Tunnel { .. }, _) => Outcome::Applied,
+            (Action::Network(_) | Action::Service(_) | Action::Unsupported(_), _) if is_switched => {
+                Outcome::Ignored(SWITCHED)
+            }
+            (Action::Network(kind), _) => network.take(place, &item.value, kind, &mut profile),
+            (_, Some(outcome)) => outcome,
+            (Action::Unsupported(kind), None) => unsupported(item, kind),
+            (Action::Ignore | Action::Service(_), None) => Outcome::Ignored(item.effect),
+        };
+    }
+    profile.service = service.finish(&mut findings).service;
+    network.finish(&mut profile, &mut findings);
+    profile.message.truncate(LONGEST_MESSAGE);
+    let decision = decide(packet, asked, profile, &findings);
+    Reading { decision, findings }
+}
+
+fn decide(packet: &Packet<'_>, asked: &Asked<'_>, profile: Profile, findings: &[Finding<'_>]) -> Decision {
+    let has_fallback = asked.context.policies.has_fallback();
+    let refused = findings.iter().find_map(|finding| match &finding.outcome {
+        // An Accept for a service that Holdfast does not offer counts as a Reject (RFC 2865 §5.6, §5.7).
+        Outcome::Rejected(why @ (OTHER_SERVICE | OTHER_PROTOCOL)) => {
+            Some(Decision::Refuse(refusal(packet, Some(why))))
+        }
+        Outcome::Rejected(_) => Some(Decision::Unusable(finding.to_string())),
+        Outcome::UnknownName(name) if !has_fallback => {
+            Some(Decision::UnknownName(name.clone(), finding.to_string()))
+        }
+        _ => None,
+    });
+    // The other LNS authenticates a switched session, so only that one needs the proof.
+    let lacks_proof = asked.ms_chap && profile.next.is_empty() && profile.ms_chap_success.is_none();
+    match refused {
+        Some(decision) => decision,
+        None if lacks_proof => {
+            Decision::Unusable("MS-CHAP2-Success: missing, but required for MS-CHAPv2".to_owned())
+        }
+        None => Decision::Accept(Box::new(profile)),
+    }
+}
+
+/// Applies an attribute about the session as a whole.
+fn take(profile: &mut Profile, a: &Attribute<'_>, kind: Session, asked: &Asked<'_>) -> Outcome {
+    let is_switched = !profile.next.is_empty();
+    let identity = &mut profile.identity;
+    let mut take = || {
+        match kind {
+            Session::Envelope => {}
+            Session::ServiceType => match a.u32().map_err(Outcome::rejected)? {
+                service_type::FRAMED => {}
+                // Cisco's way to mark a tunnel profile.
+                service_type::OUTBOUND if is_switched => {}
+                _ => return Err(Outcome::Rejected(OTHER_SERVICE)),
+            },
+            Session::FramedProtocol => match a.u32().map_err(Outcome::rejected)? {
+                FRAMED_PROTOCOL_PPP => {}
+                _ => return Err(Outcome::Rejected(OTHER_PROTOCOL)),
+            },
+            Session::UserName if a.value == asked.name => {}
+            Session::UserName => identity.accounted_user = a.value.to_vec(),
+            Session::Class => identity.classes.push(a.value.to_vec()),
+            Session::State => identity.state = a.value.to_vec(),
+            Session::ChargeableUser => identity.chargeable_user = a.value.to_vec(),
+            Session::ReplyMessage => profile.message.extend_from_slice(a.value),
+            Session::TerminationAction => {
+                identity.termination_action = a.u32().map_err(Outcome::invalid)?;
+                if identity.termination_action != 0 {
+                    return Err(Outcome::Ignored(
+                        "the session ends at its timeout and is not reauthenticated",
+                    ));
+                }
+            }
+            Session::MsChapSuccess if is_switched => return Err(Outcome::Ignored(SWITCHED)),
+            Session::MsChapSuccess if !asked.ms_chap => {
+                return Err(Outcome::Ignored("the login did not use MS-CHAPv2"));
+            }
+            Session::MsChapSuccess => {
+                profile.ms_chap_success = Some(ms_chap::success(a).map_err(Outcome::rejected)?)
+            }
+            Session::SessionTimeout => {
+                shorten(&mut profile.session_timeout_s, a).map_err(Outcome::rejected)?
+            }
+            Session::IdleTimeout => shorten(&mut profile.idle_timeout_s, a).map_err(Outcome::rejected)?,
+            Session::InterimInterval => {
+                profile.interim_interval_s = interim_interval(a).map_err(Outcome::invalid)?
+            }
+        }
+        Ok(())
+    };
+    take().err().unwrap_or(Outcome::Applied)
+}
+
+/// Of several timeouts the shortest applies. 0 is no limit (S-156).
+pub fn shorten(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongValue> {
+    let both = [*seconds, a.u32()?].into_iter();
+    *seconds = both.filter(|seconds| *seconds != 0).min().unwrap_or(0);
+    Ok(())
+}
+
+/// Rejects the login, unless the value asks for what the subscriber gets anyway.
+fn unsupported(item: &Item<'_>, kind: Unsupported) -> Outcome {
+    let (text, number) = (item.value.text(), item.value.u32());
+    match kind {
+        Unsupported::Vrf if matches!(text, Ok("default" | "default:default")) => {
+            Outcome::Ignored("names the main routing table")
+        }
+        Unsupported::Quota if number == Ok(0) => Outcome::Ignored("0 means no limit"),
+        Unsupported::Encryption
+            if number == Ok(ENCRYPTION_ALLOWED) || text.is_ok_and(|text| !text.contains("required")) =>
+        {
+            Outcome::Ignored("encryption is optional, and Holdfast does not offer it")
+        }
+        _ => Outcome::Rejected(item.effect),
+    }
+}
+
+fn refusal(packet: &Packet<'_>, why: Option<&'static str>) -> Refusal {
+    let ms_chap = ms_chap::error(packet);
+    let messages = packet.all(attribute::REPLY_MESSAGE);
+    let mut message: Vec<u8> = messages
+        .flat_map(|a| a.value)
+        .copied()
+        .take(LONGEST_MESSAGE)
+        .collect();
+    if let Some(error) = ms_chap.as_ref().filter(|_| message.is_empty()) {
+        message.clone_from(&error.message);
+    }
+    Refusal {
+        message,
+        ms_chap_error: ms_chap.map(|error| error.code),
+        why,
+    }
+}
+
+#[cfg(test)]
+mod fail_closed_tests;
+#[cfg(test)]
+mod tests;

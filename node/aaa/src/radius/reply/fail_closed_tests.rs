@@ -1,0 +1,552 @@
+//! Every attribute is applied, rejected or reported: from the reply to the packets that pass.
+
+use std::path::Path;
+
+use super::*;
+use crate::attributes::table;
+use crate::config::Config;
+use crate::dataplane::filter::flow::Transport;
+use crate::dataplane::filter::{Direction, FilterSet, Flow};
+use crate::radius::Builder;
+use crate::{Filters, Policies};
+
+const MEGA: u64 = 1_000_000;
+const BASE: &str = r#"
+[[pool]]
+name = "p"
+prefixes = ["100.64.0.0/24"]
+[[lac]]
+name = "all"
+host_name = "*"
+secret = "a long random secret"
+[[radius]]
+address = "192.0.2.5"
+secret = "a long random secret"
+[[filter]]
+name = "garden"
+rules = ["permit both ip from any to 192.0.2.80"]
+[[filter]]
+name = "garden6"
+rules = ["permit both ip from any to 2001:db8::80"]
+[[filter]]
+name = "101"
+rules = ["deny both ip from any to any"]
+[[policy]]
+name = "100M"
+rate_down = "100M"
+rate_up = "40M"
+"#;
+const FORWARD: &str = "[aaa]\nforward = true";
+
+/// Vendor (0 for none), type and value.
+type Sent<'a> = (u32, u8, &'a [u8]);
+
+fn pair(text: &str) -> Sent<'_> {
+    (9, 1, text.as_bytes())
+}
+
+struct Login {
+    config: Config,
+    /// With its policies applied.
+    profile: Result<Profile, String>,
+    /// Everything that is ignored and reported.
+    reported: Vec<String>,
+}
+
+fn login(more: &str, attributes: &[Sent<'_>]) -> Login {
+    let config = Config::parse(Path::new("h.toml"), &format!("{BASE}\n{more}"), []).expect("valid");
+    let policies = Policies::of(&config);
+    let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
+    for (vendor, kind, value) in attributes {
+        match vendor {
+            0 => builder.octets(*kind, value),
+            _ => builder.vendor(*vendor, *kind, value),
+        };
+    }
+    let bytes = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
+    let asked = Asked {
+        name: b"bob",
+        user: "bob",
+        ms_chap: false,
+        group: "main",
+        passes_on: config.aaa.forward,
+        context: Context {
+            policies: &policies,
+            settings: &config.aaa.attributes,
+        },
+    };
+    let reading = read(&Packet::parse(&bytes).expect("well-formed"), &asked);
+    let is_reported =
+        |finding: &&Finding<'_>| matches!(finding.outcome, Outcome::Ignored(_) | Outcome::Invalid(_));
+    let reported = reading.findings.iter().filter(is_reported);
+    let reported = reported.map(|finding| finding.item.name.to_string()).collect();
+    let profile = match reading.decision {
+        Decision::Accept(mut profile) => policies
+            .complete_login(&mut profile)
+            .map(|_| *profile)
+            .map_err(|unknown| unknown.to_string()),
+        Decision::Refuse(refusal) => Err(refusal.why.unwrap_or_default().to_owned()),
+        Decision::Unusable(why) | Decision::UnknownName(_, why) => Err(why),
+    };
+    Login {
+        config,
+        profile,
+        reported,
+    }
+}
+
+impl Login {
+    fn accepted(&self) -> &Profile {
+        self.profile.as_ref().expect("accepted")
+    }
+
+    /// Down and up, in kbit/s.
+    fn rates(&self) -> (u64, u64) {
+        let service = &self.accepted().service;
+        (service.rate_down / 1_000, service.rate_up / 1_000)
+    }
+
+    /// Whether the subscriber can send to port 25 of this address, and receive from it.
+    fn passes(&self, far: &str) -> (bool, bool) {
+        let service = &self.accepted().service;
+        let set =
+            Filters::new(&self.config.filters, &Filters::default()).set(&service.filters, &service.rules);
+        let Ok(FilterSet::Filters(filters)) = set else {
+            panic!("{service:?}")
+        };
+        let near = if far.contains(':') {
+            "2001:db8:1::1"
+        } else {
+            "100.64.0.9"
+        };
+        let [near, far] =
+            [(near, 50_000), (far, 25)].map(|(ip, port)| (ip.parse().expect("an address"), port));
+        let passes = |direction, (source, from), (destination, to)| {
+            let transport = Transport::Tcp {
+                source: from,
+                destination: to,
+                flags: 0x10,
+            };
+            let flow = Flow {
+                source,
+                destination,
+                protocol: 6,
+                transport,
+            };
+            filters.iter().all(|filter| filter.passes(direction, &flow))
+        };
+        (
+            passes(Direction::In, near, far),
+            passes(Direction::Out, far, near),
+        )
+    }
+
+    #[track_caller]
+    fn is_rejected_for(&self, attribute: &str) {
+        let why = self.profile.as_ref().expect_err("rejected");
+        assert!(why.starts_with(&format!("{attribute}: ")), "{why}");
+    }
+}
+
+const PORTAL: &str = "192.0.2.80";
+const INTERNET: &str = "198.51.100.1";
+const INTERNET6: &str = "2001:db8:ffff::1";
+
+#[test]
+fn a_named_access_list_applies_in_its_direction() {
+    for (sent, expected) in [
+        (&[pair("ip:inacl=garden")][..], (false, true)),
+        (&[pair("ip:outacl=garden")], (true, false)),
+        (
+            &[pair("lcp:interface-config=ip access-group garden in")],
+            (false, true),
+        ),
+        (
+            &[pair(
+                "lcp:interface-config#1=ip unnumbered Lo0\nip access-group garden out",
+            )],
+            (true, false),
+        ),
+        (
+            &[pair("lcp:interface-config=ipv4 access-group garden ingress")],
+            (false, true),
+        ),
+        (&[(0, 11, b"garden.in")], (false, true)),
+        (&[(0, 11, b"garden.out")], (true, false)),
+        (&[(0, 11, b"garden.in"), pair("ip:outacl=garden")], (false, false)),
+        (&[(14988, 19, b"garden")], (false, false)),
+    ] {
+        let login = login("", sent);
+        assert_eq!(login.passes(PORTAL), (true, true), "{sent:?}");
+        assert_eq!(login.passes(INTERNET), expected, "{sent:?}");
+        assert_eq!(login.passes(INTERNET6), expected, "IPv6 is no way out: {sent:?}");
+    }
+    let both = login("", &[pair("ip:inacl=garden"), pair("ip:outacl=garden")]);
+    assert_eq!(both.accepted().service.filters, ["garden"]);
+}
+
+#[test]
+fn a_filter_whose_name_has_a_suffix_wins_over_the_suffix() {
+    let more = "[[filter]]\nname = \"mail.in\"\nrules = [\"deny both tcp from any to any 25\"]";
+    for sent in [(0, 11, &b"mail.in"[..]), pair("ip:inacl=mail")] {
+        assert_eq!(login(more, &[sent]).passes(INTERNET), (false, false));
+    }
+}
+
+#[test]
+fn the_entries_of_an_access_list_apply_in_their_order_and_deny_the_rest() {
+    let garden = login(
+        "",
+        &[
+            pair("ip:inacl#10=deny ip any any"),
+            pair("ip:inacl#9=permit ip any host 192.0.2.80"),
+        ],
+    );
+    assert_eq!(
+        [PORTAL, INTERNET, INTERNET6].map(|far| garden.passes(far)),
+        [(true, true), (false, true), (false, true)]
+    );
+    let only_denies = login("", &[pair("ip:outacl#1=deny udp any any")]);
+    assert_eq!(only_denies.passes(INTERNET), (true, false));
+    let no_mail = login(
+        "",
+        &[
+            pair("ip:inacl#1=deny tcp any any eq smtp"),
+            pair("ip:inacl#2=permit ip any any"),
+        ],
+    );
+    assert_eq!(no_mail.passes(INTERNET6), (false, true));
+}
+
+#[test]
+fn each_address_family_may_have_its_own_access_list() {
+    let open = pair("ip:inacl#1=permit ip any any");
+    for v6 in [
+        pair("ipv6:inacl=garden6"),
+        pair("ipv6:inacl#1=permit ipv6 any host 2001:db8::80"),
+    ] {
+        for (v4, internet) in [
+            (&[pair("ip:inacl=garden")][..], false),
+            (&[pair("ip:inacl#1=permit ip any host 192.0.2.80")], false),
+            (&[open], true),
+            (&[], true),
+        ] {
+            let login = login("", &[v4, &[v6]].concat());
+            let sends = [PORTAL, "2001:db8::80", INTERNET, INTERNET6].map(|far| login.passes(far).0);
+            assert_eq!(sends, [true, true, internet, false], "{v4:?} {v6:?}");
+        }
+    }
+}
+
+#[test]
+fn a_restriction_that_cannot_be_applied_rejects_the_login_by_name() {
+    for (sent, attribute) in [
+        (pair("ip:inacl=nowhere"), "Cisco-AVPair ip:inacl"),
+        (
+            pair("ip:outacl#1=permit ip any any dscp ef"),
+            "Cisco-AVPair ip:outacl",
+        ),
+        (
+            pair("lcp:interface-config=ip access-group garden"),
+            "Cisco-AVPair lcp:interface-config=ip access-group",
+        ),
+        (
+            pair("lcp:interface-config=ip unnumbered Lo0\\nip vrf forwarding a"),
+            "Cisco-AVPair lcp:interface-config=ip vrf",
+        ),
+        (pair("subscriber:vrf-id*a"), "Cisco-AVPair ip:vrf-id"),
+        (
+            pair("ip:qos-policy-out=add-class(sub,(class-default,p2p),shape(64000))"),
+            "Cisco-AVPair ip:qos-policy-out",
+        ),
+        (pair("ipv4:vrf-name=a"), "Cisco-AVPair ipv4:vrf-name"),
+        (pair("ipv4:ipv4-inacl=nowhere"), "Cisco-AVPair ip:inacl"),
+        (
+            pair("lcp:interface-config=mtu 1492; ip access-g garden in"),
+            "Cisco-AVPair lcp:interface-config=ip access-g",
+        ),
+        ((0, 11, b"nowhere.in"), "Filter-Id"),
+        ((0, 88, b"\xff"), "Framed-Pool"),
+        ((4874, 1, b"default:customers"), "ERX-Virtual-Router-Name"),
+        ((9, 250, b"Ablocked"), "Cisco-Account-Info"),
+        ((311, 7, &[0, 0, 0, 2]), "MS-MPPE-Encryption-Policy"),
+        ((0, 26, b"\0\0\0\x09\x01\x63ip:inacl=garden"), "Attr-26.9"),
+    ] {
+        login("", &[sent]).is_rejected_for(attribute);
+        let ignored = login(&format!("[aaa]\nignore_attributes = [{attribute:?}]"), &[sent]);
+        assert_eq!(ignored.passes(INTERNET), (true, true), "{attribute}");
+        assert!(!ignored.reported.iter().any(|name| name == attribute));
+    }
+    let two_lists = [
+        (0, 92, &b"deny in tcp from any to any 25"[..]),
+        pair("ip:inacl#1=permit ip any any"),
+    ];
+    login("", &two_lists).is_rejected_for("Cisco-AVPair ip:inacl");
+}
+
+#[test]
+fn every_unsupported_attribute_of_the_table_rejects_the_login() {
+    let unsupported = table::all().filter(|(_, row)| matches!(row.action, Action::Unsupported(_)));
+    for (known, _) in unsupported {
+        let value = match known.key {
+            "" => "required".to_owned(),
+            command if command.contains('=') => format!("{command} required"),
+            key => format!("{key}=required"),
+        };
+        let sent = (known.vendor.unwrap_or(0), known.kind, value.as_bytes());
+        login("", &[sent]).is_rejected_for(format!("{} {}", known.name, known.key).trim());
+    }
+}
+
+#[test]
+fn what_has_no_effect_is_reported() {
+    for (sent, attribute) in [
+        ((0, 62, &[0, 0, 0, 1][..]), "Port-Limit"),
+        ((0, 200, b"?"), "Attr-200"),
+        ((99_999, 1, b"?"), "Attr-26.99999.1"),
+        ((0, 26, b"\0\0\x01\xad\0\0\0\x66x"), "Attr-26.429"),
+        ((14988, 19, b"nowhere"), "Mikrotik-Address-List"),
+        ((14988, 17, &[0; 4]), "Mikrotik-Total-Limit"),
+        ((4874, 1, b"default"), "ERX-Virtual-Router-Name"),
+        ((311, 7, &[0, 0, 0, 1]), "MS-MPPE-Encryption-Policy"),
+        (pair("shell:priv-lvl=15"), "Cisco-AVPair shell:priv-lvl"),
+        (
+            pair("vpdn:ip-addresses=192.0.2.1"),
+            "Cisco-AVPair vpdn:ip-addresses",
+        ),
+        ((0, 67, b"192.0.2.1"), "Tunnel-Server-Endpoint"),
+    ] {
+        let login = login("", &[sent]);
+        assert!(login.accepted().next.is_empty());
+        assert_eq!(login.reported, [attribute]);
+    }
+}
+
+#[test]
+fn rate_limits_of_every_vendor() {
+    let [one, two, kilo, two_kilo, zero] =
+        [MEGA, 2 * MEGA, 1_000, 2_000, 0].map(|rate| (rate as u32).to_be_bytes());
+    let lines =
+        "lcp:interface-config=rate-limit input 1000000 8000 8000\\nrate-limit output 2000000 8000 8000";
+    let cases: [&[Sent<'_>]; 13] = [
+        &[(2011, 2, &one), (2011, 3, &two), (2011, 6, &two)],
+        &[(529, 197, &one), (529, 255, &two)],
+        &[(0, 255, &two), (0, 197, &one)],
+        &[(529, 197, &two), (529, 197, &one)],
+        &[(0, 230, &kilo), (0, 231, &two_kilo)],
+        &[(14559, 4, &kilo), (14559, 5, &two_kilo)],
+        &[(9, 250, b"QU;1000000;D;2000000")],
+        &[
+            pair("qos-policy-in=add-class(sub,(class-default),police(1000000))"),
+            pair("ip:qos-policy-out=add-class(sub, (class-default), shape(2000000))"),
+        ],
+        &[pair(lines)],
+        &[
+            pair(lines),
+            pair("lcp:interface-config=rate-limit output 9000000 8000 8000"),
+        ],
+        &[
+            pair("lcp:interface-config=rate-limit output access-group 101 100000000 8000 8000"),
+            pair(lines),
+        ],
+        &[
+            pair("lcp:interface-config#1=service-policy input 1000"),
+            pair("lcp:interface-config#2=traffic-shape rate 2000000"),
+        ],
+        &[(14988, 8, b"1M/2M"), (14122, 8, &zero), (529, 197, &zero)],
+    ];
+    for sent in cases {
+        assert_eq!(login("", sent).rates(), (2_000, 1_000), "{sent:?}");
+    }
+    assert_eq!(login("", &[(529, 197, &one)]).rates(), (1_000, 1_000));
+    assert_eq!(
+        login("", &[(529, 197, &one), (529, 255, &zero)]).rates(),
+        (0, 1_000)
+    );
+    assert_eq!(login("", &[pair("throttle=512")]).rates(), (512, 512));
+    let group = pair("lcp:interface-config=rate-limit output access-group 101 1000000 8000 8000");
+    let alone = login("", &[group]);
+    assert_eq!((alone.rates(), alone.reported.len()), ((1_000, 0), 1));
+    login("", &[pair(lines), group]).is_rejected_for("Cisco-AVPair lcp:interface-config=rate-limit");
+}
+
+#[test]
+fn no_attribute_is_lost_to_another_without_a_report() {
+    let rates = [(0, 11, &b"10000/2000"[..]), (14988, 8, b"1M/1M")];
+    let last = login("", &rates);
+    assert_eq!(
+        (last.rates(), last.reported),
+        ((1_000, 1_000), vec!["Filter-Id".to_owned()])
+    );
+    let configured = login("[[rate_attribute]]\nname = \"Filter-Id\"", &rates);
+    assert_eq!(
+        (configured.rates(), configured.reported),
+        ((10_000, 2_000), vec!["Mikrotik-Rate-Limit".to_owned()])
+    );
+    let policies = login("", &[(9, 37, b"100M"), pair("ip:sub-qos-policy-in=garden")]);
+    assert_eq!(
+        (policies.rates(), policies.passes(INTERNET)),
+        ((100_000, 40_000), (false, false))
+    );
+}
+
+#[test]
+fn a_configured_name_wins_over_a_number() {
+    let filter = login("", &[(0, 11, b"101")]);
+    assert_eq!(
+        (filter.rates(), filter.passes(INTERNET)),
+        ((0, 0), (false, false))
+    );
+    assert_eq!(login("", &[(0, 11, b"100M")]).rates(), (100_000, 40_000));
+    assert_eq!(login("", &[(14988, 8, b"100M")]).rates(), (100_000, 40_000));
+    assert_eq!(login("", &[(0, 11, b"102")]).rates(), (102, 102));
+}
+
+#[test]
+fn a_rate_attribute_replaces_the_usual_reading() {
+    let ten = 10_u32.to_be_bytes();
+    for (keys, sent, expected) in [
+        (
+            "name = \"Mikrotik-Rate-Limit\"",
+            (14988, 8, &b"1000/2000 0/0"[..]),
+            (2_000, 1_000),
+        ),
+        (
+            "name = \"Filter-Id\"\nunit = 1000000",
+            (0, 11, b"10/5"),
+            (10_000, 5_000),
+        ),
+        (
+            "name = \"Filter-Id\"\nunit = 1000000",
+            (0, 11, b"1000"),
+            (1_000_000, 1_000_000),
+        ),
+        (
+            "name = \"Filter-Id\"\ndirection = \"up\"",
+            (0, 11, b"10M/5M"),
+            (0, 5_000),
+        ),
+        ("name = \"Filter-Id\"", (0, 11, b"100M"), (100_000, 40_000)),
+        ("name = \"Filter-Id\"", (0, 11, b"garden"), (0, 0)),
+        (
+            "name = \"26.9999.7\"\ndirection = \"down\"",
+            (9999, 7, &ten),
+            (10, 0),
+        ),
+        ("name = \"26.9999.7\"", (9999, 7, b"20/5"), (20, 5)),
+        ("name = \"Class\"", (0, 25, b"20/5"), (20, 5)),
+        ("name = \"Class\"", (0, 25, b"a session"), (0, 0)),
+        (
+            "name = \"Filter-Id\"",
+            (
+                0,
+                11,
+                b"lcp:interface-config#1=rate-limit output 2000000 8000 8000",
+            ),
+            (2_000, 0),
+        ),
+        (
+            "name = \"ip:qos-policy-out\"",
+            pair("qos-policy-out=add-class(sub,(class-default),shape(2000))"),
+            (2_000, 0),
+        ),
+    ] {
+        assert_eq!(
+            login(&format!("[[rate_attribute]]\n{keys}"), &[sent]).rates(),
+            expected,
+            "{keys}"
+        );
+    }
+    login("[[rate_attribute]]\nname = \"200\"", &[(0, 200, b"1,2000/2000")]).is_rejected_for("Attr-200");
+}
+
+#[test]
+fn the_default_policy_is_for_subscribers_without_one() {
+    let more = "[[policy]]\nname = \"basic\"\nrate_down = \"2M\"\nrate_up = \"1M\"\n[aaa]\ndefault_policy = \"basic\"";
+    assert_eq!(login(more, &[]).rates(), (2_000, 1_000));
+    assert_eq!(
+        login(more, &[(0, 231, &9_000_u32.to_be_bytes())]).rates(),
+        (9_000, 1_000)
+    );
+    assert_eq!(login(more, &[(0, 11, b"100M")]).rates(), (100_000, 40_000));
+    assert_eq!(login(more, &[(0, 11, b"100M.out")]).rates(), (100_000, 1_000));
+    let garden = login(more, &[(0, 11, b"garden")]);
+    assert_eq!(
+        (garden.rates(), garden.passes(INTERNET)),
+        ((2_000, 1_000), (false, false))
+    );
+}
+
+#[test]
+fn a_request_for_tunnelling_is_never_served_locally() {
+    for (known, _) in table::all().filter(|(_, row)| matches!(row.action, Action::Tunnel { .. })) {
+        let value: &[u8] = if known.key.is_empty() {
+            &[0, 0, 0, 3]
+        } else {
+            b"vpdn:tunnel-id=a"
+        };
+        let login = login(FORWARD, &[(known.vendor.unwrap_or(0), known.kind, value)]);
+        assert!(
+            login
+                .profile
+                .as_ref()
+                .is_err_and(|why| why.starts_with(known.name)),
+            "{known:?}: {:?}",
+            login.profile
+        );
+    }
+    login(FORWARD, &[pair("ip-addresses=192.0.2.1")]).is_rejected_for("Cisco-AVPair ip-addresses");
+    login(FORWARD, &[(0, 26, b"\0\0\x13\x0a\x40\x02")]).is_rejected_for("ERX-Tunnel-Group");
+    let endpoint = (0, 67, &b"192.0.2.1"[..]);
+    login(FORWARD, &[endpoint, (0, 64, &[0, 0, 0, 1])]).is_rejected_for("Tunnel-Type");
+    login(FORWARD, &[pair("vpdn:tunnel-id=a"), pair("vpdn:ip-addresses=?")])
+        .is_rejected_for("Cisco-AVPair vpdn:ip-addresses");
+    let on_purpose = login(
+        &format!("{FORWARD}\nignore_attributes = [\"Tunnel-Server-Endpoint\"]"),
+        &[endpoint],
+    );
+    assert!(on_purpose.accepted().next.is_empty());
+}
+
+#[test]
+fn a_switched_session_is_not_checked_like_a_local_one() {
+    let sent = [
+        (0, 67, &b"192.0.2.1"[..]),
+        (0, 6, &[0, 0, 0, 5]),
+        (0, 27, &[0, 0, 0, 60]),
+        (0, 8, &[0; 4]),
+        (0, 11, b"nowhere"),
+        pair("ip:vrf-id=a"),
+    ];
+    let switched = login(FORWARD, &sent);
+    assert_eq!(
+        (
+            switched.accepted().next.len(),
+            switched.accepted().session_timeout_s
+        ),
+        (1, 60)
+    );
+    assert_eq!(
+        switched.reported,
+        ["Framed-IP-Address", "Filter-Id", "Cisco-AVPair ip:vrf-id"]
+    );
+    assert!(
+        login("", &sent[..2]).profile.is_err(),
+        "Outbound-User is for switching only"
+    );
+}
+
+#[test]
+fn a_prefix_of_128_bits_is_an_address() {
+    let address: std::net::Ipv6Addr = "2001:db8:7:9::a:b".parse().expect("an address");
+    let prefix = [&[0, 128], &address.octets()[..]].concat();
+    let (as_prefix, as_address) = (
+        login("", &[(0, 97, &prefix)]),
+        login("", &[(0, 168, &address.octets())]),
+    );
+    assert_eq!(
+        as_prefix.accepted().interface_id,
+        Some([0, 0, 0, 0, 0, 10, 0, 11])
+    );
+    assert_eq!(as_prefix.profile, as_address.profile);
+}

@@ -1,0 +1,204 @@
+//! The addresses, prefixes, routes and DNS servers of an Access-Accept.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ipnet::{Ipv4Net, Ipv6Net};
+
+use super::routes::{route4, route6};
+use crate::attributes::Network as Kind;
+use crate::config::LINK_LENGTH;
+use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route};
+use crate::radius::findings::{Finding, Outcome};
+use crate::radius::{Attribute, WrongValue};
+
+/// Routes of one subscriber; more are reported.
+pub const ROUTES_MAX: usize = 64;
+/// Framed-IP-Address: the NAS picks (RFC 2865 §5.8).
+pub const NAS_PICKS: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
+/// Framed-IP-Address: the user picks. Holdfast picks in that case too.
+pub const USER_PICKS: Ipv4Addr = Ipv4Addr::BROADCAST;
+/// Framed-IP-Address: the session has IPv6 only.
+const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
+
+const NOT_A_HOST: &str = "must be a valid host address";
+const MISFIT: &str =
+    "must agree with Framed-IPv6-Prefix and Framed-Interface-Id, and its last 64 bits must not be zero";
+
+/// Values that depend on other attributes, each with its place among the findings.
+#[derive(Debug, Default)]
+pub struct Network {
+    address: Option<(Ipv4Addr, usize)>,
+    netmask: Option<(Ipv4Addr, usize)>,
+    address6: Option<(Ipv6Addr, usize)>,
+    stateful_pool: Option<String>,
+    pool: Option<String>,
+    mtu: u16,
+}
+
+impl Network {
+    /// Applies one attribute. `place` is its index among the findings.
+    pub fn take(&mut self, place: usize, a: &Attribute<'_>, kind: Kind, profile: &mut Profile) -> Outcome {
+        self.try_take(place, a, kind, profile)
+            .unwrap_or_else(|wrong| match kind {
+                // A pool may be a walled garden, and the default pool is none.
+                Kind::Pool { .. } => Outcome::rejected(wrong),
+                _ => Outcome::invalid(wrong),
+            })
+    }
+
+    fn try_take(
+        &mut self,
+        place: usize,
+        a: &Attribute<'_>,
+        kind: Kind,
+        profile: &mut Profile,
+    ) -> Result<Outcome, WrongValue> {
+        let pool = || a.text().map(|name| PrefixAssignment::Pool(Some(name.to_owned())));
+        match kind {
+            Kind::Address => self.address = Some((subscriber_address(a)?, place)),
+            Kind::Netmask => self.netmask = Some((a.ipv4()?, place)),
+            Kind::Pool { is_standard: true } => self.pool = Some(a.text()?.to_owned()),
+            Kind::Pool { is_standard: false } => _ = self.pool.get_or_insert(a.text()?.to_owned()),
+            Kind::Route => add_route(profile, a, route4(a)?)?,
+            Kind::Route6 => add_route(profile, a, route6(a)?)?,
+            Kind::Address6 => self.address6 = Some((host(a, a.ipv6()?)?, place)),
+            Kind::InterfaceId => {
+                let id = <[u8; 8]>::try_from(a.value).ok().filter(|id| *id != [0; 8]);
+                profile.interface_id = Some(id.ok_or(a.wrong("must be 8 octets that are not all zero"))?);
+            }
+            Kind::LinkPrefix => match unicast_prefix(a)? {
+                net if net.prefix_len() == net.max_prefix_len() => self.address6 = Some((net.addr(), place)),
+                net => return Ok(set_prefix(&mut profile.link_prefix, net)),
+            },
+            Kind::DelegatedPrefix => {
+                return Ok(set_prefix(&mut profile.delegated_prefix, unicast_prefix(a)?));
+            }
+            Kind::LinkPool => _ = profile.link_prefix.get_or_insert(pool()?),
+            Kind::DelegatedPool => _ = profile.delegated_prefix.get_or_insert(pool()?),
+            Kind::StatefulPool => _ = self.stateful_pool.get_or_insert(a.text()?.to_owned()),
+            Kind::Dns { is_primary } => add_dns(&mut profile.dns, host(a, a.ipv4()?)?, is_primary),
+            Kind::Dns6 { is_primary } => add_dns(&mut profile.dns6, host(a, a.ipv6()?)?, is_primary),
+            Kind::DnsList => return dns_list(&mut profile.dns, a),
+            Kind::Mtu => {
+                let mtu = u16::try_from(a.u32()?).ok().filter(|mtu| *mtu >= 64);
+                self.mtu = mtu.ok_or(a.wrong("must be 64 to 65535 bytes"))?;
+            }
+        }
+        Ok(Outcome::Applied)
+    }
+
+    /// Settles what depends on several attributes, and corrects their findings.
+    pub fn finish(self, profile: &mut Profile, findings: &mut [Finding<'_>]) {
+        profile.service.mtu = self.mtu;
+        if let Some((address, place)) = self.address6
+            && !set_address6(profile, address)
+        {
+            findings[place].outcome = Outcome::Invalid(MISFIT);
+        }
+        if let Some(pool) = self.stateful_pool {
+            profile
+                .link_prefix
+                .get_or_insert(PrefixAssignment::Pool(Some(pool)));
+        }
+        profile.ipv4 = match self.address {
+            Some((NO_IPV4, place)) => {
+                if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() {
+                    findings[place].outcome =
+                        Outcome::Rejected("is 0.0.0.0 (no IPv4), and the reply assigns no IPv6 prefix");
+                }
+                None
+            }
+            None | Some((NAS_PICKS | USER_PICKS, _)) => Some(Assignment::Pool(self.pool)),
+            Some((address, _)) => Some(Assignment::Fixed(address)),
+        };
+        if let (Some(Assignment::Fixed(address)), Some((netmask, place))) = (&profile.ipv4, self.netmask) {
+            match Ipv4Net::with_netmask(*address, netmask) {
+                // 0.0.0.0 and 255.255.255.255 make no network.
+                Ok(net) => {
+                    profile.network = Some(net.trunc()).filter(|net| (1..32).contains(&net.prefix_len()))
+                }
+                Err(_) => findings[place].outcome = Outcome::Invalid("must be a contiguous netmask"),
+            }
+        }
+    }
+}
+
+/// The subscriber forms a single address from the link's /64 and the interface identifier that IPV6CP assigns. `false` if other attributes
+/// say otherwise.
+fn set_address6(profile: &mut Profile, address: Ipv6Addr) -> bool {
+    let net = Ipv6Net::new_assert(address, LINK_LENGTH).trunc();
+    let id = (u128::from(address) as u64).to_be_bytes();
+    let has_other_prefix =
+        matches!(&profile.link_prefix, Some(PrefixAssignment::Fixed(prefix)) if *prefix != net);
+    let has_other_id = profile.interface_id.is_some_and(|own| own != id);
+    if id == [0; 8] || has_other_prefix || has_other_id {
+        return false;
+    }
+    profile.link_prefix = Some(PrefixAssignment::Fixed(net));
+    profile.interface_id = Some(id);
+    true
+}
+
+/// A fixed prefix takes precedence over a pool, and the first one over later ones.
+fn set_prefix(into: &mut Option<PrefixAssignment>, net: Ipv6Net) -> Outcome {
+    match into {
+        Some(PrefixAssignment::Fixed(first)) if *first != net => {
+            Outcome::Ignored("a session has only one prefix of this kind, and the first one applies")
+        }
+        _ => {
+            *into = Some(PrefixAssignment::Fixed(net));
+            Outcome::Applied
+        }
+    }
+}
+
+fn add_route(profile: &mut Profile, a: &Attribute<'_>, route: Route) -> Result<(), WrongValue> {
+    if profile.routes.len() >= ROUTES_MAX {
+        return Err(a.wrong("a subscriber may have at most 64 routes"));
+    }
+    profile.routes.push(route);
+    Ok(())
+}
+
+/// A reply for several makes of router names the same server more than once.
+fn add_dns<A: PartialEq>(servers: &mut Vec<A>, server: A, is_primary: bool) {
+    if !servers.contains(&server) {
+        servers.insert(if is_primary { 0 } else { servers.len() }, server);
+    }
+}
+
+fn dns_list(servers: &mut Vec<Ipv4Addr>, a: &Attribute<'_>) -> Result<Outcome, WrongValue> {
+    let mut outcome = Outcome::Applied;
+    for word in a.text()?.split_ascii_whitespace() {
+        match word.parse().ok().and_then(|server| host(a, server).ok()) {
+            Some(server) => add_dns(servers, server, false),
+            None => outcome = Outcome::Invalid("must be addresses of DNS servers"),
+        }
+    }
+    Ok(outcome)
+}
+
+fn subscriber_address(a: &Attribute<'_>) -> Result<Ipv4Addr, WrongValue> {
+    match a.ipv4()? {
+        special @ (NAS_PICKS | USER_PICKS | NO_IPV4) => Ok(special),
+        address => host(a, address),
+    }
+}
+
+/// The address, if a host can have it.
+fn host<A: Copy + Into<IpAddr>>(a: &Attribute<'_>, address: A) -> Result<A, WrongValue> {
+    let ip = address.into();
+    let is_reserved = matches!(ip, IpAddr::V4(v4) if !(1..240).contains(&v4.octets()[0]));
+    match is_reserved || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
+        true => Err(a.wrong(NOT_A_HOST)),
+        false => Ok(address),
+    }
+}
+
+fn unicast_prefix(a: &Attribute<'_>) -> Result<Ipv6Net, WrongValue> {
+    let net = a.prefix()?;
+    match host(a, net.network()).is_ok() && !net.network().is_unicast_link_local() {
+        true => Ok(net),
+        false => Err(a.wrong("must be a prefix of unicast addresses")),
+    }
+}

@@ -1,0 +1,324 @@
+//! The rate limits, policies and filters that an Access-Accept or a CoA-Request sets. Both are read by this code.
+
+mod access;
+mod rates;
+
+use std::sync::LazyLock;
+
+use self::access::Access;
+use self::rates::{Rates, Source};
+use super::findings::{Finding, Outcome};
+use super::items::Item;
+use super::rate::{self, KILO, Limit};
+use crate::Policies;
+use crate::attributes::{Action, Direction, Service as Kind};
+use crate::config::AttributeSettings;
+use crate::filters::Scope;
+use crate::lns::profile::Service;
+use crate::policy::UnknownPolicy;
+
+/// The policy that `throttle=yes` selects; the importer for l2tpns writes it.
+const THROTTLED: &str = "throttled";
+const NOT_CONFIGURED: &str = "no [[filter]] or [[policy]] has this name";
+
+/// What the configuration says about reading attributes.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'c> {
+    /// The names that attributes may refer to.
+    pub policies: &'c Policies,
+    /// The operator's exceptions to the table.
+    pub settings: &'c AttributeSettings,
+}
+
+/// A configuration without policies, filters or exceptions.
+impl Default for Context<'_> {
+    fn default() -> Self {
+        static EMPTY: LazyLock<(Policies, AttributeSettings)> = LazyLock::new(Default::default);
+        let (policies, settings) = &*EMPTY;
+        Self { policies, settings }
+    }
+}
+
+/// Collects the service attributes of one packet.
+#[derive(Debug)]
+pub struct Draft<'c> {
+    context: Context<'c>,
+    rates: Rates,
+    access: Access,
+    /// The policy names for the upload and the download.
+    policies: [String; 2],
+}
+
+/// What a packet sets.
+#[derive(Debug)]
+pub struct Wanted {
+    /// With a rate of 0 where the packet sets none.
+    pub service: Service,
+    /// The rate limit for the upload, if the packet sets one.
+    pub up: Option<Limit>,
+    /// The rate limit for the download, if the packet sets one.
+    pub down: Option<Limit>,
+    /// The traffic that the rules are for, if they come from Cisco access lists.
+    pub lists: Vec<Scope>,
+}
+
+type Taken = Result<Outcome, &'static str>;
+
+impl<'c> Draft<'c> {
+    /// Nothing is set yet.
+    pub fn new(context: Context<'c>) -> Self {
+        Self {
+            context,
+            rates: Rates::default(),
+            access: Access::default(),
+            policies: Default::default(),
+        }
+    }
+
+    /// Reads an item if it is about the service, by the table or by a `[[rate_attribute]]`. `place` is its index among the findings.
+    pub fn take(&mut self, place: usize, item: &Item<'_>) -> Option<Outcome> {
+        self.rates.source = Source {
+            place,
+            is_configured: false,
+        };
+        let taken = match (self.take_configured_rate(item), item.action) {
+            (Some(taken), _) => taken,
+            (None, Action::Service(kind)) => self.take_known(place, item, kind),
+            (None, _) => return None,
+        };
+        Some(taken.unwrap_or_else(Outcome::Rejected))
+    }
+
+    /// Settles what depends on several attributes, and corrects their findings.
+    pub fn finish(self, findings: &mut [Finding<'_>]) -> Wanted {
+        let mut correct = |place: usize, outcome| {
+            if !matches!(findings[place].outcome, Outcome::Rejected(_)) {
+                findings[place].outcome = outcome;
+            }
+        };
+        let [up, down] = self.rates.finish(&mut correct);
+        let lists = self.access.lists();
+        let (filters, rules) = self.access.finish(&mut correct);
+        let [policy, policy_down] = self.policies;
+        let (up_limit, down_limit) = (up.unwrap_or_default(), down.unwrap_or_default());
+        let service = Service {
+            policy,
+            policy_down,
+            rate_up: up_limit.rate,
+            rate_down: down_limit.rate,
+            burst_up: up_limit.burst,
+            burst_down: down_limit.burst,
+            filters,
+            rules,
+            mtu: 0,
+        };
+        Wanted {
+            service,
+            up,
+            down,
+            lists,
+        }
+    }
+
+    /// `[[rate_attribute]]` replaces the table's reading, except for names and for Cisco's formats, which say their own direction.
+    fn take_configured_rate(&mut self, item: &Item<'_>) -> Option<Taken> {
+        let settings = self.context.settings.rates.iter();
+        let mut configured = settings.filter(|rate| rate.name == item.name).peekable();
+        configured.peek().filter(|_| !item.whole.value.is_empty())?;
+        let text = item.value.text().ok();
+        let kind = match item.action {
+            Action::Service(kind) => Some(kind),
+            _ => None,
+        };
+        let text = match kind {
+            Some(Kind::RateLimit | Kind::TrafficShape | Kind::QosClass(_) | Kind::AccountInfo) => {
+                return None;
+            }
+            Some(Kind::Rate(..) | Kind::PeakRate(_) | Kind::AscendDataRate) => None,
+            Some(_) if text.is_some_and(|text| self.context.policies.knows(text)) => return None,
+            Some(Kind::FilterId) if !text.is_some_and(rate::is_rate_like) => return None,
+            Some(_) => text,
+            // Such as Class, of which a reply may have several.
+            None if matches!(item.action, Action::Session(_)) => {
+                Some(text.filter(|text| rate::is_rate_like(text))?)
+            }
+            // Four bytes of an unknown attribute are an integer, unless they spell a rate.
+            None => text.filter(|text| item.value.u32().is_err() || rate::is_rate_like(text)),
+        };
+        self.rates.source.is_configured = true;
+        let taken = configured.try_for_each(|rate| {
+            let [down, up] = match text {
+                Some(text) if kind == Some(Kind::MikrotikRate) => {
+                    rate::pair(text, rate.unit).map(|[up, down]| [down, up])?
+                }
+                Some(text) => rate::pair(text, rate.unit)?,
+                None => [Limit::new(integer(item)?, rate.unit)?; 2],
+            };
+            let both = [(Direction::Down, down), (Direction::Up, up)].into_iter();
+            let wanted = both.filter(|(direction, _)| rate.direction.is_none_or(|only| only == *direction));
+            self.rates.set_all(wanted);
+            Ok(())
+        });
+        Some(taken.map(|()| Outcome::Applied))
+    }
+
+    // Long, since it has one arm for each format.
+    fn take_known(&mut self, place: usize, item: &Item<'_>, kind: Kind) -> Taken {
+        let policies = self.context.policies;
+        match kind {
+            Kind::Rate(direction, unit) => self.rates.set(direction, Limit::new(integer(item)?, unit)?),
+            Kind::PeakRate(direction) => self.rates.add_fallback(direction, Limit::new(integer(item)?, 1)?),
+            Kind::AscendDataRate => self.rates.add_ascend(Limit::new(integer(item)?, 1)?),
+            Kind::FilterId => match text(item)? {
+                rate if rate::is_rate_like(rate) && !policies.knows(rate) => {
+                    self.rates.set_all(
+                        [Direction::Down, Direction::Up]
+                            .into_iter()
+                            .zip(rate::pair(rate, KILO)?),
+                    );
+                }
+                // accel-ppp reads Cisco's commands in any attribute.
+                commands if commands.contains("rate-limit ") && !policies.knows(commands) => {
+                    for arguments in commands.split("rate-limit ").skip(1) {
+                        self.rates.add_cisco(rate::rate_limit(arguments)?);
+                    }
+                }
+                name => return self.filter(name, Scope::ALL),
+            },
+            Kind::MikrotikRate => match text(item)? {
+                name if policies.knows(name) => return self.filter(name, Scope::ALL),
+                rate => self.rates.set_all(
+                    [Direction::Up, Direction::Down]
+                        .into_iter()
+                        .zip(rate::pair(rate, 1)?),
+                ),
+            },
+            Kind::Throttle => match text(item)? {
+                "no" => {}
+                "yes" => return self.filter(THROTTLED, Scope::ALL),
+                rate => self.rates.set_all(
+                    [Direction::Down, Direction::Up]
+                        .into_iter()
+                        .zip(rate::pair(rate, KILO)?),
+                ),
+            },
+            Kind::RateLimit => self.rates.add_cisco(rate::rate_limit(text(item)?)?),
+            Kind::TrafficShape => self.rates.add_cisco(rate::traffic_shape(text(item)?)?),
+            Kind::QosClass(direction) => return self.qos_class(item, direction),
+            Kind::AccountInfo => match text(item)?.split_at_checked(1) {
+                Some(("Q", rates)) => self.rates.set_all(rate::account_info(rates)?),
+                // A user name and a password may follow the name of the service.
+                Some(("A", service)) => {
+                    return self.filter(service.split(';').next().unwrap_or_default(), Scope::ALL);
+                }
+                _ => return Ok(Outcome::Ignored("only the codes Q and A have an effect")),
+            },
+            Kind::Policy(direction) => return self.policy(text(item)?, direction),
+            Kind::ServicePolicy => return self.service_policy(text(item)?),
+            Kind::Filter => return self.filter(text(item)?, Scope::ALL),
+            Kind::OptionalFilter => return self.optional_filters(item),
+            Kind::FilterRules => self.access.add_filter_rule(place, item.value.value),
+            Kind::Acl(direction, family) => match text(item)? {
+                entry if super::access_list::is_entry(entry) => {
+                    self.access
+                        .add_entry(place, (direction, family), item.sequence, entry)?;
+                }
+                name => return self.filter(name, Scope::of(direction, family)),
+            },
+            Kind::AccessGroup(family) => {
+                const WRONG: &str = "must be followed by the name of an access list, and in or out";
+                let (name, direction) = text(item)?.rsplit_once([' ', '\t']).ok_or(WRONG)?;
+                let direction = rate::cisco_direction(direction).ok_or(WRONG)?;
+                return self.filter(name.trim(), Scope::of(direction, family));
+            }
+        }
+        Ok(Outcome::Applied)
+    }
+
+    fn filter(&mut self, name: &str, scope: Scope) -> Taken {
+        self.access.add_name(name, scope)?;
+        let for_both_families = scope.for_both_families().name(name);
+        Ok(match self.context.policies.knows(&for_both_families) {
+            true => Outcome::Applied,
+            false => self.outcome_of(name),
+        })
+    }
+
+    /// MikroTik takes several lists, separated by commas.
+    fn optional_filters(&mut self, item: &Item<'_>) -> Taken {
+        let mut outcome = Outcome::Applied;
+        for name in text(item).unwrap_or_default().split(',').map(str::trim) {
+            match self.context.policies.knows(name) {
+                true => self.access.add_name(name, Scope::ALL)?,
+                false => outcome = Outcome::Ignored(NOT_CONFIGURED),
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// A further policy for the same direction adds its filters, and fills what the first one leaves open.
+    fn policy(&mut self, name: &str, direction: Direction) -> Taken {
+        let first = &mut self.policies[direction as usize];
+        if !first.is_empty() && first != name {
+            return self.filter(name, Scope::ALL);
+        }
+        name.clone_into(first);
+        Ok(self.outcome_of(name))
+    }
+
+    /// `input|output NAME`. l2tpns reads a number in place of the name as kbit/s.
+    fn service_policy(&mut self, arguments: &str) -> Taken {
+        const WRONG: &str = "must be \"service-policy input|output NAME\"";
+        let [direction, name] = arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] else {
+            return Err(WRONG);
+        };
+        let direction = rate::cisco_direction(direction).ok_or(WRONG)?;
+        match name.parse() {
+            Ok(kilobits) if !self.context.policies.knows(name) => {
+                self.rates.set(direction, Limit::new(kilobits, KILO)?);
+                Ok(Outcome::Applied)
+            }
+            _ => self.policy(name, direction),
+        }
+    }
+
+    /// IOS counts in bit/s and IOS XR in kbit/s, so a `[[rate_attribute]]` may give the unit.
+    fn qos_class(&mut self, item: &Item<'_>, direction: Direction) -> Taken {
+        let text = text(item)?;
+        if !text.contains('(') {
+            return self.policy(text, direction);
+        }
+        let configured = self
+            .context
+            .settings
+            .rates
+            .iter()
+            .find(|rate| rate.name == item.name);
+        let Some(limit) = rate::qos_class(text, direction, configured.map_or(1, |rate| rate.unit))? else {
+            return Ok(Outcome::Ignored("only shape() and police() have an effect"));
+        };
+        self.rates.add_cisco(limit);
+        Ok(Outcome::Applied)
+    }
+
+    fn outcome_of(&self, name: &str) -> Outcome {
+        match self.context.policies.knows(name) {
+            true => Outcome::Applied,
+            false => Outcome::UnknownName(UnknownPolicy(name.to_owned())),
+        }
+    }
+}
+
+fn integer(item: &Item<'_>) -> Result<u64, &'static str> {
+    item.value.u32().map(u64::from).map_err(|wrong| wrong.expected)
+}
+
+/// Some of these attributes may have a tag, such as ERX-Service-Activate.
+fn text<'a>(item: &Item<'a>) -> Result<&'a str, &'static str> {
+    let mut untagged = item.value;
+    untagged.value = untagged.tagged_octets().1;
+    untagged
+        .text()
+        .map(str::trim_start)
+        .map_err(|wrong| wrong.expected)
+}

@@ -1,0 +1,125 @@
+//! Combines the rate limits of one packet into one for each direction.
+
+use crate::attributes::Direction::{self, Down, Up};
+use crate::radius::findings::Outcome;
+use crate::radius::rate::{self, CiscoLimit, Limit, Traffic};
+
+const WIDENED: &str = "Holdfast has no rate limits per access group, so this one applies to all traffic";
+const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
+    so it has no effect";
+const FOR_A_PART: &str = "Holdfast cannot rate-limit only part of a subscriber's traffic";
+
+const OVERRIDDEN: &str = "another attribute of the packet sets this rate limit";
+
+/// The attribute that a limit comes from.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Source {
+    /// Its index among the findings.
+    pub place: usize,
+    /// Whether a `[[rate_attribute]]` names it.
+    pub is_configured: bool,
+}
+
+/// The arrays are indexed by [`Direction`].
+#[derive(Debug, Default)]
+pub struct Rates {
+    /// The attribute that is being read.
+    pub source: Source,
+    limits: [Option<Limit>; 2],
+    sources: [Source; 2],
+    /// The places of the attributes whose limits do not apply.
+    overridden: Vec<usize>,
+    /// The lowest of Cisco's limits for the whole line.
+    cisco: [Limit; 2],
+    /// Cisco's limits for a part of the traffic, with their places among the findings.
+    partial: Vec<(usize, CiscoLimit)>,
+    /// Limits that apply if nothing else limits their direction.
+    fallbacks: Vec<(Direction, Limit)>,
+    /// The instances of Ascend-Data-Rate.
+    ascend: Vec<Limit>,
+}
+
+impl Rates {
+    /// A `[[rate_attribute]]` decides, and otherwise the last attribute. But a server that serves several makes of router often fills unused
+    /// attributes with 0, and that must not lift a limit.
+    pub fn set(&mut self, direction: Direction, limit: Limit) {
+        let at = direction as usize;
+        let (old, new) = (
+            (self.limits[at].unwrap_or_default(), self.sources[at]),
+            (limit, self.source),
+        );
+        let replaces = match old.1.is_configured == new.1.is_configured {
+            true => limit.rate != 0 || self.limits[at].is_none(),
+            false => new.1.is_configured,
+        };
+        let (winner, loser) = if replaces { (new, old) } else { (old, new) };
+        if loser.0.rate != 0 && loser.0.rate != winner.0.rate {
+            self.overridden.push(loser.1.place);
+        }
+        (self.limits[at], self.sources[at]) = (Some(winner.0), winner.1);
+    }
+
+    pub fn set_all(&mut self, limits: impl IntoIterator<Item = (Direction, Limit)>) {
+        for (direction, limit) in limits {
+            self.set(direction, limit);
+        }
+    }
+
+    pub fn add_cisco(&mut self, line: CiscoLimit) {
+        if line.traffic != Traffic::All {
+            return self.partial.push((self.source.place, line));
+        }
+        let lowest = rate::lower(self.cisco[line.direction as usize], line.limit);
+        if lowest != line.limit {
+            return self.overridden.push(self.source.place);
+        }
+        self.cisco[line.direction as usize] = lowest;
+        self.set(line.direction, lowest);
+    }
+
+    pub fn add_fallback(&mut self, direction: Direction, limit: Limit) {
+        self.fallbacks.push((direction, limit));
+    }
+
+    pub fn add_ascend(&mut self, limit: Limit) {
+        self.ascend.push(limit);
+    }
+
+    /// The limits for the upload and the download.
+    pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> [Option<Limit>; 2] {
+        // As RouterOS reads Ascend-Data-Rate: one instance is for both directions, and of two the first is for the download.
+        if let (Some(&first), Some(&last)) = (self.ascend.first(), self.ascend.last()) {
+            // An Ascend-Xmit-Rate of 0 beside it asks for an unlimited download.
+            self.limits[Down as usize].get_or_insert(first);
+            self.add_fallback(Up, last);
+        }
+        for (direction, limit) in std::mem::take(&mut self.fallbacks) {
+            if self.rate(direction).is_none() && !self.sources[direction as usize].is_configured {
+                self.limits[direction as usize] = Some(limit);
+            }
+        }
+        for place in &self.overridden {
+            correct(*place, Outcome::Ignored(OVERRIDDEN));
+        }
+        let mut partial = std::mem::take(&mut self.partial);
+        partial.sort_by_key(|(_, line)| line.limit.rate);
+        for (place, line) in partial {
+            let outcome = match self.rate(line.direction) {
+                None if line.traffic == Traffic::AccessGroup => {
+                    self.limits[line.direction as usize] = Some(line.limit);
+                    Outcome::Ignored(WIDENED)
+                }
+                Some(whole) if whole <= line.limit.rate => Outcome::Ignored(NOT_BINDING),
+                _ => Outcome::Rejected(FOR_A_PART),
+            };
+            correct(place, outcome);
+        }
+        self.limits
+    }
+
+    fn rate(&self, direction: Direction) -> Option<u64> {
+        self.limits[direction as usize]
+            .map(|limit| limit.rate)
+            .filter(|rate| *rate != 0)
+    }
+}

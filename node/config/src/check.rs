@@ -1,0 +1,367 @@
+//! What single values cannot show: names used twice, prefixes that overlap, addresses that lie in no pool.
+//!
+//! Any list may be very long, so no check compares each entry with all others: names go into sets, and networks into a [`NetIndex`].
+
+use std::collections::{BTreeMap, HashSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::ffi::OsStrExt;
+
+use holdfast_cluster::NodeId;
+use ipnet::{IpNet, Ipv4Net};
+
+use super::model::{ClusterConfig, Config, PoolConfig, TunMode};
+use super::prefixes;
+use super::read::Reader;
+use super::{addresses, cluster, coa, filter, forward, pem, policy, radius, site};
+use crate::networks::{NetIndex, Own};
+
+mod shadowed;
+
+/// Longest path of a Unix socket, octets: `sun_path` without its final zero.
+const SOCKET_PATH: usize = 107;
+/// Shortest prefix of a pool: 4 million addresses, the whole of RFC 6598.
+const SHORTEST_PREFIX: u8 = 10;
+
+/// Notes every mistake with the reader.
+pub fn check(config: &Config, reader: &Reader) {
+    listen(config, reader);
+    if config.api.socket.as_os_str().as_bytes().len() > SOCKET_PATH {
+        reader.mistake(
+            "api.socket",
+            format!("is longer than {SOCKET_PATH} bytes, the limit for a Unix socket path"),
+        );
+    }
+    if config.l2tp.retransmit_cap < config.l2tp.first_retransmit {
+        reader.mistake("l2tp.retransmit_cap", "must not be shorter than first_retransmit");
+    }
+    unique("pool", config.pools.iter().map(|pool| pool.name.as_str()), reader);
+    unique("lac", config.lacs.iter().map(|lac| lac.name.as_str()), reader);
+    unique(
+        "policy",
+        config.policies.iter().map(|policy| policy.name.as_str()),
+        reader,
+    );
+    unique(
+        "filter",
+        config.filters.iter().map(|filter| filter.name.as_str()),
+        reader,
+    );
+    unique("user", config.users.iter().map(|user| user.name.as_str()), reader);
+    unique(
+        "realm",
+        config.realms.iter().map(|realm| realm.name.as_str()),
+        reader,
+    );
+    unique(
+        "forward",
+        config.forwards.iter().map(|forward| forward.name.as_str()),
+        reader,
+    );
+    unique("site", config.sites.iter().map(|site| site.name.as_str()), reader);
+    cluster::check(config, reader);
+    forward::check(config, reader);
+    site::check(config, &Own::of(config), reader);
+    radius::check(config, reader);
+    coa::check(config, reader);
+    if let Some(http) = &config.http {
+        once_each("http.listen", &http.listen, reader);
+    }
+    pools(config, reader);
+    super::login::check(config, reader);
+    addresses::check_pools(config, reader);
+    prefixes::check(config, reader);
+    shadowed::check(&config.lacs, reader);
+    anycast(config, reader);
+    policy::check(config, reader);
+    filter::check(config, reader);
+    users(config, reader);
+}
+
+/// What is wrong with one of the files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// `ca`, `certificate` or `key`, a key of `[cluster]`.
+    pub key: &'static str,
+    /// What is wrong, and what to do about it. Never anything of the key.
+    pub text: String,
+}
+
+/// Judges the files that `[cluster]` names, for the node with this id. It is handed in: certificates are known above this room.
+pub type JudgeFiles = fn(&ClusterConfig, NodeId) -> Vec<Finding>;
+
+/// Notes what is wrong with the files that the configuration names.
+pub fn files(config: &Config, reader: &Reader, judge: JudgeFiles) {
+    if let Some(files) = config.http.as_ref().and_then(|http| http.tls.as_ref()) {
+        let certificate = pem::certificates(&files.certificate).err();
+        let key = pem::private_key(&files.key).err();
+        let wrong = [("http.certificate", certificate), ("http.key", key)];
+        let wrong = wrong.into_iter().filter_map(|(key, text)| Some((key, text?)));
+        wrong.for_each(|(key, text)| reader.mistake(key, text));
+    }
+    let Some(cluster) = &config.cluster else { return };
+    let named = [&cluster.ca, &cluster.certificate, &cluster.key];
+    if cluster.id.is_empty() || named.iter().any(|path| path.as_os_str().is_empty()) {
+        // Said already.
+        return;
+    }
+    for finding in judge(cluster, config.node.id) {
+        reader.mistake(&format!("cluster.{}", finding.key), finding.text);
+    }
+}
+
+fn listen(config: &Config, reader: &Reader) {
+    let listen = &config.node.listen;
+    if listen.is_empty() {
+        reader.mistake(
+            "node.listen",
+            "needs at least one address, such as \"0.0.0.0:1701\"",
+        );
+    }
+    once_each("node.listen", listen, reader);
+}
+
+/// Notes addresses to listen at that a key has more than once.
+pub(super) fn once_each(key: &str, listen: &[SocketAddr], reader: &Reader) {
+    let mut seen = HashSet::new();
+    for (index, address) in listen.iter().enumerate() {
+        if !seen.insert(address) {
+            reader.mistake(&format!("{key}[{index}]"), format!("{address} is listed twice"));
+        }
+    }
+}
+
+fn anycast(config: &Config, reader: &Reader) {
+    let Some(anycast) = &config.anycast else {
+        return;
+    };
+    if anycast.addresses.is_empty() {
+        reader.mistake(
+            "anycast.addresses",
+            "needs at least one address for LACs to connect to",
+        );
+    }
+    if config.tun.enabled == TunMode::Never {
+        reader.mistake(
+            "tun.enabled",
+            "is \"never\", but [anycast] needs the TUN interface to hold the anycast address",
+        );
+    }
+    let listened: HashSet<IpAddr> = config.node.listen.iter().map(SocketAddr::ip).collect();
+    let gateways: HashSet<IpAddr> = config.pools.iter().map(|pool| pool.gateway.into()).collect();
+    let mut seen = HashSet::new();
+    for (index, address) in anycast.addresses.iter().enumerate() {
+        let key = format!("anycast.addresses[{index}]");
+        let any: IpAddr = match address {
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        if !seen.insert(address) {
+            reader.mistake(&key, format!("{address} is listed twice"));
+        } else if !listened.contains(address) && !listened.contains(&any) {
+            reader.mistake(
+                &key,
+                format!("the node does not listen on {address}; add the address to node.listen"),
+            );
+        }
+        if gateways.contains(address) {
+            reader.mistake(&key, format!("{address} is the gateway of a pool"));
+        }
+    }
+    let sides = [
+        ("anycast.lac_neighbours", &anycast.lac_neighbours),
+        ("anycast.core_neighbours", &anycast.core_neighbours),
+    ];
+    let neighbours: HashSet<&IpAddr> = anycast.neighbours.iter().collect();
+    for (key, side) in sides {
+        for router in side.iter().filter(|router| !neighbours.contains(router)) {
+            reader.mistake(key, format!("{router} is not listed in anycast.neighbours"));
+        }
+    }
+    if anycast.local_as == anycast.neighbour_as {
+        reader.mistake(
+            "anycast.neighbour_as",
+            "must differ from local_as (use eBGP): routers do not re-advertise iBGP routes to their other \
+             iBGP peers",
+        );
+    }
+}
+
+/// `list[i].name` must differ from those before it; empty ones have been complained of already.
+fn unique<'c>(list: &str, names: impl Iterator<Item = &'c str>, reader: &Reader) {
+    let mut seen = BTreeMap::new();
+    for (index, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
+        if let Some(first) = seen.insert(name, index) {
+            seen.insert(name, first);
+            let text = format!(
+                "\"{name}\" is already used by [[{list}]] number {} above",
+                first + 1
+            );
+            reader.mistake(&format!("{list}[{index}].name"), text);
+        }
+    }
+}
+
+fn pools(config: &Config, reader: &Reader) {
+    if config.pools.is_empty() {
+        reader.mistake(
+            "pool",
+            "at least one [[pool]] is required for subscriber addresses",
+        );
+    }
+    let mut earlier = NetIndex::default();
+    for (index, pool) in config.pools.iter().enumerate() {
+        let key = format!("pool[{index}].prefixes");
+        let lists = ["prefixes", "link_prefixes", "delegated_prefixes"];
+        let wrong = |list| reader.is_wrong(&format!("pool[{index}].{list}"));
+        if pool.prefixes.is_empty() && pool.ipv6.is_empty() && !lists.into_iter().any(wrong) {
+            reader.mistake(&key, "needs at least one prefix");
+        }
+        for (position, prefix) in pool.prefixes.iter().enumerate() {
+            let key = format!("{key}[{position}]");
+            if prefix.prefix_len() < SHORTEST_PREFIX {
+                reader.mistake(
+                    &key,
+                    format!("{prefix} is too large; the shortest allowed prefix is /{SHORTEST_PREFIX}"),
+                );
+            }
+            if let Some((other, name)) = earlier.overlapping(*prefix).next() {
+                reader.mistake(&key, format!("{prefix} overlaps {other} of the pool \"{name}\""));
+            }
+            earlier.add(*prefix, &pool.name);
+        }
+        if !reader.is_wrong(&format!("pool[{index}].prefixes")) {
+            gateway(index, pool, reader);
+        }
+    }
+}
+
+fn gateway(index: usize, pool: &PoolConfig, reader: &Reader) {
+    let key = format!("pool[{index}].gateway");
+    let PoolConfig {
+        gateway, prefixes, ..
+    } = pool;
+    let gateway = *gateway;
+    let inside = prefixes.iter().any(|prefix| is_host(*prefix, gateway));
+    let counts = inside && !pool.skips(gateway);
+    if !prefixes.is_empty() && unusable(gateway) {
+        reader.mistake(
+            &key,
+            format!("{gateway} cannot be a gateway: it is not a unicast address"),
+        );
+    } else if prefixes.iter().any(|prefix| prefix.contains(&gateway)) && !inside {
+        reader.mistake(
+            &key,
+            format!("{gateway} is the network or the broadcast address of its prefix"),
+        );
+    } else if !prefixes.is_empty() && pool.hosts() <= u64::from(counts) {
+        reader.mistake(
+            &key,
+            "leaves no address for subscribers; use a larger prefix, or a gateway outside the prefix",
+        );
+    }
+}
+
+fn users(config: &Config, reader: &Reader) {
+    let mut fixed: BTreeMap<Ipv4Addr, &str> = BTreeMap::new();
+    let own = Own::of(config);
+    let pool_names: HashSet<&String> = config.pools.iter().map(|pool| &pool.name).collect();
+    let of_pools = config.pools.iter();
+    let prefixes: NetIndex<&String> = of_pools
+        .flat_map(|pool| pool.prefixes.iter().map(|prefix| (*prefix, &pool.name)))
+        .collect();
+    for (index, user) in config.users.iter().enumerate() {
+        addresses::check_user(&own, index, user, reader);
+        if let Some(name) = &user.pool
+            && !pool_names.contains(name)
+        {
+            reader.mistake(
+                &format!("user[{index}].pool"),
+                format!("there is no [[pool]] named \"{name}\""),
+            );
+        }
+        let Some(address) = user.address else { continue };
+        let key = format!("user[{index}].address");
+        let pool = user.pool.as_ref().filter(|name| pool_names.contains(name));
+        if let Err(text) = fixed_address(&prefixes, pool, address) {
+            reader.mistake(&key, text);
+        }
+        if let Some(other) = fixed.insert(address, &user.name) {
+            reader.mistake(
+                &key,
+                format!("{address} is already assigned to the user \"{other}\""),
+            );
+        }
+        if user.max_sessions.is_some_and(|sessions| sessions > 1) {
+            let text =
+                "a user with a fixed address can have only one session; remove max_sessions or address";
+            reader.mistake(&format!("user[{index}].max_sessions"), text);
+        }
+    }
+}
+
+/// `prefixes` has the names of their pools; `wanted` is the user's pool.
+fn fixed_address(
+    prefixes: &NetIndex<&String>,
+    wanted: Option<&String>,
+    address: Ipv4Addr,
+) -> Result<(), String> {
+    let Some((IpNet::V4(prefix), pool)) = prefixes.containing(IpAddr::V4(address)).next() else {
+        // Routed by itself while its session is open.
+        return Ok(());
+    };
+    if wanted.is_some_and(|wanted| wanted != *pool) {
+        return Err(format!(
+            "{address} belongs to the pool \"{pool}\", but this user's pool key names a different pool"
+        ));
+    }
+    if !is_host(prefix, address) {
+        return Err(format!(
+            "{address} is the network or the broadcast address of its prefix"
+        ));
+    }
+    Ok(())
+}
+
+/// Whether a host may have the address: not the network's own, not broadcast; a /31 and a /32 have neither.
+pub fn is_host(prefix: Ipv4Net, address: Ipv4Addr) -> bool {
+    let ends = prefix.prefix_len() < 31 && (address == prefix.network() || address == prefix.broadcast());
+    prefix.contains(&address) && !ends
+}
+
+/// Whether an address ends in .0 or .255. Old routers, firewalls and servers take it for that of a network or for a broadcast, so
+/// subscribers get such a one last.
+pub fn odd_end(address: Ipv4Addr) -> bool {
+    matches!(address.octets()[3], 0 | 255)
+}
+
+impl PoolConfig {
+    /// Whether the address is one that nobody gets.
+    pub fn skips(&self, address: Ipv4Addr) -> bool {
+        self.skip_0_and_255 && odd_end(address)
+    }
+
+    /// How many addresses there are for subscribers, the gateway among them if it lies in a prefix.
+    pub fn hosts(&self) -> u64 {
+        self.prefixes.iter().map(|prefix| self.hosts_of(*prefix)).sum()
+    }
+
+    fn hosts_of(&self, prefix: Ipv4Net) -> u64 {
+        let all = 1_u64 << (32 - prefix.prefix_len());
+        let ends = [prefix.network(), prefix.broadcast()];
+        let mut hosts = if prefix.prefix_len() < 31 { all - 2 } else { all };
+        if self.skip_0_and_255 {
+            // Each /24 has two. Both ends of a shorter prefix are no hosts anyway.
+            hosts -= match prefix.prefix_len() {
+                ..24 => 2 * (all / 256) - 2,
+                24..31 => 0,
+                31 => ends.iter().filter(|end| odd_end(**end)).count() as u64,
+                _ => u64::from(odd_end(ends[0])),
+            };
+        }
+        hosts
+    }
+}
+
+fn unusable(address: Ipv4Addr) -> bool {
+    address.is_unspecified() || address.is_multicast() || address.is_broadcast()
+}

@@ -1,0 +1,62 @@
+//! `[[lac]]` profiles that never apply, because an earlier one matches every LAC that they match.
+
+use std::collections::HashMap;
+
+use ipnet::IpNet;
+
+use crate::LacConfig;
+use crate::networks::NetIndex;
+use crate::read::Reader;
+
+/// The earlier profiles with one `host_name`, by their positions in the file.
+#[derive(Default)]
+struct Earlier {
+    /// The first without `addresses`.
+    anywhere: Option<usize>,
+    /// In ascending order.
+    by_network: NetIndex<Vec<usize>>,
+}
+
+/// Reports each of them.
+pub(super) fn check(lacs: &[LacConfig], reader: &Reader) {
+    let mut earlier: HashMap<&str, Earlier> = HashMap::new();
+    for (index, lac) in lacs.iter().enumerate() {
+        let name = lac.host_name.as_str();
+        let candidates = ["*", name].into_iter().filter_map(|name| earlier.get(name));
+        if let Some(first) = candidates
+            .filter_map(|earlier| earlier.covering(&lac.addresses))
+            .min()
+        {
+            let text = format!(
+                "never applies: the earlier profile \"{}\" matches every LAC that this profile matches",
+                lacs[first].name
+            );
+            reader.mistake(&format!("lac[{index}]"), text);
+            continue;
+        }
+        let earlier = earlier.entry(name).or_default();
+        if lac.addresses.is_empty() {
+            earlier.anywhere = Some(index);
+        }
+        for net in &lac.addresses {
+            earlier.by_network.add(*net, Vec::new()).push(index);
+        }
+    }
+}
+
+impl Earlier {
+    /// The first profile that contains all of `addresses`; empty means any address.
+    fn covering(&self, addresses: &[IpNet]) -> Option<usize> {
+        let having = |net: &IpNet| self.by_network.containing(*net).map(|(_, profiles)| profiles);
+        let covers = |profile: &usize| {
+            let mut addresses = addresses.iter();
+            addresses.all(|net| having(net).any(|profiles| profiles.binary_search(profile).is_ok()))
+        };
+        // Profiles may share some networks, so the rarest one gives the fewest candidates.
+        let rarest = addresses
+            .iter()
+            .min_by_key(|net| having(net).map(Vec::len).sum::<usize>());
+        let candidates = rarest.into_iter().flat_map(having).flatten().copied();
+        candidates.filter(covers).chain(self.anywhere).min()
+    }
+}

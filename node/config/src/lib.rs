@@ -1,0 +1,84 @@
+//! What the operator sets: a TOML file, overridden by the environment, checked whole before anything starts.
+//!
+//! `model` holds the values, `read` takes them out of the source one by one and gathers every mistake, `parts`
+//! says which keys there are with their defaults and ranges, `check` compares values with each other, `sense` doubts what is allowed,
+//! `lines` finds the line of a key, `diff` compares two configurations for a reload, `dev` and `starter` are the embedded ones.
+//!
+//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
+
+pub mod accounting;
+mod addresses;
+mod attribute_settings;
+pub mod attributes;
+mod check;
+mod cluster;
+pub mod coa;
+pub mod dev;
+mod diff;
+pub mod duration;
+mod filter;
+mod forward;
+mod history;
+pub mod http;
+pub mod least;
+mod lines;
+mod load;
+mod login;
+#[cfg(test)]
+mod manual;
+mod member_address;
+pub mod mistake;
+pub mod model;
+pub mod networks;
+mod parts;
+pub mod pattern;
+pub mod pem;
+mod policy;
+mod prefixes;
+mod protect;
+mod radius;
+mod read;
+pub mod secret;
+mod secret_file;
+mod sense;
+mod site;
+mod starter;
+#[cfg(test)]
+mod tests;
+mod text;
+mod values;
+
+pub use crate::attributes::AttributeName;
+pub use accounting::AccountingConfig;
+pub use attribute_settings::{AttributeSettings, RateAttribute};
+pub use check::{Finding, JudgeFiles, is_host, odd_end};
+pub use cluster::{PORT as STANDARD_PEER_PORT, is_cluster_id};
+pub use coa::CoaConfig;
+pub use dev::{Dev, DevOptions, DialIn};
+pub use diff::Reload;
+pub use filter::FilterConfig;
+pub use forward::{BY_RADIUS, ForwardConfig};
+pub use history::HistoryConfig;
+pub use http::HttpConfig;
+pub use load::environment;
+pub use login::{DefaultPools, Duplicate, LoginConfig};
+pub use member_address::MemberAddress;
+pub use mistake::{LoadError, Mistake, Place};
+pub use model::{
+    AddressConflict, AnycastConfig, ApiConfig, AuthMethod, ClusterConfig, Config, L2tpConfig, LacConfig,
+    LogConfig, MemberConfig, NodeConfig, PoolConfig, PppConfig, TunConfig, TunMode, UserConfig,
+};
+pub use parts::{FILE as STANDARD_FILE, SOCKET as STANDARD_SOCKET};
+pub use pattern::Pattern;
+pub use policy::{PolicyConfig, is_rate};
+pub use prefixes::{LINK_LENGTH, PrefixPoolConfig, UserPrefixes, unfit as unfit_prefix};
+pub use protect::ProtectConfig;
+pub use radius::{AaaConfig, LocalUse, RadiusConfig, RealmConfig, Requirement, TlsSettings, Transport};
+pub use secret::Secret;
+pub use sense::stray_variables;
+pub use site::SiteConfig;
+pub use starter::starter;
+
+use holdfast_common::logging;
+use holdfast_dataplane as dataplane;
+use holdfast_lns as lns;

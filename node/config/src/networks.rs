@@ -1,0 +1,278 @@
+//! Addresses and routes that no subscriber may have, whoever grants them: our own, and those that belong to nobody.
+//!
+//! A route to our own control address would send the tunnels into themselves. One to the loopback, or to everything, would take the host's own traffic. So
+//! what the configuration and RADIUS servers say is checked here before it is used.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::LazyLock;
+
+use ipnet::{IpNet, Ipv4Net};
+
+use crate::Config;
+use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route};
+
+mod index;
+
+pub use index::NetIndex;
+
+/// Routes of one session. More are refused.
+pub const ROUTES_MAX: usize = 64;
+
+/// Networks outside the pools, addresses and routes, in the whole cluster: each is a route of every node's kernel and of the
+/// routers. Beyond it who brings a further one is refused.
+pub const OUTSIDE_MAX: usize = 16_384;
+
+/// What no host in the Internet may have (RFC 6890), with its name.
+const NOBODYS: [(&str, &str); 10] = [
+    ("0.0.0.0/8", "the reserved range 0.0.0.0/8"),
+    ("127.0.0.0/8", "the loopback range"),
+    ("169.254.0.0/16", "the link-local range"),
+    ("224.0.0.0/4", "the multicast range"),
+    ("240.0.0.0/4", "a reserved range"),
+    ("::/127", "the unspecified and loopback addresses"),
+    ("::ffff:0:0/96", "the IPv4-mapped range"),
+    ("fe80::/10", "the link-local range"),
+    ("ff00::/8", "the multicast range"),
+    ("fec0::/10", "a reserved range"),
+];
+
+/// How many of our addresses within one network are compared to choose the one that an error names.
+const CANDIDATES_MAX: usize = 64;
+
+/// Our own addresses, each with its rank (the order in which they were added) and what it is.
+#[derive(Clone, Debug, Default)]
+pub struct Own(BTreeMap<IpAddr, (usize, String)>);
+
+/// Why a subscriber may not have what he was granted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Misfit {
+    /// An address, a prefix or a route.
+    #[error("cannot assign {net} to the subscriber: {why}")]
+    Network {
+        /// Which.
+        net: IpNet,
+        /// In words.
+        why: String,
+    },
+    /// More than [`ROUTES_MAX`].
+    #[error("the subscriber has {0} routes; the limit is {ROUTES_MAX}")]
+    Routes(usize),
+    /// [`OUTSIDE_MAX`] is reached.
+    #[error("the subscriber's networks would exceed the limit of {OUTSIDE_MAX} networks outside all pools")]
+    Outside,
+}
+
+impl Own {
+    /// What the configuration says of them.
+    pub fn of(config: &Config) -> Self {
+        let mut own = Self::but_gateways(config);
+        for pool in &config.pools {
+            let text = format!("the gateway of the pool \"{}\"", pool.name);
+            own = own.and(pool.gateway.into(), &text);
+        }
+        own
+    }
+
+    /// Those that lie in no pool, as gateways may.
+    pub fn but_gateways(config: &Config) -> Self {
+        let mut own = BTreeMap::new();
+        let mut note = |address: IpAddr, what: String| {
+            if !address.is_unspecified() {
+                let rank = own.len();
+                own.entry(address).or_insert((rank, what));
+            }
+        };
+        for listen in &config.node.listen {
+            note(listen.ip(), "this node's address in node.listen".to_owned());
+        }
+        if let Some(anycast) = &config.anycast {
+            for address in &anycast.addresses {
+                note(*address, "the anycast address".to_owned());
+            }
+            for address in &anycast.neighbours {
+                note(*address, "a router in anycast.neighbours".to_owned());
+            }
+        }
+        if let Some(cluster) = &config.cluster {
+            note(
+                cluster.listen.ip(),
+                "this node's address in cluster.listen".to_owned(),
+            );
+        }
+        for member in &config.members {
+            if let Some(ip) = member.address.ip() {
+                note(ip, format!("the address of member {}", member.id));
+            }
+        }
+        Self(own)
+    }
+
+    /// One more, such as the LAC's through which a subscriber comes.
+    pub fn and(mut self, address: IpAddr, what: &str) -> Self {
+        let rank = self.0.len();
+        self.0.entry(address).or_insert_with(|| (rank, what.to_owned()));
+        self
+    }
+
+    /// The first of our addresses within a network, and what it is.
+    pub fn within(&self, net: &IpNet) -> Option<(IpAddr, &str)> {
+        let within = self.0.range(net.network()..=net.broadcast());
+        let (address, (_, what)) = within.take(CANDIDATES_MAX).min_by_key(|(_, (rank, _))| *rank)?;
+        Some((*address, what))
+    }
+
+    /// Why no subscriber may have the network.
+    pub fn forbids(&self, net: &IpNet) -> Option<String> {
+        if net.prefix_len() == 0 {
+            return Some("it is the default route".to_owned());
+        }
+        if let Some((address, what)) = self.within(net) {
+            return Some(match net.addr() == address && is_host(net) {
+                true => format!("it is {what}"),
+                false => format!("it contains {address}, {what}"),
+            });
+        }
+        nobodys(net).map(|name| format!("it overlaps {name}"))
+    }
+}
+
+/// The name of what nobody may have, if the network reaches into it.
+pub fn nobodys(net: &IpNet) -> Option<&'static str> {
+    static PARSED: LazyLock<Vec<IpNet>> = LazyLock::new(|| nobodys_all().collect());
+    let overlaps = |other: &IpNet| other.contains(net) || net.contains(other);
+    PARSED.iter().position(overlaps).map(|at| NOBODYS[at].1)
+}
+
+/// All that nobody may have.
+pub fn nobodys_all() -> impl Iterator<Item = IpNet> {
+    let parse = |net: &str| net.parse().expect("the table of them is well formed");
+    NOBODYS.iter().map(move |(net, _)| parse(net))
+}
+
+/// Holds all that a profile names against our own addresses and what is nobody's.
+///
+/// # Errors
+/// The first that does not fit.
+pub fn check(profile: &Profile, own: &Own) -> Result<(), Misfit> {
+    if profile.routes.len() > ROUTES_MAX {
+        return Err(Misfit::Routes(profile.routes.len()));
+    }
+    let address = match profile.ipv4 {
+        Some(Assignment::Fixed(address)) => Some(IpNet::V4(Ipv4Net::from(address))),
+        Some(Assignment::Pool(_)) | None => None,
+    };
+    let prefixes = [&profile.link_prefix, &profile.delegated_prefix];
+    let prefixes = prefixes.into_iter().flatten().filter_map(|prefix| match prefix {
+        PrefixAssignment::Fixed(net) => Some(IpNet::V6(*net)),
+        PrefixAssignment::Pool(_) => None,
+    });
+    let routes = profile.routes.iter().map(|Route { net, .. }| *net);
+    for net in address.into_iter().chain(prefixes).chain(routes) {
+        if let Some(why) = own.forbids(&net) {
+            return Err(Misfit::Network { net, why });
+        }
+    }
+    Ok(())
+}
+
+/// The route that a subscriber's netmask makes: none where its network reaches into a pool or holds an address of ours, for then it is the
+/// netmask of them all.
+pub fn route_of_netmask(config: &Config, own: &Own, network: Ipv4Net) -> Option<Route> {
+    let net = IpNet::V4(network);
+    let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);
+    let is_his = !config.networks().iter().any(overlaps) && own.forbids(&net).is_none();
+    is_his.then_some(Route { net, metric: 0 })
+}
+
+fn is_host(net: &IpNet) -> bool {
+    net.prefix_len() == net.max_prefix_len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn own() -> Own {
+        Own::default()
+            .and([192, 0, 2, 1].into(), "the anycast address")
+            .and("2001:db8::1".parse().expect("an address"), "the anycast address")
+    }
+
+    fn with_route(net: &str) -> Profile {
+        let net = net.parse().expect("a network");
+        Profile {
+            routes: vec![Route { net, metric: 1 }],
+            ..Profile::default()
+        }
+    }
+
+    #[test]
+    fn nobody_gets_what_is_ours_or_nobodys() {
+        for (net, why) in [
+            ("192.0.2.0/24", "it contains 192.0.2.1, the anycast address"),
+            ("192.0.2.1/32", "it is the anycast address"),
+            ("128.0.0.0/1", "it contains 192.0.2.1, the anycast address"),
+            ("0.0.0.0/0", "it is the default route"),
+            ("::/0", "it is the default route"),
+            ("0.0.0.0/1", "it overlaps the reserved range 0.0.0.0/8"),
+            ("127.0.0.1/32", "it overlaps the loopback range"),
+            ("169.254.7.0/24", "it overlaps the link-local range"),
+            ("239.1.0.0/16", "it overlaps the multicast range"),
+            ("255.255.255.255/32", "it overlaps a reserved range"),
+            ("2001:db8::/32", "it contains 2001:db8::1, the anycast address"),
+            ("::1/128", "it overlaps the unspecified and loopback addresses"),
+            ("fe80::/64", "it overlaps the link-local range"),
+            ("ff02::/16", "it overlaps the multicast range"),
+        ] {
+            let error = check(&with_route(net), &own()).expect_err(net);
+            assert_eq!(
+                error.to_string(),
+                format!("cannot assign {net} to the subscriber: {why}")
+            );
+        }
+        for net in ["192.0.2.2/32", "198.51.100.0/24", "10.0.0.0/8", "2001:db8:1::/48"] {
+            assert_eq!(check(&with_route(net), &own()), Ok(()), "{net}");
+        }
+    }
+
+    #[test]
+    fn addresses_and_prefixes_are_looked_at_too() {
+        let address = Profile {
+            ipv4: Some(Assignment::Fixed([192, 0, 2, 1].into())),
+            ..Profile::default()
+        };
+        assert!(check(&address, &own()).is_err());
+        let prefix = PrefixAssignment::Fixed("2001:db8::/56".parse().expect("a prefix"));
+        let prefix = Profile {
+            delegated_prefix: Some(prefix),
+            ..Profile::default()
+        };
+        assert!(check(&prefix, &own()).is_err());
+        let routes = vec![with_route("198.51.100.0/24").routes[0]; ROUTES_MAX + 1];
+        let many = Profile {
+            routes,
+            ..Profile::default()
+        };
+        assert_eq!(check(&many, &own()), Err(Misfit::Routes(ROUTES_MAX + 1)));
+    }
+
+    #[test]
+    fn the_netmask_of_a_pool_is_no_route() {
+        let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"a\"\nhost_name = \"a*\"\n";
+        let config = Config::parse(std::path::Path::new("h.toml"), text, []).expect("no mistake");
+        let route = |net: &str| route_of_netmask(&config, &own(), net.parse().expect("a network"));
+        assert_eq!(route("100.64.3.0/24"), None, "of a pool");
+        assert_eq!(route("100.0.0.0/8"), None, "around a pool");
+        assert_eq!(route("192.0.2.0/24"), None, "with an address of ours");
+        let net = "198.51.100.8/29".parse().expect("a network");
+        assert_eq!(route("198.51.100.8/29"), Some(Route { net, metric: 0 }));
+    }
+
+    #[test]
+    fn the_table_of_what_is_nobodys_parses() {
+        for (net, _) in NOBODYS {
+            assert!(net.parse::<IpNet>().is_ok(), "{net}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! `[protect]`: what no subscriber reaches, and what he does all the same.
+
+use ipnet::IpNet;
+
+use super::model::Config;
+use super::read::Section;
+use crate::dataplane::filter::{Action, Direction, Rule};
+
+/// Networks that may be added.
+const NETWORKS_MAX: usize = 1_024;
+/// Exceptions: each packet for what is protected may be held against all of them.
+const OPEN_MAX: usize = 256;
+
+/// `[protect]`
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProtectConfig {
+    /// Besides this host, the members, the routers and the LACs, which are found.
+    pub networks: Vec<IpNet>,
+    /// What subscribers may send there; all permit.
+    pub open: Vec<Rule>,
+}
+
+/// Reads it.
+pub(super) fn protect(mut s: Section<'_>) -> ProtectConfig {
+    let networks: Vec<IpNet> = s.list("networks").unwrap_or_default();
+    let open: Vec<Rule> = s.list("open").unwrap_or_default();
+    for (key, length, most) in [
+        ("networks", networks.len(), NETWORKS_MAX),
+        ("open", open.len(), OPEN_MAX),
+    ] {
+        if length > most {
+            s.mistake(key, format!("has {length} entries; the limit is {most}"));
+        }
+    }
+    let is_open = |rule: &Rule| rule.action == Action::Permit && rule.direction != Some(Direction::Out);
+    if !open.iter().all(is_open) {
+        s.mistake(
+            "open",
+            "must contain only permit rules for traffic from subscribers, such as \"permit in tcp from any \
+             to 192.0.2.7 443\"",
+        );
+    }
+    s.finish();
+    ProtectConfig { networks, open }
+}
+
+impl Config {
+    /// What subscribers may send to protected addresses: pings of their gateways, what leads to a portal, and what `[protect]` says.
+    pub fn open_to_subscribers(&self) -> Vec<Rule> {
+        let gateways = self.ipv4_pools().map(|pool| {
+            let rule = format!("permit in icmp from any to {} icmptypes 8", pool.gateway);
+            rule.parse().expect("a rule as the manual has them")
+        });
+        let portals = self.filters.iter().flat_map(|filter| filter.to_portal());
+        gateways
+            .chain(portals)
+            .chain(self.protect.open.iter().cloned())
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::least;
+
+    #[test]
+    fn gateways_and_portals_are_open_without_a_word() {
+        let garden = "[[filter]]\nname = \"garden\"\nportal = \"http://192.0.2.80/\"\nrules = [\"permit both udp from any to 192.0.2.53 53\", \
+                      \"permit both tcp from any to 192.0.2.80 80,443\", \"permit in icmp from any to any\"]\n\
+                      [[filter]]\nname = \"other\"\nrules = [\"permit in tcp from any to 192.0.2.9 22\"]\n\
+                      [protect]\nnetworks = [\"10.99.0.0/16\"]\nopen = [\"permit in tcp from any to 10.99.0.7 443\"]\n";
+        let config = least::with(garden);
+        let expected = [
+            "permit in icmp from any to 100.64.0.1 icmptypes 8",
+            "permit both udp from any to 192.0.2.53 53",
+            "permit both tcp from any to 192.0.2.80 80,443",
+            "permit in tcp from any to 192.0.2.80 80",
+            "permit in tcp from any to 10.99.0.7 443",
+        ];
+        let expected = expected.map(|rule| rule.parse::<Rule>().expect("a rule"));
+        assert_eq!(config.open_to_subscribers(), expected);
+        assert_eq!(config.protect.networks.len(), 1);
+    }
+
+    #[test]
+    fn what_opens_nothing_is_a_mistake() {
+        for rule in [
+            "deny in ip from any to 10.99.0.7",
+            "permit out ip from 10.99.0.7 to any",
+        ] {
+            let error = least::parse(&format!("[protect]\nopen = [\"{rule}\"]\n")).expect_err(rule);
+            assert!(
+                error.to_string().contains("must contain only permit rules"),
+                "{error}"
+            );
+        }
+    }
+}

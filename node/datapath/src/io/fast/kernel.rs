@@ -1,0 +1,411 @@
+//! The program and the maps of the fast path (`node/bpf`), as the kernel has them.
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use aya::maps::lpm_trie::{Key, LpmTrie};
+use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray};
+use aya::programs::Xdp;
+use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
+use ipnet::IpNet;
+
+use super::Place;
+use super::ports::index_of;
+use crate::dataplane::counters::{FastSlot, FastSlots};
+use crate::dataplane::fast::{Change, Ends6, List, OUTER6, PAIRS_MAX, Way, Ways};
+use crate::dataplane::ledger::Line;
+use crate::io::memory::Mapping;
+
+/// Compiled by `node/bpf/build.sh`.
+pub(super) static OBJECT: &[u8] = include_bytes_aligned!("../../../../bpf/fast.bpf.o");
+pub(super) const PROGRAM: &str = "fast";
+/// Sends a frame as [`PROGRAM`] does.
+pub(super) const PROBE: &str = "probe";
+/// What became of packets, in the order of `enum outcome` of `fast.h`.
+pub const OUTCOMES: [&str; 20] = [
+    "fast",
+    "not_ours",
+    "form",
+    "no_session",
+    "peer",
+    "ppp",
+    "inner",
+    "source",
+    "protected",
+    "life",
+    "setup",
+    "size",
+    "route",
+    "port",
+    "room",
+    "lease",
+    "rate",
+    "filter",
+    "marks",
+    "rate_up",
+];
+/// The index of `FAST` in `enum outcome`: packets forwarded from subscribers.
+const FAST: u32 = 0;
+/// The index of `DOWN`: packets forwarded to subscribers.
+const DOWN: u32 = OUTCOMES.len() as u32;
+/// The index of `ONWARD_TO`: packets forwarded from tunnel to tunnel.
+const ONWARD_TO: u32 = DOWN + 1;
+/// The index of `LAST_KNOWN`.
+const LAST_KNOWN: u32 = ONWARD_TO + 1;
+
+/// Packets since the start.
+#[derive(Clone, Debug, Default)]
+pub struct Counted {
+    /// In the order of [`OUTCOMES`].
+    pub outcomes: Vec<u64>,
+    /// Forwarded from subscribers. What goes from tunnel to tunnel counts here and there, as on the slow path.
+    pub up: u64,
+    /// Forwarded to subscribers.
+    pub down: u64,
+}
+
+impl Counted {
+    /// The packets with this outcome.
+    ///
+    /// # Panics
+    /// If the name is not in [`OUTCOMES`].
+    pub fn of(&self, outcome: &str) -> u64 {
+        let Some(at) = OUTCOMES.iter().position(|known| *known == outcome) else {
+            panic!("{outcome:?} is not an outcome of the fast path");
+        };
+        // The default value has no counters.
+        self.outcomes.get(at).copied().unwrap_or(0)
+    }
+}
+
+/// What the kernel takes as octets.
+#[derive(Clone, Copy)]
+#[repr(transparent)]
+struct Raw<T>(T);
+
+// SAFETY: integers without padding, valid for any octets.
+unsafe impl Pod for Raw<Way> {}
+// SAFETY: the same.
+unsafe impl Pod for Raw<Ends6> {}
+// SAFETY: the same.
+unsafe impl Pod for Raw<List> {}
+
+/// A slot as it is read here: the middle of it moves.
+#[repr(C)]
+struct Slot {
+    way: [u8; 32],
+    moving: FastSlot,
+    limit: [u32; 2],
+}
+
+const LINE_WORDS: usize = size_of::<Line>() / size_of::<u64>();
+
+/// Where [`Way`] has its traits.
+const TRAITS: usize = 28;
+const _: () = assert!(size_of::<Slot>() == size_of::<Way>() && size_of::<Way>() == 64);
+
+/// Why there is no fast path.
+#[derive(Debug, thiserror::Error)]
+pub enum FastError {
+    /// The kernel does not take the program, or we may not load it.
+    #[error(
+        "cannot load the XDP program: {0} (the fast path requires Linux 6.1 or later, CAP_BPF, CAP_PERFMON \
+         and CAP_NET_ADMIN)"
+    )]
+    Load(String),
+    /// We may not ask it.
+    #[error("{0} missing")]
+    Privileges(String),
+    /// An interface is not there, or takes no program.
+    #[error("{0}: {1}")]
+    Interface(String, String),
+}
+
+pub(super) fn refused(error: impl std::error::Error) -> FastError {
+    FastError::Load(in_words(error))
+}
+
+/// An error with its causes.
+pub(super) fn in_words(error: impl std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        text = format!("{text}: {cause}");
+        source = cause.source();
+    }
+    text
+}
+
+/// The maps that other processes look into, also those of other releases.
+#[derive(Clone, Debug)]
+pub struct Maps {
+    /// Its first word: until when packets are forwarded, in nanoseconds since boot.
+    pub lease: Arc<File>,
+    /// As [`crate::dataplane::ledger::read`] takes them.
+    pub slots: Arc<File>,
+}
+
+/// See the module.
+pub struct Kernel {
+    pub(super) maps: Maps,
+    /// `None`: [`super::ports::Ports`] has it.
+    pub(super) program: Option<Ebpf>,
+    slots: &'static [Slot],
+    /// One word for each pair of slots: see [`FastSlots::policed`].
+    policed: &'static [Line],
+    ways: Array<MapData, Raw<Way>>,
+    ends6: HashMap<MapData, u32, Raw<Ends6>>,
+    lists: Array<MapData, Raw<List>>,
+    list_of: Array<MapData, u32>,
+    by_id: Names,
+    by_address: Names,
+    by_prefix4: LpmTrie<MapData, [u8; 4], u32>,
+    by_prefix6: LpmTrie<MapData, [u8; 16], u32>,
+    regions: Array<MapData, u64>,
+    lease: Array<MapData, u64>,
+    outcomes: PerCpuArray<MapData, u64>,
+}
+
+impl Kernel {
+    /// Has the kernel take the program.
+    pub fn load(place: Place<'_>) -> Result<Self, FastError> {
+        let port = place.listen.first().map_or(0, SocketAddr::port);
+        let port = u16::from_ne_bytes(port.to_be_bytes());
+        let tun = index_of(place.tun)?;
+        let mut program = EbpfLoader::new()
+            .override_global("listen_port", &port, true)
+            .override_global("tun", &tun, true)
+            .load(OBJECT)
+            .map_err(refused)?;
+        let mut take = |name: &str| program.take_map(name).expect("the object has it");
+        let (ways, ends6, lists, list_of) = (take("ways"), take("ends6"), take("lists"), take("list_of"));
+        let (by_id, by_address) = (take("by_id"), take("by_address"));
+        let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
+        let (lease, outcomes) = (take("lease"), take("outcomes"));
+        let maps = Maps {
+            lease: descriptor(&lease)?,
+            slots: descriptor(&ways)?,
+        };
+        let slots = map_slots(&maps.slots)?;
+        // The program refers to the map by this descriptor, which must stay open until the program is loaded.
+        let policed_map = take("policed");
+        let policed =
+            Mapping::of(&*descriptor(&policed_map)?, PAIRS_MAX as usize / LINE_WORDS).map_err(refused)?;
+        for name in [PROGRAM, PROBE] {
+            let loaded = program.program_mut(name).expect("the object has it");
+            let loaded: &mut Xdp = loaded.try_into().map_err(refused)?;
+            loaded.load().map_err(refused)?;
+        }
+        Ok(Self {
+            maps,
+            slots,
+            policed: policed.for_good(),
+            ways: ways.try_into().map_err(refused)?,
+            ends6: ends6.try_into().map_err(refused)?,
+            lists: lists.try_into().map_err(refused)?,
+            list_of: list_of.try_into().map_err(refused)?,
+            by_id: by_id.try_into().map_err(refused)?,
+            by_address: by_address.try_into().map_err(refused)?,
+            by_prefix4: by_prefix4.try_into().map_err(refused)?,
+            by_prefix6: by_prefix6.try_into().map_err(refused)?,
+            regions: regions.try_into().map_err(refused)?,
+            lease: lease.try_into().map_err(refused)?,
+            outcomes: outcomes.try_into().map_err(refused)?,
+            program: Some(program),
+        })
+    }
+
+    /// Nothing is forwarded here from then on, in time since boot.
+    pub fn set_lease(&mut self, until_ns: u64) -> Result<(), MapError> {
+        self.lease.set(0, until_ns, 0)
+    }
+
+    /// What moves in a pair of slots.
+    pub fn slots(&self, pair: u32) -> FastSlots {
+        let at = pair as usize * 2;
+        FastSlots {
+            directions: [&self.slots[at].moving, &self.slots[at + 1].moving],
+            policed: self.policed(pair),
+        }
+    }
+
+    fn policed(&self, pair: u32) -> &'static AtomicU64 {
+        &self.policed[pair as usize / LINE_WORDS].0[pair as usize % LINE_WORDS]
+    }
+
+    /// Nobody looks at a pair of slots any more.
+    pub fn clear(&mut self, pair: u32) {
+        if self.slots[pair as usize * 2].way[TRAITS] & OUTER6 != 0 {
+            // It may be gone with the program.
+            let _ = self.ends6.remove(&pair);
+        }
+    }
+
+    /// How often the program has used a next hop's last known MAC address, because the kernel had none.
+    pub fn last_known_uses(&self) -> u64 {
+        self.counter(LAST_KNOWN)
+    }
+
+    fn counter(&self, at: u32) -> u64 {
+        let counted = self.outcomes.get(&at, 0);
+        counted.map_or(0, |each| each.iter().sum())
+    }
+
+    /// The outcomes of all packets so far.
+    pub fn counted(&self) -> Counted {
+        let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
+        let [up, down, onward] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
+        all[FAST as usize] = up + down + onward;
+        Counted {
+            up: up + onward,
+            down: down + onward,
+            outcomes: all,
+        }
+    }
+
+    /// Does what the plan wants, but for what is done later.
+    pub fn carry_out(&mut self, change: &Change) -> Result<(), MapError> {
+        match change {
+            Change::Write(ways, _) => self.write(ways),
+            Change::Ids(ids, slot) => name(&mut self.by_id, *ids, *slot),
+            Change::Address(address, slot) => name(&mut self.by_address, address.octets(), *slot),
+            Change::Prefix(IpNet::V4(net), slot) => {
+                let key = Key::new(net.prefix_len().into(), net.network().octets());
+                name_prefix(&mut self.by_prefix4, &key, *slot)
+            }
+            Change::Prefix(IpNet::V6(net), slot) => {
+                let key = Key::new(net.prefix_len().into(), net.network().octets());
+                name_prefix(&mut self.by_prefix6, &key, *slot)
+            }
+            Change::List(at, list) => self.lists.set(*at, Raw(**list), 0),
+            Change::Filters(filters, list) => self.list_of.set(*filters, list, 0),
+            Change::Protected(protected) => {
+                let mut words = protected.regions().enumerate();
+                words.try_for_each(|(at, word)| self.regions.set(at as u32, word, 0))
+            }
+            Change::Retire(..) | Change::RetireList(_) => Ok(()),
+        }
+    }
+
+    fn write(&mut self, ways: &Ways) -> Result<(), MapError> {
+        if let Some(ends) = ways.ends {
+            self.ends6.insert(ways.pair(), Raw(ends), 0)?;
+        }
+        self.policed(ways.pair()).store(0, Relaxed);
+        let at = ways.pair() * 2;
+        (at..)
+            .zip(ways.both)
+            .try_for_each(|(at, way)| self.ways.set(at, Raw(way), 0))
+    }
+
+    /// Has the program judge a packet as if it had come by this interface: what it returns, and the packet then.
+    #[cfg(test)]
+    pub fn try_out(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
+        let program = self.program.as_mut().expect("it has its program");
+        try_out(program, index_of(interface).expect("it is there"), packet)
+    }
+}
+
+/// [`Kernel::try_out`], for another thread than the one that changes the maps.
+#[cfg(test)]
+pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32, Vec<u8>) {
+    use aya::programs::{TestRun, TestRunOptions};
+    // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
+    let context = [0, packet.len() as u32, 0, interface, 0, 0]
+        .map(u32::to_ne_bytes)
+        .concat();
+    let mut out = vec![0; packet.len() + 256];
+    let options = TestRunOptions {
+        data_in: Some(packet),
+        data_out: Some(&mut out),
+        ctx_in: Some(&context),
+        ..TestRunOptions::default()
+    };
+    let result = super::ports::xdp(program, PROGRAM).test_run(options);
+    let result = result.expect("the kernel runs it");
+    out.truncate(result.data_size_out as usize);
+    (result.return_value, out)
+}
+
+type Names = HashMap<MapData, [u8; 4], u32>;
+
+fn name(names: &mut Names, key: [u8; 4], slot: Option<u32>) -> Result<(), MapError> {
+    match slot {
+        Some(slot) => names.insert(key, slot, 0),
+        None => names.remove(&key),
+    }
+}
+
+fn name_prefix<K: Pod>(
+    names: &mut LpmTrie<MapData, K, u32>,
+    key: &Key<K>,
+    slot: Option<u32>,
+) -> Result<(), MapError> {
+    match slot {
+        Some(slot) => names.insert(key, slot, 0),
+        None => names.remove(key),
+    }
+}
+
+fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
+    let Map::Array(data) = array else {
+        unreachable!("the object has it as an array");
+    };
+    let descriptor = data.fd().as_fd().try_clone_to_owned().map_err(refused)?;
+    Ok(Arc::new(descriptor.into()))
+}
+
+/// The ways, in place for as long as this process lives.
+fn map_slots(ways: &File) -> Result<&'static [Slot], FastError> {
+    let lines = Mapping::of(ways, 2 * PAIRS_MAX as usize)
+        .map_err(refused)?
+        .for_good();
+    // SAFETY: a slot has the size of a line. What moves there is read and written by atomic operations alone.
+    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<Slot>(), lines.len()) })
+}
+
+/// Returns when no packet is on its way by what was named before: the kernel's RCU grace period.
+pub fn wait_for_packets() {
+    // SAFETY: takes integers alone.
+    let waited = unsafe { libc::syscall(libc::SYS_membarrier, libc::MEMBARRIER_CMD_GLOBAL, 0, 0) };
+    if waited != 0 {
+        // A kernel without it: longer than a program runs.
+        std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The constants of `enum outcome` in `fast.h`, in order.
+    fn names_in_c() -> Vec<String> {
+        let header = include_str!("../../../../bpf/fast.h");
+        let (_, rest) = header.split_once("enum outcome {").expect("fast.h has the enum");
+        let (body, _) = rest.split_once("};").expect("the enum ends");
+        let code = body
+            .split("/*")
+            .map(|part| part.split_once("*/").map_or(part, |(_, code)| code));
+        let code: String = code.collect();
+        code.split(',').map(|name| name.trim().to_owned()).collect()
+    }
+
+    #[test]
+    fn the_outcomes_have_the_names_and_indexes_of_the_c_enum() {
+        let in_c = names_in_c();
+        let (outcomes, others) = in_c.split_at(OUTCOMES.len());
+        assert_eq!(outcomes, OUTCOMES.map(str::to_uppercase));
+        assert_eq!(others, ["DOWN", "ONWARD_TO", "LAST_KNOWN", "OUTCOMES"]);
+        let named = [FAST, DOWN, ONWARD_TO, LAST_KNOWN].map(|at| &in_c[at as usize]);
+        assert_eq!(named, ["FAST", "DOWN", "ONWARD_TO", "LAST_KNOWN"]);
+    }
+
+    #[test]
+    #[should_panic(expected = "is not an outcome")]
+    fn an_unknown_outcome_does_not_count_as_zero() {
+        Counted::default().of("rate-up");
+    }
+}

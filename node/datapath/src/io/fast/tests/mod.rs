@@ -1,0 +1,233 @@
+//! For what the fast path understands it writes the octets of the slow one, and what it does not understand it leaves as it is.
+//!
+//! The kernel runs the program on each packet in a network namespace of this thread, with a LAC beyond one interface and the core beyond the
+//! other. Needs CAP_BPF and CAP_NET_ADMIN.
+
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
+use std::process::Command;
+use std::sync::Arc;
+
+use etherparse::PacketBuilder;
+use md5::{Digest, Md5};
+use nix::sched::{CloneFlags, unshare};
+
+use super::kernel::{Kernel, OBJECT, wait_for_packets};
+use super::{Expected, Hook, Place, Succession};
+use crate::dataplane::fast::{Change, Plan};
+use crate::dataplane::uplink::Policy;
+use crate::dataplane::{SessionEntry, SessionShared, Table, TableUpdate, TunnelEntry};
+use crate::samples::entries::tunnel;
+
+mod arrivals;
+mod cards;
+mod changes;
+mod debian_kernel;
+mod limits;
+mod neighbours;
+mod onward;
+mod resets;
+mod routes;
+mod same;
+
+const DROP: u32 = 1;
+const PASS: u32 = 2;
+const REDIRECT: u32 = 4;
+const ETHERNET: usize = 14;
+const LEAST_FRAME: usize = 60;
+/// Of both interfaces.
+const OWN: [u8; 6] = [2, 0, 0, 0, 0, 9];
+/// Of the LAC, and of the router in the core.
+const LAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
+const ROUTER: [u8; 6] = [2, 0, 0, 0, 0, 2];
+const POLICY: Policy = Policy {
+    shard: 0,
+    shards: 1,
+    own_address: std::net::Ipv4Addr::new(10, 0, 0, 254),
+    has_tun: true,
+};
+
+static NOTHING_EXPECTED: Expected = Expected {
+    routers: Vec::new(),
+    lac_side: Vec::new(),
+    subscribers: Vec::new(),
+};
+
+/// The LNS of [`tunnel`] between its LAC, 192.0.2.1 or 2001:db8:1::1, and the core.
+const NETWORK: &str = "set -e
+ip link set lo up
+ip link add access address 02:00:00:00:00:09 type veth peer name lac
+ip link add core address 02:00:00:00:00:09 type veth peer name isp
+for interface in access lac core isp; do ip link set $interface up; done
+ip addr add 198.51.100.1/32 dev access
+ip route add 192.0.2.1/32 dev access
+ip addr add 203.0.113.1/24 dev core
+ip route add default via 203.0.113.2 dev core
+ip -6 addr add 2001:db8:1::9/64 dev access nodad
+ip -6 addr add 2001:db8::1/64 dev core nodad
+ip -6 route add default via 2001:db8::2 dev core
+ip neigh replace 192.0.2.1 lladdr 02:00:00:00:00:01 dev access nud permanent
+ip neigh replace 2001:db8:1::1 lladdr 02:00:00:00:00:01 dev access nud permanent
+ip neigh replace 203.0.113.2 lladdr 02:00:00:00:00:02 dev core nud permanent
+ip neigh replace 2001:db8::2 lladdr 02:00:00:00:00:02 dev core nud permanent
+echo 1 >/proc/sys/net/ipv4/ip_forward
+echo 1 >/proc/sys/net/ipv6/conf/all/forwarding";
+
+/// This thread moves to a network namespace of its own.
+fn build_network() {
+    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    let built = Command::new("sh")
+        .args(["-c", NETWORK])
+        .output()
+        .expect("sh and ip");
+    assert!(
+        built.status.success(),
+        "{}",
+        String::from_utf8_lossy(&built.stderr)
+    );
+    ["lac", "isp"].into_iter().for_each(take_redirected);
+}
+
+/// Without this a veth takes no packets that come from a program.
+fn take_redirected(interface: &str) {
+    const ETHTOOL_SGRO: u32 = 0x2c;
+    let mut value = [ETHTOOL_SGRO, 1];
+    let socket = std::net::UdpSocket::bind("0.0.0.0:0").expect("a socket");
+    // SAFETY: the kernel reads two words by the pointer, which is valid during the call.
+    let done = unsafe {
+        let mut request: libc::ifreq = std::mem::zeroed();
+        for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
+            *to = from as libc::c_char;
+        }
+        request.ifr_ifru.ifru_data = value.as_mut_ptr().cast();
+        libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as _, &raw mut request)
+    };
+    assert_eq!(done, 0, "{}", std::io::Error::last_os_error());
+}
+
+fn interfaces() -> [String; 2] {
+    ["access", "core"].map(str::to_owned)
+}
+
+/// There is no TUN: subscribers' packets are routed as if they came from the LAC.
+fn place<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> Place<'a> {
+    Place {
+        interfaces,
+        tun: "access",
+        listen,
+        expected: &NOTHING_EXPECTED,
+        simulates_resets: false,
+    }
+}
+
+/// The program in the kernel and the table of a packet thread, which are told the same.
+struct Bed {
+    kernel: Kernel,
+    plan: Plan,
+    table: Table,
+    /// Pairs of slots that nothing names any more.
+    retired: Vec<(u32, Arc<SessionShared>)>,
+    _hooks: Vec<Hook>,
+}
+
+impl Bed {
+    fn new(tunnels: &[TunnelEntry], sessions: &[SessionEntry]) -> Self {
+        build_network();
+        let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+        let place = place(&interfaces, &listen);
+        let mut kernel = Kernel::load(place).expect("the kernel takes it");
+        let _hooks = kernel
+            .attach(&interfaces)
+            .expect("a pair of interfaces takes programs");
+        kernel.set_lease(u64::MAX).expect("a map");
+        let mut bed = Self {
+            kernel,
+            _hooks,
+            plan: Plan::new(&listen),
+            table: Table::new(&listen),
+            retired: Vec::new(),
+        };
+        let tunnels = tunnels.iter().cloned().map(TableUpdate::Tunnel);
+        let sessions = sessions.iter().cloned().map(TableUpdate::Session);
+        tunnels.chain(sessions).for_each(|update| bed.apply(update));
+        bed
+    }
+
+    fn apply(&mut self, update: TableUpdate) {
+        self.table.apply(update.clone());
+        for change in self.plan.apply(update) {
+            self.kernel.carry_out(&change).expect("a map");
+            match change {
+                Change::Write(ways, shared) => shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair())),
+                Change::Retire(pair, shared) => self.retired.push((pair, shared)),
+                // No test changes filters while a packet is on its way.
+                Change::RetireList(list) => self.plan.free_list(list),
+                _ => {}
+            }
+        }
+    }
+
+    /// Slots that are over may be used again.
+    fn take_back(&mut self) {
+        wait_for_packets();
+        for (pair, shared) in self.retired.drain(..) {
+            shared.end_fast(pair, self.kernel.slots(pair));
+            self.plan.free(pair);
+        }
+    }
+
+    fn count(&self, outcome: &str) -> u64 {
+        self.kernel.counted().of(outcome)
+    }
+}
+
+/// A LAC's datagram as it comes to the interface.
+fn from_lac(entry: &TunnelEntry, tos: u8, payload: &[u8]) -> Vec<u8> {
+    let mut outer = Vec::new();
+    let (from, to) = (entry.peer, entry.local.expect("an address"));
+    match (from, to) {
+        (SocketAddr::V4(from), SocketAddr::V4(to)) => {
+            PacketBuilder::ipv4(from.ip().octets(), to.ip().octets(), 64)
+                .udp(from.port(), to.port())
+                .write(&mut outer, payload)
+                .expect("a vector takes it");
+            outer[1] = tos;
+            crate::dataplane::ip::set_checksum(&mut outer[..20]);
+        }
+        (SocketAddr::V6(from), SocketAddr::V6(to)) => {
+            PacketBuilder::ipv6(from.ip().octets(), to.ip().octets(), 64)
+                .udp(from.port(), to.port())
+                .write(&mut outer, payload)
+                .expect("a vector takes it");
+            outer[0] |= tos >> 4;
+            outer[1] |= tos << 4;
+        }
+        _ => panic!("both ends of a tunnel are of one family"),
+    }
+    ethernet(&outer)
+}
+
+/// For the interface with [`OWN`].
+fn ethernet(packet: &[u8]) -> Vec<u8> {
+    let kind = if packet[0] >> 4 == 4 { [8, 0] } else { [0x86, 0xdd] };
+    [&OWN[..], &[2, 0, 0, 0, 0, 8], &kind, packet].concat()
+}
+
+#[test]
+fn the_object_was_compiled_from_this_source() {
+    let source = concat!(
+        include_str!("../../../../../bpf/fast.h"),
+        include_str!("../../../../../bpf/limits.h"),
+        include_str!("../../../../../bpf/maps.h"),
+        include_str!("../../../../../bpf/outer.h"),
+        include_str!("../../../../../bpf/packet.h"),
+        include_str!("../../../../../bpf/sum.h"),
+        include_str!("../../../../../bpf/fast.bpf.c")
+    );
+    let mark: String = Md5::digest(source)
+        .iter()
+        .map(|octet| format!("{octet:02x}"))
+        .collect();
+    let has_mark = OBJECT.windows(mark.len()).any(|window| window == mark.as_bytes());
+    assert!(has_mark, "run node/bpf/build.sh");
+}

@@ -1,0 +1,100 @@
+//! What the node itself answers in a session, whoever owns that: LCP echoes, pings and Neighbour Solicitations.
+
+use super::Worker;
+use super::egress::{CONTROL_TOS, destination};
+use crate::dataplane::downlink::{self, HEADROOM};
+use crate::dataplane::ip::View;
+use crate::dataplane::{DropReason, gateway, header, icmp, lcp_echo};
+
+/// LCP Echo-Requests that a shard answers in one second at most; more are dropped and counted as `echo_rate`. 200,000 subscribers
+/// that ask every ten seconds stay below it.
+const LCP_ECHOES_PER_SECOND: u32 = 20_000;
+/// Address, Control and Protocol in front of an LCP packet (RFC 1662 §3.1).
+const LCP_FRAME: [u8; 4] = [0xff, 0x03, 0xc0, 0x21];
+
+impl Worker {
+    /// Answers an LCP Echo-Request. The session has no numbers.
+    pub(super) fn answer_lcp_echo(&mut self, session: u32, request: &[u8]) {
+        if !self.lcp_echoes.take(self.now, LCP_ECHOES_PER_SECOND) {
+            return self.shard.counters.count_drop(DropReason::EchoRate);
+        }
+        let session = self.table.session(session);
+        let tunnel = self.table.tunnel_of(session);
+        let destination = match destination(&self.shard.sockets, tunnel.local, tunnel.peer, CONTROL_TOS) {
+            Ok(destination) => destination,
+            Err(reason) => return self.shard.counters.count_drop(reason),
+        };
+        let (magics, peer_session, peer_tunnel) = (session.magics, session.peer_session, tunnel.peer_tunnel);
+        let slot = self.free_slot();
+        let (frame, packet) =
+            slot[HEADROOM..][..LCP_FRAME.len() + request.len()].split_at_mut(LCP_FRAME.len());
+        frame.copy_from_slice(&LCP_FRAME);
+        packet.copy_from_slice(request);
+        lcp_echo::answer(packet, magics);
+        let start = header::write_data(slot, HEADROOM, peer_tunnel.get(), peer_session.get(), None);
+        header::set_priority(slot, start);
+        let end = HEADROOM + LCP_FRAME.len() + request.len();
+        self.send.push(&destination, start..end, false);
+        self.shard.counters.count_lcp_echo();
+    }
+
+    /// Answers a ping of the node's own address, or a Neighbour Solicitation for it.
+    pub(super) fn answer_echo(&mut self, session: u32, request: &[u8]) {
+        let shard = self.shard.policy.shard;
+        self.table
+            .session(session)
+            .shared
+            .count_received(shard, request.len());
+        self.shard.counters.count_uplink(1);
+        let own = self.table.session(session).gateway();
+        let packet = &mut self.free_slot()[HEADROOM..HEADROOM + request.len()];
+        packet.copy_from_slice(request);
+        let view = View::parse(packet).expect("it was parsed when it was received");
+        let length = if view.source.is_ipv4() {
+            icmp::answer_echo(packet, &view);
+            Some(view.length)
+        } else {
+            gateway::answer(packet, &view, own)
+        };
+        match length {
+            Some(length) => self.say(session, length),
+            None => self.shard.counters.count_drop(DropReason::MalformedIp),
+        }
+    }
+
+    /// Sends the packet of `length` octets in the free slot to the session whose packet it answers. It may go to an address that is
+    /// not the session's, or the link's alone: another node that numbers the session's packets could not tell whose that is.
+    pub(super) fn say(&mut self, session: u32, length: usize) {
+        let view = View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]).expect("it was just written");
+        if self.tapping.is_on() {
+            let packet = &self.send.slot()[HEADROOM..HEADROOM + length];
+            self.tapping.note_answer(self.now, &self.table, session, packet);
+        }
+        let entry = self.table.session(session);
+        if downlink::is_numbered_elsewhere(entry) && !entry.owns(view.destination) {
+            self.shard.counters.count_drop(DropReason::NoOwner);
+        } else {
+            self.deliver(session, view);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::io::packet_loop::egress::tests::worker_with_sessions;
+
+    #[test]
+    fn so_many_lcp_echoes_are_answered_in_a_second() {
+        let (mut worker, [_, unsequenced]) = worker_with_sessions();
+        worker.now = Duration::from_secs(7);
+        for _ in 0..LCP_ECHOES_PER_SECOND + 3 {
+            worker.answer_lcp_echo(unsequenced, &[9, 1, 0, 8, 0, 0, 0, 9]);
+        }
+        let totals = worker.shard.counters.totals();
+        let answered = (totals.lcp_echoes, totals.dropped(DropReason::EchoRate));
+        assert_eq!(answered, (u64::from(LCP_ECHOES_PER_SECOND), 3));
+    }
+}

@@ -1,0 +1,180 @@
+//! Sessions that are passed on to another LNS: their frames go from tunnel to tunnel as they are, and neither the TUN nor PPP sees them.
+//!
+//! A LAC that demands numbers has them from the node that owns its tunnel, as for subscribers who are served here: other nodes pass it the
+//! frame as a data message under our own ids. Its first octet tells it from an IP packet.
+
+use holdfast_protocol::SessionIds;
+
+use super::Worker;
+use super::egress::{NUMBERED_TOS, destination};
+use crate::dataplane::downlink::{self, HEADROOM};
+use crate::dataplane::header::{self, DATA_HEADER, Header, SEQUENCED_DATA_HEADER};
+use crate::dataplane::{DropReason, path};
+
+/// Whether this is a frame for [`Worker::take_passed_frame`], and no IP packet.
+pub(super) fn is_frame(passed: &[u8]) -> bool {
+    passed.first().is_some_and(|first| first >> 4 == 0)
+}
+
+impl Worker {
+    /// Sends a frame of the session at index `from` out by session `to`. `tos` is that of the datagram in which it came.
+    pub(super) fn pass_onward(&mut self, from: u32, to: SessionIds, frame: &[u8], tos: u8) {
+        let shard = self.shard.policy.shard;
+        match self.send_onward(to, frame, tos) {
+            Ok(()) => {
+                self.table.session(from).shared.count_received(shard, frame.len());
+                self.shard.counters.count_uplink(1);
+            }
+            Err(reason) => {
+                self.table.session(from).shared.count_drop(shard, reason);
+                self.shard.counters.count_drop(reason);
+            }
+        }
+    }
+
+    fn send_onward(
+        &mut self,
+        (tunnel, session): SessionIds,
+        frame: &[u8],
+        tos: u8,
+    ) -> Result<(), DropReason> {
+        if !self.forwards {
+            return Err(DropReason::Isolated);
+        }
+        let to = self.table.find_session(tunnel.get(), session.get());
+        let to = to.ok_or(DropReason::UnknownSession)?;
+        let entry = self.table.session(to);
+        let is_elsewhere = downlink::is_numbered_elsewhere(entry);
+        let shard = downlink::numbering_shard(&self.table, entry, &self.shard.policy);
+        if !is_elsewhere && shard.is_none() {
+            return self.send_frame(to, frame, tos);
+        }
+        let at = HEADROOM + DATA_HEADER;
+        let slot = self.free_slot();
+        slot.get_mut(at..at + frame.len())
+            .ok_or(DropReason::Oversize)?
+            .copy_from_slice(frame);
+        header::write_data(slot, at, tunnel.get(), session.get(), None);
+        let length = DATA_HEADER + frame.len();
+        match shard.filter(|_| !is_elsewhere) {
+            Some(shard) => self.pass_to_shard(shard, length),
+            None => self.pass(to, length),
+        }
+        Ok(())
+    }
+
+    /// A frame that another node or another shard has passed here to be numbered.
+    pub(super) fn take_passed_frame(&mut self, message: &[u8]) -> Result<(), DropReason> {
+        let Header::Data {
+            tunnel,
+            session,
+            frame,
+            ..
+        } = header::parse(message)?
+        else {
+            return Err(DropReason::PassAstray);
+        };
+        let to = self.table.find_session(tunnel, session);
+        let to = to.ok_or(DropReason::UnknownSession)?;
+        if downlink::is_numbered_elsewhere(self.table.session(to)) {
+            return Err(DropReason::PassAstray);
+        }
+        self.send_frame(to, &message[frame], NUMBERED_TOS)
+    }
+
+    /// Sends a frame out by the session at index `to`, with a number if its peer wants one.
+    fn send_frame(&mut self, to: u32, frame: &[u8], tos: u8) -> Result<(), DropReason> {
+        let shard = self.shard.policy.shard;
+        let entry = self.table.session(to);
+        let way = self.table.tunnel_of(entry);
+        // Two nodes send from one address, so a datagram in fragments would not come together again.
+        let room = path::room(way.shared.path_mtu(), path::overhead(&way.peer, entry.sequencing));
+        if frame.len() > usize::from(room) + path::PPP_HEADER {
+            return Err(DropReason::TooBig);
+        }
+        let (is_numbered, mut ns) = (entry.sequencing, None);
+        let (tos, head) = match is_numbered {
+            true => (NUMBERED_TOS, SEQUENCED_DATA_HEADER),
+            false => (tos, DATA_HEADER),
+        };
+        let destination = destination(&self.shard.sockets, way.local, way.peer, tos)?;
+        if is_numbered {
+            let number = downlink::number(&entry.shared, shard);
+            let (Ok((_, ask)) | Err(ask)) = number;
+            self.ask_for_numbers(way.id, entry.id, &entry.shared, ask);
+            ns = number.map_err(|_| DropReason::SequenceExhausted)?.0;
+        }
+        let (peer_tunnel, peer_session) = (way.peer_tunnel.get(), entry.peer_session.get());
+        let slot = self.free_slot();
+        // Right behind the datagram before it, so that the kernel copies both at once.
+        let end = head + frame.len();
+        slot.get_mut(head..end)
+            .ok_or(DropReason::Oversize)?
+            .copy_from_slice(frame);
+        let start = header::write_data(slot, head, peer_tunnel, peer_session, ns);
+        self.send.push(&destination, start..end, is_numbered);
+        self.table.session(to).shared.count_sent(shard, frame.len());
+        self.shard.counters.count_downlink();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+    use std::sync::{Arc, Mutex};
+
+    use holdfast_protocol::TunnelId;
+
+    use super::*;
+    use crate::dataplane::sequence::SendSequence;
+    use crate::dataplane::{SessionShared, TableUpdate};
+    use crate::io::packet_loop::backlog::tests::worker;
+    use crate::io::passage::{NotPassed, Passage};
+    use crate::samples::entries::{session, tunnel};
+
+    const FRAME: [u8; 6] = [0xff, 3, 0, 0x21, 0x45, 0];
+
+    #[derive(Default)]
+    struct Kept(Mutex<Vec<Vec<u8>>>);
+
+    impl Passage for Kept {
+        fn pass(&self, _: TunnelId, packet: &[u8]) -> Result<(), NotPassed> {
+            self.0.lock().expect("one thread").push(packet.to_vec());
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_frame_that_needs_a_number_goes_by_the_node_that_gives_it() {
+        let lac = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+        let mut tunnel = tunnel(4);
+        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("bound"), None);
+        let passage = Arc::new(Kept::default());
+        let of_node = |sequence| {
+            let (mut worker, ..) = worker();
+            worker.shard.passage = Some(passage.clone());
+            worker.table.apply(TableUpdate::Tunnel(tunnel.clone()));
+            let mut entry = session(4, 10, [10, 0, 0, 1]);
+            (entry.sequencing, entry.shared) = (true, Arc::new(SessionShared::new(1, sequence)));
+            worker.table.apply(TableUpdate::Session(entry.clone()));
+            (worker, (entry.tunnel, entry.session))
+        };
+        let (mut hears, to) = of_node(SendSequence::elsewhere(4096));
+        hears.forwards = true;
+        assert_eq!(hears.send_onward(to, &FRAME, 0xb8), Ok(()));
+        let passed = passage.0.lock().expect("one thread").remove(0);
+        assert!(is_frame(&passed) && !is_frame(&[0x45]) && !is_frame(&[0x60]));
+        assert_eq!(hears.take_passed_frame(&passed), Err(DropReason::PassAstray));
+
+        let (mut owner, _) = of_node(SendSequence::new(7, 4096));
+        assert_eq!(owner.take_passed_frame(&passed), Ok(()));
+        owner.flush();
+        let mut datagram = [0; 64];
+        let length = lac.recv(&mut datagram).expect("it was sent");
+        assert_eq!(datagram[..2], [0x08, 2], "with a number");
+        assert_eq!(datagram[6..8], [0, 7]);
+        assert_eq!(datagram[10..length], FRAME);
+        assert!(passage.0.lock().expect("one thread").is_empty());
+    }
+}
