@@ -3,6 +3,7 @@
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 pub mod actors;
+pub mod engine;
 
 use holdfast_aaa as aaa;
 use holdfast_common::{logging, metrics, names, support, throttled};

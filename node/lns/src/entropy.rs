@@ -23,6 +23,11 @@ impl Entropy {
         (self.next_u64() >> 48) as u16
     }
 
+    /// Sixteen random bytes, such as a challenge.
+    pub fn next_block(&mut self) -> [u8; 16] {
+        self.0.block()
+    }
+
     /// For a generator of its own.
     pub fn seed(&mut self) -> Seed {
         self.0.block().into()

@@ -81,7 +81,7 @@ impl Process {
     pub fn sources(&self, shared: &Shared) -> Sources {
         Sources {
             common: shared.common.clone(),
-            gate: shared.gate.clone(),
+            gate: shared.engine.gate.clone(),
             outlook: self.outlook.clone(),
             pulses: self.pulses.clone(),
         }
@@ -195,12 +195,12 @@ impl NodeBackend {
         warnings.extend(hindrances.filter(|one| !said(one)).map(|one| one.text()));
         warnings.extend(self.process.unsupervised());
         warnings.extend(health::unwatched(&self.process.pulses));
-        warnings.extend(shared.subscribers.unknown_names().warning());
+        warnings.extend(shared.engine.subscribers.unknown_names().warning());
         warnings
     }
 
     fn shards(&self, tunnels: &[TunnelId], sessions: &[TunnelId]) -> Vec<ShardStatus> {
-        let count = self.shared.shards.len();
+        let count = self.shared.engine.shards.len();
         let of =
             |ids: &[TunnelId], index: usize| ids.iter().filter(|id| id.shard(count) == index).count() as u64;
         let totals = self.shared.dataplane.totals();
@@ -226,6 +226,7 @@ impl Backend for NodeBackend {
         note_current(shared);
         let (pools, outside_pools) = {
             let pools = shared
+                .engine
                 .subscribers
                 .pools
                 .lock()
@@ -233,13 +234,14 @@ impl Backend for NodeBackend {
             (pools.status(clock::since_boot()), pools.outside())
         };
         let prefix_pools = shared
+            .engine
             .subscribers
             .prefixes
             .lock()
             .expect("nothing panics with the prefixes locked")
             .status(clock::since_boot());
         let config = shared.config.load();
-        let radius_attributes = shared.subscribers.attribute_counts().report();
+        let radius_attributes = shared.engine.subscribers.attribute_counts().report();
         Ok(StatusReport {
             version: env!("CARGO_PKG_VERSION").into(),
             node: config.node.name.clone(),
@@ -265,20 +267,14 @@ impl Backend for NodeBackend {
             sessions: counts(census.sessions),
             pools,
             outside_pools,
-            radius: shared
-                .subscribers
-                .radius
-                .servers()
-                .into_iter()
-                .map(radius_status)
-                .collect(),
+            radius: shared.radius.servers().into_iter().map(radius_status).collect(),
             radius_attributes,
             prefix_pools,
             limits: shared.metrics.limits(),
             counters: if with_counters {
                 let mut rows = counters::rows(shared, &self.process.filters.load());
-                rows.extend(shared.subscribers.unknown_names().counters());
-                rows.extend(shared.subscribers.attribute_counts().counters());
+                rows.extend(shared.engine.subscribers.unknown_names().counters());
+                rows.extend(shared.engine.subscribers.attribute_counts().counters());
                 rows
             } else {
                 Vec::new()
@@ -288,7 +284,7 @@ impl Backend for NodeBackend {
     }
 
     async fn tunnels(&self, after: Option<Target>, limit: usize) -> Result<Page<TunnelInfo>, ApiError> {
-        let shards = self.shared.shards.len();
+        let shards = self.shared.engine.shards.len();
         self.ask(move |table| {
             let rest = table
                 .tunnels()
@@ -326,7 +322,10 @@ impl Backend for NodeBackend {
         if after.is_none() {
             self.process.checkpoint.write().await;
         }
-        let (user, users) = (user.map(names::bytes), self.shared.subscribers.users.load_full());
+        let (user, users) = (
+            user.map(names::bytes),
+            self.shared.engine.subscribers.users.load_full(),
+        );
         let is_wanted = move |row: &SessionRow| {
             let is_of = |user| {
                 row.user()
@@ -408,7 +407,7 @@ impl Backend for NodeBackend {
     async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {
         // A member of a cluster that keeps its sessions hands its groups over; until then calls are taken.
         if disconnect || self.shared.members.is_none() {
-            self.shared.gate.closing.store(true, Relaxed);
+            self.shared.engine.gate.closing.store(true, Relaxed);
         }
         let why = if disconnect { Stop::Disconnect } else { Stop::Keep };
         let told = self.stop.send(why).await;
@@ -439,28 +438,25 @@ impl Backend for NodeBackend {
         let missing = || ApiError::new(ErrorCode::NotFound, "no such actor");
         match fault {
             Fault::ForgetAddress(address) => shared
+                .engine
                 .subscribers
                 .pools
                 .lock()
                 .expect("nothing panics with the pools locked")
                 .forget(address),
             Fault::ShardPanic(index) => {
-                let shard = shared.shards.get(index as usize).ok_or_else(missing)?;
+                let shard = shared.engine.shards.get(index as usize).ok_or_else(missing)?;
                 shard.send(ShardInput::InjectPanic);
             }
             Fault::ActorPanic(Target::Tunnel(tunnel)) => {
                 shared.directory.tunnel(tunnel).ok_or_else(missing)?;
                 let order = TunnelOrder::InjectPanic;
-                shared.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
+                shared.engine.order_tunnel(tunnel, order);
             }
             Fault::ActorPanic(Target::Session(tunnel, session)) => {
                 shared.directory.session(tunnel, session).ok_or_else(missing)?;
                 let order = SessionOrder::InjectPanic;
-                shared.shard_of(tunnel).send(ShardInput::Session {
-                    tunnel,
-                    session,
-                    order,
-                });
+                shared.engine.order_session((tunnel, session), order);
             }
         }
         Ok(())
@@ -469,7 +465,7 @@ impl Backend for NodeBackend {
 
 /// Shows among the limits how far each is used.
 pub(super) fn note_current(shared: &Shared) {
-    shared.publish_limits();
+    shared.engine.publish_limits();
     shared
         .metrics
         .set_current(Limit::Sessions, shared.directory.sessions() as u64);
@@ -477,7 +473,7 @@ pub(super) fn note_current(shared: &Shared) {
         .metrics
         .set_current(Limit::Tunnels, shared.directory.tunnels() as u64);
     let (half_open, waiting) = {
-        let admission = shared.gate.admission.lock();
+        let admission = shared.engine.gate.admission.lock();
         let admission = admission.expect("nothing panics with the admission locked");
         (admission.half_open(), admission.waiting())
     };

@@ -16,7 +16,6 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::at_owner;
 use crate::aaa::coa::remainder::Replaced;
 use crate::aaa::coa::{
     Arrival, Dropped, ErrorCause, Refusal, Request, Server, Wanted, change, identify, server,
@@ -24,9 +23,10 @@ use crate::aaa::coa::{
 use crate::aaa::radius::dictionary::attribute;
 use crate::aaa::radius::request::NasIdentity;
 use crate::aaa::radius::service::Context;
-use crate::actors::attributes;
 use crate::actors::context::Shared;
 use crate::config::duration;
+use crate::engine::attributes;
+use crate::engine::orders;
 use crate::io::clock;
 use crate::io::coa::{CoaSocket, Datagram};
 use crate::lns::change::Change;
@@ -37,7 +37,6 @@ use crate::lns::passing;
 use crate::logging::Escaped;
 use crate::members::remote_orders::{Outcome, RemoteOrder};
 use crate::metrics::{Counter, Limit};
-use crate::peers::Frame;
 use crate::throttled;
 
 /// Requests that are carried out at once; further ones are refused.
@@ -102,7 +101,7 @@ async fn carry_out_others(shared: Arc<Shared>) {
         .and_then(|members| members.remote_orders().inbox());
     let Some(mut inbox) = inbox else { return };
     while let Some(order) = inbox.recv().await {
-        at_owner::carry_out(&shared, &order);
+        orders::carry_out(&shared.engine, &order);
     }
 }
 
@@ -234,7 +233,7 @@ type Found = (SessionIds, Arc<SessionRow>);
 /// What the request wants changed, with the policies that it names resolved.
 fn wanted_change(shared: &Shared, request: &Request) -> Result<(Change, Replaced), Refusal> {
     let packet = request.packet();
-    let (config, policies) = (shared.config.load(), shared.subscribers.policies.load());
+    let (config, policies) = (shared.config.load(), shared.engine.subscribers.policies.load());
     let context = Context {
         policies: &policies,
         settings: &config.aaa.attributes,
@@ -244,10 +243,15 @@ fn wanted_change(shared: &Shared, request: &Request) -> Result<(Change, Replaced
         false => change::of_coa(&packet, context),
     };
     let user = packet.first(attribute::USER_NAME).map(|a| a.value);
-    attributes::report(shared, &reading.findings, user.unwrap_or_default(), "CoA client");
+    attributes::report(
+        &shared.engine,
+        &reading.findings,
+        user.unwrap_or_default(),
+        "CoA client",
+    );
     let mut change = reading.change?;
     policies.complete_change(&mut change).map_err(|unknown| {
-        attributes::count_unknown_name(shared, &unknown.0);
+        attributes::count_unknown_name(&shared.engine, &unknown.0);
         Refusal::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
     })?;
     Ok((change, reading.replaced))
@@ -304,7 +308,7 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
     replaced.keep_rest(
         &mut change,
         &granted::service(current),
-        &shared.subscribers.policies.load(),
+        &shared.engine.subscribers.policies.load(),
     )?;
     have_done(shared, &found, &change, end).await
 }
@@ -341,7 +345,7 @@ async fn have_done(shared: &Shared, found: &[Found], change: &Change, end: bool)
     loop {
         let mut still = Vec::new();
         for (ids, row, order) in waiting {
-            match at_owner::outcome(shared, &order) {
+            match orders::outcome(&shared.engine, &order) {
                 Some(Outcome::Done) => log(ids, row, end),
                 Some(Outcome::Gone) => {
                     let why = "the session ended before the change was applied";
@@ -371,22 +375,9 @@ async fn have_done(shared: &Shared, found: &[Found], change: &Change, end: bool)
             next = now + REPEAT;
             waiting
                 .iter()
-                .for_each(|(ids, _, order)| tell(shared, *ids, order));
+                .for_each(|(_, _, order)| orders::send(&shared.engine, order));
         }
         sleep(LOOK).await;
-    }
-}
-
-/// Tells whoever owns the session now.
-fn tell(shared: &Shared, (tunnel, _): SessionIds, order: &RemoteOrder) {
-    let published = shared.table.published();
-    match &shared.members {
-        Some(members) if !published.owns(tunnel) => {
-            // If it cannot be reached now: again soon.
-            let owner = published.owner(tunnel.group());
-            let _ = members.peers().send(owner, Frame::Order(order.encode()));
-        }
-        _ => at_owner::carry_out(shared, order),
     }
 }
 

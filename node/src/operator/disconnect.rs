@@ -9,9 +9,9 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::{SessionId, TunnelId};
 use tokio::time::{Instant, sleep};
 
-use super::at_owner;
 use crate::actors::context::Shared;
 use crate::api::{ApiError, ErrorCode, Target};
+use crate::engine::orders;
 use crate::lns::change::Change;
 use crate::members::relayed;
 use crate::members::remote_orders::RemoteOrder;
@@ -43,7 +43,7 @@ pub async fn carry_out(shared: &Shared, target: Target) -> Result<(), ApiError> 
     let is_over = || match &end {
         None => is_closing(shared, tunnel),
         Some(None) => true,
-        Some(Some(end)) => at_owner::outcome(shared, end).is_some(),
+        Some(Some(end)) => orders::outcome(&shared.engine, end).is_some(),
     };
     let until = Instant::now() + PATIENCE;
     let mut tell = Instant::now();
@@ -77,7 +77,7 @@ fn order(shared: &Shared, tunnel: TunnelId, session: Option<SessionId>) {
         let _ = members.peers().send(published.owner(tunnel.group()), order);
         return;
     }
-    shared.shard_of(tunnel).send(match session {
+    shared.engine.shard_of(tunnel).send(match session {
         None => ShardInput::Tunnel {
             tunnel,
             order: TunnelOrder::administrative_end(),

@@ -50,7 +50,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     }
     pools(&mut out, shared);
     sites(&mut out, shared);
-    for server in shared.subscribers.radius.servers() {
+    for server in shared.radius.servers() {
         radius(&mut out, &server);
     }
     note_current(shared);
@@ -60,8 +60,8 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
         .iter()
         .for_each(|row| limit(&mut out, row));
     let mut rows = counters::rows(shared, &process.filters.load());
-    rows.extend(shared.subscribers.unknown_names().counters());
-    rows.extend(shared.subscribers.attribute_counts().counters());
+    rows.extend(shared.engine.subscribers.unknown_names().counters());
+    rows.extend(shared.engine.subscribers.attribute_counts().counters());
     rows.iter().for_each(|row| out.row(row));
     out.text()
 }
@@ -266,10 +266,10 @@ impl Load {
 
 fn pools(out: &mut Exposition, shared: &Shared) {
     let now = clock::since_boot();
-    let pools = shared.subscribers.pools.lock();
+    let pools = shared.engine.subscribers.pools.lock();
     let pools = pools.expect("nothing panics with the pools locked").status(now);
     pools.iter().for_each(|status| pool(out, status));
-    let prefixes = shared.subscribers.prefixes.lock();
+    let prefixes = shared.engine.subscribers.prefixes.lock();
     let prefixes = prefixes
         .expect("nothing panics with the prefixes locked")
         .status(now);

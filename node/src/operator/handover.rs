@@ -229,7 +229,7 @@ async fn hand_over(shared: &Shared, wanted: Wanted) {
     }
     let published = shared.table.published();
     let is_here = |group| published.owner(group) == published.me();
-    let is_under_way = |group| shared.gate.departures.has_under_way(group);
+    let is_under_way = |group| shared.engine.gate.departures.has_under_way(group);
     let mut handover = Handover::new(clock::since_boot(), claims.groups.iter().copied());
     let mut proposed = Duration::ZERO;
     let mut due: Vec<Group> = Vec::new();
@@ -330,7 +330,7 @@ impl<'a> Claims<'a> {
     fn new(shared: &'a Shared, groups: impl Iterator<Item = Group>) -> Self {
         let published = shared.table.published();
         let is_here = |group: &Group| published.owner(*group) == published.me();
-        let groups = groups.filter(|group| is_here(group) && shared.gate.departures.claim(*group));
+        let groups = groups.filter(|group| is_here(group) && shared.engine.gate.departures.claim(*group));
         Self {
             groups: groups.collect(),
             shared,
@@ -339,7 +339,7 @@ impl<'a> Claims<'a> {
 
     fn set_phases(&self, phases: impl Iterator<Item = (Group, Phase)>) {
         for (group, phase) in phases {
-            self.shared.gate.departures.set_phase(group, phase);
+            self.shared.engine.gate.departures.set_phase(group, phase);
         }
     }
 }
@@ -347,7 +347,7 @@ impl<'a> Claims<'a> {
 impl Drop for Claims<'_> {
     fn drop(&mut self) {
         for group in &self.groups {
-            self.shared.gate.departures.release(*group);
+            self.shared.engine.gate.departures.release(*group);
         }
     }
 }

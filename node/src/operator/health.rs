@@ -81,6 +81,7 @@ impl Watched {
         ];
         let own = own.into_iter().filter(|(is_so, _)| *is_so).map(|(_, text)| text);
         shared
+            .engine
             .all_calls_refused()
             .map(refusal)
             .chain(own)

@@ -5,7 +5,6 @@
 //! the session's owner act (`at_owner`), `leader_orders` asks the leader, who changes the `membership`, and `handover` moves groups of tunnels; `turns` has members
 //! restarted one at a time, `link_resets` attaches the XDP program in such a turn, `automatic` has them come and go as the configuration says, and `role` has them serve or only vote.
 
-mod at_owner;
 pub mod automatic;
 mod backend;
 mod cluster_orders;

@@ -15,7 +15,7 @@ use crate::io::clock;
 use crate::lns::kind::is_connecting;
 use crate::lns::session::Progress;
 use crate::members::inquiries::{Answer, Drops, Observation, Question};
-use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
+use crate::messages::{SessionOrder, TunnelOrder};
 use crate::peers::Frame;
 use crate::support::{Identity, Who};
 
@@ -199,11 +199,7 @@ fn is_shaped(shared: &Shared, (tunnel, session): SessionIds) -> bool {
 async fn progress(shared: &Shared, sessions: Vec<SessionIds>) -> BTreeMap<SessionIds, Progress> {
     let ask = |(tunnel, session), answer| {
         let order = SessionOrder::Describe(answer);
-        shared.shard_of(tunnel).send(ShardInput::Session {
-            tunnel,
-            session,
-            order,
-        });
+        shared.engine.order_session((tunnel, session), order);
     };
     ask_actors(sessions, ask).await
 }
@@ -212,7 +208,7 @@ async fn progress(shared: &Shared, sessions: Vec<SessionIds>) -> BTreeMap<Sessio
 async fn overdue(shared: &Shared, tunnels: BTreeSet<TunnelId>) -> BTreeMap<TunnelId, u16> {
     let ask = |tunnel, answer| {
         let order = TunnelOrder::Describe(answer);
-        shared.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
+        shared.engine.order_tunnel(tunnel, order);
     };
     let mut before = ask_actors(tunnels.into_iter().collect(), ask).await;
     before.retain(|_, (_, count)| *count > 0);

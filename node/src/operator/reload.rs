@@ -10,9 +10,10 @@ use holdfast_cluster::records::SessionRow;
 use crate::aaa::filters::Scope;
 use crate::aaa::radius::client::Settings;
 use crate::aaa::{Filters, LocalUsers, Policies};
-use crate::actors::context::{Shared, admission_limits};
+use crate::actors::context::Shared;
 use crate::api::ReloadReport;
 use crate::config::{Config, MemberConfig, Reload};
+use crate::engine::admission_limits;
 use crate::logging::{Escaped, LogControl};
 use crate::members::Members;
 use crate::metrics::Counter;
@@ -54,6 +55,7 @@ pub fn apply(
     }
     {
         let mut admission = shared
+            .engine
             .gate
             .admission
             .lock()
@@ -63,14 +65,15 @@ pub fn apply(
     if let Err(error) = log.set_level(&config.log.level) {
         tracing::warn!(%error, "cannot change the log level");
     }
-    shared.subscribers.radius.configure(Settings::of(&config));
+    shared.radius.configure(Settings::of(&config));
     let policies = Policies::of(&config);
-    shared.subscribers.unknown_names().forget_known(&policies);
+    shared.engine.subscribers.unknown_names().forget_known(&policies);
     shared
+        .engine
         .subscribers
         .attribute_counts()
         .forget_ignored(&config.aaa.attributes);
-    shared.subscribers.policies.store(Arc::new(policies));
+    shared.engine.subscribers.policies.store(Arc::new(policies));
     let new = Arc::new(Filters::new(&config.filters, &filters.load()));
     filters.store(new.clone());
     if !shared.table.set_filters(new) {
@@ -78,6 +81,7 @@ pub fn apply(
             .push("filter: the session table is too busy to apply the filters; reload again".to_owned());
     }
     shared
+        .engine
         .subscribers
         .users
         .store(Arc::new(LocalUsers::new(&config.users)));
@@ -91,8 +95,8 @@ pub fn apply(
     }
     too_early::warn(shared, &config);
     shared.config.store(Arc::new(config));
-    shared.subscribers.link_configs.clear();
-    shared.publish_limits();
+    shared.engine.subscribers.link_configs.clear();
+    shared.engine.publish_limits();
     shared.metrics.count(Counter::Reloads);
     let report = ReloadReport {
         applied,
@@ -104,7 +108,7 @@ pub fn apply(
 }
 
 fn configure_pools(shared: &Shared, config: &Config) {
-    let subscribers = &shared.subscribers;
+    let subscribers = &shared.engine.subscribers;
     let mut pools = subscribers
         .pools
         .lock()

@@ -3,9 +3,9 @@
 use holdfast_cluster::records::SessionRow;
 
 use crate::actors::context::Shared;
-use crate::actors::sites;
 use crate::api::SiteInfo;
 use crate::config::SiteConfig;
+use crate::engine::sites;
 use crate::lns::kind::SessionKind;
 use crate::lns::{ipv6, rows};
 use crate::support::words;
@@ -34,11 +34,11 @@ fn info(shared: &Shared, site: &SiteConfig, elapsed_ms: u64) -> SiteInfo {
     let tunnels = directory.dialled_for(&site.name);
     let state = match &session {
         Some((_, facts)) if facts.row.is_open() => "up",
-        _ if sites::is_called_by_peer(shared, site) => "called",
+        _ if sites::is_called_by_peer(&shared.engine, site) => "called",
         _ if tunnels.is_empty() => "down",
         _ => "dialling",
     };
-    let hindrance = (state == "down").then(|| sites::not_dialled(shared, site));
+    let hindrance = (state == "down").then(|| sites::not_dialled(&shared.engine, site));
     let (hindrance, last) = (hindrance.flatten(), line.last_end);
     let endpoint = tunnels.first().map(|(_, endpoint)| *endpoint);
     let endpoint = endpoint.or_else(|| last.as_ref().and_then(|last| last.endpoint));

@@ -12,8 +12,8 @@ use tokio::time::{sleep, timeout};
 use super::search::{self, Names};
 use super::why;
 use crate::actors::context::Shared;
-use crate::actors::traced::{note_missed, note_packet};
 use crate::api::{ApiError, ErrorCode, TraceLine};
+use crate::engine::traced::{note_missed, note_packet};
 use crate::members::traces;
 use crate::metrics::Counter;
 use crate::peers::Frame;
@@ -145,7 +145,7 @@ pub async fn serve_packets(shared: Arc<Shared>) {
         let missed = tap.take_missed();
         if missed > 0 {
             shared.metrics.add(Counter::TracedMissed, missed);
-            note_missed(&shared, missed);
+            note_missed(&shared.engine, missed);
         }
         let wait = async {
             sleep(LOOK_MIN).await;
@@ -155,7 +155,7 @@ pub async fn serve_packets(shared: Arc<Shared>) {
         loop {
             tokio::select! {
                 () = &mut wait => break,
-                Some(copy) = copies.recv() => note_packet(&shared, &copy),
+                Some(copy) = copies.recv() => note_packet(&shared.engine, &copy),
             }
         }
     }

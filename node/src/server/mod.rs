@@ -94,13 +94,13 @@ pub fn run(
             tokio::spawn(async move { api::serve(&front.listener, backend, metrics).await })
         };
         let hand_overs = tokio::spawn(handover::serve(shared.clone()));
-        let courier = Servers::new(shared.config.clone(), shared.subscribers.radius.clone());
+        let courier = Servers::new(shared.config.clone(), shared.radius.clone());
         let accounting = tokio::spawn(accounting::keep(
             shared.common.clone(),
             process.checkpoint.clone(),
             Arc::new(courier),
         ));
-        shared.subscribers.radius.sign_on(&process.pulses);
+        shared.radius.sign_on(&process.pulses);
         let health = HealthMonitor::start(process.sources(&shared), node.presence.clone())?;
         let mut watchers = watch(&node);
         watchers.extend(node.protecting.take());
@@ -129,7 +129,7 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
     }
     let common = || shared.common.clone();
     let folder = shared.config.load().node.data_dir.clone();
-    let device = match (process.has_tun, shared.gate.carries) {
+    let device = match (process.has_tun, shared.engine.gate.carries) {
         (true, _) => Device::Open,
         (false, false) => Device::Missing,
         (false, true) => Device::None,

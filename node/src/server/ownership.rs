@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::commands::Take;
 use holdfast_cluster::{NodeId, Refusal, Verdict};
-use holdfast_protocol::Group;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::waiting::waits_for;
 use crate::config::Config;
 use crate::members::Members;
+use crate::table::handle::take_command;
 use crate::table::{ReplyTo, TableHandle};
 
 /// How long a node of one waits for itself to lead and take its groups. A member of a cluster waits for a quorum as long as it
@@ -75,20 +74,13 @@ fn remind(node: NodeId, waited: Duration, members: Option<&Members>) {
 
 /// `None`: ask again.
 async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Result<Option<u64>, String> {
-    let mine = table.ask(move |table| {
-        let owned = Group::all().filter(|group| !in_cluster || table.ownership(*group).owner == node);
-        let groups: Vec<u32> = owned.map(|group| u32::from(group.get())).collect();
-        (groups, table.next_incarnation(node))
-    });
-    let Some((groups, incarnation)) = mine.await else {
+    let Some(take) = table
+        .ask(move |table| take_command(table, node, in_cluster))
+        .await
+    else {
         return Ok(None);
     };
-    let (waiter, verdict) = oneshot::channel();
-    let take = Take {
-        groups,
-        node: node.get(),
-        incarnation,
-    };
+    let (incarnation, (waiter, verdict)) = (take.incarnation, oneshot::channel());
     table.propose(ReplyTo::Waiter(waiter), take);
     match timeout(ANSWER, verdict).await {
         Ok(Ok(Verdict::Accepted { .. })) => Ok(Some(incarnation)),

@@ -8,9 +8,9 @@ use actix::prelude::*;
 use tokio::sync::{Mutex, oneshot};
 
 use crate::actors::context::Shared;
-use crate::actors::shard::{ShardActor, bear_all};
+use crate::actors::shard::{Inbox, ShardActor};
+use crate::engine::{Restore, restore_tunnels};
 use crate::io::{Pulses, clock};
-use crate::messages::Inbox;
 use crate::metrics::Counter;
 
 /// A control thread that handles nothing for this long hangs, and be it the timers that it looks at every 10 ms. Much to do
@@ -56,18 +56,27 @@ async fn watch(
     stopping: Arc<AtomicBool>,
     pulses: Arc<Pulses>,
 ) {
-    let mut reclaim = false;
+    let mut why = Restore::AtStart;
     while !stopping.load(Relaxed) {
-        bear_all(&shared, index, reclaim).await;
+        if shared
+            .table
+            .ask(restore_tunnels(&shared.engine, index, why))
+            .await
+            .is_none()
+        {
+            tracing::error!(
+                shard = index,
+                "cannot restore this shard's tunnels: the session table does not answer"
+            );
+        }
         let arbiter = Arbiter::new();
         let (alive, ended) = oneshot::channel();
         let (node, inbox) = (shared.clone(), inbox.clone());
-        let seed = rand::random::<[u8; 16]>().into();
         let name = format!("control-{index}");
         let pulse = Arc::new(pulses.sign_on_control(&name, PULSE_LIMIT, clock::since_boot()));
         let of_actor = pulse.clone();
         arbiter.spawn_fn(move || {
-            ShardActor::new(node, index, seed, inbox, alive, of_actor).start();
+            ShardActor::new(node, index, inbox, alive, of_actor).start();
         });
         // The sender is dropped with the actor: by a panic, or because its Arbiter ended.
         let _ = ended.await;
@@ -83,6 +92,6 @@ async fn watch(
         arbiter.stop();
         // Its actors must be gone before their successors are born.
         let _ = tokio::task::spawn_blocking(move || arbiter.join()).await;
-        reclaim = true;
+        why = Restore::AfterCrash;
     }
 }

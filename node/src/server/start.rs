@@ -1,13 +1,10 @@
 //! Starts a node from its configuration.
 
-use std::sync::atomic::{AtomicBool, AtomicU32};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use dashmap::DashMap;
-use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::log::{DiskLog, LogError};
 use holdfast_cluster::replica::{Lineage, Replica, ReplicaConfig, ReplicaError, is_fresh};
 use tokio::sync::mpsc;
@@ -17,13 +14,15 @@ use super::device::{self, is_tried_out, open_tun, pass_over, start_presence, sta
 use super::front::Front;
 use super::ownership::{self, TakeError};
 use super::{beginning, data_folder, join, shards};
+use crate::aaa::Filters;
 use crate::aaa::radius::client::Settings;
-use crate::aaa::{Filters, LocalUsers, Policies, Pools, Prefixes};
 use crate::accounting::Checkpoint;
-use crate::actors::context::{Gate, Shared, Subscribers, admission_limits};
+use crate::actors::context::{Shared, SystemClock};
+use crate::actors::shard::inbox;
 use crate::anycast::{Leash, Presence};
 use crate::api::BindError;
 use crate::config::{Config, TunMode};
+use crate::engine::{SharedState, Surroundings};
 use crate::history::{self, History};
 use crate::http::HttpError;
 use crate::io::coa::CoaSocket;
@@ -35,20 +34,19 @@ use crate::io::{
     Dataplane, Inbound, Passage, Pulses, SocketError, SocketGroup, Tun, TunError, clock, inbound,
 };
 use crate::keeper::{Call, Claim, Deposit, Own};
-use crate::lns::admission::Admission;
-use crate::lns::ipv6::dhcp6::Duid;
 use crate::members::{Members, PeersTransport};
-use crate::messages::inbox;
+use crate::messages::ShardSender;
 use crate::metrics::Metrics;
 use crate::operator::{Process, Stop, link_resets, turns};
 use crate::peers;
 use crate::table::Common;
 use crate::table::detector::past;
 use crate::table::directory::Directory;
-use crate::table::filter_sets::Combinations;
-use crate::table::forwarding::{Forwarding, Stocks};
+use crate::table::engine::TableEngine;
 use crate::table::handle::{self, TableHandle};
+use crate::table::packet_path::PacketThreads;
 use crate::table::passage::ToOwner;
+use crate::table::path_mtu::Paths;
 use crate::table::reach::{PoolNetworks, Reach};
 use crate::table::thread::TableThread;
 use crate::watchers::protect;
@@ -173,27 +171,22 @@ impl Node {
             members: members.clone(),
             metrics: metrics.clone(),
         };
-        let gate = Arc::new(gate(&config, has_tun));
-        let pools = pools_as_used(&config, &replica);
-        let prefixes = prefixes_as_used(&config, &replica);
+        let (inputs, inboxes): (Vec<_>, Vec<_>) = receivers.into_iter().map(inbox).unzip();
+        let engine = engine_state(&common, inputs.clone(), &replica, has_tun);
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
-        let mut forwarding = Forwarding::new(
-            dataplane.clone(),
-            common.directory.clone(),
-            gate.admission.clone(),
-            Stocks {
-                pools: pools.clone(),
-                prefixes: prefixes.clone(),
-            },
-            common.config.clone(),
+        let mut forwarding = engine.forwarding(
+            Box::new(PacketThreads(
+                dataplane.clone(),
+                Paths::new(common.config.clone()),
+            )),
             Reach::new(PoolNetworks::of(&config), routes, presence.is_some()),
-            Combinations::new(filters.clone(), metrics.clone()),
+            filters.clone(),
         );
         if let Some(own) = &own {
             forwarding.count_in(own.ledger.clone(), metrics.clone());
         }
         protect::before_sessions(&common, replica.table()).await;
-        forwarding.rebuild(replica.table());
+        forwarding.rebuild(clock::since_boot(), replica.table());
         let deposit = own.map(|own| Deposit::start(own, claim, dataplane.clone()));
         let deposit = deposit.transpose().map_err(StartError::Keeper)?;
         // Before the table's thread runs: until then this node does not vote, own groups or announce routes.
@@ -201,21 +194,20 @@ impl Node {
         if members.is_none() {
             dataplane.set_knows_until(Duration::MAX);
         }
-        let (inputs, inboxes): (Vec<_>, Vec<_>) = receivers.into_iter().map(inbox).unzip();
         let membership = members
             .as_ref()
             .map(|members| join::membership(&config, boot, members, &replica, &metrics));
+        let table = TableEngine::new(&table_end, replica, forwarding, inputs);
         let thread = TableThread::start(
             table_end,
-            replica,
-            forwarding,
-            inputs.clone(),
+            table,
+            dataplane.clone(),
             membership,
             presence.clone(),
             &pulses,
         )?;
         let table_thread = watch_table(thread, stop)?;
-        let incarnation = front
+        front
             .during(take_groups(&config, &common.table, members.as_ref()))
             .await?;
         let outlook = Arc::default();
@@ -239,14 +231,10 @@ impl Node {
         });
         let shared = Arc::new(Shared {
             common,
-            subscribers: subscribers(&config, pools, prefixes, metrics)?,
-            gate,
-            endpoints: Mutex::default(),
-            shards: inputs,
-            next_life: AtomicU32::new(1),
-            incarnation,
+            engine,
+            radius: Arc::new(Radius::start(Settings::of(&config), metrics)?),
         });
-        shared.publish_limits();
+        shared.engine.publish_limits();
         shared.table.published().bear();
         let shards = shards::Supervisor::start(&shared, inboxes, &pulses);
         tracing::info!(
@@ -316,12 +304,12 @@ async fn take_over(deposit: Option<Arc<Deposit>>) -> Result<(), StartError> {
         .map_err(StartError::Keeper)
 }
 
-/// Has this process own what its node owned. Gives its incarnation.
+/// Has this process own what its node owned.
 async fn take_groups(
     config: &Config,
     table: &TableHandle,
     members: Option<&Arc<Members>>,
-) -> Result<u64, StartError> {
+) -> Result<(), StartError> {
     let taken = tokio::select! {
         taken = ownership::take(table, config, members.map(Arc::as_ref)) => taken,
         never = beginning::knock(config, members) => match never {},
@@ -331,38 +319,30 @@ async fn take_groups(
         TakeError::Disagrees(why) => StartError::Disagrees(why),
     })?;
     table.published().set_incarnation(incarnation);
-    Ok(incarnation)
+    Ok(())
 }
 
-fn gate(config: &Config, has_tun: bool) -> Gate {
-    let admission = Admission::new(clock::since_boot(), admission_limits(config));
-    Gate {
-        admission: Arc::new(Mutex::new(admission)),
-        redials: Mutex::default(),
-        closing: AtomicBool::new(false),
-        departures: Arc::default(),
-        carries: has_tun || matches!(config.tun.enabled, TunMode::Never | TunMode::Optional),
-    }
-}
-
-fn subscribers(
-    config: &Config,
-    pools: Arc<Mutex<Pools>>,
-    prefixes: Arc<Mutex<Prefixes>>,
-    metrics: Arc<Metrics>,
-) -> Result<Subscribers, StartError> {
-    let cluster = config.cluster.as_ref().map(|cluster| &cluster.id);
-    Ok(Subscribers {
-        users: ArcSwap::from_pointee(LocalUsers::new(&config.users)),
-        radius: Arc::new(Radius::start(Settings::of(config), metrics)?),
-        policies: ArcSwap::from_pointee(Policies::of(config)),
-        unknown_names: Mutex::default(),
-        attribute_counts: Mutex::default(),
-        pools,
-        prefixes,
-        duid: Duid::of_cluster(cluster.unwrap_or(&config.node.name)),
-        link_configs: DashMap::new(),
-    })
+fn engine_state(
+    common: &Common,
+    shards: Vec<ShardSender>,
+    replica: &Replica,
+    has_tun: bool,
+) -> Arc<SharedState> {
+    let surroundings = Surroundings {
+        config: common.config.clone(),
+        table: common.table.clone(),
+        directory: common.directory.clone(),
+        shards,
+        cluster: common.members.clone().map(|members| members as _),
+        clock: Arc::new(SystemClock),
+        metrics: common.metrics.clone(),
+    };
+    let carries = has_tun
+        || matches!(
+            common.config.load().tun.enabled,
+            TunMode::Never | TunMode::Optional
+        );
+    Arc::new(SharedState::new(surroundings, replica.table(), carries))
 }
 
 fn shard_count(config: &Config) -> usize {
@@ -405,26 +385,6 @@ async fn enter_cluster(
             .map_err(StartError::WrongFolder)?;
     }
     Ok((replica, members))
-}
-
-/// The pools, without the addresses that sessions of the table have.
-fn pools_as_used(config: &Config, replica: &Replica) -> Arc<Mutex<Pools>> {
-    let mut pools = Pools::new(&config.pools, &config.users);
-    if let Some(cluster) = &config.cluster {
-        pools.set_isolation_wait(isolation::wait(cluster.isolation_limit));
-    }
-    pools.seed(replica.table(), clock::since_boot());
-    Arc::new(Mutex::new(pools))
-}
-
-/// The prefixes, without those that sessions of the table have.
-fn prefixes_as_used(config: &Config, replica: &Replica) -> Arc<Mutex<Prefixes>> {
-    let mut prefixes = Prefixes::new(&config.pools, &config.users);
-    if let Some(cluster) = &config.cluster {
-        prefixes.set_isolation_wait(isolation::wait(cluster.isolation_limit));
-    }
-    prefixes.seed(replica.table(), clock::since_boot());
-    Arc::new(Mutex::new(prefixes))
 }
 
 fn open_table(

@@ -12,7 +12,7 @@ use super::DISCONNECT_PATIENCE;
 use super::start::Node;
 use crate::accounting::last_records;
 use crate::lns::terminate_cause;
-use crate::messages::{ShardInput, TunnelOrder};
+use crate::messages::TunnelOrder;
 use crate::operator::{Stop, handover, membership};
 
 /// How often the end of the tunnels is looked for.
@@ -28,7 +28,7 @@ impl Node {
         let keeps = matches!(why, Stop::Keep);
         // In a cluster that goes on no LAC shall hear that this node does not.
         if !keeps || self.shared.members.is_none() {
-            self.shared.gate.closing.store(true, Relaxed);
+            self.shared.engine.gate.closing.store(true, Relaxed);
         }
         if let Some(members) = &self.shared.members {
             members.announce_stop();
@@ -44,7 +44,7 @@ impl Node {
         }
         if let Some(members) = self.shared.members.as_ref().filter(|_| keeps) {
             handover::leave(&self.shared, members).await;
-            self.shared.gate.closing.store(true, Relaxed);
+            self.shared.engine.gate.closing.store(true, Relaxed);
         }
         let code = match why {
             Stop::Keep => {
@@ -56,7 +56,7 @@ impl Node {
             }
             Stop::Disconnect => {
                 self.disconnect_all().await;
-                let radius = &self.shared.subscribers.radius;
+                let radius = &self.shared.radius;
                 last_records::tell_servers(&self.shared, radius, DISCONNECT_PATIENCE).await;
                 ExitCode::SUCCESS
             }
@@ -117,9 +117,7 @@ impl Node {
         for tunnel in live.into_iter().filter(|tunnel| published.owns(*tunnel)) {
             let result = ResultCode::new(stop_result::SHUTTING_DOWN);
             let order = TunnelOrder::Close(result, terminate_cause::NAS_REBOOT);
-            self.shared
-                .shard_of(tunnel)
-                .send(ShardInput::Tunnel { tunnel, order });
+            self.shared.engine.order_tunnel(tunnel, order);
         }
     }
 

@@ -12,9 +12,9 @@ use holdfast_cluster::ways::{Extent, Ways};
 use tokio::time::MissedTickBehavior;
 
 use super::ways::{Outlook, SpeakerSays};
-use crate::actors::context::Gate;
 use crate::anycast::Standing;
 use crate::config::Config;
+use crate::engine::Gate;
 use crate::io::Pulses;
 use crate::table::Common;
 

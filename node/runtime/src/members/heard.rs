@@ -5,9 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
-use dashmap::DashMap;
 use holdfast_cluster::NodeId;
-use holdfast_protocol::SessionIds;
 use tokio::sync::mpsc;
 
 use super::agreement::Agreements;
@@ -47,8 +45,6 @@ pub struct Heard {
     pub(crate) leader_orders: LeaderOrders,
     pub(crate) remote_orders: RemoteOrders,
     pub(crate) inquiries: Inquiries,
-    /// Sessions of whose subscribers a sign of life is awaited here, and whether it came.
-    pub(crate) signs: DashMap<SessionIds, bool>,
     pub(crate) probe_ways: ProbeWays,
     pub(crate) stand_ins: StandIns,
     pub(crate) hosts: Hosts,
@@ -87,7 +83,6 @@ impl Heard {
             leader_orders: LeaderOrders::default(),
             remote_orders: RemoteOrders::default(),
             inquiries: Inquiries::default(),
-            signs: DashMap::new(),
             probe_ways: ProbeWays::default(),
             stand_ins: StandIns::default(),
             hosts: Hosts::default(),
@@ -96,13 +91,6 @@ impl Heard {
             drained: AtomicBool::new(false),
             resets_links: AtomicBool::new(false),
             entrance: OnceLock::new(),
-        }
-    }
-
-    /// A subscriber has given a sign of life. Most often nobody here has asked for it.
-    pub(crate) fn still_there(&self, ids: SessionIds) {
-        if let Some(mut came) = self.signs.get_mut(&ids) {
-            *came = true;
         }
     }
 

@@ -19,6 +19,7 @@ mod stand_ins;
 pub mod traces;
 mod transport;
 mod turns;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +31,6 @@ use arc_swap::ArcSwap;
 use holdfast_cluster::liveness::{Health, Service, most_able, without_sick};
 use holdfast_cluster::ways::{Extent, Ways};
 use holdfast_cluster::{NodeId, Timers, replica};
-use holdfast_protocol::SessionIds;
 use tokio::sync::mpsc;
 
 use self::agreement::{Agreement, Agreements};
@@ -42,6 +42,7 @@ use self::leader_orders::LeaderOrders;
 use self::remote_orders::RemoteOrders;
 pub use self::transport::PeersTransport;
 use self::turns::Voter;
+pub use self::view::ClusterView;
 use crate::config::{Config, MemberConfig};
 use crate::io::{Entrance, clock};
 use crate::peers::{Frame, PeersHandle};
@@ -262,21 +263,6 @@ impl Members {
     /// What is wrong with the ways between the members, one sentence each.
     pub fn way_warnings(&self) -> Vec<String> {
         self.heard.probe_ways.warnings()
-    }
-
-    /// A sign of life of this session's subscriber is awaited, until [`Self::forget_sign`].
-    pub fn await_sign(&self, ids: SessionIds) {
-        self.heard.signs.insert(ids, false);
-    }
-
-    /// Whether it has come.
-    pub fn has_sign(&self, ids: SessionIds) -> bool {
-        self.heard.signs.get(&ids).is_some_and(|came| *came)
-    }
-
-    /// It is awaited no longer.
-    pub fn forget_sign(&self, ids: SessionIds) {
-        self.heard.signs.remove(&ids);
     }
 
     /// Whether this node, which is `node`, was removed from the group: it has heard of that, or others say so and it hears no leader.

@@ -12,5 +12,5 @@ mod orders;
 mod shard;
 
 pub use image::{Image, session_row};
-pub use orders::{Answered, Onwards, Refused, SessionOrder, TunnelOrder};
-pub use shard::{Inbox, ShardInput, ShardSender, inbox};
+pub use orders::{Answered, Onwards, SessionOrder, TunnelOrder};
+pub use shard::{ShardInput, ShardSender};

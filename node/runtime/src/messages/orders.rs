@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use actix::Message;
-use holdfast_cluster::Refusal;
-use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_cluster::records::{Reason, Why};
 use holdfast_ppp::AuthRequest;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
@@ -16,11 +14,10 @@ use crate::io::radius::Answer;
 use crate::lns::change::Change;
 use crate::lns::session::Progress;
 use crate::lns::terminate_cause;
-use crate::lns::tunnel::Bring;
+use crate::lns::tunnel::{Bring, RefusedSession};
 
 /// Something from outside the tunnel's own life.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
+#[derive(Debug)]
 pub enum TunnelOrder {
     /// Close it: StopCCN.
     Close(ResultCode, u32),
@@ -63,22 +60,26 @@ impl TunnelOrder {
 }
 
 /// Something from outside the session's own life.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
+#[derive(Debug)]
 pub enum SessionOrder {
-    /// A deadline has come.
-    Wake,
     /// The tunnel had the row of this serial number accepted.
     Accepted(u32),
     /// What RADIUS servers say of the subscriber.
     Judged(Box<Answered>),
     /// The table refused what it asked for: it goes on from this row, alone.
-    Refused(Box<Refused>),
+    Refused(Box<RefusedSession>),
     /// Half of the reserved data sequence numbers are used.
     ReserveSequence,
     /// Hold it to something else; the table tells what came of it.
     Change(Box<Change>),
-    /// End it unless its subscriber gives a sign of life: he seems to dial anew.
+    /// Whether the Accounting Stop of the subscriber's earlier session still waits for delivery.
+    EarlierStop {
+        /// The number of the login that has asked.
+        login: u64,
+        /// The answer.
+        is_pending: bool,
+    },
+    /// End it unless its subscriber gives a sign of life, because that subscriber seems to be redialling.
     Probe,
     /// What became of the call by which it is passed on.
     Onwards(Box<Onwards>),
@@ -97,15 +98,6 @@ pub struct Onwards {
     pub attempt: u32,
     /// The call, or why it is over or never was.
     pub outcome: Result<SessionIds, Arc<Reason>>,
-}
-
-/// What the table refused a session.
-#[derive(Debug)]
-pub struct Refused {
-    /// Why.
-    pub refusal: Refusal,
-    /// What it goes on from.
-    pub row: Arc<SessionRow>,
 }
 
 impl SessionOrder {

@@ -1,14 +1,13 @@
-//! What the rest of the node tells the actors of a shard, and the inbox in which it waits.
+//! The inputs that the rest of the node sends to a shard.
 
 use std::sync::Arc;
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::{Life, Refusal};
 use holdfast_protocol::{Group, SessionId, TunnelId};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::mpsc;
 
 use super::{Image, SessionOrder, TunnelOrder};
-use crate::io::Inbound;
 
 /// What the rest of the node tells a shard. Bounded by what is in flight, not by a queue length: each verdict answers a proposal,
 /// and those are bounded.
@@ -99,26 +98,14 @@ pub enum ShardInput {
 pub struct ShardSender(mpsc::UnboundedSender<ShardInput>);
 
 impl ShardSender {
+    /// A new queue, and its sender.
+    pub fn channel() -> (Self, mpsc::UnboundedReceiver<ShardInput>) {
+        let (sender, inputs) = mpsc::unbounded_channel();
+        (Self(sender), inputs)
+    }
+
     /// Never blocks. After the node's end the input is dropped.
     pub fn send(&self, input: ShardInput) {
         let _ = self.0.send(input);
     }
-}
-
-/// What waits for a shard's actors; outlives them.
-#[derive(Debug)]
-pub struct Inbox {
-    /// Orders, verdicts and births.
-    pub inputs: mpsc::UnboundedReceiver<ShardInput>,
-    /// From the packet thread.
-    pub packets: mpsc::Receiver<Inbound>,
-}
-
-/// An inbox and the way to it. `packets` comes from the packet thread.
-pub fn inbox(packets: mpsc::Receiver<Inbound>) -> (ShardSender, Arc<Mutex<Inbox>>) {
-    let (sender, inputs) = mpsc::unbounded_channel();
-    (
-        ShardSender(sender),
-        Arc::new(Mutex::new(Inbox { inputs, packets })),
-    )
 }

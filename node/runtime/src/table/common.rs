@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdfast_cluster::limits::ELAPSED_FROM;
 
 use super::TableHandle;
 use super::directory::Directory;
@@ -33,12 +32,6 @@ pub struct Common {
 impl Common {
     /// The clocks now.
     pub fn now(&self) -> Now {
-        let published = self.table.published();
-        let bears_it = published.version() >= ELAPSED_FROM;
-        Now {
-            monotonic: clock::since_boot(),
-            table_ms: published.table_ms(),
-            elapsed_ms: if bears_it { published.elapsed_ms() } else { 0 },
-        }
+        self.table.published().now(clock::since_boot())
     }
 }

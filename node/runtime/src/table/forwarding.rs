@@ -1,6 +1,6 @@
 //! Turns each change of the session table into an update of the packet threads' forwarding tables, and of the pools, routes and indexes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::directory::{Directory, SessionFacts};
 use super::filter_sets::{Combination, Combinations};
 use super::lines::LastEnd;
 use super::name_servers::NameServers;
-use super::path_mtu::Paths;
+use super::packet_path::PacketPath;
 use super::reach::{self, PoolNetworks, Reach};
 use crate::aaa::prefixes::{Pair, of_row};
 use crate::aaa::{Filters, Pools, Prefixes};
@@ -26,7 +26,6 @@ use crate::dataplane::rate::Limits;
 use crate::dataplane::sequence::SendSequence;
 use crate::dataplane::table::NO_FILTERS;
 use crate::dataplane::{Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
-use crate::io::{Dataplane, clock};
 use crate::lns::admission::Admission;
 use crate::lns::kind::SessionKind;
 use crate::lns::repeats::PeerKey;
@@ -54,13 +53,11 @@ pub struct Stocks {
 /// Owned by the table's thread.
 #[derive(Debug)]
 pub struct Forwarding {
-    dataplane: Arc<Dataplane>,
+    packets: Box<dyn PacketPath>,
     directory: Arc<Directory>,
     admission: Arc<Mutex<Admission>>,
     stocks: Stocks,
     config: Arc<ArcSwap<Config>>,
-    paths: Paths,
-    shards: usize,
     ledger: Option<(Arc<Ledger>, Arc<Metrics>)>,
     /// What the routers and the kernel are told of.
     reach: Reach,
@@ -68,6 +65,8 @@ pub struct Forwarding {
     name_servers: NameServers,
     /// The last log index that the table had applied when it was last followed.
     applied: u64,
+    /// When that was, since boot.
+    now: Duration,
     /// Tunnels that have just been established.
     established: Vec<TunnelId>,
     /// The groups whose sequenced sessions this node numbers.
@@ -79,7 +78,7 @@ pub struct Forwarding {
 impl Forwarding {
     /// Knows nothing of the table yet; see [`Self::rebuild`].
     pub fn new(
-        dataplane: Arc<Dataplane>,
+        packets: Box<dyn PacketPath>,
         directory: Arc<Directory>,
         admission: Arc<Mutex<Admission>>,
         stocks: Stocks,
@@ -87,20 +86,18 @@ impl Forwarding {
         reach: Reach,
         combinations: Combinations,
     ) -> Self {
-        let shards = dataplane.shards();
         Self {
-            dataplane,
+            packets,
             directory,
             admission,
             stocks,
-            paths: Paths::new(config.clone()),
             config,
-            shards,
             ledger: None,
             reach,
             combinations,
             name_servers: NameServers::default(),
             applied: 0,
+            now: Duration::ZERO,
             established: Vec::new(),
             numbered: [false; 256],
             sequenced: BTreeMap::new(),
@@ -143,14 +140,8 @@ impl Forwarding {
     /// Goes over to other filters, for the sessions that are there too.
     pub fn set_filters(&mut self, filters: Arc<Filters>) {
         for update in self.combinations.replace(filters) {
-            self.update(update);
+            self.packets.update(update);
         }
-    }
-
-    /// How long user data may be forwarded, since boot, and how long this node knows which addresses nobody has.
-    pub fn set_forward_until(&self, until: Duration, knows_until: Duration) {
-        self.dataplane.set_forward_until(until);
-        self.dataplane.set_knows_until(knows_until);
     }
 
     /// The indexes that are kept up to date here.
@@ -159,7 +150,8 @@ impl Forwarding {
     }
 
     /// Derives everything from the table: data flows before any actor is born.
-    pub fn rebuild(&mut self, table: &Table) {
+    pub fn rebuild(&mut self, now: Duration, table: &Table) {
+        self.now = now;
         for (tunnel, free_from_ms) in table.resting_tunnels() {
             self.directory.ids().note_resting(tunnel, free_from_ms);
         }
@@ -172,13 +164,14 @@ impl Forwarding {
     }
 
     /// Another table has taken the place of the one that was followed so far.
-    pub fn replace(&mut self, table: &Table) {
-        self.applied = table.applied();
+    pub fn replace(&mut self, now: Duration, table: &Table) {
+        (self.now, self.applied) = (now, table.applied());
         let is_there = |(tunnel, session)| table.session(tunnel, session).is_some();
         for caller in self.directory.forget_calls(is_there) {
-            self.update(TableUpdate::Onward(caller, None));
+            self.packets.update(TableUpdate::Onward(caller, None));
         }
-        for (tunnel, session) in self.directory.all_sessions() {
+        // Sorted, so that the order in which addresses become free does not depend on a hash.
+        for (tunnel, session) in BTreeSet::from_iter(self.directory.all_sessions()) {
             if table.session(tunnel, session).is_none() {
                 self.remove_session(tunnel, session);
             }
@@ -189,12 +182,12 @@ impl Forwarding {
                 self.remove_tunnel(tunnel, 0);
             }
         }
-        self.rebuild(table);
+        self.rebuild(now, table);
     }
 
     /// Follows one change of the table, which has applied the log up to `applied`.
-    pub fn apply(&mut self, effect: &Effect, applied: u64) {
-        self.applied = applied;
+    pub fn apply(&mut self, now: Duration, effect: &Effect, applied: u64) {
+        (self.now, self.applied) = (now, applied);
         match effect {
             Effect::TunnelChanged { tunnel, row } => self.put_tunnel(*tunnel, row),
             Effect::TunnelRemoved { tunnel, free_from_ms } => self.remove_tunnel(*tunnel, *free_from_ms),
@@ -212,7 +205,7 @@ impl Forwarding {
                 if let Some((caller, _)) = SessionKind::of(row).caller() {
                     self.directory.passes().remove((*tunnel, *session), row);
                     if self.directory.remove_onward(caller, (*tunnel, *session)) {
-                        self.update(TableUpdate::Onward(caller, None));
+                        self.packets.update(TableUpdate::Onward(caller, None));
                     }
                 }
             }
@@ -226,7 +219,7 @@ impl Forwarding {
 
     fn remove_tunnel(&mut self, tunnel: TunnelId, free_from_ms: u64) {
         self.directory.remove_tunnel(tunnel, free_from_ms);
-        self.update(TableUpdate::RemoveTunnel(tunnel));
+        self.packets.update(TableUpdate::RemoveTunnel(tunnel));
     }
 
     fn remove_session(&mut self, tunnel: TunnelId, session: SessionId) {
@@ -249,10 +242,10 @@ impl Forwarding {
                 .pools
                 .lock()
                 .expect("nothing panics with the pools locked");
-            pools.release(clock::since_boot(), self.applied, address, ids);
+            pools.release(self.now, self.applied, address, ids);
         }
         self.reach.remove(ids, held);
-        self.update(TableUpdate::RemoveSession(tunnel, session));
+        self.packets.update(TableUpdate::RemoveSession(tunnel, session));
     }
 
     fn put_tunnel(&mut self, tunnel: TunnelId, row: &TunnelRow) {
@@ -274,10 +267,10 @@ impl Forwarding {
         }
         if before.is_none() || is_settled {
             // Known before the first packet, whatever it is then.
-            if let Some(mtu) = self.paths.mtu(&facts) {
+            if let Some(mtu) = self.packets.path_mtu(&facts) {
                 facts.shared.set_path_mtu(mtu);
             }
-            self.update(TableUpdate::Tunnel(TunnelEntry {
+            self.packets.update(TableUpdate::Tunnel(TunnelEntry {
                 tunnel,
                 peer: facts.peer,
                 local: facts.local,
@@ -305,7 +298,7 @@ impl Forwarding {
                 .lock()
                 .expect("nothing panics with the admission locked");
             if is {
-                admission.half_open_began(clock::since_boot(), source);
+                admission.half_open_began(self.now, source);
             } else {
                 admission.half_open_ended(source);
             }
@@ -362,13 +355,12 @@ impl Forwarding {
         // From the ICRQ on: what the subscriber says first may come before the ICCN is accepted.
         let name_servers = self.name_servers.of(row);
         let entry = self.entry(tunnel, session, peer_session, row, shared);
-        self.update(TableUpdate::Session(SessionEntry {
+        self.packets.update(TableUpdate::Session(SessionEntry {
             filters,
             name_servers,
             ..entry
         }));
         self.join(ids, row);
-        self.dataplane.tap().note_change();
     }
 
     /// A line of our own is over.
@@ -402,7 +394,7 @@ impl Forwarding {
                 self.directory.put_onward(caller, attempt, ids);
             }
             if let Some(call) = outdated {
-                self.update(TableUpdate::Onward(call, None));
+                self.packets.update(TableUpdate::Onward(call, None));
             }
         }
     }
@@ -415,8 +407,8 @@ impl Forwarding {
         let call = call.filter(|call| inbound.is_none() || *call == ids);
         let is_there = |(tunnel, session)| self.directory.session(tunnel, session).is_some();
         if let Some(call) = call.filter(|call| is_there(*call) && is_there(caller)) {
-            self.update(TableUpdate::Onward(caller, Some(call)));
-            self.update(TableUpdate::Onward(call, Some(caller)));
+            self.packets.update(TableUpdate::Onward(caller, Some(call)));
+            self.packets.update(TableUpdate::Onward(call, Some(caller)));
         }
     }
 
@@ -435,7 +427,7 @@ impl Forwarding {
             .expect("nothing panics with the pools locked");
         if let Some(address) = before.filter(|_| before != now) {
             self.directory.forget_address(ids, before);
-            pools.release(clock::since_boot(), self.applied, address, ids);
+            pools.release(self.now, self.applied, address, ids);
         }
         if let Some(address) = now {
             pools.confirm(address, &names::text(row.user().unwrap_or_default()), ids);
@@ -453,17 +445,10 @@ impl Forwarding {
             .lock()
             .expect("nothing panics with the prefixes locked");
         let user = names::text(user);
-        prefixes.settle(clock::since_boot(), self.applied, ids, &user, before, now);
+        prefixes.settle(self.now, self.applied, ids, &user, before, now);
         drop(prefixes);
         if before != now {
             self.reach.move_prefixes(ids, before, now);
-        }
-    }
-
-    /// The packet threads end only with the node.
-    fn update(&self, update: TableUpdate) {
-        if self.dataplane.update(update).is_err() {
-            tracing::debug!("the packet threads have exited");
         }
     }
 
@@ -477,7 +462,7 @@ impl Forwarding {
                 None => metrics.count(Counter::LedgerFull),
             }
         }
-        Arc::new(SessionShared::new(self.shards, sequence))
+        Arc::new(SessionShared::new(self.packets.shards(), sequence))
     }
 
     /// The number of what the session is held to now; the packet threads are told what it means.
@@ -485,7 +470,7 @@ impl Forwarding {
         let [before, now] = [before, now].map(|row| row.and_then(Combination::of));
         let (number, update) = self.combinations.settle(before.as_ref(), now.as_ref());
         if let Some(update) = update {
-            self.update(update);
+            self.packets.update(update);
         }
         number
     }

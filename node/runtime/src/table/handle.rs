@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crossbeam_channel::{Receiver, Sender, bounded};
-use holdfast_cluster::commands::Command;
+use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
+use holdfast_cluster::commands::{Command, Take};
 use holdfast_cluster::replica::Replica;
 use holdfast_cluster::{Life, NodeId, Table, Verdict};
-use holdfast_protocol::TunnelId;
+use holdfast_protocol::{Group, TunnelId};
 use tokio::sync::oneshot;
 
 use super::published::Published;
@@ -55,17 +55,25 @@ pub enum ReplyTo {
     Nobody,
 }
 
-pub(super) type Query = Box<dyn FnOnce(&Table) + Send>;
+/// Reads the table.
+pub type Query = Box<dyn FnOnce(&Table) + Send>;
 
 /// What is to be done with the Raft group itself.
-pub(super) type Steer = Box<dyn FnOnce(&mut Replica) + Send>;
+pub type Steer = Box<dyn FnOnce(&mut Replica) + Send>;
 
-pub(super) enum Request {
+/// An input of the [`super::engine::TableEngine`].
+pub enum Request {
+    /// See [`TableHandle::propose`].
     Propose(ReplyTo, Box<Command>),
+    /// See [`TableHandle::query`].
     Query(Query),
+    /// See [`TableHandle::steer`].
     Steer(Steer),
+    /// See [`TableHandle::set_pools`].
     Pools(PoolNetworks),
+    /// See [`TableHandle::set_filters`].
     Filters(Arc<Filters>),
+    /// See [`TableHandle::stop`].
     Stop,
 }
 
@@ -100,7 +108,7 @@ impl TableHandle {
 
     /// Hands in what came from another member. Should the queue be full it is lost, as on any network.
     pub fn from_peer(&self, from: FromPeer) {
-        if self.peers.try_send(from).is_err() {
+        if !offer(&self.peers, PEER_MESSAGES_MAX, from) {
             self.metrics.count(Counter::PeersFramesDropped);
         }
     }
@@ -109,10 +117,7 @@ impl TableHandle {
     /// cluster (`false` then): its owner sends it again.
     pub fn propose(&self, reply: ReplyTo, command: impl Into<Command>) -> bool {
         self.metrics.count(Counter::Proposals);
-        let taken = self
-            .requests
-            .try_send(Request::Propose(reply, Box::new(command.into())))
-            .is_ok();
+        let taken = self.request(Request::Propose(reply, Box::new(command.into())));
         if !taken {
             self.metrics.count(Counter::ProposalsDropped);
         }
@@ -126,7 +131,7 @@ impl TableHandle {
 
     /// Runs `read` on the table after everything proposed before. `false` if it cannot be asked now.
     pub fn query(&self, read: impl FnOnce(&Table) + Send + 'static) -> bool {
-        self.requests.try_send(Request::Query(Box::new(read))).is_ok()
+        self.request(Request::Query(Box::new(read)))
     }
 
     /// As [`Self::query`], with an answer. `None` if the table cannot be asked.
@@ -149,24 +154,33 @@ impl TableHandle {
             // An asker who went away needs no answer.
             let _ = answer.send(change(replica));
         };
-        let asked = self.requests.try_send(Request::Steer(Box::new(steer))).is_ok();
+        let asked = self.request(Request::Steer(Box::new(steer)));
         if asked { answered.await.ok() } else { None }
     }
 
     /// Has other pools routed and announced. `false` if the table cannot be told now.
     pub fn set_pools(&self, pools: PoolNetworks) -> bool {
-        self.requests.try_send(Request::Pools(pools)).is_ok()
+        self.request(Request::Pools(pools))
     }
 
     /// Has packets held to other filters. `false` if the table cannot be told now.
     pub fn set_filters(&self, filters: Arc<Filters>) -> bool {
-        self.requests.try_send(Request::Filters(filters)).is_ok()
+        self.request(Request::Filters(filters))
     }
 
     /// Ends the thread after what was proposed before is on disk.
     pub fn stop(&self) {
         let _ = self.requests.send(Request::Stop);
     }
+
+    fn request(&self, request: Request) -> bool {
+        offer(&self.requests, REQUESTS_MAX, request)
+    }
+}
+
+/// Bounds a queue by its length. A bounded channel would allocate all of its slots at the start.
+fn offer<T>(queue: &Sender<T>, most: usize, message: T) -> bool {
+    queue.len() < most && queue.send(message).is_ok()
 }
 
 /// The thread's end of a [`TableHandle`].
@@ -178,10 +192,21 @@ pub struct TableEnd {
     pub(super) metrics: Arc<Metrics>,
 }
 
+impl TableEnd {
+    /// The next request, or [`Request::Stop`] once all handles are gone.
+    pub fn poll_request(&self) -> Option<Request> {
+        match self.requests.try_recv() {
+            Ok(request) => Some(request),
+            Err(TryRecvError::Disconnected) => Some(Request::Stop),
+            Err(TryRecvError::Empty) => None,
+        }
+    }
+}
+
 /// The way to a table's thread that is yet to be started: what is handed in waits for it.
 pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableEnd) {
-    let (sender, requests) = bounded(REQUESTS_MAX);
-    let (to_table, peers) = bounded(PEER_MESSAGES_MAX);
+    let (sender, requests) = unbounded();
+    let (to_table, peers) = unbounded();
     let published = Arc::new(Published::new(node));
     let handle = TableHandle {
         requests: sender,
@@ -196,4 +221,14 @@ pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableEnd) {
         metrics,
     };
     (handle, end)
+}
+
+/// The command by which a starting process takes over its node's groups. A standalone node takes all groups.
+pub fn take_command(table: &Table, node: NodeId, in_cluster: bool) -> Take {
+    let owned = Group::all().filter(|group| !in_cluster || table.ownership(*group).owner == node);
+    Take {
+        groups: owned.map(|group| u32::from(group.get())).collect(),
+        node: node.get(),
+        incarnation: table.next_incarnation(node),
+    }
 }

@@ -76,7 +76,7 @@ impl Incoming {
             return;
         }
         if let Some(StillThere(ids)) = StillThere::decode(order) {
-            return self.heard.still_there(ids);
+            return self.table.published().signs.note(ids);
         }
         if let Some(networks) = hosts::decode(order) {
             return self.heard.hosts.set(from, networks);

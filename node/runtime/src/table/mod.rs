@@ -1,19 +1,19 @@
-//! The session table's thread: it owns the table, and derives from it all that others go by.
+//! This node's replica of the session table, and everything that the node derives from it.
 //!
 //! ```text
-//!   proposals, questions --handle--> thread (Raft, log, apply) --verdicts, births--> shards' actors
-//!   other members --incoming--^   |
-//!                                 +--> forwarding: tables of the packet threads, directory, pools, routes (`reach`), filters
-//!                                 +--> published: what anybody may read without asking
+//!   proposals, queries --handle--> engine (Raft, log, apply) --verdicts, rows--> the shards' actors
+//!   other members --incoming--^     |
+//!                                   +--> forwarding: the packet threads' tables, directory, pools, routes (`reach`), filters
+//!                                   +--> published: what any thread may read without asking
 //! ```
 //!
-//! `detector` and `isolation` are the part of the cluster's membership that this thread runs, `accounting_notes` what it notes for
-//! accounting. [`Common`] is what every part of the control side gets of all this.
+//! `thread` drives the engine, and runs the failure detector (`detector`, `isolation`). [`Common`] bundles the handles to all of this.
 
 pub mod accounting_notes;
 mod common;
 pub mod detector;
 pub mod directory;
+pub mod engine;
 pub mod filter_sets;
 pub mod forwarding;
 pub mod handle;
@@ -24,11 +24,13 @@ mod name_servers;
 mod names;
 pub mod online;
 pub mod over;
+pub mod packet_path;
 pub mod passage;
 pub mod passes;
 pub mod path_mtu;
 pub mod published;
 pub mod reach;
+pub mod signs;
 pub mod thread;
 mod tunnel_ids;
 mod users;

@@ -3,14 +3,18 @@
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
+use std::time::Duration;
 
+use holdfast_cluster::limits::ELAPSED_FROM;
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{Epoch, NodeId, Table};
 use holdfast_protocol::{Group, TunnelId};
 
 use super::accounting_notes::AccountingNotes;
 use super::over::CallsOver;
+use super::signs::SignsOfLife;
 use crate::api::TableStatus;
+use crate::lns::Now;
 use crate::support::{DropTimes, Tracer};
 
 /// See the module.
@@ -40,6 +44,8 @@ pub struct Published {
     pub accounting: AccountingNotes,
     /// What became of calls.
     pub calls_over: CallsOver,
+    /// Signs of life that are awaited.
+    pub signs: SignsOfLife,
     /// Whom operators trace.
     pub tracer: Tracer,
     /// When sessions last dropped packets.
@@ -71,6 +77,7 @@ impl Published {
             failure: OnceLock::new(),
             accounting: AccountingNotes::default(),
             calls_over: CallsOver::default(),
+            signs: SignsOfLife::default(),
             tracer: Tracer::default(),
             drop_times: DropTimes::default(),
         }
@@ -100,6 +107,21 @@ impl Published {
     /// The incarnation under which this process has taken its groups.
     pub fn set_incarnation(&self, incarnation: u64) {
         self.incarnation.store(incarnation, Relaxed);
+    }
+
+    /// See [`Self::set_incarnation`]; 0 before that.
+    pub fn incarnation(&self) -> u64 {
+        self.incarnation.load(Relaxed)
+    }
+
+    /// The table's clocks, together with this node's.
+    pub fn now(&self, since_boot: Duration) -> Now {
+        let has_elapsed = self.version() >= ELAPSED_FROM;
+        Now {
+            monotonic: since_boot,
+            table_ms: self.table_ms(),
+            elapsed_ms: if has_elapsed { self.elapsed_ms() } else { 0 },
+        }
     }
 
     /// Whether this node knows a leader and has applied what that has committed.

@@ -1,0 +1,497 @@
+//! Turns an SCCRQ into a tunnel: admission control, detection of retransmissions, limits, and the row that is proposed to the table.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+use holdfast_cluster::Life;
+use holdfast_cluster::commands::CreateTunnel;
+use holdfast_cluster::records::{Reason, TunnelState, Why};
+use holdfast_ppp::{AuthMethod, LinkConfig};
+use holdfast_protocol::{Group, Refusal, Settings, Tie, TunnelId, resolve_tie};
+
+use super::{Output, ShardContext, SharedState, relay, traced};
+use crate::config::{self, Config, LacConfig};
+use crate::io::Inbound;
+use crate::lns::acceptor::{self, Candidate, First, LacProfile, NoRoom, Rejection};
+use crate::lns::admission::{Admission, Judgement, OverCap};
+use crate::lns::reason;
+use crate::lns::repeats::{Known, PeerKey, Repeat};
+use crate::lns::waiting::Waiter;
+use crate::logging::Escaped;
+use crate::messages::{ShardInput, TunnelOrder};
+use crate::metrics::{Counter, Limit};
+use crate::table::ReplyTo;
+use crate::table::directory::Place;
+use crate::table::over::{Event, TurnedAway};
+use crate::throttled;
+
+/// Draws of a tunnel id before one is searched for.
+const TUNNEL_ID_DRAWS: u32 = 16;
+
+/// SCCRQs that have waited and are taken by one shard in one turn of 10 ms: each brings calls, and how busy those keep the table shows
+/// only later.
+const SERVED_PER_TURN: usize = 16;
+
+/// A LAC answers within the time of a round trip. One that has not done so after this long gives way while others wait.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Changes waiting for the table beyond which no new tunnel is begun: a few batches, some tenths of a second at most.
+pub const TABLE_WAITING_MAX: usize = 4_096;
+
+/// Packets waiting for a control thread beyond which it begins no new tunnel. A longer queue would delay the HELLOs of established tunnels, and
+/// make calls time out that have been admitted.
+pub const CONTROL_WAITING_MAX: usize = 256;
+
+/// A control message with tunnel id 0; `relayed`: by a node that has no groups, or no free id in them.
+pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
+    let shared = &shard.shared;
+    shared.metrics.count(Counter::SccrqReceived);
+    traced::note_first(shared, from, to, true, datagram);
+    if !shared.config.load().may_be_lac(from.ip()) {
+        return refuse_stranger(shard, from, to, datagram);
+    }
+    let request = Waiter {
+        from,
+        to,
+        datagram: datagram.to_vec(),
+        relayed,
+    };
+    let busy = busy(shard);
+    let limit = |over| busy.filter(|_| over == OverCap::TableBusy).unwrap_or(limit(over));
+    let judgement = admission(shared).judge(shared.now().monotonic, &request, busy.is_some());
+    match judgement {
+        Judgement::Admitted => on_admitted(shard, &request),
+        Judgement::Waits(over) => {
+            shared.metrics.count(Counter::SccrqWaited);
+            shared.metrics.hit(limit(over));
+        }
+        Judgement::Dropped(over) => {
+            shared.metrics.count(match over {
+                OverCap::SourceRate | OverCap::TotalRate => Counter::SccrqRateDropped,
+                OverCap::SourceHalfOpen | OverCap::TotalHalfOpen | OverCap::TableBusy => {
+                    Counter::SccrqHalfOpenDropped
+                }
+            });
+            shared.metrics.hit(limit(over));
+            shared.metrics.hit(Limit::SccrqWaiting);
+        }
+    }
+}
+
+/// An SCCRQ from an address that no `[[lac]]` allows uses none of the admission budget. The refusals have their own rate limit.
+fn refuse_stranger(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
+    let shared = &shard.shared;
+    if !admission(shared).may_be_answered(shared.now().monotonic) {
+        shared.metrics.count(Counter::SccrqRateDropped);
+        shared.metrics.hit(Limit::SccrqRate);
+        return;
+    }
+    // Nothing is opened under it.
+    let named = TunnelId::new(shard.entropy.borrow_mut().next_u16() | 1).expect("an odd number is not zero");
+    if let Err(rejection) = acceptor::read(datagram, named, |_| None) {
+        reject(shard, from, to, rejection);
+    }
+}
+
+/// Serves the SCCRQs that have waited and can be admitted now. Any shard may take them.
+pub fn serve_waiting(shard: &ShardContext) {
+    if busy(shard).is_some() {
+        return;
+    }
+    let now = shard.now().monotonic;
+    let taken = admission(&shard.shared).take_waiting(now, SERVED_PER_TURN);
+    for request in taken {
+        on_admitted(shard, &request);
+    }
+}
+
+/// Half-open tunnels of this shard whose LACs have been silent for too long give way to others that wait: a forged request is never followed
+/// by an answer.
+pub fn make_room(shard: &ShardContext) {
+    let (shared, now) = (&shard.shared, shard.now().monotonic);
+    let mut half_open = shard.half_open.borrow_mut();
+    let source = |tunnel| {
+        let facts = shared.directory.tunnel(tunnel)?;
+        (facts.state == TunnelState::HalfOpen).then_some(facts.peer.ip())
+    };
+    while let Some((_, tunnel)) = half_open.front()
+        && source(*tunnel).is_none()
+    {
+        half_open.pop_front();
+    }
+    if admission(shared).waiting() == 0 {
+        return;
+    }
+    half_open.retain(|(born, tunnel)| {
+        if *born + ANSWER_PATIENCE > now {
+            return true;
+        }
+        let Some(source) = source(*tunnel) else {
+            return false;
+        };
+        let gives_way = admission(shared).needs_place_of(source);
+        if gives_way {
+            shared.metrics.count(Counter::HalfOpenGaveWay);
+            let (tunnel, order) = (*tunnel, TunnelOrder::GiveWay);
+            shared.order_tunnel(tunnel, order);
+        }
+        !gives_way
+    });
+}
+
+/// The limit at which the tunnels and calls that have begun keep the table or this control thread, if any.
+fn busy(shard: &ShardContext) -> Option<Limit> {
+    match () {
+        () if shard.shared.table.waiting() > TABLE_WAITING_MAX => Some(Limit::TableWaiting),
+        () if shard.backlog.get() > CONTROL_WAITING_MAX => Some(Limit::ControlWaiting),
+        () => None,
+    }
+}
+
+/// A message with tunnel id 0 whose turn it is.
+fn on_admitted(shard: &ShardContext, request: &Waiter) {
+    if !open_tunnel(shard, request) {
+        admission(&shard.shared).half_open_ended(request.from.ip());
+    }
+}
+
+/// Whether a tunnel was claimed, of which the table's thread hears more.
+fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
+    let Waiter {
+        from,
+        to,
+        ref datagram,
+        relayed,
+    } = *request;
+    let shared = &shard.shared;
+    let config = shared.config.load();
+    let mut place = shared.directory.place();
+    let Some(local) = draw_tunnel_id(shard, &mut place) else {
+        if relayed || shared.cluster.is_none() {
+            shared.metrics.hit(Limit::Tunnels);
+        } else {
+            relay::sccrq(shard, from, to, datagram);
+        }
+        return false;
+    };
+    let find = |host_name: &[u8]| config.lac(host_name, from.ip()).map(profile);
+    match acceptor::read(datagram, local, find) {
+        Ok(First::Request(candidate)) => {
+            let claimed = on_candidate(shard, &config, local, &candidate, from, to, datagram);
+            if claimed {
+                place.keep();
+            }
+            return claimed;
+        }
+        Ok(First::Stop(peer_tunnel)) => on_stop(shard, from, to, peer_tunnel, datagram),
+        Err(rejection) => reject(shard, from, to, rejection),
+    }
+    false
+}
+
+/// A StopCCN with tunnel id 0 is the half-open tunnel's business; from a stranger it is dropped.
+fn on_stop(shard: &ShardContext, from: SocketAddr, to: SocketAddr, peer_tunnel: TunnelId, datagram: &[u8]) {
+    let shared = &shard.shared;
+    let key: PeerKey = (from, peer_tunnel);
+    match shared.directory.half_open(&key) {
+        Some(tunnel) => hand_over(shard, tunnel, from, to, datagram),
+        None => shared.metrics.count(Counter::ControlUnknownTunnel),
+    }
+}
+
+fn admission(shared: &SharedState) -> MutexGuard<'_, Admission> {
+    shared
+        .gate
+        .admission
+        .lock()
+        .expect("nothing panics with the admission locked")
+}
+
+const fn limit(over: OverCap) -> Limit {
+    match over {
+        OverCap::SourceRate | OverCap::TotalRate => Limit::SccrqRate,
+        OverCap::SourceHalfOpen => Limit::HalfOpenPerSource,
+        OverCap::TotalHalfOpen => Limit::HalfOpen,
+        OverCap::TableBusy => Limit::TableWaiting,
+    }
+}
+
+/// Whether a tunnel was claimed for the candidate.
+fn on_candidate(
+    shard: &ShardContext,
+    config: &Config,
+    local: TunnelId,
+    candidate: &Candidate,
+    from: SocketAddr,
+    to: SocketAddr,
+    datagram: &[u8],
+) -> bool {
+    let shared = &shard.shared;
+    let key = (from, candidate.sccrq.assigned_tunnel_id);
+    match shared.directory.repeated(&key, candidate.hash) {
+        Some(Repeat::Duplicate(tunnel)) => {
+            hand_over(shard, tunnel, from, to, datagram);
+            return false;
+        }
+        Some(Repeat::Busy) => {
+            shared.metrics.count(Counter::SccrqHalfOpenDropped);
+            return false;
+        }
+        Some(Repeat::Restarted) | None => {}
+    }
+    if !may_cross(shared, from, candidate) {
+        return false;
+    }
+    if let Some((limit, why)) = no_room(shared, config, &candidate.profile.name) {
+        shared.metrics.hit(limit);
+        answer(shard, from, to, &acceptor::refuse(local, candidate, why));
+        return false;
+    }
+    let settings = settings(config, &candidate.profile.name, Some(shard.random_block()));
+    match acceptor::first_row(shared.now(), settings, local, candidate, from, to) {
+        Ok(row) => {
+            let claim = Known::claimed(local, candidate.hash, row.created_ms);
+            let claimed = shared.directory.claim(key, claim);
+            if claimed {
+                let epoch = shared.table.published().own_epoch(local.group());
+                let proposed = epoch.is_some_and(|epoch| {
+                    let life = Life::first_of(epoch).get();
+                    let create = CreateTunnel { life, row: Some(row) };
+                    let reply = ReplyTo::Birth {
+                        tunnel: local,
+                        key: Some(key),
+                    };
+                    shared.table.propose(reply, create)
+                });
+                if !proposed {
+                    shared.directory.claim_judged(&key, local, false);
+                    admission(shared).half_open_ended(from.ip());
+                }
+            }
+            claimed
+        }
+        Err(rejection) => {
+            reject(shard, from, to, rejection);
+            false
+        }
+    }
+}
+
+/// Whether the tunnel may be opened although we are opening one to the same peer. Both ends say so if they want one alone (RFC 2661 §4.4.3); a
+/// peer that says nothing may open tunnels for something else.
+fn may_cross(shared: &SharedState, from: SocketAddr, candidate: &Candidate) -> bool {
+    let theirs = candidate.sccrq.tie_breaker;
+    let crossing = theirs.and_then(|_| shared.directory.being_opened(from.ip()));
+    // Another node's: should both come up, the lines themselves decide.
+    let ours = crossing.filter(|(tunnel, _)| shared.table.published().owns(*tunnel));
+    let Some((tunnel, ours)) = ours else { return true };
+    let tie = resolve_tie(Some(ours), theirs);
+    if matches!(tie, Tie::Lost | Tie::BothLost) {
+        let order = TunnelOrder::Cross(Box::new(candidate.sccrq.clone()));
+        shared.order_tunnel(tunnel, order);
+    }
+    // The loser discards its own tunnel silently.
+    matches!(tie, Tie::Lost | Tie::Independent)
+}
+
+/// To the tunnel that the datagram is for, whose shard may be another one, and whose node too.
+fn hand_over(shard: &ShardContext, tunnel: TunnelId, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
+    let shared = &shard.shared;
+    let datagram = datagram.to_vec();
+    if shared.table.published().owns(tunnel) {
+        shared
+            .shard_of(tunnel)
+            .send(ShardInput::Control { tunnel, datagram });
+    } else {
+        let packet = Inbound::Control {
+            from,
+            to,
+            tunnel: tunnel.get(),
+            datagram,
+        };
+        relay::away(shard, tunnel, packet);
+    }
+}
+
+fn no_room(shared: &SharedState, config: &Config, profile: &str) -> Option<(Limit, NoRoom)> {
+    let lac = config.lacs.iter().find(|lac| lac.name == profile);
+    let profile_limit = lac.and_then(|lac| lac.max_tunnels);
+    if shared.is_closing() {
+        Some((Limit::Tunnels, NoRoom::Draining))
+    } else if shared.table.published().reserve_in_use() {
+        Some((Limit::Tunnels, NoRoom::Limit("disk full")))
+    } else if shared.directory.tunnels() >= config.l2tp.max_tunnels {
+        Some((Limit::Tunnels, NoRoom::Limit("tunnel limit reached")))
+    } else if profile_limit.is_some_and(|limit| shared.directory.tunnels_of_profile(profile) >= limit) {
+        Some((
+            Limit::LacTunnels,
+            NoRoom::Limit("tunnel limit of this LAC reached"),
+        ))
+    } else {
+        None
+    }
+}
+
+/// A free id on the wanted shard, of a group that this node owns, drawn at random: unpredictable. Where few are free the first one behind a
+/// random one.
+pub(super) fn draw_tunnel_id(shard: &ShardContext, place: &mut Place<'_>) -> Option<TunnelId> {
+    let wanted = place.shard();
+    let shards = shard.shared.shards.len();
+    // None of those that are about to go.
+    let groups = shard.shared.table.published().own_groups();
+    let groups: Vec<Group> = groups
+        .filter(|group| !shard.shared.gate.departures.is_going(*group))
+        .collect();
+    let now_ms = shard.now().table_ms;
+    let mut entropy = shard.entropy.borrow_mut();
+    let drawn = (0..TUNNEL_ID_DRAWS)
+        .filter_map(|_| {
+            // The id's low octet settles the shard: move a random id to the wanted one.
+            let random = entropy.next_u16();
+            let group = groups.get(usize::from(random >> 8) * groups.len() / 256)?.index();
+            let index = (usize::from(random & 0xff) / shards * shards
+                + (wanted + shards - group % shards) % shards)
+                & 0xff;
+            TunnelId::new((group as u16) << 8 | index as u16)
+        })
+        .find(|id| id.shard(shards) == wanted && place.draw(*id, now_ms));
+    drawn.or_else(|| {
+        let ids = shard.shared.directory.ids();
+        let random = entropy.next_u16();
+        // Another shard may take what was found; then the next is looked for.
+        std::iter::from_fn(|| ids.find(&groups, random, now_ms, |id| id.shard(shards) == wanted))
+            .find(|id| place.draw(*id, now_ms))
+    })
+}
+
+fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rejection) {
+    let metrics = &shard.shared.metrics;
+    match rejection {
+        Rejection::Drop(why) => {
+            metrics.count(Counter::ControlMalformed);
+            throttled!(of Some(from.ip()) => warn, %from, why, "SCCRQ dropped");
+        }
+        Rejection::NotAllowed { host_name, refusal } => {
+            metrics.count(Counter::LacRefused);
+            throttled!(
+                of Some(from.ip()) => warn,
+                %from,
+                host_name = %Escaped(&host_name),
+                "unknown LAC refused: no [[lac]] section allows this host name and address; add a section \
+                 and reload"
+            );
+            turned_away(
+                &shard.shared,
+                from,
+                &host_name,
+                Vec::new(),
+                reason::of(Why::LacUnknown, ""),
+            );
+            answer(shard, from, to, &refusal);
+        }
+        Rejection::Refused(refusal) => {
+            metrics.count(Counter::LacRefused);
+            throttled!(of Some(from.ip()) => warn, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused");
+            answer(shard, from, to, &refusal);
+        }
+    }
+}
+
+/// Notes it in the history.
+pub fn turned_away(
+    shared: &SharedState,
+    lac: SocketAddr,
+    host_name: &[u8],
+    calling_number: Vec<u8>,
+    reason: Reason,
+) {
+    let away = TurnedAway {
+        lac,
+        host_name: host_name.to_vec(),
+        calling_number,
+        reason,
+    };
+    let published = shared.table.published();
+    published
+        .calls_over
+        .note(&shared.metrics, Event::TurnedAway(Box::new(away)));
+}
+
+fn answer(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal: &Refusal) {
+    traced::note_first(&shard.shared, from, to, false, &refusal.octets);
+    // Sent once; a LAC that misses it asks again.
+    shard.emit(Output::Control {
+        tunnel: None,
+        local: Some(to),
+        peer: from,
+        datagram: refusal.octets.clone(),
+    });
+}
+
+fn profile(lac: &LacConfig) -> LacProfile {
+    LacProfile {
+        name: lac.name.clone(),
+        allowed: lac.allowed,
+        secret: lac.secret.as_ref().map(protocol_secret),
+        permissive: lac.permissive,
+    }
+}
+
+pub(super) fn protocol_secret(secret: &config::Secret) -> holdfast_protocol::Secret {
+    holdfast_protocol::Secret::new(secret.expose())
+}
+
+/// The settings of a tunnel of this profile. A row that is reborn brings its own challenge.
+pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> Settings {
+    let lac = config.lacs.iter().find(|lac| lac.name == profile);
+    Settings {
+        host_name: config.node.host_name.clone().into_bytes(),
+        receive_window: config.l2tp.window,
+        secret: lac.and_then(|lac| lac.secret.as_ref()).map(protocol_secret),
+        challenge: challenge.filter(|_| lac.is_some_and(|lac| lac.require_challenge)),
+        hello_interval: config.l2tp.hello_interval,
+        first_retransmit: config.l2tp.first_retransmit,
+        retransmit_cap: config.l2tp.retransmit_cap,
+        max_retransmits: config.l2tp.max_retransmits,
+        setup_timeout: config.l2tp.setup_timeout,
+        connect_timeout: config.l2tp.connect_timeout,
+        permissive: lac.is_some_and(|lac| lac.permissive),
+        ..Settings::default()
+    }
+}
+
+/// The settings of a PPP link in a tunnel of this profile.
+pub fn link_config(config: &Config, profile: &str) -> Arc<LinkConfig> {
+    let lac = config.lacs.iter().find(|lac| lac.name == profile);
+    let auth = lac.and_then(|lac| lac.auth.as_ref()).unwrap_or(&config.ppp.auth);
+    Arc::new(LinkConfig {
+        mru: config.ppp.mru,
+        auth: auth.iter().map(|method| auth_method(*method)).collect(),
+        local_name: config.node.host_name.clone().into_bytes(),
+        echo_interval: config.ppp.echo_interval,
+        echo_failures: config.ppp.echo_failures,
+        setup_timeout: config.ppp.setup_timeout,
+        accept_proxy: lac
+            .and_then(|lac| lac.accept_proxy)
+            .unwrap_or(config.ppp.accept_proxy),
+        ..LinkConfig::default()
+    })
+}
+
+const fn auth_method(method: config::AuthMethod) -> AuthMethod {
+    match method {
+        config::AuthMethod::Pap => AuthMethod::Pap,
+        config::AuthMethod::ChapMd5 => AuthMethod::ChapMd5,
+        config::AuthMethod::MsChapV2 => AuthMethod::MsChapV2,
+    }
+}
+
+/// A tunnel came up.
+pub fn on_established(shard: &ShardContext, tunnel: TunnelId) {
+    let shared = &shard.shared;
+    shared.metrics.count(Counter::TunnelsOpened);
+    if let Some(facts) = shared.directory.tunnel(tunnel) {
+        tracing::info!(profile = %facts.profile, "tunnel established");
+    }
+}

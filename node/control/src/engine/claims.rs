@@ -1,0 +1,126 @@
+//! Checks a subscriber's profile before anything is reserved: the session limit, and that no network of it contains an address of this node.
+//!
+//! Both the configuration and a RADIUS server can be wrong. The subscriber is then refused, and the log says what cannot be assigned.
+
+use holdfast_cluster::records::Why;
+use holdfast_protocol::SessionIds;
+use ipnet::IpNet;
+
+use super::SharedState;
+use crate::aaa::{Rejection, local};
+use crate::config::Config;
+use crate::config::networks::{self, Misfit, OUTSIDE_MAX, Own};
+use crate::lns::profile::{Assignment, PrefixAssignment, Profile};
+use crate::lns::session::Denial;
+use crate::metrics::{Counter, Limit};
+use crate::names;
+
+/// The network of a Framed-IP-Netmask becomes a route, if it can belong to this subscriber alone.
+///
+/// # Errors
+/// What does not fit.
+pub fn check(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<(), Denial> {
+    let open = |user: &str| other_sessions(shared, ids, &names::bytes(user));
+    if let Err(rejection) = local::within_limit(profile, open) {
+        count_rejection(shared, &rejection);
+        return Err(denial(&rejection));
+    }
+    fits(shared, ids, profile).map_err(|misfit| {
+        shared.metrics.count(Counter::GrantMisfit);
+        if misfit == Misfit::Outside {
+            shared.metrics.hit(Limit::OutsideNetworks);
+        }
+        let why = match profile.identity.server_group.is_empty() {
+            true => Why::Misconfigured,
+            false => Why::RadiusUnusable,
+        };
+        Denial::new("Service not available", why, misfit.to_string())
+    })
+}
+
+/// How many sessions the user has open besides `ids`.
+pub fn other_sessions(shared: &SharedState, ids: SessionIds, name: &[u8]) -> u32 {
+    if !shared
+        .subscribers
+        .users
+        .load()
+        .same_user()
+        .is_case_sensitive(name)
+    {
+        return shared.directory.sessions_of_user(name, ids);
+    }
+    let all = shared.directory.sessions_of_user(name, ids);
+    let spellings = shared.directory.latest_of_user(name, ids);
+    let of_others = spellings.filter(|(_, facts)| facts.row.user() != Some(name));
+    all.saturating_sub(of_others.count() as u32)
+}
+
+/// What a rejected subscriber hears, and what support does.
+pub fn denial(rejection: &Rejection) -> Denial {
+    let (why, detail) = match rejection {
+        Rejection::UnknownUser => (Why::UnknownUser, String::new()),
+        Rejection::WrongPassword => (Why::WrongPassword, String::new()),
+        Rejection::TooManySessions { .. } => (Why::TooManySessions, rejection.to_string()),
+    };
+    Denial::new(rejection.message(), why, detail)
+}
+
+/// Counts why somebody is refused.
+pub fn count_rejection(shared: &SharedState, rejection: &Rejection) {
+    match rejection {
+        Rejection::TooManySessions { .. } => {
+            shared.metrics.count(Counter::AuthSessionLimit);
+            shared.metrics.hit(Limit::UserSessions);
+        }
+        Rejection::UnknownUser | Rejection::WrongPassword => shared.metrics.count(Counter::AuthRejected),
+    }
+}
+
+fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<(), Misfit> {
+    let config = shared.config.load();
+    if !names_networks(profile) {
+        return Ok(());
+    }
+    let mut own = Own::of(&config);
+    let members = shared.cluster.as_ref().map(|members| members.addresses());
+    for address in members.into_iter().flatten() {
+        own = own.and(address, "the address of a member");
+    }
+    if let Some(tunnel) = shared.directory.tunnel(ids.0) {
+        own = own.and(tunnel.peer.ip(), "the LAC's address");
+        if let Some(local) = tunnel.local {
+            own = own.and(local.ip(), "the local address of the tunnel");
+        }
+    }
+    let network = profile.network.take();
+    let route = network.and_then(|network| networks::route_of_netmask(&config, &own, network));
+    profile.routes.extend(route);
+    networks::check(profile, &own)?;
+    if brings_outside(&config, profile) && shared.directory.outside() >= OUTSIDE_MAX {
+        return Err(Misfit::Outside);
+    }
+    Ok(())
+}
+
+/// Most get an address of a pool and nothing else.
+fn names_networks(profile: &Profile) -> bool {
+    let of_pools = matches!(profile.ipv4, Some(Assignment::Pool(_)) | None);
+    let prefixes = [&profile.link_prefix, &profile.delegated_prefix];
+    let prefixes_of_pools = prefixes
+        .into_iter()
+        .all(|prefix| matches!(prefix, Some(PrefixAssignment::Pool(_)) | None));
+    !(of_pools && prefixes_of_pools && profile.routes.is_empty())
+}
+
+fn brings_outside(config: &Config, profile: &Profile) -> bool {
+    let pools = config.networks();
+    let covered = |net: &IpNet| pools.iter().any(|pool| pool.contains(net));
+    let address = match profile.ipv4 {
+        Some(Assignment::Fixed(address)) => Some(IpNet::from(std::net::IpAddr::V4(address))),
+        Some(Assignment::Pool(_)) | None => None,
+    };
+    let mut all = address
+        .into_iter()
+        .chain(profile.routes.iter().map(|route| route.net));
+    !all.all(|net| covered(&net))
+}

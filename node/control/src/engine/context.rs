@@ -1,0 +1,141 @@
+//! The state that the engines of one shard share. They all run on one thread.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_ppp::Seed;
+use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
+
+use super::sites::Sites;
+use super::{Mail, Output, SessionInput, SharedState, TunnelInput, relay};
+use crate::lns::Now;
+use crate::lns::early_frames::EarlyFrames;
+use crate::lns::entropy::Entropy;
+use crate::lns::timers::TimerTable;
+
+/// The capacity that the output queue keeps after a burst, such as a takeover.
+const OUTPUTS_KEPT: usize = 1_024;
+
+/// The owner of a deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TimerKey {
+    /// A tunnel.
+    Tunnel(TunnelId),
+    /// A session.
+    Session(TunnelId, SessionId),
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct ShardContext {
+    /// The state of the whole node.
+    pub shared: Arc<SharedState>,
+    /// The number of this shard.
+    pub index: usize,
+    pub(super) timers: RefCell<TimerTable<TimerKey>>,
+    /// The tunnels that have an actor.
+    pub(super) tunnels: RefCell<BTreeSet<TunnelId>>,
+    /// The sessions that have an actor.
+    pub(super) sessions: RefCell<BTreeSet<SessionIds>>,
+    /// Tunnels whose subscribers are being sent a Terminate-Request. Their replies are ignored.
+    pub(super) closing: RefCell<BTreeSet<TunnelId>>,
+    /// Tunnels that started half-open, oldest first, with the time since boot.
+    pub(super) half_open: RefCell<VecDeque<(Duration, TunnelId)>>,
+    /// Frames that arrived before their session had an actor.
+    pub(super) early: RefCell<EarlyFrames>,
+    /// When this process took over each group from another node.
+    pub(super) taken: RefCell<HashMap<Group, Now>>,
+    /// Packets that wait for their group to get an owner.
+    pub(super) held: relay::Held,
+    /// How long the table last took to accept a change of a tunnel of this shard.
+    pub(super) table_took: Cell<Duration>,
+    /// About this many packets of admitted tunnels wait for this shard.
+    pub(super) backlog: Cell<usize>,
+    pub(super) entropy: RefCell<Entropy>,
+    pub(super) sites: RefCell<Sites>,
+    outputs: RefCell<VecDeque<Output>>,
+}
+
+impl ShardContext {
+    /// A shard without tunnels. Challenges and IDs are derived from `seed`, so it must be unpredictable.
+    pub fn new(shared: Arc<SharedState>, index: usize, seed: Seed) -> Self {
+        Self {
+            shared,
+            index,
+            timers: RefCell::default(),
+            tunnels: RefCell::default(),
+            sessions: RefCell::default(),
+            closing: RefCell::default(),
+            half_open: RefCell::default(),
+            early: RefCell::default(),
+            taken: RefCell::default(),
+            held: RefCell::default(),
+            table_took: Cell::default(),
+            backlog: Cell::default(),
+            entropy: RefCell::new(Entropy::new(seed)),
+            sites: RefCell::default(),
+            outputs: RefCell::default(),
+        }
+    }
+
+    /// The next output of the engine that has just run.
+    pub fn poll_output(&self) -> Option<Output> {
+        let mut outputs = self.outputs.borrow_mut();
+        if outputs.is_empty() {
+            outputs.shrink_to(OUTPUTS_KEPT);
+        }
+        outputs.pop_front()
+    }
+
+    /// No tunnel or session has a deadline before this.
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        self.timers.borrow().poll_timeout()
+    }
+
+    pub(super) fn emit(&self, output: Output) {
+        self.outputs.borrow_mut().push_back(output);
+    }
+
+    pub(super) fn tell_tunnel(&self, tunnel: TunnelId, input: impl Into<TunnelInput>) {
+        self.emit(Output::Deliver(Mail::Tunnel(tunnel, input.into())));
+    }
+
+    pub(super) fn tell_session(&self, ids: SessionIds, input: impl Into<SessionInput>) {
+        self.emit(Output::Deliver(Mail::Session(ids, input.into())));
+    }
+
+    pub(super) fn set_timer(&self, key: TimerKey, deadline: Option<Duration>) {
+        self.timers.borrow_mut().set(key, deadline);
+    }
+
+    pub(super) fn has_tunnel(&self, tunnel: TunnelId) -> bool {
+        self.tunnels.borrow().contains(&tunnel)
+    }
+
+    pub(super) fn has_session(&self, ids: SessionIds) -> bool {
+        self.sessions.borrow().contains(&ids)
+    }
+
+    /// The sessions of a tunnel that have an actor.
+    pub(super) fn sessions_of(&self, tunnel: TunnelId) -> Vec<SessionIds> {
+        let first = (tunnel, SessionId::new(1).expect("1 is not zero"));
+        let last = (tunnel, SessionId::new(u16::MAX).expect("0xffff is not zero"));
+        self.sessions.borrow().range(first..=last).copied().collect()
+    }
+
+    pub(super) fn now(&self) -> Now {
+        self.shared.now()
+    }
+
+    /// A seed for a state machine.
+    pub(super) fn seed(&self) -> Seed {
+        self.entropy.borrow_mut().seed()
+    }
+
+    /// A challenge, or a random vector for hidden AVPs.
+    pub(super) fn random_block(&self) -> [u8; 16] {
+        self.entropy.borrow_mut().next_block()
+    }
+}

@@ -1,0 +1,236 @@
+//! Opens tunnels to other LNSs, for switched sessions and for sites.
+//!
+//! Both take the same steps: they list their [`Target`]s, [`resolve`] them to addresses, and [`dial`] one. They differ in which address
+//! they try next and when, and that is decided by the caller: `session/search.rs` or [`super::sites`].
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::MutexGuard;
+
+use holdfast_cluster::Life;
+use holdfast_cluster::commands::CreateTunnel;
+use holdfast_cluster::records::{Reason, TunnelState, Why};
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::stop_result;
+use holdfast_protocol::{CloseReason, NOT_IN_TIME, Settings, TunnelId};
+
+use super::accept;
+use super::{ShardContext, SharedState};
+use crate::config::Config;
+use crate::lns::endpoints::{Destination, Endpoints, Offer};
+use crate::lns::tunnel::{first_row, note_endpoint};
+use crate::lns::{passing, reason};
+use crate::logging::Escaped;
+use crate::metrics::Counter;
+use crate::table::ReplyTo;
+use crate::throttled;
+pub use dns::{cached, handle_lookup, resolve};
+use target::Sharing;
+pub use target::Target;
+
+mod dns;
+mod target;
+
+/// The result of [`dial`].
+#[derive(Debug)]
+pub enum Found {
+    /// A tunnel with room for one more call.
+    Tunnel(TunnelId),
+    /// A tunnel is being opened: ask again in a moment.
+    Opening,
+    /// The LNS has just refused a tunnel, and is not dialled again yet.
+    Refused(Reason),
+    /// The target's DNS name must be resolved first.
+    Unresolved,
+}
+
+/// Finds a tunnel for one more call to the target, and opens one if there is none.
+pub fn dial(shard: &ShardContext, target: &Target) -> Found {
+    let Some(address) = target.address else {
+        return Found::Unresolved;
+    };
+    match target.sharing {
+        Sharing::Shared => shared_tunnel(shard, target, address),
+        Sharing::Dedicated { needs_tie_breaker } => {
+            let mut known = endpoints(&shard.shared);
+            if let Some(host) = target.endpoint.host() {
+                // The next lookup is needed only when this tunnel has failed, and must not return the same cached answer.
+                known.names.expire(host);
+            }
+            open(
+                shard,
+                &mut known,
+                (target, address),
+                needs_tie_breaker.then(|| shard.entropy.borrow_mut().next_u64()),
+            );
+            Found::Opening
+        }
+    }
+}
+
+fn shared_tunnel(shard: &ShardContext, target: &Target, address: SocketAddr) -> Found {
+    let (shared, now) = (&shard.shared, shard.now().monotonic);
+    let most = shared.config.load().l2tp.max_sessions_per_tunnel;
+    let destination = Destination::new(&target.name, address, &target.offer);
+    // Held until the new tunnel is noted, so that two shards do not open one each.
+    let mut known = endpoints(shared);
+    let is_usable = |tunnel: TunnelId| {
+        // RADIUS may name one LNS with different credentials, and only the process that opened a tunnel knows which it used.
+        let fits = !Config::is_ordered_by_radius(&target.name) || known.was_opened_for(tunnel, &destination);
+        let is_ours =
+            shared.table.published().owns(tunnel) && !shared.gate.departures.is_going(tunnel.group());
+        fits && is_ours && !known.is_stalled(now, tunnel)
+    };
+    if let Some(tunnel) = shared.directory.dialled(&target.name, address, is_usable, most) {
+        return Found::Tunnel(tunnel);
+    }
+    if let Some(reason) = known.refusal(now, &destination) {
+        shared.metrics.count(Counter::LnsHeldDown);
+        return Found::Refused(reason.clone());
+    }
+    // A tunnel that was just opened is waited for, unless it is established and full already.
+    let is_full = |tunnel: TunnelId| {
+        let facts = shared.directory.tunnel(tunnel);
+        let with_room = shared
+            .directory
+            .dialled(&target.name, address, |id| id == tunnel, most);
+        facts.is_some_and(|facts| facts.state == TunnelState::Established) && with_room.is_none()
+    };
+    if known.opening(now, &destination).is_none_or(is_full) {
+        open(shard, &mut known, (target, address), None);
+    }
+    Found::Opening
+}
+
+/// What this process knows about other LNSs.
+pub fn endpoints(shared: &SharedState) -> MutexGuard<'_, Endpoints> {
+    shared
+        .endpoints
+        .lock()
+        .expect("nothing panics with the endpoints locked")
+}
+
+fn open(
+    shard: &ShardContext,
+    known: &mut Endpoints,
+    (target, address): (&Target, SocketAddr),
+    tie_breaker: Option<u64>,
+) {
+    let (shared, now) = (&shard.shared, shard.now());
+    let config = shared.config.load();
+    // Free again at once: the table's thread counts the tunnel when it is there, and refuses an id that is taken by then.
+    let mut place = shared.directory.place();
+    let Some(local) = accept::draw_tunnel_id(shard, &mut place) else {
+        return;
+    };
+    let destination = Destination::new(&target.name, address, &target.offer);
+    known.note_opening(now.monotonic, local, destination, target.offer.clone());
+    let settings = Settings {
+        tie_breaker,
+        ..settings(&config, target.offer.clone(), Some(shard.random_block()))
+    };
+    let ends = (source(&config, target, address), address);
+    let mut row = first_row(now, settings, local, &target.name, ends);
+    note_endpoint(&mut row, &target.endpoint);
+    if let Some(epoch) = shared.table.published().own_epoch(local.group()) {
+        let create = CreateTunnel {
+            life: Life::first_of(epoch).get(),
+            row: Some(row),
+        };
+        let reply = ReplyTo::Birth {
+            tunnel: local,
+            key: None,
+        };
+        shared.table.propose(reply, create);
+    }
+}
+
+/// The address that our LACs know, of the IP version of `to`; `None` leaves it to the kernel.
+fn source(config: &Config, target: &Target, to: SocketAddr) -> Option<SocketAddr> {
+    let is_fit = |own: &IpAddr| own.is_ipv4() == to.is_ipv4() && !own.is_unspecified();
+    let mut listen = config.node.listen.iter();
+    let port = listen.find(|listen| listen.is_ipv4() == to.is_ipv4())?.port();
+    let own = target
+        .source
+        .into_iter()
+        .chain(own_addresses(config))
+        .find(is_fit);
+    own.map(|own| SocketAddr::new(own, port))
+}
+
+/// Where LACs dial.
+pub fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
+    let shared = config
+        .anycast
+        .iter()
+        .flat_map(|anycast| &anycast.addresses)
+        .copied();
+    shared.chain(config.node.listen.iter().map(SocketAddr::ip))
+}
+
+/// The settings of a tunnel of ours that is restored from its row, which has its challenge.
+pub fn settings_of(shared: &SharedState, tunnel: TunnelId, name: &str) -> Settings {
+    let config = shared.config.load();
+    let configured = || Target::named(&config, name).pop().map(|target| target.offer);
+    let offered = endpoints(shared).offer_of(tunnel, name);
+    settings(&config, offered.or_else(configured).unwrap_or_default(), None)
+}
+
+fn settings(config: &Config, (secret, host_name): Offer, challenge: Option<[u8; 16]>) -> Settings {
+    Settings {
+        host_name: host_name
+            .unwrap_or_else(|| config.node.host_name.clone())
+            .into_bytes(),
+        challenge: challenge.filter(|_| secret.is_some()),
+        secret,
+        permissive: true,
+        ..accept::settings(config, "", None)
+    }
+}
+
+/// A tunnel of ours is down: remembers what that says about the LNS, and logs the cause and the remedy.
+pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: SocketAddr, closed: &CloseReason) {
+    let facts = shared.directory.tunnel(tunnel);
+    let endpoint = facts.map_or(peer, |facts| facts.dialled_address());
+    let cause = passing::tunnel_end(closed);
+    let is_late = |result: &ResultCode| result.text == NOT_IN_TIME.as_bytes();
+    let is_wished = |result: &ResultCode| {
+        [stop_result::GENERAL_REQUEST, stop_result::SHUTTING_DOWN].contains(&result.result)
+            && !is_late(result)
+    };
+    let is_silent = match closed {
+        CloseReason::Local(result) => is_late(result),
+        other => matches!(other, CloseReason::NoAnswer),
+    };
+    let is_expected = match closed {
+        CloseReason::Local(result) => is_wished(result),
+        other => matches!(other, CloseReason::TieLost),
+    };
+    let now = shared.now().monotonic;
+    let refusal = (!is_silent && !is_expected).then(|| reason::of(Why::OnwardSilent, &cause));
+    endpoints(shared).note_closed(now, tunnel, refusal);
+    // The tunnel that a restarted LNS has forgotten times out long after its successor works.
+    let has_successor = || {
+        shared
+            .directory
+            .dialled(name, endpoint, |_| true, usize::MAX)
+            .is_some()
+    };
+    if is_silent && !has_successor() {
+        endpoints(shared).note_silent(now, endpoint);
+    }
+    let cause = Escaped(&cause);
+    if is_expected {
+        return tracing::info!(name, %endpoint, %cause, "the tunnel to another LNS is closed");
+    }
+    let remedy = match closed {
+        CloseReason::Peer(Some(result)) | CloseReason::Local(result)
+            if result.result == stop_result::NOT_AUTHORIZED =>
+        {
+            ": authorization failed; check that the other LNS has the same secret as the local \
+             [[forward]], [[site]] or Tunnel-Password, and that it allows this node's host name"
+        }
+        _ if is_silent => ": the LNS does not answer; check that it is running and reachable over UDP",
+        _ => "",
+    };
+    throttled!(of Some(endpoint.ip()) => warn, name, %endpoint, %cause, "the tunnel to another LNS is down{remedy}");
+}

@@ -1,0 +1,80 @@
+//! Resolves the DNS names of other LNSs through a cache that all shards share.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::endpoints;
+use crate::engine::{Output, ShardContext, SharedState};
+use crate::lns::endpoint::Endpoint;
+use crate::lns::names::Lookup;
+use crate::metrics::Counter;
+use crate::throttled;
+
+/// The addresses of an endpoint, as far as they are known.
+#[derive(Debug, Default)]
+pub struct Resolved {
+    /// Those of an IP version that this node listens on.
+    pub addresses: Vec<SocketAddr>,
+    /// A DNS lookup is running that is worth waiting for.
+    pub is_pending: bool,
+    /// Why there are no addresses, or no newer ones.
+    pub error: Option<String>,
+}
+
+/// Never blocks: starts a DNS lookup where the cache needs one.
+pub fn resolve(shard: &ShardContext, endpoint: &Endpoint) -> Resolved {
+    let shared = &shard.shared;
+    if let Some(host) = endpoint.host() {
+        let lookup = endpoints(shared).names.refresh(shared.now().monotonic, host);
+        match lookup {
+            Lookup::Start => shard.emit(Output::Resolve(host.clone())),
+            Lookup::Deferred => shared.metrics.count(Counter::LnsLookupsDeferred),
+            Lookup::NotNeeded => {}
+        }
+    }
+    cached(shared, endpoint)
+}
+
+/// As [`resolve`], without a lookup.
+pub fn cached(shared: &SharedState, endpoint: &Endpoint) -> Resolved {
+    let Some(host) = endpoint.host() else {
+        return Resolved {
+            addresses: endpoint.address().into_iter().collect(),
+            ..Resolved::default()
+        };
+    };
+    let answer = endpoints(shared).names.answer(shared.now().monotonic, host);
+    let config = shared.config.load();
+    let can_send_to = |ip: &IpAddr| config.node.listen.iter().any(|own| own.is_ipv4() == ip.is_ipv4());
+    let usable = answer.addresses.into_iter().filter(can_send_to);
+    let addresses: Vec<_> = usable.map(|ip| SocketAddr::new(ip, endpoint.port())).collect();
+    let none_usable = addresses.is_empty() && !answer.is_pending;
+    let error = match answer.error {
+        Some(error) => Some(format!("cannot resolve the DNS name: {error}")),
+        None => none_usable
+            .then(|| "the DNS name has no address of an IP version that [node] listen uses".to_owned()),
+    };
+    Resolved {
+        addresses,
+        is_pending: answer.is_pending,
+        error,
+    }
+}
+
+/// The result of an [`Output::Resolve`]. May be called on any thread.
+pub fn handle_lookup(shared: &SharedState, host: &str, result: Result<Vec<IpAddr>, String>) {
+    let now = shared.now().monotonic;
+    if let Err(error) = &result {
+        shared.metrics.count(Counter::LnsLookupsFailed);
+        // A site that is down asks every few seconds.
+        let is_new = endpoints(shared).names.answer(now, host).error.as_ref() != Some(error);
+        if is_new {
+            throttled!(
+                warn,
+                host,
+                %error,
+                "cannot resolve the DNS name of another LNS; check the name and this host's DNS servers"
+            );
+        }
+    }
+    endpoints(shared).names.handle_result(now, host, result);
+}

@@ -1,0 +1,152 @@
+//! An LNS to dial, as a `[[forward]]`, a `[[site]]` or a RADIUS server describes it.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+
+use crate::config::{BY_RADIUS, Config, ForwardConfig, SiteConfig};
+use crate::engine::accept;
+use crate::lns::endpoint::Endpoint;
+use crate::lns::endpoints::{Destination, Offer};
+use crate::lns::passing::Told;
+use crate::lns::profile::{NextLns, Priority};
+
+/// An LNS that may take a session, and how it is dialled.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// Of the `[[forward]]` or `[[site]]`, or made from a Tunnel-Assignment-ID.
+    pub name: String,
+    /// As configured, or as the RADIUS server wrote it.
+    pub endpoint: Endpoint,
+    /// `None` until the endpoint's DNS name is resolved.
+    pub address: Option<SocketAddr>,
+    /// When it is tried.
+    pub priority: Priority,
+    /// The secret shared with it, and the host name that we send.
+    pub offer: Offer,
+    /// From where the tunnel is opened; `None`: from the first address to which LACs dial.
+    pub source: Option<IpAddr>,
+    /// What goes along.
+    pub told: Told,
+    pub(super) sharing: Sharing,
+}
+
+/// Whether calls to a target share a tunnel.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Sharing {
+    /// Each node has one tunnel for all calls with the same [`Destination`].
+    Shared,
+    /// The call has a tunnel for itself.
+    Dedicated {
+        /// The peer may dial at the same time, and then one tunnel is enough (RFC 2661 §4.4.3).
+        needs_tie_breaker: bool,
+    },
+}
+
+impl Target {
+    /// Those of a `[[forward]]`, each preferred to the next.
+    pub fn of_forward(forward: &ForwardConfig) -> Vec<Self> {
+        let target = |(preference, endpoint): (u32, &Endpoint)| Self {
+            name: forward.name.clone(),
+            endpoint: endpoint.clone(),
+            address: endpoint.address(),
+            priority: Priority { preference, group: 0 },
+            offer: (
+                forward.secret.as_ref().map(accept::protocol_secret),
+                forward.host_name.clone(),
+            ),
+            source: forward.source,
+            told: forward.told,
+            sharing: Sharing::Shared,
+        };
+        (0..).zip(&forward.endpoints).map(target).collect()
+    }
+
+    /// Those of a `[[site]]`.
+    pub fn of_site(site: &SiteConfig) -> Vec<Self> {
+        let target = |endpoint: &Endpoint| Self {
+            name: site.name.clone(),
+            endpoint: endpoint.clone(),
+            address: endpoint.address(),
+            priority: Priority::default(),
+            offer: (
+                site.secret.as_ref().map(accept::protocol_secret),
+                site.host_name.clone(),
+            ),
+            source: site.source,
+            told: Told {
+                numbers: false,
+                line: false,
+                proxy: false,
+            },
+            sharing: Sharing::Dedicated {
+                needs_tie_breaker: site.peer_user.is_some(),
+            },
+        };
+        site.endpoints.iter().map(target).collect()
+    }
+
+    /// Those of the `[[forward]]` or `[[site]]` with this name; no name is used for both.
+    pub(super) fn named(config: &Config, name: &str) -> Vec<Self> {
+        let forward = config.forwards.iter().find(|forward| forward.name == name);
+        let of_site = || config.site(name).map(Self::of_site);
+        forward.map(Self::of_forward).or_else(of_site).unwrap_or_default()
+    }
+
+    /// One that a RADIUS server has named.
+    pub fn of_radius(next: NextLns) -> Self {
+        Self {
+            name: match next.assignment.as_str() {
+                "" => BY_RADIUS.to_owned(),
+                assignment => format!("{BY_RADIUS}:{assignment}"),
+            },
+            address: next.endpoint.address(),
+            endpoint: next.endpoint,
+            priority: next.priority,
+            offer: (next.secret, next.host_name),
+            source: None,
+            told: Told {
+                numbers: true,
+                line: true,
+                proxy: true,
+            },
+            sharing: Sharing::Shared,
+        }
+    }
+
+    /// The same LNS at one of the addresses of its name, or unresolved.
+    pub fn at(&self, address: Option<SocketAddr>) -> Self {
+        Self {
+            address,
+            ..self.clone()
+        }
+    }
+
+    /// Adds this LNS at `address` to `listed`, unless another endpoint has already led there.
+    pub fn list_at(&self, address: SocketAddr, listed: &mut Vec<Self>) {
+        let new = self.at(Some(address));
+        if !listed.iter().any(|known| known.is_same_tunnel(&new)) {
+            listed.push(new);
+        }
+    }
+
+    /// `None` until the endpoint's DNS name is resolved.
+    pub fn destination(&self) -> Option<Destination> {
+        Some(Destination::new(&self.name, self.address?, &self.offer))
+    }
+
+    /// Whether both would use the same tunnel.
+    pub fn is_same_tunnel(&self, other: &Self) -> bool {
+        self.address == other.address
+            && (self.address.is_some() || self.endpoint == other.endpoint)
+            && (&self.name, &self.offer) == (&other.name, &other.offer)
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.endpoint.host().zip(self.address) {
+            Some((host, address)) => write!(f, "{host} at {address}"),
+            None => write!(f, "{}", self.endpoint),
+        }
+    }
+}

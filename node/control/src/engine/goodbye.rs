@@ -1,0 +1,57 @@
+//! Sends subscribers an LCP Terminate-Request before the LAC is told that their calls end. A CPE that receives one redials within a
+//! second; otherwise it waits for its own keepalive to fail.
+//!
+//! The replies are not awaited, because the calls are being cleared.
+
+use std::time::Duration;
+
+use holdfast_ppp::frame;
+use holdfast_ppp::iana::{code, protocol};
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::{ShardContext, session};
+
+/// Frames that the packet thread gets at once, and the time that it gets to send them.
+const PORTION: usize = 256;
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// A Terminate-Request without a word of explanation (RFC 1661 §5.5).
+const TERMINATE: [u8; 4] = [code::TERMINATE_REQUEST, 0, 0, 4];
+
+/// Tells one subscriber, if the link is open.
+pub fn to(shard: &ShardContext, ids: SessionIds) {
+    let facts = shard.shared.directory.session(ids.0, ids.1);
+    if facts.is_some_and(|facts| facts.row.is_open()) {
+        session::send(shard, ids, frame::encode(protocol::LCP, &TERMINATE));
+    }
+}
+
+/// A tunnel that is being closed, and the subscribers that have not been told yet.
+#[derive(Debug)]
+pub struct Goodbye {
+    sessions: std::vec::IntoIter<SessionIds>,
+    /// For the StopCCN.
+    pub(super) result: ResultCode,
+    /// The Acct-Terminate-Cause.
+    pub(super) cause: u32,
+}
+
+impl Goodbye {
+    pub(super) fn new(shard: &ShardContext, tunnel: TunnelId, result: ResultCode, cause: u32) -> Self {
+        Self {
+            sessions: shard.sessions_of(tunnel).into_iter(),
+            result,
+            cause,
+        }
+    }
+
+    /// Tells the next subscribers. Returns the pause before the next portion, if any are left.
+    pub(super) fn send_portion(&mut self, shard: &ShardContext) -> Option<Duration> {
+        self.sessions
+            .by_ref()
+            .take(PORTION)
+            .for_each(|ids| to(shard, ids));
+        (self.sessions.len() > 0).then_some(PAUSE)
+    }
+}

@@ -1,0 +1,59 @@
+//! Applies `[login]` to a subscriber who was accepted: default pools, address families, and one session per user.
+
+use holdfast_cluster::commands::SessionKey;
+use holdfast_cluster::records::Why;
+use holdfast_protocol::SessionIds;
+
+use super::SharedState;
+use super::claims;
+use crate::aaa::{Rejection, login};
+use crate::config::Duplicate;
+use crate::lns::profile::Profile;
+use crate::lns::session::Denial;
+use crate::metrics::Counter;
+
+/// Completes the profile, and returns the user's earlier session if this login replaces it.
+///
+/// # Errors
+/// The subscriber would have no address, or is online already and may not log in twice.
+pub fn admit(
+    shared: &SharedState,
+    ids: SessionIds,
+    name: &[u8],
+    profile: &mut Profile,
+) -> Result<Option<SessionKey>, Denial> {
+    let config = shared.config.load();
+    let tunnel = shared.directory.tunnel(ids.0);
+    let lac = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
+    login::complete(&config, lac, profile).map_err(|error| {
+        shared.metrics.count(Counter::PoolExhausted);
+        Denial::new("No address available", Why::Misconfigured, error.to_string())
+    })?;
+    match config.login.duplicate_of(&profile.user) {
+        Duplicate::Allow => Ok(None),
+        Duplicate::Replace => {
+            let users = shared.subscribers.users.load();
+            let mut earlier = shared.directory.latest_of_user(name, ids);
+            let earlier = earlier.find(|(_, facts)| {
+                facts
+                    .row
+                    .user()
+                    .is_some_and(|user| users.same_user().matches(user, name))
+            });
+            Ok(earlier.map(|((tunnel, session), facts)| SessionKey {
+                // The session table compares names byte by byte.
+                any_user: facts.row.user() != Some(name),
+                ..SessionKey::new(tunnel, session)
+            }))
+        }
+        Duplicate::Refuse => match claims::other_sessions(shared, ids, name) {
+            0 => Ok(None),
+            open => {
+                let rejection = Rejection::TooManySessions { open, limit: 1 };
+                claims::count_rejection(shared, &rejection);
+                let detail = "this user is already online, and [login] duplicate is \"refuse\"";
+                Err(Denial::new(rejection.message(), Why::TooManySessions, detail))
+            }
+        },
+    }
+}

@@ -1,0 +1,52 @@
+//! Has a session's owner carry out an order, whichever node that is: a change or a disconnect from RADIUS, or a probe.
+
+use std::sync::Arc;
+
+use holdfast_cluster::records::{SessionRow, Why};
+
+use super::SharedState;
+use crate::members::remote_orders::{Outcome, RemoteOrder};
+use crate::messages::SessionOrder;
+use crate::peers::Frame;
+
+/// Sends the order to the session's owner, or carries it out. An order can get lost, so the caller repeats it until it has an [`outcome`].
+pub fn send(shared: &SharedState, order: &RemoteOrder) {
+    let (published, Some((tunnel, _))) = (shared.table.published(), order.ids()) else {
+        return;
+    };
+    match &shared.cluster {
+        Some(cluster) if !published.owns(tunnel) => {
+            cluster.send(published.owner(tunnel.group()), Frame::Order(order.encode()));
+        }
+        _ => carry_out(shared, order),
+    }
+}
+
+/// Whether the order is done or has become impossible, according to this node's table; `None`: not yet.
+pub fn outcome(shared: &SharedState, order: &RemoteOrder) -> Option<Outcome> {
+    order.outcome(row(shared, order).as_deref())
+}
+
+/// Carries out the order if this node owns the session.
+pub fn carry_out(shared: &SharedState, order: &RemoteOrder) {
+    let is_ours = |(tunnel, _): &_| shared.table.published().owns(*tunnel) && row(shared, order).is_some();
+    let Some(ids) = order.ids().filter(is_ours) else {
+        return;
+    };
+    if !order.change.is_empty() {
+        shared.order_session(ids, SessionOrder::Change(Box::new(order.change.clone())));
+    }
+    if order.probe {
+        shared.order_session(ids, SessionOrder::Probe);
+    }
+    if order.end {
+        shared.order_session(ids, SessionOrder::Close(Why::RadiusOrder));
+    }
+}
+
+/// `None` also if the IDs belong to another session by now.
+fn row(shared: &SharedState, order: &RemoteOrder) -> Option<Arc<SessionRow>> {
+    let (tunnel, session) = order.ids()?;
+    let row = shared.directory.session(tunnel, session)?.row;
+    Some(row).filter(|row| row.acct_session_id == order.acct_session_id)
+}

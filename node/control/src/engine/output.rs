@@ -1,0 +1,74 @@
+//! What an engine asks its caller to do.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::{SessionInput, TunnelInput};
+use crate::aaa::radius::client::Ask;
+use crate::io::PppRoute;
+use crate::io::radius::Taker;
+
+/// An input for a tunnel or a session of the same shard.
+#[derive(Debug)]
+pub enum Mail {
+    /// For a tunnel.
+    Tunnel(TunnelId, TunnelInput),
+    /// For a session.
+    Session(SessionIds, SessionInput),
+}
+
+/// Outputs must be carried out in order.
+pub enum Output {
+    /// Start an actor with a new [`super::TunnelEngine`].
+    StartTunnel(TunnelId),
+    /// Deliver no further mail to this actor. It still handles what is in its mailbox.
+    StopTunnel(TunnelId),
+    /// Start an actor with a new [`super::SessionEngine`].
+    StartSession(SessionIds),
+    /// As [`Self::StopTunnel`].
+    StopSession(SessionIds),
+    /// Deliver this even to a full mailbox. Such mail is bounded at its origin.
+    Deliver(Mail),
+    /// Deliver this unless the mailbox is full. The peer retransmits what is dropped.
+    Offer(Mail),
+    /// Deliver this to the actor that has just run, after a delay, unless that actor restarts first.
+    Later(Duration, Mail),
+    /// Have the supervisor restart the actor that has just run. Its next input must be `Restarted`.
+    Restart,
+    /// Send an L2TP control message. The control channel retransmits it if it is lost.
+    Control {
+        /// `None` for the refusal of an SCCRQ.
+        tunnel: Option<TunnelId>,
+        /// `None` leaves the source address to the kernel.
+        local: Option<SocketAddr>,
+        /// The destination.
+        peer: SocketAddr,
+        /// The message.
+        datagram: Vec<u8>,
+    },
+    /// Send a PPP frame. PPP's restart timer repeats it if it is lost.
+    Frame {
+        /// The session and its peer.
+        route: PppRoute,
+        /// The frame.
+        frame: Vec<u8>,
+        /// In a cluster, the end of this node's lease. The frame must be dropped if it cannot leave before.
+        fresh_until: Option<Duration>,
+    },
+    /// Send an Access-Request, and pass the answer to the taker.
+    AskRadius(Box<Ask>, Taker),
+    /// Answer with [`SessionInput::RadiusPending`] for the login with this number.
+    InspectRadius(SessionIds, u64),
+    /// Resolve a DNS name, and pass the result to [`super::handle_lookup`].
+    Resolve(Arc<str>),
+}
+
+impl std::fmt::Debug for Output {
+    /// Shows no contents, because an Access-Request has a password.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::mem::discriminant(self).fmt(f)
+    }
+}

@@ -1,0 +1,160 @@
+//! Assigns IPv6 prefixes to a subscriber, as [`super::subscriber`] assigns the IPv4 address.
+
+use holdfast_protocol::{SessionId, TunnelId};
+use ipnet::Ipv6Net;
+use tracing::span::EnteredSpan;
+
+use super::SharedState;
+use super::subscriber;
+use crate::aaa::conflict::{Claim, Displaced};
+use crate::aaa::prefixes::{Pair, PrefixError, Use};
+use crate::config::unfit_prefix;
+use crate::lns::inherited::Inherited;
+use crate::lns::profile::PrefixAssignment;
+use crate::lns::profile::Profile;
+use crate::lns::{granted, ipv6};
+use crate::metrics::Counter;
+use crate::names;
+use crate::throttled;
+
+/// What a login gets of IPv6.
+#[derive(Debug, Default)]
+pub struct Assigned {
+    /// The link prefix and the delegated one.
+    pub pair: Pair,
+    /// The session that the login replaces, for its address or for a prefix.
+    pub displaced: Option<Displaced>,
+    /// Why a fixed prefix is missing, if another session has or had it.
+    pub conflict: Option<PrefixError>,
+}
+
+/// The prefixes of a session. A subscriber goes without a prefix that is not available, and keeps IPv4. `displaced` is the session that
+/// the login replaces for its IPv4 address.
+pub fn assign(
+    shared: &SharedState,
+    claim: Claim<'_>,
+    displaced: Option<Displaced>,
+    profile: &Profile,
+    span: impl Fn() -> EnteredSpan,
+) -> Assigned {
+    let mut assigned = Assigned {
+        displaced,
+        ..Assigned::default()
+    };
+    let without = |why: &str| {
+        let _span = span();
+        let (user, why) = (names::printable(claim.user), names::printable(why));
+        shared.metrics.count(Counter::PrefixExhausted);
+        throttled!(of shared.lac(claim.session.0) => warn, %user, "no IPv6 prefix: {why}");
+    };
+    for (purpose, wish) in [
+        (Use::Delegated, &profile.delegated_prefix),
+        (Use::Link, &profile.link_prefix),
+    ] {
+        let Some(wish) = wish else { continue };
+        if let PrefixAssignment::Fixed(prefix) = wish
+            && let Some(why) = unfit_prefix(&shared.config.load(), *prefix, purpose == Use::Link)
+        {
+            without(&why);
+            continue;
+        }
+        match reserve(shared, claim, purpose, wish, &mut assigned) {
+            Ok(prefix) => assigned.pair[purpose as usize] = prefix,
+            Err(error) => {
+                without(&error.to_string());
+                if matches!(wish, PrefixAssignment::Fixed(_)) {
+                    assigned.conflict = Some(error);
+                }
+            }
+        }
+    }
+    assigned
+}
+
+fn reserve(
+    shared: &SharedState,
+    claim: Claim<'_>,
+    purpose: Use,
+    wish: &PrefixAssignment,
+    assigned: &mut Assigned,
+) -> Result<Option<Ipv6Net>, PrefixError> {
+    let now = shared.now().monotonic;
+    let mut prefixes = shared
+        .subscribers
+        .prefixes
+        .lock()
+        .expect("nothing panics with the prefixes locked");
+    match wish {
+        PrefixAssignment::Fixed(prefix) => {
+            // Many ISPs take the link prefix from the delegated one, which is reserved already.
+            let delegated = assigned.pair[Use::Delegated as usize];
+            if !delegated.is_some_and(|delegated| delegated.contains(prefix)) {
+                assigned.displaced =
+                    prefixes.reserve_fixed(now, purpose, *prefix, claim, assigned.displaced)?;
+            }
+            Ok(Some(*prefix))
+        }
+        PrefixAssignment::Pool(pool) => {
+            let published = shared.table.published();
+            let is_own = |group| published.owner(group) == published.me();
+            let seat = subscriber::seat(shared, claim.session, &is_own);
+            prefixes.reserve(now, claim.session, claim.user, purpose, pool.as_deref(), seat)
+        }
+    }
+}
+
+/// Those of a session's prefixes that were somebody else's until a moment ago.
+pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited> {
+    let now = shared.now().monotonic;
+    let prefixes = shared
+        .subscribers
+        .prefixes
+        .lock()
+        .expect("nothing panics with the prefixes locked");
+    let from = |prefix: Ipv6Net| {
+        let from = prefixes.inherited_from(now, prefix, user)?;
+        Some(Inherited {
+            network: granted::prefix(prefix.into()),
+            from: names::bytes(from),
+        })
+    };
+    let mut inherited: Vec<_> = pair.into_iter().flatten().filter_map(from).collect();
+    // Both may be the same /64, which the table has once.
+    inherited.dedup();
+    inherited
+}
+
+/// The table has refused what was reserved for this session: it gets other ones next time.
+pub fn refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+    let now = shared.now().monotonic;
+    let index = shared.table.published().applied();
+    let mut prefixes = shared
+        .subscribers
+        .prefixes
+        .lock()
+        .expect("nothing panics with the prefixes locked");
+    prefixes.refused(now, index, (tunnel, session));
+}
+
+/// The session's actor ends: what was reserved and never confirmed is free again.
+pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+    let mut prefixes = shared
+        .subscribers
+        .prefixes
+        .lock()
+        .expect("nothing panics with the prefixes locked");
+    prefixes.abandon((tunnel, session));
+}
+
+/// What is counted of a session's IPv6, by the node's names.
+pub const fn counter(counter: ipv6::Counter) -> Counter {
+    use ipv6::Counter as Ipv6;
+    match counter {
+        Ipv6::RouterAdvertisements => Counter::RouterAdvertisements,
+        Ipv6::RouterSolicitations => Counter::RouterSolicitations,
+        Ipv6::Dhcp6Answered => Counter::Dhcp6Answered,
+        Ipv6::Dhcp6Malformed => Counter::Dhcp6Malformed,
+        Ipv6::Dhcp6Ignored => Counter::Dhcp6Ignored,
+        Ipv6::Ipv6Malformed => Counter::Ipv6Malformed,
+    }
+}

@@ -1,0 +1,165 @@
+//! A subscriber redials while an earlier session still counts, because the CPE has lost power or the line was cut.
+//!
+//! Keepalives would end the earlier session only after minutes, and until then a session limit would keep the subscriber out. So before the
+//! new call is authenticated, the earlier session's owner probes it. If there is no reply, it ends, and RADIUS gets its Stop first.
+//!
+//! ```text
+//!   new call --> earlier session of this user on this line? --Probe--> its owner: LCP Echo-Request
+//!                    | answered: authenticate at once                      |
+//!                    '- ended: wait for its Stop, then authenticate <------' 2 s of silence
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::{SharedState, orders};
+use crate::lns::kind::{PppRole, SessionKind};
+use crate::lns::redials::Call;
+use crate::lns::session::SILENCE;
+use crate::members::remote_orders::{RemoteOrder, StillThere};
+use crate::metrics::Counter;
+
+/// How long the end of a silent session may take, by way of another node.
+const END: Duration = Duration::from_millis(500);
+/// How long the server may take to confirm its Stop: after an outage its database has much to write.
+const STOP: Duration = Duration::from_secs(3);
+/// The first look, and the longest wait between two: after an outage thousands wait at once.
+const LOOK: Duration = Duration::from_millis(10);
+const LONGEST_LOOK: Duration = Duration::from_millis(200);
+
+/// How long a call waits before it is authenticated: not at all, unless its line dials without end.
+pub fn turn(shared: &SharedState, tunnel: TunnelId, row: &SessionRow, name: &[u8]) -> (Call, Duration) {
+    let lac = shared.lac(tunnel);
+    let redials = shared.gate.redials.lock();
+    let mut redials = redials.expect("nothing panics with the lines locked");
+    redials.dial(shared.now().monotonic, lac, row, name)
+}
+
+/// A login waits for the subscriber's earlier session to answer, or to end and have its Stop confirmed. That takes at most 5.5 s.
+#[derive(Debug)]
+pub(super) struct Settling {
+    shared: Arc<SharedState>,
+    earlier: SessionIds,
+    row: Arc<SessionRow>,
+    asked_at: Duration,
+    /// The earlier session has ended, and its Stop is awaited.
+    has_ended: bool,
+    until: Duration,
+    pause: Duration,
+}
+
+/// What the login does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// Call [`Settling::poll`] again after this long.
+    Wait(Duration),
+    /// Ask the table whether the Stop with this number is still pending, and call [`Settling::handle_stop`].
+    CheckStop(u64),
+    /// Authenticate the subscriber.
+    Settled,
+}
+
+impl Settling {
+    /// Probes the user's earlier session on the line of the call `ids`. `None` if there is none.
+    pub(super) fn begin(
+        shared: &Arc<SharedState>,
+        ids: SessionIds,
+        row: &SessionRow,
+        name: &[u8],
+    ) -> Option<Self> {
+        let (earlier, row) = earlier(shared, ids, row, name)?;
+        let asked_at = shared.now().monotonic;
+        shared.table.published().signs.expect(earlier);
+        orders::send(shared, &RemoteOrder::probe(earlier, &row));
+        Some(Self {
+            shared: shared.clone(),
+            earlier,
+            row,
+            asked_at,
+            has_ended: false,
+            until: asked_at + SILENCE + END,
+            pause: LOOK,
+        })
+    }
+
+    pub(super) fn poll(&mut self) -> Next {
+        let published = self.shared.table.published();
+        if self.has_ended {
+            let stop = published.accounting.stop_of(self.earlier);
+            return stop.map_or_else(|| self.back_off(), Next::CheckStop);
+        }
+        let facts = self.shared.directory.session(self.earlier.0, self.earlier.1);
+        let Some(facts) = facts.filter(|facts| facts.row.acct_session_id == self.row.acct_session_id) else {
+            self.shared.metrics.count(Counter::RedialsSettled);
+            (self.has_ended, self.pause) = (true, LOOK);
+            self.until = self.shared.now().monotonic + LOOK + STOP;
+            return Next::Wait(LOOK);
+        };
+        let was_heard_here = facts.shared.last_received().is_some_and(|at| at > self.asked_at);
+        match was_heard_here || published.signs.has_come(self.earlier) {
+            true => Next::Settled,
+            false => self.back_off(),
+        }
+    }
+
+    pub(super) fn handle_stop(&mut self, is_pending: bool) -> Next {
+        if is_pending {
+            self.back_off()
+        } else {
+            Next::Settled
+        }
+    }
+
+    fn back_off(&mut self) -> Next {
+        if self.shared.now().monotonic >= self.until {
+            return Next::Settled;
+        }
+        let pause = self.pause;
+        self.pause = (pause * 2).min(LONGEST_LOOK);
+        Next::Wait(pause)
+    }
+}
+
+impl Drop for Settling {
+    fn drop(&mut self) {
+        self.shared.table.published().signs.forget(self.earlier);
+    }
+}
+
+/// The session that a user has open on the line of `ids`, if there is another one than this.
+fn earlier(
+    shared: &SharedState,
+    ids: SessionIds,
+    row: &SessionRow,
+    name: &[u8],
+) -> Option<(SessionIds, Arc<SessionRow>)> {
+    let line = &row.calling_number;
+    // Many lines may share a name. If the LAC does not identify the line, a single session of the user counts as the same line.
+    let is_only_one = shared.directory.sessions_of_user(name, ids) == 1;
+    let is_same_line = |theirs: &SessionRow| match line.is_empty() || theirs.calling_number.is_empty() {
+        true => is_only_one,
+        false => theirs.calling_number == *line,
+    };
+    let mut sessions = shared.directory.latest_of_user(name, ids);
+    let can_be_probed = |theirs: &SessionRow| match SessionKind::of(theirs).ppp_role() {
+        PppRole::Server | PppRole::Client => true,
+        PppRole::Relay => false,
+    };
+    let (earlier, facts) =
+        sessions.find(|(_, facts)| can_be_probed(&facts.row) && is_same_line(&facts.row))?;
+    Some((earlier, facts.row))
+}
+
+/// The subscriber of a session of ours has given the sign of life that somebody waits for.
+pub fn tell_all(shared: &SharedState, ids: SessionIds) {
+    if let Some(facts) = shared.directory.session(ids.0, ids.1) {
+        let now = shared.now().monotonic.as_millis();
+        facts.shared.note_received(u64::try_from(now).unwrap_or(u64::MAX));
+    }
+    if let Some(cluster) = &shared.cluster {
+        cluster.order_all(&StillThere(ids).encode());
+    }
+}

@@ -1,0 +1,469 @@
+//! The engine of one session: feeds the session's state machine (its core), sends the core's frames, and has the subscriber authenticated.
+//!
+//! If the core panics or the table rejects one of its changes, the engine drops it and restores a new one from the row.
+
+mod login;
+mod onward;
+mod restore;
+mod search;
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_ppp::Cause;
+use holdfast_protocol::message::Proxy;
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+
+use self::login::Login;
+use self::onward::Onwards;
+use super::supervision::{PanicHistory, contain};
+use super::traced::{Said, Traced};
+use super::{Output, ShardContext, TimerKey, TunnelInput, prefixes, redial, sites, subscriber};
+use crate::aaa::radius::client::Discarded;
+use crate::dataplane::{SessionShared, TunnelShared, path};
+use crate::io::PppRoute;
+use crate::lns::kind::SessionKind;
+use crate::lns::redials::Call;
+use crate::lns::session::{Command, Session};
+use crate::lns::tunnel::SessionRequest;
+use crate::lns::{Now, reason};
+use crate::messages::SessionOrder;
+use crate::metrics::Counter;
+use crate::support::words;
+use crate::table::online;
+use crate::throttled;
+
+/// While this node has no lease, a session's timers are postponed by this much.
+const MUTE_RETRY: Duration = Duration::from_millis(100);
+
+/// An input of a [`SessionEngine`].
+#[derive(Debug)]
+pub enum SessionInput {
+    /// Start, or start again, from this row.
+    Restore {
+        /// The row.
+        row: Arc<SessionRow>,
+        /// The LAC's proxy LCP and authentication.
+        proxy: Option<Box<Proxy>>,
+        /// The call has just been connected, so no other core has begun PPP.
+        is_new: bool,
+    },
+    /// Start again from this row after a panic, unless the tunnel has restored the session meanwhile.
+    Recover(Arc<SessionRow>),
+    /// The supervisor has restarted the actor.
+    Restarted,
+    /// A PPP control frame from the subscriber.
+    Frame(Vec<u8>),
+    /// The deadline has passed.
+    Wake,
+    /// The login with this number has waited long enough for its next step.
+    LoginTimer(u64),
+    /// The login with this number still waits for RADIUS. With the last reply that failed verification, if any.
+    RadiusPending(u64, Option<Discarded>),
+    /// IPCP or IPV6CP should have finished by now.
+    NcpOverdue,
+    /// An order from outside.
+    Order(SessionOrder),
+}
+
+impl From<SessionOrder> for SessionInput {
+    fn from(order: SessionOrder) -> Self {
+        Self::Order(order)
+    }
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct SessionEngine {
+    shard: Rc<ShardContext>,
+    tunnel: TunnelId,
+    id: SessionId,
+    /// `None` for a switched session, and while the session waits to be restored.
+    core: Option<Box<Session>>,
+    /// The authentication that the core waits for.
+    login: Option<Box<Login>>,
+    /// Counts against the line's redial limit from the first login on.
+    call: Option<Call>,
+    shared: Option<Arc<SessionShared>>,
+    /// The path MTU to the LAC, and the bytes that the headers need.
+    path: Option<(Arc<TunnelShared>, u16)>,
+    /// Packets of user data that it was told of: from the subscriber, and to them.
+    data_packets_seen: (u64, u64),
+    /// Since boot.
+    heard: Option<Duration>,
+    panics: PanicHistory,
+    /// How often the table has refused it since it last accepted something.
+    refusals: u32,
+    traced: Traced,
+    /// After a rejection, the tunnel ignores requests of this session until it is told that a new core has started.
+    begins_anew: bool,
+    /// Its panics do not end: it waits for its tunnel to clear it.
+    given_up: bool,
+    /// Its tunnel was told that it is stuck in IPCP or IPV6CP.
+    is_stuck_in_ncp: bool,
+    /// Another LNS serves it, or is looked for.
+    passed_on: Option<Box<Onwards>>,
+}
+
+/// Restores a session from its row, and starts an actor for it if it has none. `is_new`: its call has just been connected.
+pub(super) fn start(
+    shard: &ShardContext,
+    ids: SessionIds,
+    row: Arc<SessionRow>,
+    proxy: Option<Box<Proxy>>,
+    is_new: bool,
+) {
+    if shard.sessions.borrow_mut().insert(ids) {
+        shard.emit(Output::StartSession(ids));
+    }
+    shard.tell_session(ids, SessionInput::Restore { row, proxy, is_new });
+    let early = shard.early.borrow_mut().take(shard.now().monotonic, ids);
+    // Frames that were meant for a former owner would disturb the new negotiation.
+    for frame in early.into_iter().filter(|_| is_new) {
+        shard.tell_session(ids, SessionInput::Frame(frame));
+    }
+}
+
+/// Stops the actor of a session, and frees what was only reserved for it.
+pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId, session: SessionId) {
+    shard.set_timer(TimerKey::Session(tunnel, session), None);
+    shard.sessions.borrow_mut().remove(&(tunnel, session));
+    shard.emit(Output::StopSession((tunnel, session)));
+    subscriber::release(&shard.shared, tunnel, session);
+}
+
+/// Sends a frame to a subscriber. In a cluster, only an owner that has a lease may send.
+pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: Vec<u8>) {
+    let shared = &shard.shared;
+    let facts = (
+        shared.directory.tunnel(tunnel),
+        shared.directory.session(tunnel, session),
+    );
+    let (Some(way), Some(call)) = facts else { return };
+    let route = PppRoute {
+        tunnel,
+        session,
+        local: way.local,
+        peer: way.peer,
+        peer_tunnel: way.peer_tunnel,
+        peer_session: call.peer_session,
+        sequencing: call.row.sequencing_required,
+        shared: call.shared,
+    };
+    let fresh_until = shared.cluster.as_ref().map(|cluster| cluster.fresh_until());
+    // A node gets a new lease as soon as it has applied the loss of its groups, which may be before this actor is stopped.
+    if shared.table.published().owns(tunnel) {
+        shard.emit(Output::Frame {
+            route,
+            frame,
+            fresh_until,
+        });
+    }
+}
+
+impl SessionEngine {
+    /// An engine that waits for [`SessionInput::Restore`].
+    pub fn new(shard: Rc<ShardContext>, (tunnel, id): SessionIds) -> Self {
+        Self {
+            shard,
+            tunnel,
+            id,
+            core: None,
+            login: None,
+            call: None,
+            shared: None,
+            path: None,
+            data_packets_seen: (0, 0),
+            heard: None,
+            panics: PanicHistory::default(),
+            refusals: 0,
+            traced: Traced::default(),
+            begins_anew: false,
+            given_up: false,
+            is_stuck_in_ncp: false,
+            passed_on: None,
+        }
+    }
+
+    /// Handles one input. The outputs are in the [`ShardContext`].
+    pub fn handle_input(&mut self, input: SessionInput) {
+        match input {
+            SessionInput::Restore { row, proxy, is_new } => self.restore(row, proxy.as_deref(), is_new),
+            SessionInput::Recover(row) if self.core.is_none() => self.restore(row, None, false),
+            SessionInput::Recover(_) => {}
+            SessionInput::Restarted => self.on_restarted(),
+            SessionInput::Frame(frame) if self.passed_on.is_some() => self.keep_onward(frame),
+            SessionInput::Frame(frame) => {
+                self.trace(|| Said::Came(&frame));
+                self.run(|core, now| core.handle_input(now, &frame));
+            }
+            SessionInput::Wake => self.on_wake(),
+            SessionInput::LoginTimer(number) => self.on_login_timer(number),
+            SessionInput::RadiusPending(number, discarded) => self.on_radius_pending(number, discarded),
+            SessionInput::NcpOverdue => self.on_ncp_overdue(),
+            SessionInput::Order(order) => self.on_order(order),
+        }
+    }
+
+    /// The session's state machine; `None` for a switched session, and while the session waits to be restored.
+    pub fn core(&self) -> Option<&Session> {
+        self.core.as_deref()
+    }
+
+    /// Lets the core work, and carries out its commands. A panic drops the core.
+    pub fn run(&mut self, work: impl FnOnce(&mut Session, Now)) {
+        let Some(mut core) = self.core.take() else { return };
+        let now = self.shard.now();
+        let carried = self.carried();
+        let ((data, traffic), heard) = (self.new_data(core.row()), self.newly_heard());
+        let survived = contain(|| {
+            core.set_carried(carried);
+            if let Some(at) = heard {
+                core.note_heard(at);
+            }
+            if data {
+                core.note_data(now);
+            }
+            if traffic {
+                core.note_traffic(now);
+            }
+            work(&mut core, now);
+            let commands: Vec<_> = std::iter::from_fn(|| core.poll_output()).collect();
+            (commands, core.poll_timeout(), core)
+        });
+        let Some((commands, deadline, core)) = survived else {
+            self.on_panic();
+            return;
+        };
+        self.panics.handled();
+        self.core = Some(core);
+        self.wake_at(deadline);
+        for command in commands {
+            self.carry_out(command);
+        }
+    }
+
+    /// The largest packet for the subscriber that this node may send, regardless of the subscriber's MRU.
+    fn carried(&self) -> u16 {
+        let room = self.path.as_ref().map_or(path::UNLIMITED, |(tunnel, overhead)| {
+            path::room(tunnel.path_mtu(), *overhead)
+        });
+        room.min(self.shard.shared.config.load().ppp.mtu)
+    }
+
+    /// Whether the subscriber has sent data since this was last asked, and whether there was any either way.
+    fn new_data(&mut self, row: &SessionRow) -> (bool, bool) {
+        let Some(shared) = &self.shared else {
+            return (false, false);
+        };
+        let totals = shared.totals();
+        let either_way = totals.sent_packets + self.packets_elsewhere(row);
+        let packets = (totals.received_packets, either_way);
+        let seen = std::mem::replace(&mut self.data_packets_seen, packets);
+        (seen.0 != packets.0, seen != packets)
+    }
+
+    /// Of a session that may not idle: user data that other nodes have forwarded, as they have told.
+    fn packets_elsewhere(&self, row: &SessionRow) -> u64 {
+        let limited = row.ppp.as_ref().is_some_and(|ppp| ppp.idle_timeout > 0);
+        let members = self.shard.shared.cluster.as_ref().filter(|_| limited);
+        members.map_or(0, |members| {
+            let told = members.traffic_elsewhere(&row.acct_session_id);
+            told.rx_packets + told.tx_packets
+        })
+    }
+
+    /// When the subscriber was last heard, if that was since this was last asked: the packet threads answer echoes themselves.
+    fn newly_heard(&mut self) -> Option<Duration> {
+        let heard = self.shared.as_ref()?.last_received();
+        let before = std::mem::replace(&mut self.heard, heard);
+        heard.filter(|_| before != heard)
+    }
+
+    /// Created only where something is logged, because it costs as much as handling a frame.
+    fn span(&self) -> tracing::span::EnteredSpan {
+        tracing::info_span!("session", tunnel = %self.tunnel, id = %self.id).entered()
+    }
+
+    fn on_panic(&mut self) {
+        let _span = self.span();
+        self.shard.shared.metrics.count(Counter::SessionActorRestarts);
+        tracing::error!("session actor restarted from the session table after a panic");
+        self.given_up |= self.panics.panicked(self.shard.now().monotonic);
+        match self.given_up {
+            true => self.ask_for_row(),
+            false => self.shard.emit(Output::Restart),
+        }
+    }
+
+    fn carry_out(&mut self, command: Command) {
+        match command {
+            Command::SendFrame(frame) => {
+                self.trace(|| Said::Sent(&frame));
+                send(&self.shard, (self.tunnel, self.id), frame);
+            }
+            Command::Authenticate { serial, request } => self.authenticate(serial, request),
+            Command::StillThere => redial::tell_all(&self.shard.shared, (self.tunnel, self.id)),
+            Command::Request(request) => self.request(request),
+            Command::Online => self.on_online(),
+            Command::Renegotiated => self.shard.shared.metrics.count(Counter::Renegotiations),
+            Command::Ended(cause) => {
+                let reason = self.core.as_ref().map(|core| core.reason(cause));
+                self.trace(|| Said::over(&reason.unwrap_or_default()));
+                self.on_ended(cause);
+            }
+            Command::Count(counter) => self.shard.shared.metrics.count(ppp_counter(counter)),
+            Command::RenewalHeld => self.shard.shared.metrics.count(Counter::RenewalsHeld),
+            Command::CountIpv6(counter) => self.shard.shared.metrics.count(prefixes::counter(counter)),
+            Command::TooNarrowForIpv6(mtu) => {
+                let _span = self.span();
+                self.shard.shared.metrics.count(Counter::Ipv6TooNarrow);
+                throttled!(
+                    of self.shard.shared.lac(self.tunnel) => warn,
+                    "no IPv6: the session's MTU is {mtu} bytes, and IPv6 requires at least {}",
+                    crate::lns::ipv6::MIN_MTU
+                );
+            }
+        }
+    }
+
+    fn on_online(&mut self) {
+        if std::mem::take(&mut self.is_stuck_in_ncp) {
+            self.request(SessionRequest::Refused(None));
+        }
+        self.shard.shared.metrics.count(Counter::SessionsOpened);
+        self.trace(|| Said::Words("the session is online".to_owned()));
+        let Some(core) = &self.core else { return };
+        match SessionKind::of(core.row()) {
+            SessionKind::Site(site) => sites::log_up(&self.shard.shared, self.tunnel, &site.name),
+            SessionKind::Terminated | SessionKind::Switched(_) => {
+                let tunnel = self.shard.shared.directory.tunnel(self.tunnel);
+                let lac = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
+                online::log_online(self.tunnel, lac, core.row());
+            }
+        }
+    }
+
+    /// Whether this node's lease has expired, so that frames would be dropped. An echo that was never sent must not count as unanswered.
+    fn is_mute(&self) -> bool {
+        let members = self.shard.shared.cluster.as_ref();
+        members.is_some_and(|members| members.fresh_until() < self.shard.now().monotonic)
+    }
+
+    /// `None` unless PPP runs in this actor.
+    fn kind(&self) -> Option<SessionKind<'_>> {
+        Some(SessionKind::of(self.core.as_ref()?.row()))
+    }
+
+    /// Tells whoever traces this session. Costs a look at a flag where nobody does.
+    fn trace<'a>(&mut self, said: impl FnOnce() -> Said<'a>) {
+        let shared = &self.shard.shared;
+        if !shared.table.published().tracer.is_active() {
+            return;
+        }
+        if let Some(core) = &self.core {
+            self.traced.note(shared, (self.tunnel, self.id), core, &said());
+        }
+    }
+
+    /// The row as the table has it, instead of a copy of our own.
+    fn share_row(&mut self) {
+        let facts = self.shard.shared.directory.session(self.tunnel, self.id);
+        if let (Some(core), Some(facts)) = (&mut self.core, facts) {
+            core.share_row(facts.row);
+        }
+    }
+
+    fn on_ended(&self, cause: Cause) {
+        let _span = self.span();
+        let metrics = &self.shard.shared.metrics;
+        match cause {
+            Cause::EchoTimeout => metrics.count(Counter::SessionsEchoTimeout),
+            Cause::SessionTimeout => metrics.count(Counter::SessionsTimedOut),
+            Cause::IdleTimeout => metrics.count(Counter::SessionsIdle),
+            Cause::LcpTimeout | Cause::NoLcp | Cause::AuthTimeout(_) | Cause::NcpTimeout(_) => {
+                metrics.count(Counter::SessionsSetupTimeout);
+            }
+            _ => {}
+        }
+        let reason = reason::of_link(cause);
+        tracing::debug!("PPP ended: {}", words::cause(reason.why(), &reason.detail));
+    }
+
+    fn ids(&self) -> SessionIds {
+        (self.tunnel, self.id)
+    }
+
+    fn tell_tunnel(&self, input: impl Into<TunnelInput>) {
+        self.shard.tell_tunnel(self.tunnel, input);
+    }
+
+    fn request(&self, request: SessionRequest) {
+        self.tell_tunnel(TunnelInput::Request(self.id, request));
+    }
+
+    fn wake_at(&self, deadline: Option<Duration>) {
+        self.shard
+            .set_timer(TimerKey::Session(self.tunnel, self.id), deadline);
+    }
+
+    fn on_wake(&mut self) {
+        match () {
+            () if self.passed_on.is_some() => self.look_onward(),
+            () if self.core.is_none() => self.ask_for_row(),
+            () if self.is_mute() => self.wake_at(Some(self.shard.now().monotonic + MUTE_RETRY)),
+            () => self.run(|core, now| core.handle_timeout(now)),
+        }
+    }
+
+    fn on_order(&mut self, order: SessionOrder) {
+        let is_switched = self.passed_on.is_some();
+        match order {
+            SessionOrder::Onwards(told) => self.on_onwards(*told),
+            SessionOrder::Accepted(serial) => {
+                self.run(|core, now| core.handle_accepted(now, serial));
+                self.share_row();
+                self.refusals = 0;
+            }
+            SessionOrder::Judged(answered) => self.on_radius_answer(&answered),
+            SessionOrder::EarlierStop { login, is_pending } => self.on_earlier_stop(login, is_pending),
+            SessionOrder::Refused(refused) => self.on_refused(*refused),
+            SessionOrder::ReserveSequence if is_switched => self.reserve_numbers(),
+            SessionOrder::ReserveSequence => self.run(|core, now| core.reserve_sequence(now)),
+            SessionOrder::Change(change) if is_switched => self.change_passed(&change),
+            SessionOrder::Change(change) => self.run(|core, now| core.change(now, &change)),
+            SessionOrder::Probe => self.run(|core, now| core.probe(now)),
+            SessionOrder::Close(why) if is_switched => self.end_passed(why),
+            SessionOrder::Close(why) => self.run(|core, now| {
+                core.set_radius_overdue(None);
+                core.give_reason(reason::of(why, ""));
+                core.close(now, Cause::Administrative);
+            }),
+            // The operator may have stopped waiting.
+            SessionOrder::Describe(answer) => _ = self.progress().map(|progress| answer.send(progress)),
+            SessionOrder::InjectPanic => self.run(|core, _| panic!("injected into session {}", core.id())),
+        }
+    }
+}
+
+const fn ppp_counter(counter: holdfast_ppp::Counter) -> Counter {
+    use holdfast_ppp::Counter as Ppp;
+    match counter {
+        Ppp::MalformedFrame => Counter::PppMalformedFrame,
+        Ppp::MalformedPacket => Counter::PppMalformedPacket,
+        Ppp::WrongPhase => Counter::PppWrongPhase,
+        Ppp::Discarded => Counter::PppDiscarded,
+        Ppp::UnknownProtocol => Counter::PppUnknownProtocol,
+        Ppp::ProtocolRejected => Counter::PppProtocolRejected,
+        Ppp::LoopedEcho => Counter::PppLoopedEcho,
+        Ppp::ForeignMagic => Counter::PppForeignMagic,
+        Ppp::Information => Counter::PppInformation,
+        Ppp::AuthRepeated => Counter::PppAuthRepeated,
+        Ppp::WithheldDropped => Counter::PppWithheldDropped,
+        Ppp::RequestRepeated => Counter::PppRequestRepeated,
+        Ppp::ProxyLcpRefused => Counter::ProxyLcpRefused,
+        Ppp::ProxyAuthRefused => Counter::ProxyAuthRefused,
+    }
+}

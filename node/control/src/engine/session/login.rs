@@ -1,0 +1,299 @@
+//! The steps of a login, from the subscriber's credentials to the decision.
+//!
+//! ```text
+//!   credentials --> line redials too often? wait --> earlier session on this line? probe it --> local users or RADIUS --> decision
+//! ```
+//!
+//! Each login has a random number. A timer or an answer with another number belongs to an earlier login or core, and is ignored.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::records::Why;
+use holdfast_ppp::AuthRequest;
+
+use super::{SessionEngine, SessionInput};
+use crate::aaa::radius::client::Discarded;
+use crate::engine::redial::{self, Next, Settling};
+use crate::engine::traced::Said;
+use crate::engine::{Mail, Output, authentication, sites};
+use crate::lns::kind::SessionKind;
+use crate::lns::reason;
+use crate::lns::session::{Denial, Grant, Phase, Progress};
+use crate::lns::tunnel::SessionRequest;
+use crate::logging::Escaped;
+use crate::messages::{Answered, SessionOrder};
+use crate::metrics::Counter;
+use crate::throttled;
+
+/// How often an open RADIUS request is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A call that ends after waiting this long for RADIUS, or for IPCP, is recorded as having failed there.
+const OVERDUE: Duration = Duration::from_secs(2);
+
+/// A login that is not decided yet.
+#[derive(Debug)]
+pub(super) struct Login {
+    number: u64,
+    /// By which the core knows its request.
+    serial: u32,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The line redials too often.
+    Delayed(Box<AuthRequest>),
+    /// The subscriber has an earlier session.
+    Settling(Box<AuthRequest>, Settling),
+    AtRadius {
+        waited: Duration,
+        /// The RADIUS client gives up the request once this is dropped.
+        _wanted: Arc<()>,
+    },
+}
+
+impl SessionEngine {
+    /// Ends the pending login, if there is one, with this decision.
+    pub fn decide(&mut self, decision: Result<Grant, Denial>) {
+        if let Some(login) = self.login.take() {
+            self.decided(login.serial, decision);
+        }
+    }
+
+    /// How far the call has come, for support staff. `None` while the actor restarts.
+    pub(super) fn progress(&self) -> Option<Progress> {
+        if let Some(switching) = &self.passed_on {
+            return Some(Progress {
+                phase: Phase::Switching,
+                user: switching.user().to_vec(),
+                problem: None,
+            });
+        }
+        let stage = self.login.as_ref().map(|login| &login.stage);
+        Some(
+            self.core()?
+                .progress(matches!(stage, Some(Stage::AtRadius { .. }))),
+        )
+    }
+
+    pub(super) fn authenticate(&mut self, serial: u32, request: Box<AuthRequest>) {
+        match self.kind() {
+            Some(SessionKind::Site(site)) => {
+                let granted = sites::grant(&self.shard.shared, &site.name);
+                return self.decided(serial, granted);
+            }
+            Some(SessionKind::Terminated | SessionKind::Switched(_)) | None => {}
+        }
+        if self.goes_by_name(&request) {
+            return;
+        }
+        self.login = None;
+        let number = self.shard.entropy.borrow_mut().next_u64();
+        match self.redial_delay(&request) {
+            Duration::ZERO => self.settle_earlier((number, serial), request),
+            delay => self.wait((number, serial), Stage::Delayed(request), delay),
+        }
+    }
+
+    pub(super) fn on_login_timer(&mut self, number: u64) {
+        let Some(Login { serial, stage, .. }) = self.take_login(number) else {
+            return;
+        };
+        match stage {
+            Stage::Delayed(request) => self.settle_earlier((number, serial), request),
+            Stage::Settling(request, mut settling) => {
+                let next = settling.poll();
+                self.follow_earlier((number, serial), request, settling, next);
+            }
+            stage @ Stage::AtRadius { .. } => {
+                self.login = Some(Box::new(Login {
+                    number,
+                    serial,
+                    stage,
+                }));
+                self.shard.emit(Output::InspectRadius(self.ids(), number));
+            }
+        }
+    }
+
+    pub(super) fn on_earlier_stop(&mut self, number: u64, is_pending: bool) {
+        if let Some(login) = self.take_login(number)
+            && let Stage::Settling(request, mut settling) = login.stage
+        {
+            let next = settling.handle_stop(is_pending);
+            self.follow_earlier((number, login.serial), request, settling, next);
+        }
+    }
+
+    /// Prepares the reason that the history gets if the call ends before RADIUS answers.
+    pub(super) fn on_radius_pending(&mut self, number: u64, discarded: Option<Discarded>) {
+        let Some(mut login) = self.take_login(number) else {
+            return;
+        };
+        let Stage::AtRadius { waited, .. } = &mut login.stage else {
+            return;
+        };
+        *waited += CHECK_INTERVAL;
+        let overdue = match discarded {
+            Some(discarded) => Some(reason::of(Why::RadiusSilent, discarded.to_string())),
+            None => (*waited >= OVERDUE).then(|| reason::of(Why::RadiusSilent, "")),
+        };
+        self.wait((number, login.serial), login.stage, CHECK_INTERVAL);
+        self.run(|core, _| core.set_radius_overdue(overdue));
+    }
+
+    pub(super) fn on_radius_answer(&mut self, answered: &Answered) {
+        let Some(login) = self.take_login(answered.question) else {
+            return;
+        };
+        self.run(|core, _| core.set_radius_overdue(None));
+        match authentication::finish(&self.shard.shared, self.ids(), answered, || self.span()) {
+            Ok(grant) if !grant.profile.next.is_empty() => {
+                self.goes_by_order(&answered.request, grant.profile)
+            }
+            decision => self.decided(login.serial, decision),
+        }
+    }
+
+    /// The row has no user name before the session is online. If an authenticated call gets stuck and the LAC clears it, the history
+    /// must still have the name, so the tunnel is told in advance.
+    pub(super) fn on_ncp_overdue(&mut self) {
+        let Some(core) = self.core().filter(|_| self.shard.has_session(self.ids())) else {
+            return;
+        };
+        let row = core.row();
+        if !row.is_open() && SessionKind::of(row).has_subscriber() && core.progress(false).phase == Phase::Ncp
+        {
+            let stuck = reason::of(Why::NoAddressesAgreed, "the call ended during IPCP or IPV6CP");
+            self.request(SessionRequest::Refused(Some(reason::of_user(stuck, core.name()))));
+            self.is_stuck_in_ncp = true;
+        }
+    }
+
+    /// `None` also if the subscriber has hung up meanwhile: nothing would free what was reserved then.
+    fn take_login(&mut self, number: u64) -> Option<Login> {
+        let login = self.login.take_if(|login| login.number == number)?;
+        self.shard.has_session(self.ids()).then_some(*login)
+    }
+
+    fn wait(&mut self, (number, serial): (u64, u32), stage: Stage, delay: Duration) {
+        self.login = Some(Box::new(Login {
+            number,
+            serial,
+            stage,
+        }));
+        let mail = Mail::Session(self.ids(), SessionInput::LoginTimer(number));
+        self.shard.emit(Output::Later(delay, mail));
+    }
+
+    /// Zero, unless the line redials without end. The core itself slows down repeated logins within one call.
+    fn redial_delay(&mut self, request: &AuthRequest) -> Duration {
+        let Some(core) = self.core.as_ref().filter(|_| self.call.is_none()) else {
+            return Duration::ZERO;
+        };
+        let (call, delay) = redial::turn(&self.shard.shared, self.tunnel, core.row(), &request.name);
+        self.call = Some(call);
+        if delay.is_zero() {
+            return delay;
+        }
+        let _span = self.span();
+        let seconds = delay.as_secs_f32();
+        self.shard.shared.metrics.count(Counter::RedialsHeld);
+        throttled!(
+            of self.shard.shared.lac(self.tunnel) => warn,
+            user = %Escaped(&request.name),
+            calling = %Escaped(&core.row().calling_number),
+            "this subscriber line redials too often: authentication is delayed by {:.1} s; check the CPE, \
+             and why its earlier calls failed",
+            seconds
+        );
+        self.trace(|| {
+            let text = "too many consecutive login attempts from this line";
+            Said::Words(format!("{text}: authentication is delayed by {seconds:.1} s"))
+        });
+        delay
+    }
+
+    fn settle_earlier(&mut self, login: (u64, u32), request: Box<AuthRequest>) {
+        let probe = |core: &crate::lns::session::Session| {
+            Settling::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
+        };
+        match self.core().and_then(probe) {
+            Some(mut settling) => {
+                let next = settling.poll();
+                self.follow_earlier(login, request, settling, next);
+            }
+            None => self.check_credentials(login, request),
+        }
+    }
+
+    fn follow_earlier(
+        &mut self,
+        login: (u64, u32),
+        request: Box<AuthRequest>,
+        settling: Settling,
+        next: Next,
+    ) {
+        match next {
+            Next::Wait(delay) => self.wait(login, Stage::Settling(request, settling), delay),
+            Next::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
+                let ((number, serial), stage) = (login, Stage::Settling(request, settling));
+                self.login = Some(Box::new(Login {
+                    number,
+                    serial,
+                    stage,
+                }));
+            }
+            Next::CheckStop(_) | Next::Settled => self.check_credentials(login, request),
+        }
+    }
+
+    /// Returns `false` if the table's queue is full.
+    fn query_stop(&self, login: u64, sequence: u64) -> bool {
+        let (shared, ids) = (self.shard.shared.clone(), self.ids());
+        self.shard.shared.table.query(move |table| {
+            let is_pending = table.owed(sequence).is_some();
+            shared.order_session(ids, SessionOrder::EarlierStop { login, is_pending });
+        })
+    }
+
+    fn check_credentials(&mut self, (number, serial): (u64, u32), request: Box<AuthRequest>) {
+        let Some(core) = self.core().filter(|_| self.shard.has_session(self.ids())) else {
+            return;
+        };
+        let wanted = Arc::new(());
+        let login = (number, Arc::downgrade(&wanted));
+        match authentication::begin(&self.shard, self.ids(), login, core.row(), request, || {
+            self.span()
+        }) {
+            Some(decision) => self.decided(serial, decision),
+            None => {
+                self.trace(|| Said::Words("waiting for RADIUS".to_owned()));
+                let stage = Stage::AtRadius {
+                    waited: Duration::ZERO,
+                    _wanted: wanted,
+                };
+                self.wait((number, serial), stage, CHECK_INTERVAL);
+            }
+        }
+    }
+
+    fn decided(&mut self, serial: u32, decision: Result<Grant, Denial>) {
+        if decision.is_ok()
+            && !self.shard.shared.gate.carries
+            && self.kind().is_none_or(SessionKind::has_subscriber)
+        {
+            return self.clear_for_want_of_tun();
+        }
+        self.trace(|| Said::decided(&decision));
+        if decision.is_ok() {
+            let mail = Mail::Session(self.ids(), SessionInput::NcpOverdue);
+            self.shard.emit(Output::Later(OVERDUE, mail));
+        }
+        self.run(|core, now| match decision {
+            Ok(grant) => core.handle_grant(now, serial, grant),
+            Err(denial) => core.handle_refusal(now, serial, denial),
+        });
+    }
+}

@@ -1,0 +1,526 @@
+//! A switched session: this node runs no PPP for it, and an outbound call to another LNS carries its frames.
+//!
+//! The outbound call's row names the session, and the packet threads follow that. The engine looks for an LNS that accepts the session, and
+//! clears the LAC's call when the outbound one ends.
+
+use std::time::Duration;
+
+use holdfast_cluster::limits::{NUMBERED_ONWARD_FROM, ONWARD_FROM};
+use holdfast_cluster::records::{Caller, Onward, Reason, SessionRow, Why};
+use holdfast_ppp::{AuthRequest, Cause};
+use holdfast_protocol::SessionIds;
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{call_result, error_code};
+use holdfast_protocol::message::{Cdn, Proxy};
+
+use super::search::Search;
+use super::{SessionEngine, send};
+use crate::config::Config;
+use crate::engine::dialler::Target;
+use crate::engine::goodbye;
+use crate::engine::traced::Said;
+use crate::io::inbound::is_terminate_request;
+use crate::lns::change::Change;
+use crate::lns::kind::SessionKind;
+use crate::lns::onward::{self, PassedOn};
+use crate::lns::passing::{self, Moved, Terms};
+use crate::lns::profile::{Identity, Profile};
+use crate::lns::reason::{self, End};
+use crate::lns::session::SEQUENCE_BLOCK;
+use crate::lns::timeouts::Timeouts;
+use crate::lns::tunnel::{Bring, CallRefusal, SessionRequest};
+use crate::lns::{rows, terminate_cause};
+use crate::logging::Escaped;
+use crate::messages::{self, TunnelOrder};
+use crate::metrics::Counter;
+use crate::table::online;
+use crate::throttled;
+
+/// The subscriber, as far as known.
+#[derive(Debug, Default)]
+pub(super) struct Whose {
+    user: Vec<u8>,
+    /// How the session is accounted.
+    terms: Terms,
+    /// For proxy LCP and proxy authentication.
+    proxy: Option<Box<Proxy>>,
+}
+
+/// A session that is passed on.
+#[derive(Debug)]
+pub(super) struct Onwards {
+    /// As it was last asked for.
+    row: SessionRow,
+    whose: Whose,
+    core: PassedOn<Target>,
+    /// `None` once an LNS has accepted the session.
+    search: Option<Box<Search>>,
+    timeouts: Timeouts,
+    /// When the idle timeout last looked.
+    moved: Moved,
+    /// The subscriber has sent an LCP Terminate-Request.
+    has_hung_up: bool,
+}
+
+impl Onwards {
+    fn new(row: &SessionRow, whose: Whose, core: PassedOn<Target>, search: Option<Search>) -> Box<Self> {
+        Box::new(Self {
+            row: row.clone(),
+            whose,
+            core,
+            search: search.map(Box::new),
+            timeouts: Timeouts::default(),
+            moved: Moved::default(),
+            has_hung_up: false,
+        })
+    }
+
+    /// Empty if the session is switched by its LAC, which has not told the name.
+    pub(super) fn user(&self) -> &[u8] {
+        &self.whose.user
+    }
+}
+
+impl SessionEngine {
+    /// Whether the session that is being born is passed on, or was. `proxy` tells who calls, if its LAC knows that.
+    pub(super) fn goes_onward(&mut self, row: &SessionRow, proxy: Option<&Proxy>) -> bool {
+        let shared = self.shard.shared.clone();
+        let call = shared.directory.onward((self.tunnel, self.id));
+        let standing = call.and_then(|call| shared.directory.session(call.0, call.1));
+        if let (Some(call), Some(facts)) = (call, standing) {
+            let attempt = SessionKind::of(&facts.row)
+                .caller()
+                .map_or(0, |(_, attempt)| attempt);
+            self.resume(row, call, attempt);
+            return true;
+        }
+        if self
+            .passed_on
+            .as_ref()
+            .is_some_and(|passed| passed.search.is_some())
+        {
+            // Only the tunnel's actor has restarted: the search goes on, and PPP must not begin here.
+            self.follow(|_, _| {});
+            return true;
+        }
+        if SessionKind::of(row).next_lns().is_some() || self.passed_on.is_some() {
+            // What carried it ended while nobody owned it.
+            self.clear_passed(
+                &reason::of(Why::OnwardCleared, ""),
+                row.user().unwrap_or_default(),
+            );
+            return true;
+        }
+        let user = proxy.and_then(|proxy| proxy.authen_name.as_deref());
+        let Some((targets, terms)) = self.destination(user) else {
+            return false;
+        };
+        let whose = Whose {
+            user: user.unwrap_or_default().to_vec(),
+            terms,
+            proxy: proxy.map(|proxy| Box::new(proxy.clone())),
+        };
+        self.pass_on(targets, whose, row);
+        true
+    }
+
+    /// Goes on with the call that already carries the session.
+    fn resume(&mut self, row: &SessionRow, call: SessionIds, attempt: u32) {
+        let shared = self.shard.shared.clone();
+        self.core = None;
+        let remembered = self.passed_on.take().map(|passed| passed.whose);
+        let next = shared.directory.tunnel(call.0);
+        let recorded = SessionKind::of(row).next_lns();
+        if remembered.is_none()
+            && recorded.is_none()
+            && next.is_some_and(|next| Config::is_ordered_by_radius(&next.profile))
+        {
+            // The name and the time limits from RADIUS were lost with the former owner. The subscriber dials again.
+            let reason = reason::of(Why::OnwardSilent, "a failover interrupted the setup");
+            return self.clear_passed(&reason, b"");
+        }
+        let whose = remembered.unwrap_or_else(|| Whose {
+            user: row.user().unwrap_or_default().to_vec(),
+            ..Whose::default()
+        });
+        self.passed_on = Some(Onwards::new(row, whose, PassedOn::standing(call, attempt), None));
+        match recorded {
+            // The former owner died before it could write the row.
+            None => self.write_onward(call),
+            Some(_) => self.follow_row(),
+        }
+        let own = shared.directory.session(self.tunnel, self.id);
+        if let Some(own) = own.filter(|_| row.sequencing_required) {
+            // What was asked before this birth is lost.
+            own.shared.sequence.ask_again();
+            if own.shared.sequence.is_used_up() {
+                self.reserve_numbers();
+            }
+        }
+    }
+
+    /// Switches the session if the user name belongs to another LNS. That LNS then authenticates the subscriber.
+    pub(super) fn goes_by_name(&mut self, request: &AuthRequest) -> bool {
+        let Some((targets, terms)) = self.destination(Some(&request.name)) else {
+            return false;
+        };
+        self.pass_on_from_here(targets, request, terms);
+        true
+    }
+
+    /// Switches the session to one of the LNSs that a RADIUS server has named.
+    pub(super) fn goes_by_order(&mut self, request: &AuthRequest, profile: Profile) {
+        let targets = profile.next.into_iter().map(Target::of_radius).collect();
+        let terms = Terms {
+            identity: profile.identity,
+            interim_interval_s: profile.interim_interval_s,
+            session_timeout_s: profile.session_timeout_s,
+            idle_timeout_s: profile.idle_timeout_s,
+        };
+        self.pass_on_from_here(targets, request, terms);
+    }
+
+    /// The LNSs of the `[[forward]]` that fits, and how the session is accounted; `None`: it is terminated here.
+    fn destination(&self, user: Option<&[u8]>) -> Option<(Vec<Target>, Terms)> {
+        let shared = &self.shard.shared;
+        let config = shared.config.load();
+        let profile = shared.directory.tunnel(self.tunnel).map(|tunnel| tunnel.profile);
+        let lac = profile.as_deref().unwrap_or_default();
+        let forward = config.forward(lac, user)?;
+        Some((
+            Target::of_forward(forward),
+            terms(&config, lac, user.unwrap_or_default()),
+        ))
+    }
+
+    /// Switches a session whose PPP negotiation has begun here.
+    fn pass_on_from_here(&mut self, targets: Vec<Target>, request: &AuthRequest, terms: Terms) {
+        self.trace(|| {
+            let endpoints: Vec<_> = targets.iter().map(ToString::to_string).collect();
+            Said::Words(format!("switching the session to {}", endpoints.join(" or ")))
+        });
+        let Some(core) = &self.core else { return };
+        let row = core.row().clone();
+        let proxy = core.handed().and_then(|handed| passing::proxy(request, handed));
+        let whose = Whose {
+            user: request.name.clone(),
+            terms,
+            proxy: proxy.map(Box::new),
+        };
+        self.pass_on(targets, whose, &row);
+    }
+
+    /// Looks for an LNS that takes it.
+    fn pass_on(&mut self, targets: Vec<Target>, whose: Whose, row: &SessionRow) {
+        let shared = self.shard.shared.clone();
+        self.core = None;
+        self.login = None;
+        let least = match row.sequencing_required {
+            true => NUMBERED_ONWARD_FROM,
+            false => ONWARD_FROM,
+        };
+        let hindrance = if shared.directory.passes().is_loop(row) {
+            Some("switching loop: the same call has come back from another LNS twice")
+        } else if shared.table.published().version() < least {
+            Some("a cluster member runs an older version that cannot switch this session")
+        } else {
+            None
+        };
+        if let Some(hindrance) = hindrance {
+            return self.clear_passed(&reason::of(Why::OnwardSilent, hindrance), &whose.user);
+        }
+        // Later attempts are higher, at whichever node.
+        let first = self.shard.now().table_ms as u32;
+        let (search, targets) = Search::begin(&self.shard, self.tunnel, targets);
+        self.passed_on = Some(Onwards::new(
+            row,
+            whose,
+            PassedOn::begin(targets, first),
+            Some(search),
+        ));
+        self.follow(|_, _| {});
+    }
+
+    /// Lets the core work, and carries out what it wants.
+    fn follow(&mut self, work: impl FnOnce(&mut PassedOn<Target>, Duration)) {
+        let now = self.shard.now().monotonic;
+        let Some(passed) = &mut self.passed_on else { return };
+        work(&mut passed.core, now);
+        while let Some(command) = self
+            .passed_on
+            .as_mut()
+            .and_then(|passed| passed.core.poll_output())
+        {
+            self.carry_onward(command);
+        }
+        self.set_timer();
+    }
+
+    fn set_timer(&self) {
+        let deadlines = self.passed_on.iter();
+        let deadlines = deadlines.flat_map(|passed| [passed.core.poll_timeout(), passed.timeouts.deadline()]);
+        self.wake_at(deadlines.flatten().min());
+    }
+
+    fn carry_onward(&mut self, command: onward::Command<Target>) {
+        use onward::Command as C;
+        let shared = self.shard.shared.clone();
+        match command {
+            C::FindTunnel => self.find_tunnel(),
+            C::GiveUp(tunnel) => {
+                let order = TunnelOrder::GiveUpBrought((self.tunnel, self.id));
+                shared.order_tunnel(tunnel, order);
+            }
+            C::NotTaken {
+                target,
+                reason,
+                is_silent,
+            } => self.on_not_taken(&target, &reason, is_silent),
+            C::Taken(call) => self.on_taken(call),
+            C::SendFrame(call, frame) => send(&self.shard, call, frame),
+            C::Over(reason) => {
+                let Some(passed) = self.passed_on.take() else {
+                    return;
+                };
+                if passed.has_hung_up
+                    && passing::end(&reason).terminate_cause == terminate_cause::LOST_SERVICE
+                {
+                    let end = terminate_cause::USER_REQUEST.into();
+                    return self.clear_call(passing::cdn(&reason), end, passed.user());
+                }
+                let failure = passed.search.map(|search| search.into_failure());
+                self.clear_passed(failure.as_ref().unwrap_or(&reason), &passed.whose.user);
+            }
+        }
+    }
+
+    /// Has the endpoint's tunnel bring the call, if there is one.
+    fn find_tunnel(&mut self) {
+        let shared = self.shard.shared.clone();
+        let ids = (self.tunnel, self.id);
+        let (Some(passed), Some(facts)) = (&mut self.passed_on, shared.directory.session(ids.0, ids.1))
+        else {
+            return;
+        };
+        let search = passed.search.as_mut();
+        let tunnel = search.and_then(|search| search.find_tunnel(&self.shard, &mut passed.core));
+        let Some((tunnel, target)) = tunnel.zip(passed.core.target()) else {
+            return;
+        };
+        // A password goes only to an LNS with a secret, which hides it.
+        let (secret, _) = &target.offer;
+        let proxy = passed.whose.proxy.as_deref().filter(|_| secret.is_some());
+        let dial = passing::dial(&facts.row, target.told, proxy, self.shard.random_block());
+        let caller = Caller {
+            tunnel_id: ids.0.get().into(),
+            session_id: ids.1.get().into(),
+            attempt: passed.core.attempt(),
+        };
+        let order = TunnelOrder::Bring(Box::new(Bring { caller, dial }));
+        shared.order_tunnel(tunnel, order);
+    }
+
+    /// A deadline of the search or a time limit of the session has come.
+    pub(super) fn look_onward(&mut self) {
+        let (now, moved) = (self.shard.now().monotonic, self.moved());
+        let Some(passed) = &mut self.passed_on else { return };
+        if moved.has_data_since(std::mem::replace(&mut passed.moved, moved)) {
+            passed.timeouts.note_traffic(now);
+        }
+        match passed.timeouts.expired(now) {
+            Some(cause) => {
+                self.on_ended(cause);
+                self.end_for(cause, reason::of_link(cause));
+            }
+            None => self.follow(PassedOn::handle_timeout),
+        }
+    }
+
+    /// Summed over all nodes, as far as the others have reported.
+    fn moved(&self) -> Moved {
+        let shared = &self.shard.shared;
+        let Some(facts) = shared.directory.session(self.tunnel, self.id) else {
+            return Moved::default();
+        };
+        let here = facts.shared.totals();
+        let members = shared.cluster.as_ref();
+        let elsewhere = members.map(|members| members.traffic_elsewhere(&facts.row.acct_session_id));
+        let elsewhere = elsewhere.unwrap_or_default();
+        Moved {
+            frames: here.received_packets + here.sent_packets + elsewhere.rx_packets + elsewhere.tx_packets,
+            bytes: here.received_octets + here.sent_octets + elsewhere.rx_octets + elsewhere.tx_octets,
+        }
+    }
+
+    fn on_not_taken(&mut self, target: &Target, reason: &Reason, is_silent: bool) {
+        let shared = &self.shard.shared;
+        let Some(passed) = &mut self.passed_on else { return };
+        if let Some(search) = &mut passed.search {
+            search.note_not_taken(shared, &mut passed.core, target, (reason, is_silent));
+        }
+        throttled!(
+            of shared.lac(self.tunnel) => warn,
+            user = %Escaped(passed.user()),
+            forward = target.name,
+            endpoint = %target,
+            why = %Escaped(&reason.detail),
+            "an LNS did not accept a switched session; trying the next endpoint"
+        );
+    }
+
+    /// What became of a call that was to carry this session.
+    pub(super) fn on_onwards(&mut self, told: messages::Onwards) {
+        self.follow(|core, now| core.handle_outcome(now, told.attempt, told.outcome));
+    }
+
+    /// From here on the packet threads do all the work.
+    fn on_taken(&mut self, call: SessionIds) {
+        let shared = self.shard.shared.clone();
+        let Some(passed) = &mut self.passed_on else { return };
+        passed.whose.proxy = None;
+        if let Some((search, target)) = passed.search.take().zip(passed.core.target()) {
+            search.note_answer(&shared, target, call.0);
+        }
+        shared.metrics.count(Counter::SessionsPassedOn);
+        self.write_onward(call);
+    }
+
+    /// Records the next LNS in the row, for accounting and for operators.
+    fn write_onward(&mut self, call: SessionIds) {
+        let now = self.shard.now();
+        let next = self.shard.shared.directory.tunnel(call.0);
+        let (Some(passed), Some(next)) = (&mut self.passed_on, next) else {
+            return;
+        };
+        tracing::info!(
+            tunnel = %self.tunnel,
+            session = %self.id,
+            user = %Escaped(&passed.whose.user),
+            calling = %Escaped(&passed.row.calling_number),
+            forward = &*next.profile,
+            endpoint = %next.peer,
+            "subscriber switched to the next LNS"
+        );
+        let onward = Onward {
+            name: next.profile.to_string(),
+            endpoint: Some(next.peer.into()),
+        };
+        passed.row = passing::row(&passed.row, onward, &passed.whose.user, &passed.whose.terms, now);
+        let lac = self.shard.shared.directory.tunnel(self.tunnel);
+        online::log_online(
+            self.tunnel,
+            lac.as_ref().map_or(&[][..], |lac| &lac.host_name),
+            &passed.row,
+        );
+        self.put_row();
+        self.follow_row();
+    }
+
+    /// Takes the time limits from the row.
+    fn follow_row(&mut self) {
+        if let Some(passed) = &mut self.passed_on {
+            passed.timeouts.follow(self.shard.now(), &passed.row);
+        }
+        self.set_timer();
+    }
+
+    /// New time limits or accounting attributes from a CoA-Request or a Disconnect-Request.
+    pub(super) fn change_passed(&mut self, change: &Change) {
+        let Some(passed) = &mut self.passed_on else { return };
+        if let Some(row) = change.applied(passed.row.clone()) {
+            passed.row = row;
+            self.put_row();
+            self.follow_row();
+        }
+    }
+
+    /// The LAC requires sequence numbers, and half of the reserved ones are used.
+    pub(super) fn reserve_numbers(&mut self) {
+        if let Some(passed) = &mut self.passed_on {
+            passed.row.sequence_reserved += SEQUENCE_BLOCK;
+            self.put_row();
+        }
+    }
+
+    fn put_row(&self) {
+        let Some(passed) = &self.passed_on else { return };
+        let put = SessionRequest::Put {
+            serial: 0,
+            row: Box::new(passed.row.clone()),
+            replaces: None,
+            inherits: Vec::new(),
+        };
+        self.request(put);
+    }
+
+    /// An operator or a RADIUS server ends the session.
+    pub(super) fn end_passed(&mut self, why: Why) {
+        self.end_for(Cause::Administrative, reason::of(why, ""));
+    }
+
+    /// Ends the session as a local one would end: LCP Terminate-Request, then a CDN with the cause.
+    fn end_for(&mut self, cause: Cause, reason: Reason) {
+        let Some(passed) = self.passed_on.take() else {
+            return;
+        };
+        goodbye::to(&self.shard, (self.tunnel, self.id));
+        let (cdn, terminate_cause) = rows::cdn(cause);
+        self.clear_call(
+            cdn,
+            End {
+                terminate_cause,
+                reason,
+            },
+            passed.user(),
+        );
+    }
+
+    /// Ends the LAC's call in the words of the LNS that had the session, if it said any.
+    fn clear_passed(&mut self, reason: &Reason, user: &[u8]) {
+        self.clear_call(passing::cdn(reason), passing::end(reason), user);
+    }
+
+    /// This node has no TUN device, and took the call only because it might have been switched.
+    pub(super) fn clear_for_want_of_tun(&mut self) {
+        let Some(core) = self.core.take() else { return };
+        let text = CallRefusal::NoTun.text();
+        let result = ResultCode::with_error(call_result::GENERAL_ERROR, error_code::TRY_ANOTHER, text);
+        let end = End {
+            terminate_cause: terminate_cause::SERVICE_UNAVAILABLE,
+            reason: reason::of(Why::CallRefused, text),
+        };
+        self.shard.shared.metrics.count(Counter::CallsRefused);
+        self.clear_call(Cdn::new(result), end, core.name());
+    }
+
+    fn clear_call(&mut self, cdn: Cdn, mut end: End, user: &[u8]) {
+        self.wake_at(None);
+        self.passed_on = None;
+        end.reason = reason::of_user(end.reason, user);
+        self.request(SessionRequest::End { cdn, end });
+    }
+
+    /// A frame that the packet thread did not pass on, or its copy of a Terminate-Request.
+    pub(super) fn keep_onward(&mut self, frame: Vec<u8>) {
+        match &mut self.passed_on {
+            Some(passed) if passed.search.is_none() && is_terminate_request(&frame) => {
+                passed.has_hung_up = true;
+                let ending = SessionRequest::Ending(terminate_cause::USER_REQUEST.into());
+                self.request(ending);
+            }
+            _ => self.follow(|core, _| core.handle_frame(frame)),
+        }
+    }
+}
+
+/// No RADIUS server has accepted this session, so its accounting goes to the servers that would have been asked.
+fn terms(config: &Config, lac: &str, user: &[u8]) -> Terms {
+    let group = config.radius_groups(lac, user).first();
+    Terms {
+        identity: Identity {
+            server_group: group.cloned().unwrap_or_default(),
+            ..Identity::default()
+        },
+        ..Terms::default()
+    }
+}

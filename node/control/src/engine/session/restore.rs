@@ -1,0 +1,127 @@
+//! Restores a session from its row: when it is new, after a panic or a rejected change, after a restart, and after a failover.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::Refusal;
+use holdfast_cluster::records::SessionRow;
+use holdfast_protocol::message::Proxy;
+
+use super::SessionEngine;
+use crate::dataplane::path;
+use crate::engine::supervision::contain;
+use crate::engine::{sites, subscriber};
+use crate::lns::kind::{self, SessionKind};
+use crate::lns::session::Session;
+use crate::lns::tunnel::{RefusedSession, SessionRequest};
+use crate::messages::TunnelOrder;
+
+/// A session without a core repeats its request to the tunnel after this long.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// How often in a row the table may reject what a session needs to open, before the session is cleared.
+const REFUSALS_MAX: u32 = 3;
+
+impl SessionEngine {
+    pub(super) fn on_restarted(&mut self) {
+        (self.core, self.login, self.passed_on) = (None, None, None);
+        self.ask_for_row();
+    }
+
+    /// The tunnel has the row read once all earlier requests of this session are decided. A session that keeps panicking is cleared instead.
+    pub(super) fn ask_for_row(&self) {
+        self.ask_tunnel(match self.given_up {
+            true => TunnelOrder::GiveUpSession(self.id),
+            false => TunnelOrder::BearSession(self.id),
+        });
+    }
+
+    /// The order can get lost, because the table's queue is full or the tunnel itself is being restored, so a timer is set too.
+    fn ask_tunnel(&self, order: TunnelOrder) {
+        self.wake_at(Some(self.shard.now().monotonic + RETRY));
+        self.tell_tunnel(order);
+    }
+
+    /// An open session continues without the rejected change. Any other negotiates again, and may get another address.
+    pub(super) fn on_refused(&mut self, refused: RefusedSession) {
+        // Without a row, the call is being cleared.
+        let Some(row) = refused.row else { return };
+        if matches!(refused.refusal, Refusal::Address { .. }) {
+            subscriber::address_refused(&self.shard.shared, self.tunnel, self.id);
+        }
+        self.refusals += u32::from(!row.is_open());
+        self.begins_anew = true;
+        self.restore(row, None, false);
+    }
+
+    pub(super) fn restore(&mut self, row: Arc<SessionRow>, proxy: Option<&Proxy>, is_new: bool) {
+        self.login = None;
+        if self.refusals >= REFUSALS_MAX {
+            let user = self.core.take().map(|core| core.name().to_vec());
+            return self.ask_tunnel(TunnelOrder::ClearRefused(self.id, user.unwrap_or_default()));
+        }
+        let shared = self.shard.shared.clone();
+        let (Some(tunnel), Some(session)) = (
+            shared.directory.tunnel(self.tunnel),
+            shared.directory.session(self.tunnel, self.id),
+        ) else {
+            // The session has left the table, and this actor is about to be stopped.
+            return;
+        };
+        if let Some(from) = self.waits_for_former_owner(&row).filter(|_| !is_new) {
+            // Without a core, the timer asks for the row again.
+            self.core = None;
+            return self.wake_at(Some(from));
+        }
+        if std::mem::take(&mut self.begins_anew) {
+            self.request(SessionRequest::BegunAnew);
+        }
+        if kind::may_be_switched(&row) && self.goes_onward(&row, proxy) {
+            return;
+        }
+        // A request for sequence numbers may have been lost with an earlier core.
+        session.shared.sequence.ask_again();
+        // After a takeover, numbering continues behind the former owner's block. Reserve the next one before a packet needs it.
+        let needs_numbers = session.shared.sequence.is_used_up() && row.sequencing_required;
+        self.shared = Some(session.shared);
+        let overhead = path::overhead(&tunnel.peer, row.sequencing_required);
+        self.path = Some((tunnel.shared, overhead));
+        self.start_core(row, proxy, &tunnel.profile, needs_numbers);
+    }
+
+    fn start_core(
+        &mut self,
+        row: Arc<SessionRow>,
+        proxy: Option<&Proxy>,
+        profile: &str,
+        needs_numbers: bool,
+    ) {
+        let shared = &self.shard.shared;
+        let config = match SessionKind::of(&row) {
+            SessionKind::Site(site) => Arc::new(sites::link_config(&shared.config.load(), &site.name)),
+            SessionKind::Terminated | SessionKind::Switched(_) => shared.link_config(profile),
+        };
+        let (now, seed) = (self.shard.now(), self.shard.seed());
+        let Some(mut core) = contain(|| Box::new(Session::born(now, config, row, proxy, seed))) else {
+            return self.on_panic();
+        };
+        core.serve_as(shared.subscribers.duid);
+        self.core = Some(core);
+        self.run(|core, now| {
+            if needs_numbers {
+                core.reserve_sequence(now);
+            }
+        });
+    }
+
+    /// When a PPP negotiation may start again that was unfinished when this node took over the group. Until then, the former owner may
+    /// still send frames that would disturb it.
+    fn waits_for_former_owner(&self, row: &SessionRow) -> Option<Duration> {
+        let taken = *self.shard.taken.borrow().get(&self.tunnel.group())?;
+        let timers = self.shard.shared.cluster.as_ref().map(|cluster| cluster.timers());
+        let from = taken.monotonic + timers.unwrap_or_default().former_owner();
+        let waits =
+            kind::is_connecting(row) && row.created_ms <= taken.table_ms && self.shard.now().monotonic < from;
+        waits.then_some(from)
+    }
+}

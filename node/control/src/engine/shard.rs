@@ -1,0 +1,345 @@
+//! The engine of a shard: routes packets and the table's verdicts to tunnels and sessions, runs their timers, and starts and stops them.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::commands::Reclaim;
+use holdfast_cluster::records::{Reason, TunnelState};
+use holdfast_cluster::{Initiator, Refusal, Table};
+use holdfast_protocol::{Group, SessionId, TunnelId};
+
+use super::stale::StalePackets;
+use super::{Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, TunnelInput};
+use super::{accept, relay, session, sites, tunnel};
+use crate::io::Inbound;
+use crate::io::inbound::is_terminate_request;
+use crate::lns::kind::SessionKind;
+use crate::members::relayed;
+use crate::messages::{Image, SessionOrder, ShardInput, TunnelOrder};
+use crate::metrics::Counter;
+use crate::table::ReplyTo;
+
+/// See the module.
+#[derive(Debug)]
+pub struct ShardEngine {
+    context: Rc<ShardContext>,
+    stale: StalePackets,
+    /// One bit for each of the last packets: set unless the packet was an SCCRQ.
+    of_tunnels: u64,
+}
+
+impl ShardEngine {
+    /// How often [`Self::handle_timeout`] must be called.
+    pub const TURN: Duration = Duration::from_millis(10);
+
+    /// A shard without tunnels. They come from [`restore_tunnels`].
+    pub fn new(context: Rc<ShardContext>) -> Self {
+        Self {
+            context,
+            stale: StalePackets::default(),
+            of_tunnels: 0,
+        }
+    }
+
+    /// A packet from the packet thread or from another node. `waiting` more are queued behind it.
+    pub fn handle_packet(&mut self, packet: Inbound, waiting: usize) {
+        self.note_backlog(&packet, waiting);
+        let shared = &self.context.shared;
+        match self.stale.is_stale(shared.clock.since_boot(), &packet, waiting) {
+            true => shared.metrics.count(Counter::SetupStale),
+            false => self.route(packet),
+        }
+    }
+
+    /// Does the periodic work, and wakes the tunnels and sessions whose deadlines have passed.
+    pub fn handle_timeout(&mut self) {
+        let (context, now) = (&self.context, self.context.shared.clock.since_boot());
+        self.stale.note_running(now);
+        relay::expire(context);
+        accept::make_room(context);
+        accept::serve_waiting(context);
+        sites::look(context);
+        while let Some(key) = context.timers.borrow_mut().pop_due(now) {
+            match key {
+                TimerKey::Tunnel(tunnel) => context.tell_tunnel(tunnel, TunnelInput::Wake),
+                TimerKey::Session(tunnel, session) => {
+                    context.tell_session((tunnel, session), SessionInput::Wake)
+                }
+            }
+        }
+    }
+
+    /// An input from the table, from another shard or from an operator.
+    pub fn handle_input(&mut self, input: ShardInput) {
+        self.stale.note_running(self.context.shared.clock.since_boot());
+        match input {
+            ShardInput::ChangeVerdict {
+                tunnel,
+                life,
+                revision,
+                refusal,
+            } => {
+                let verdict = TunnelInput::Verdict {
+                    life,
+                    revision,
+                    refusal,
+                };
+                self.context.tell_tunnel(tunnel, verdict);
+            }
+            ShardInput::RemovalVerdict { tunnel, refusal } => {
+                self.context.tell_tunnel(tunnel, TunnelInput::Removed(refusal))
+            }
+            ShardInput::Birth {
+                tunnel,
+                image,
+                refusal,
+            } => self.on_birth(tunnel, image, refusal),
+            ShardInput::GroupTaken { group } => self.on_group_taken(group),
+            ShardInput::Replay { group } => self.replay(group),
+            ShardInput::SessionBirth { tunnel, session, row } => match row {
+                Some(row) => self
+                    .context
+                    .tell_session((tunnel, session), SessionInput::Recover(row)),
+                None => session::stop(&self.context, tunnel, session),
+            },
+            ShardInput::Replaced { tunnel, session } => self
+                .context
+                .tell_tunnel(tunnel, TunnelOrder::ClearReplaced(session)),
+            ShardInput::Control { tunnel, datagram } => self
+                .context
+                .tell_tunnel(tunnel, TunnelInput::Datagram(None, datagram)),
+            ShardInput::Tunnel { tunnel, order } => self.on_tunnel_order(tunnel, order),
+            ShardInput::Session {
+                tunnel,
+                session,
+                order,
+            } => self.context.tell_session((tunnel, session), order),
+            ShardInput::InjectPanic => panic!("injected into shard {}", self.context.index),
+        }
+    }
+
+    fn on_tunnel_order(&self, tunnel: TunnelId, order: TunnelOrder) {
+        match order {
+            // The table has it, and its birth is on its way here.
+            TunnelOrder::Bring(bring) if !self.context.has_tunnel(tunnel) => {
+                tunnel::not_brought(&self.context.shared, &bring.caller, Reason::default());
+            }
+            order => self.context.tell_tunnel(tunnel, order),
+        }
+    }
+
+    /// Handles the packet here, relays it to its owner, or holds it for the next owner.
+    fn route(&self, packet: Inbound) {
+        match packet {
+            Inbound::Relayed { epoch, message } => {
+                if let Some(packet) = relay::taken_in(&self.context, epoch, *message) {
+                    self.deliver(packet, true);
+                }
+            }
+            packet => match relayed::tunnel_of(&packet) {
+                Some(tunnel) if !self.context.shared.table.published().owns(tunnel) => {
+                    relay::away(&self.context, tunnel, packet);
+                }
+                Some(tunnel) if relay::is_for_next_owner(&self.context, tunnel, &packet) => {
+                    relay::keep_for_next_owner(&self.context, tunnel, packet);
+                }
+                _ => self.deliver(packet, false),
+            },
+        }
+    }
+
+    /// For a tunnel of this node.
+    fn deliver(&self, packet: Inbound, relayed: bool) {
+        match packet {
+            Inbound::Relayed { .. } => {}
+            Inbound::Disconnect {
+                tunnel,
+                session: Some(session),
+            } => self
+                .context
+                .tell_session((tunnel, session), SessionOrder::administrative_end()),
+            Inbound::Disconnect {
+                tunnel,
+                session: None,
+            } => self
+                .context
+                .tell_tunnel(tunnel, TunnelOrder::administrative_end()),
+            Inbound::Control {
+                tunnel: 0,
+                from,
+                to,
+                datagram,
+            } => {
+                accept::on_sccrq(&self.context, from, to, &datagram, relayed);
+            }
+            Inbound::Control {
+                tunnel,
+                from,
+                datagram,
+                ..
+            } => {
+                let Some(tunnel) = TunnelId::new(tunnel) else {
+                    return;
+                };
+                if !self.context.has_tunnel(tunnel) {
+                    // The packet thread knows the tunnel, so the table has it, and the order to start it was lost.
+                    return reclaim_tunnel(&self.context.shared, tunnel);
+                }
+                let input = TunnelInput::Datagram(Some(from), datagram);
+                self.context.emit(Output::Offer(Mail::Tunnel(tunnel, input)));
+            }
+            Inbound::Ppp {
+                tunnel,
+                session,
+                frame,
+            } => {
+                if self.context.closing.borrow().contains(&tunnel) {
+                    return;
+                }
+                if !self.context.has_session((tunnel, session)) {
+                    return self.keep_early(tunnel, session, frame);
+                }
+                let mail = Mail::Session((tunnel, session), SessionInput::Frame(frame));
+                self.context.emit(Output::Offer(mail));
+            }
+            Inbound::SequenceLow { tunnel, session, .. } => {
+                self.context
+                    .tell_session((tunnel, session), SessionOrder::ReserveSequence);
+            }
+        }
+    }
+
+    /// A frame of a session that has no actor: the table has it before its LAC knows its id, and one that it does not have is over.
+    fn keep_early(&self, tunnel: TunnelId, session: SessionId, frame: Vec<u8>) {
+        let facts = self.context.shared.directory.session(tunnel, session);
+        // What another LNS says before the packet threads know to whom.
+        if let Some((caller, _)) = facts
+            .as_ref()
+            .and_then(|facts| SessionKind::of(&facts.row).caller())
+        {
+            // Only a copy, which the subscriber must not get twice.
+            if !is_terminate_request(&frame) {
+                session::send(&self.context, caller, frame);
+            }
+            return;
+        }
+        let (now, is_known) = (self.context.now().monotonic, facts.is_some());
+        let mut early = self.context.early.borrow_mut();
+        let kept = is_known && early.keep(now, (tunnel, session), frame);
+        self.context.shared.metrics.count(match kept {
+            true => Counter::PppEarly,
+            false => Counter::PppUnknownSession,
+        });
+    }
+
+    /// Stops the group's actors without a message to any peer. The new owner continues from the rows.
+    fn on_group_taken(&self, group: Group) {
+        let published = self.context.shared.table.published();
+        if published.own_groups().any(|own| own == group) {
+            self.context.taken.borrow_mut().insert(group, self.context.now());
+        } else {
+            self.pass_early_on(group);
+        }
+        let tunnels = self.context.tunnels.borrow();
+        let of_group: Vec<_> = tunnels.iter().copied().filter(|id| id.group() == group).collect();
+        drop(tunnels);
+        for tunnel in of_group {
+            tunnel::stop(&self.context, tunnel);
+        }
+    }
+
+    /// Relays the first frames of sessions that the next owner will start.
+    fn pass_early_on(&self, group: Group) {
+        let now = self.context.now().monotonic;
+        let early = self.context.early.borrow_mut().take_group(now, group);
+        for ((tunnel, session), frame) in early {
+            let packet = Inbound::Ppp {
+                tunnel,
+                session,
+                frame,
+            };
+            relay::away(&self.context, tunnel, packet);
+        }
+    }
+
+    /// The group's tunnels have been restored, so the packets that waited for them can be handled.
+    fn replay(&self, group: Group) {
+        for packet in relay::on_group_taken(&self.context, group) {
+            self.deliver(packet, true);
+        }
+    }
+
+    fn on_birth(&self, tunnel: TunnelId, image: Option<Box<Image>>, refusal: Option<Refusal>) {
+        match image {
+            Some(image) => {
+                if image.row.state() == TunnelState::HalfOpen && image.row.initiator() == Initiator::Peer {
+                    let born = (self.context.now().monotonic, tunnel);
+                    self.context.half_open.borrow_mut().push_back(born);
+                }
+                tunnel::start(&self.context, image);
+            }
+            None => match refusal {
+                // A tunnel that was to be born again is gone from the table.
+                None | Some(Refusal::NoTunnel(_)) => tunnel::stop(&self.context, tunnel),
+                // A new one whose id or key somebody else was given meanwhile, or a life that is over already.
+                Some(refusal) => {
+                    self.context.shared.metrics.count(Counter::TunnelsNotBorn);
+                    tracing::debug!(%tunnel, %refusal, "the session table rejected the new tunnel");
+                }
+            },
+        }
+    }
+
+    /// Estimates how many packets of admitted tunnels wait. SCCRQs do not count, or a flood of them would keep all LACs out.
+    fn note_backlog(&mut self, taken: &Inbound, waiting: usize) {
+        let is_of_tunnel = relayed::tunnel_of(taken).is_some();
+        self.of_tunnels = self.of_tunnels << 1 | u64::from(is_of_tunnel);
+        let share = self.of_tunnels.count_ones() as usize;
+        self.context.backlog.set(waiting * share / u64::BITS as usize);
+    }
+}
+
+/// Why a shard restores its tunnels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restore {
+    /// The process has just taken its groups, so the lives in the table are unused.
+    AtStart,
+    /// The shard's actors have died. Each tunnel needs a new life, which fences off what they had proposed.
+    AfterCrash,
+}
+
+/// Restores the tunnels of a shard from the table. This must be done before the shard's engine runs, or a tunnel that it accepts meanwhile
+/// would start twice.
+pub fn restore_tunnels(shared: &Arc<SharedState>, index: usize, why: Restore) -> impl FnOnce(&Table) + use<> {
+    let shared = shared.clone();
+    move |table| {
+        let is_ours = |tunnel: &TunnelId| {
+            tunnel.shard(shared.shards.len()) == index && shared.table.published().owns(*tunnel)
+        };
+        for tunnel in table.tunnels().map(|(tunnel, _)| tunnel).filter(is_ours) {
+            match why {
+                Restore::AfterCrash => reclaim_tunnel(&shared, tunnel),
+                Restore::AtStart => shared.shards[index].send(ShardInput::Birth {
+                    tunnel,
+                    image: Image::of(table, tunnel).map(Box::new),
+                    refusal: None,
+                }),
+            }
+        }
+    }
+}
+
+/// Proposes a new life for a tunnel. The shard restores the tunnel once the table has accepted that.
+pub(super) fn reclaim_tunnel(shared: &SharedState, tunnel: TunnelId) {
+    let Some(life) = shared.new_life(tunnel) else {
+        return;
+    };
+    let command = Reclaim {
+        tunnel_id: u32::from(tunnel.get()),
+        life: life.get(),
+    };
+    shared
+        .table
+        .propose(ReplyTo::Birth { tunnel, key: None }, command);
+}

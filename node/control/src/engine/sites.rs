@@ -1,0 +1,315 @@
+//! Site-to-site tunnels: which node dials, when, and which address.
+//!
+//! The owner of the group into which a site's name hashes is responsible for that site, and opens a tunnel if the site has none. The tunnel
+//! places the call, and the session is the far end's PPP client. All of them continue from the table, so a new owner does not dial again.
+//! The owner of a tunnel closes it when it is no longer needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use holdfast_cluster::limits::SITES_FROM;
+use holdfast_cluster::records::{Site, Why};
+use holdfast_ppp::{Calling, LinkConfig, Login, Secret};
+use holdfast_protocol::{Group, TunnelId};
+
+use super::accept;
+use super::dialler::{self, Target};
+use super::{ShardContext, SharedState};
+use crate::config::{Config, SiteConfig};
+use crate::lns::endpoint::Endpoint;
+use crate::lns::fnv1a;
+use crate::lns::kind::SessionKind;
+use crate::lns::patience::Patience;
+use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Service};
+use crate::lns::session::{Denial, Grant};
+use crate::messages::TunnelOrder;
+use crate::metrics::Counter;
+
+/// How often the lines are looked at.
+const LOOK: Duration = Duration::from_millis(200);
+/// LCP echoes without an answer after which the far end counts as gone.
+const ECHO_FAILURES: u32 = 3;
+
+/// What a shard remembers of the sites that it looks after. Whoever comes after it begins without.
+#[derive(Debug, Default)]
+pub struct Sites {
+    next_look: Duration,
+    attempts: BTreeMap<String, Attempts>,
+}
+
+#[derive(Debug, Default)]
+struct Attempts {
+    patience: Patience,
+    /// Where the last one went.
+    endpoint: Option<SocketAddr>,
+}
+
+/// Sees to the lines for which this shard is responsible, if it is time.
+pub fn look(shard: &ShardContext) {
+    let (shared, now) = (&shard.shared, shard.now().monotonic);
+    let mut sites = shard.sites.borrow_mut();
+    if now < sites.next_look {
+        return;
+    }
+    sites.next_look = now + LOOK;
+    let config = shared.config.load();
+    for site in &config.sites {
+        let tunnels = shared.directory.dialled_for(&site.name);
+        if tunnels.is_empty() && is_looked_after_by(shard, &site.name) {
+            let attempts = sites.attempts.entry(site.name.clone()).or_default();
+            see_to(shard, site, attempts);
+        } else if let Some(attempts) = sites.attempts.get_mut(&site.name)
+            && open_session(shared, &site.name).is_some()
+        {
+            attempts.patience.note_up(now);
+        }
+        for (tunnel, _) in &tunnels {
+            if is_surplus(shared, site, *tunnel, &tunnels) {
+                close(shard, *tunnel);
+            }
+        }
+    }
+    let names: BTreeSet<&str> = config.sites.iter().map(|site| site.name.as_str()).collect();
+    let is_known = |name: &str| names.contains(name);
+    sites.attempts.retain(|name, _| is_known(name));
+    for tunnel in shared.directory.orphaned_lines(is_known) {
+        close(shard, tunnel);
+    }
+}
+
+fn is_looked_after_by(shard: &ShardContext, name: &str) -> bool {
+    let shared = &shard.shared;
+    let home = home(name);
+    let is_ours = shared.table.published().own_epoch(home).is_some();
+    is_ours && !shared.gate.departures.is_going(home) && home.index() % shared.shards.len() == shard.index
+}
+
+fn home(name: &str) -> Group {
+    Group::new((fnv1a(name) >> 24) as u8)
+}
+
+/// Dials, if it is time and the far end has not dialled us.
+fn see_to(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts) {
+    let shared = &shard.shared;
+    let now = shard.now().monotonic;
+    if hindrance(shared).is_some() || is_called_by_peer(shared, site) {
+        return;
+    }
+    let Some(targets) = targets(shard, site) else {
+        return;
+    };
+    let addresses: Vec<_> = targets.iter().filter_map(|target| target.address).collect();
+    let next = next_endpoint(&addresses, attempts.endpoint);
+    let Some(target) = targets.iter().find(|target| target.address == next) else {
+        return;
+    };
+    if !attempts
+        .patience
+        .dials(now, shard.entropy.borrow_mut().next_u16())
+    {
+        return;
+    }
+    attempts.endpoint = next;
+    shared.metrics.count(Counter::SitesDialled);
+    dialler::dial(shard, target);
+}
+
+/// The far end at each of its addresses. `None`: a DNS lookup is still running.
+fn targets(shard: &ShardContext, site: &SiteConfig) -> Option<Vec<Target>> {
+    let (mut listed, mut is_pending) = (Vec::new(), false);
+    for target in Target::of_site(site) {
+        let resolved = dialler::resolve(shard, &target.endpoint);
+        is_pending |= resolved.is_pending;
+        for address in resolved.addresses {
+            if is_dialable(&shard.shared, site, address) {
+                target.list_at(address, &mut listed);
+            }
+        }
+    }
+    (!is_pending).then_some(listed)
+}
+
+/// What `holdfast check` verifies for an address, and cannot for a DNS name.
+fn is_dialable(shared: &SharedState, site: &SiteConfig, address: SocketAddr) -> bool {
+    let is_routed_into_the_line = site.routes.iter().any(|route| route.net.contains(&address.ip()));
+    !is_routed_into_the_line && !shared.config.load().node.listen.contains(&address)
+}
+
+/// Why none of the site's DNS names gives an address to dial.
+fn unresolved(shared: &SharedState, site: &SiteConfig) -> Option<String> {
+    let why_not = |endpoint: &Endpoint| {
+        let resolved = dialler::cached(shared, endpoint);
+        let why = match resolved.addresses.as_slice() {
+            [] => resolved.error?,
+            all if all.iter().any(|address| is_dialable(shared, site, *address)) => return None,
+            _ => "the address belongs to this node, or is within the site's routes".to_owned(),
+        };
+        Some(format!("{endpoint}: {why}"))
+    };
+    let all: Option<Vec<String>> = site.endpoints.iter().map(why_not).collect();
+    all?.into_iter().next()
+}
+
+/// By turns: whichever it was that came to nothing, the one behind it is tried.
+fn next_endpoint(all: &[SocketAddr], last: Option<SocketAddr>) -> Option<SocketAddr> {
+    let at = last.and_then(|last| all.iter().position(|endpoint| *endpoint == last));
+    let next = at.map_or(0, |at| (at + 1) % all.len());
+    all.get(next).copied()
+}
+
+/// Why this node dials nobody.
+fn hindrance(shared: &SharedState) -> Option<&'static str> {
+    if shared.table.published().version() < SITES_FROM {
+        return Some("a cluster member runs an older version that does not support site-to-site tunnels");
+    }
+    let is_closed = shared.all_calls_refused().next().is_some();
+    is_closed.then_some("this node does not accept calls; see \"holdfast status\"")
+}
+
+/// The same, if it is this node that is to dial this site.
+pub fn not_dialled(shared: &SharedState, site: &SiteConfig) -> Option<String> {
+    shared.table.published().own_epoch(home(&site.name))?;
+    hindrance(shared)
+        .map(str::to_owned)
+        .or_else(|| unresolved(shared, site))
+}
+
+/// Whether the far end has a line to us.
+pub fn is_called_by_peer(shared: &SharedState, site: &SiteConfig) -> bool {
+    let Some(user) = &site.peer_user else { return false };
+    let mut sessions = shared.directory.of_user(user.as_bytes());
+    sessions.any(|(_, facts)| SessionKind::of(&facts.row).has_subscriber())
+}
+
+/// The open session of a line.
+fn open_session(shared: &SharedState, name: &str) -> Option<TunnelId> {
+    let (tunnel, session) = shared.directory.lines().get(name).session?;
+    let facts = shared.directory.session(tunnel, session)?;
+    facts.row.is_open().then_some(tunnel)
+}
+
+/// Whether a tunnel of the site is to be closed: its address is none of the far end's any more, another tunnel does the work, or a line of the
+/// far end does. All nodes decide alike, from what the table has.
+fn is_surplus(
+    shared: &SharedState,
+    site: &SiteConfig,
+    tunnel: TunnelId,
+    all: &[(TunnelId, SocketAddr)],
+) -> bool {
+    let open = open_session(shared, &site.name);
+    let chosen = open.or_else(|| all.iter().map(|(tunnel, _)| *tunnel).min());
+    // Compared as configured, so that a line stays up when the addresses of its DNS name change.
+    let endpoint = shared.directory.tunnel(tunnel).and_then(|facts| facts.endpoint);
+    if endpoint.is_some_and(|endpoint| !site.endpoints.contains(&endpoint)) || chosen != Some(tunnel) {
+        return true;
+    }
+    // Of two lines that are up, that of the lower name stays, in whatever letters either end writes them.
+    let lower = |name: &str| name.to_ascii_lowercase();
+    let is_lower = |peer: &String| lower(peer) < lower(&site.user);
+    let gives_way = open.is_none() || site.peer_user.as_ref().is_some_and(is_lower);
+    gives_way && is_called_by_peer(shared, site)
+}
+
+/// If it is this shard's, and not being closed already.
+fn close(shard: &ShardContext, tunnel: TunnelId) {
+    let shared = &shard.shared;
+    if shared.table.published().owns(tunnel) && tunnel.shard(shared.shards.len()) == shard.index {
+        let order = TunnelOrder::CloseSpare;
+        shared.order_tunnel(tunnel, order);
+    }
+}
+
+/// What the call of a tunnel is for, if that is a line of our own.
+pub fn call_of(config: &Config, profile: &str) -> Option<Site> {
+    config.site(profile).map(|site| Site {
+        name: site.name.clone(),
+        wants_prefix: site.prefix,
+        delegated: None,
+    })
+}
+
+/// Where it stands in lists of sessions, which it shares with users.
+fn listed_as(name: &str) -> String {
+    format!("site:{name}")
+}
+
+/// How PPP is spoken with the far end. Of a site that is gone the line is about to be closed.
+pub fn link_config(config: &Config, name: &str) -> LinkConfig {
+    let common = accept::link_config(config, name);
+    let site = config.site(name);
+    let login = site.map(|site| Login::new(site.user.as_bytes(), Secret::new(site.password.expose())));
+    let nobody = || Login::new(Vec::new(), Secret::new(Vec::new())).expect("nothing is short enough");
+    LinkConfig {
+        auth: Vec::new(),
+        echo_interval: site.map_or(common.echo_interval, |site| site.keepalive),
+        echo_failures: ECHO_FAILURES,
+        accept_proxy: false,
+        calling: Some(Calling {
+            login: login.and_then(Result::ok).unwrap_or_else(nobody),
+            address: site.and_then(|site| site.address),
+            peer: listed_as(name).into_bytes(),
+        }),
+        ..LinkConfig::clone(&common)
+    }
+}
+
+/// What a line is held to.
+pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
+    let config = shared.config.load();
+    let gone = || {
+        Denial::new(
+            "",
+            Why::Misconfigured,
+            "the [[site]] was removed from the configuration",
+        )
+    };
+    let site = config.site(name).ok_or_else(gone)?;
+    let mut profile = Profile {
+        user: listed_as(name),
+        ipv4: site.ipv4.then_some(Assignment::Pool(None)),
+        link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
+        routes: site.routes.clone(),
+        service: Service {
+            policy: site.policy.clone().unwrap_or_default(),
+            ..Service::default()
+        },
+        ..Profile::default()
+    };
+    let completed = shared.subscribers.policies.load().complete(&mut profile);
+    let unknown =
+        |error: crate::aaa::policy::UnknownPolicy| Denial::new("", Why::Misconfigured, error.to_string());
+    completed.map_err(unknown)?;
+    Ok(Grant::elsewhere(profile))
+}
+
+/// Says that a line is up. Why it ends says the history.
+pub fn log_up(shared: &SharedState, tunnel: TunnelId, name: &str) {
+    if let Some(tunnel) = shared.directory.tunnel(tunnel) {
+        tracing::info!(site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn s_213_all_addresses_of_a_far_end_have_their_turn() {
+        let all = [1, 2, 3].map(|last| SocketAddr::from(([192, 0, 2, last], 1701)));
+        let mut last = None;
+        let tried: Vec<_> = (0..5)
+            .map(|_| {
+                last = next_endpoint(&all, last);
+                last.expect("there are some")
+            })
+            .collect();
+        assert_eq!(tried, [all[0], all[1], all[2], all[0], all[1]]);
+        assert_eq!(
+            next_endpoint(&all[1..], Some(all[0])),
+            Some(all[1]),
+            "that one is gone"
+        );
+        assert_eq!(next_endpoint(&[], Some(all[0])), None);
+    }
+}

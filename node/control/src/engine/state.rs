@@ -1,0 +1,331 @@
+//! The state that the engines of all shards share.
+
+use std::fmt::Debug;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use dashmap::DashMap;
+use holdfast_cluster::liveness::isolation;
+use holdfast_cluster::{Life, Table};
+use holdfast_ppp::LinkConfig;
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::accept;
+use crate::aaa::{AttributeCounts, Filters, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
+use crate::config::Config;
+use crate::lns::Now;
+use crate::lns::admission::{Admission, AdmissionLimits};
+use crate::lns::endpoints::Endpoints;
+use crate::lns::ipv6::dhcp6::Duid;
+use crate::lns::redials::Redials;
+use crate::lns::tunnel::CallRefusal;
+use crate::lns::waiting::WAITING_MAX;
+use crate::members::ClusterView;
+use crate::members::handover::Departures;
+use crate::messages::{SessionOrder, ShardInput, ShardSender, TunnelOrder};
+use crate::metrics::{Limit, Metrics};
+use crate::table::TableHandle;
+use crate::table::directory::Directory;
+use crate::table::filter_sets::Combinations;
+use crate::table::forwarding::{Forwarding, Stocks};
+use crate::table::packet_path::PacketPath;
+use crate::table::reach::Reach;
+
+/// The time, real or virtual.
+pub trait Clock: Debug + Send + Sync {
+    /// The monotonic clock of all deadlines.
+    fn since_boot(&self) -> Duration;
+
+    /// The wall clock, since 1970.
+    fn unix(&self) -> Duration;
+}
+
+/// What the engines get from the daemon, or from the simulation.
+#[derive(Debug)]
+pub struct Surroundings {
+    /// The configuration in force. A reload swaps it.
+    pub config: Arc<ArcSwap<Config>>,
+    /// The queue to the session table.
+    pub table: TableHandle,
+    /// Indexes over the session table.
+    pub directory: Arc<Directory>,
+    /// The queues to the shards, by number.
+    pub shards: Vec<ShardSender>,
+    /// `None` on a standalone node.
+    pub cluster: Option<Arc<dyn ClusterView>>,
+    /// The time.
+    pub clock: Arc<dyn Clock>,
+    /// Counters and limits.
+    pub metrics: Arc<Metrics>,
+}
+
+/// See the module. It dereferences to its [`Surroundings`].
+#[derive(Debug)]
+pub struct SharedState {
+    surroundings: Surroundings,
+    /// Users, policies and pools.
+    pub subscribers: Subscribers,
+    /// Admission of new tunnels and calls.
+    pub gate: Arc<Gate>,
+    /// The other LNSs that this node dials.
+    pub endpoints: Mutex<Endpoints>,
+    /// The low half of the next life of a restarted tunnel.
+    next_life: AtomicU32,
+}
+
+/// Users, policies and pools.
+#[derive(Debug)]
+pub struct Subscribers {
+    /// The users of the configuration.
+    pub users: ArcSwap<LocalUsers>,
+    /// What products are held to.
+    pub policies: ArcSwap<Policies>,
+    /// Names of products that servers use and nobody here knows.
+    pub unknown_names: Mutex<UnknownNames>,
+    /// RADIUS attributes that had no effect or caused a rejection.
+    pub attribute_counts: Mutex<AttributeCounts>,
+    /// Addresses: who has which, what is free.
+    pub pools: Arc<Mutex<Pools>>,
+    /// IPv6 prefixes: who has which, what is free.
+    pub prefixes: Arc<Mutex<Prefixes>>,
+    /// Who we are to DHCPv6 clients.
+    pub duid: Duid,
+    /// Link settings by LAC profile, made once; a reload clears them.
+    pub link_configs: DashMap<String, Arc<LinkConfig>>,
+}
+
+impl Subscribers {
+    /// See the field.
+    pub fn unknown_names(&self) -> MutexGuard<'_, UnknownNames> {
+        self.unknown_names
+            .lock()
+            .expect("nothing panics with the names locked")
+    }
+
+    /// The counts of RADIUS attributes, locked.
+    pub fn attribute_counts(&self) -> MutexGuard<'_, AttributeCounts> {
+        self.attribute_counts
+            .lock()
+            .expect("nothing panics with the counts locked")
+    }
+}
+
+/// Whether a tunnel or a call may come in now.
+#[derive(Debug)]
+pub struct Gate {
+    /// For unknown peers. Locked for an SCCRQ only.
+    pub admission: Arc<Mutex<Admission>>,
+    /// New calls and tunnels are refused: the node is being shut down.
+    pub closing: AtomicBool,
+    /// Lines that dial without end. Locked once a call.
+    pub redials: Mutex<Redials>,
+    /// Groups that are about to go to another node.
+    pub departures: Arc<Departures>,
+    /// Whether subscribers could send and receive anything, or nobody minds if they cannot.
+    pub carries: bool,
+}
+
+/// The caps of the gate for unknown peers.
+pub fn admission_limits(config: &Config) -> AdmissionLimits {
+    let cap = |value: usize| u32::try_from(value).unwrap_or(u32::MAX);
+    AdmissionLimits {
+        per_source_rate: config.l2tp.sccrq_rate,
+        total_rate: config.l2tp.sccrq_rate.saturating_mul(100),
+        half_open_per_source: cap(config.l2tp.half_open_per_source),
+        half_open_total: cap(config.l2tp.half_open),
+    }
+}
+
+impl std::ops::Deref for SharedState {
+    type Target = Surroundings;
+
+    fn deref(&self) -> &Surroundings {
+        &self.surroundings
+    }
+}
+
+impl SharedState {
+    /// The state of a process that finds `table` on its disk. For `carries`, see [`Gate::carries`].
+    pub fn new(surroundings: Surroundings, table: &Table, carries: bool) -> Self {
+        let (config, now) = (surroundings.config.load_full(), surroundings.clock.since_boot());
+        let Stocks { pools, prefixes } = stocks(&config, surroundings.cluster.as_deref(), table, now);
+        let cluster_id = config.cluster.as_ref().map(|cluster| &cluster.id);
+        let subscribers = Subscribers {
+            users: ArcSwap::from_pointee(LocalUsers::new(&config.users)),
+            policies: ArcSwap::from_pointee(Policies::of(&config)),
+            unknown_names: Mutex::default(),
+            attribute_counts: Mutex::default(),
+            pools,
+            prefixes,
+            duid: Duid::of_cluster(cluster_id.unwrap_or(&config.node.name)),
+            link_configs: DashMap::new(),
+        };
+        let gate = Gate {
+            admission: Arc::new(Mutex::new(Admission::new(now, admission_limits(&config)))),
+            redials: Mutex::default(),
+            closing: AtomicBool::new(false),
+            departures: Arc::default(),
+            carries,
+        };
+        Self {
+            surroundings,
+            subscribers,
+            gate: Arc::new(gate),
+            endpoints: Mutex::default(),
+            next_life: AtomicU32::new(1),
+        }
+    }
+
+    /// Creates the part of the table's engine that keeps this state up to date.
+    pub fn forwarding(
+        &self,
+        packets: Box<dyn PacketPath>,
+        reach: Reach,
+        filters: Arc<Filters>,
+    ) -> Forwarding {
+        let stocks = Stocks {
+            pools: self.subscribers.pools.clone(),
+            prefixes: self.subscribers.prefixes.clone(),
+        };
+        Forwarding::new(
+            packets,
+            self.directory.clone(),
+            self.gate.admission.clone(),
+            stocks,
+            self.config.clone(),
+            reach,
+            Combinations::new(filters, self.metrics.clone()),
+        )
+    }
+
+    /// This node's clock and the table's.
+    pub fn now(&self) -> Now {
+        self.table.published().now(self.clock.since_boot())
+    }
+
+    /// Queues an order for a tunnel of any shard of this node.
+    pub fn order_tunnel(&self, tunnel: TunnelId, order: TunnelOrder) {
+        self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
+    }
+
+    /// Queues an order for a session of any shard of this node.
+    pub fn order_session(&self, (tunnel, session): SessionIds, order: SessionOrder) {
+        self.shard_of(tunnel).send(ShardInput::Session {
+            tunnel,
+            session,
+            order,
+        });
+    }
+
+    /// Whether the node is being shut down.
+    pub fn is_closing(&self) -> bool {
+        self.gate.closing.load(Relaxed)
+    }
+
+    /// The link settings of a LAC profile.
+    pub fn link_config(&self, profile: &str) -> Arc<LinkConfig> {
+        if let Some(known) = self.subscribers.link_configs.get(profile) {
+            return known.clone();
+        }
+        let made = accept::link_config(&self.config.load(), profile);
+        self.subscribers
+            .link_configs
+            .insert(profile.to_owned(), made.clone());
+        made
+    }
+
+    /// Shows the configured bounds among the metrics.
+    pub fn publish_limits(&self) {
+        let config = self.config.load();
+        let l2tp = &config.l2tp;
+        let bounds = [
+            (Limit::HalfOpen, l2tp.half_open),
+            (Limit::HalfOpenPerSource, l2tp.half_open_per_source),
+            (Limit::SccrqRate, l2tp.sccrq_rate as usize),
+            (Limit::SccrqWaiting, WAITING_MAX),
+            (Limit::TableWaiting, accept::TABLE_WAITING_MAX),
+            (Limit::ControlWaiting, accept::CONTROL_WAITING_MAX),
+            (Limit::Tunnels, l2tp.max_tunnels),
+            (Limit::Sessions, l2tp.max_sessions),
+            (Limit::SessionsPerTunnel, l2tp.max_sessions_per_tunnel),
+        ];
+        for (limit, bound) in bounds {
+            self.metrics.set_limit(limit, bound as u64);
+        }
+    }
+
+    /// The LAC at the other end of a tunnel.
+    pub fn lac(&self, tunnel: TunnelId) -> Option<IpAddr> {
+        self.directory.tunnel(tunnel).map(|tunnel| tunnel.peer.ip())
+    }
+
+    /// The shard of a tunnel.
+    pub fn shard_of(&self, tunnel: TunnelId) -> &ShardSender {
+        &self.shards[tunnel.shard(self.shards.len())]
+    }
+
+    /// A life above every earlier one of this epoch.
+    /// `None` if another node owns the tunnel.
+    pub fn new_life(&self, tunnel: TunnelId) -> Option<Life> {
+        let epoch = self.table.published().own_epoch(tunnel.group())?;
+        Some(Life::within(epoch, self.next_life.fetch_add(1, Relaxed)))
+    }
+
+    /// Why a tunnel of `profile` may take no further call now, if it may not.
+    pub fn calls_refused(&self, tunnel: TunnelId, profile: &str) -> Option<CallRefusal> {
+        let config = self.config.load();
+        // A tunnel keeps the profile that it was born with. One further up may have come since, to send its LAC elsewhere.
+        let facts = self.directory.tunnel(tunnel);
+        let now = facts.and_then(|facts| config.lac(&facts.host_name, facts.peer.ip()));
+        if now.is_some_and(|lac| !lac.allowed) {
+            return Some(CallRefusal::NotAllowed);
+        }
+        let lac = config.lacs.iter().find(|lac| lac.name == profile);
+        let profile_limit = lac.and_then(|lac| lac.max_sessions);
+        // A switched session needs no TUN device. A call that turns out to be local is cleared after authentication.
+        let applies = |why: &CallRefusal| *why != CallRefusal::NoTun || !config.may_switch(profile);
+        self.all_calls_refused().find(applies).or_else(|| {
+            profile_limit
+                .is_some_and(|limit| self.directory.sessions_of_profile(profile) >= limit)
+                .then_some(CallRefusal::ProfileSessions)
+        })
+    }
+
+    /// Why no call may come in now, whichever LAC it is from: all reasons.
+    pub fn all_calls_refused(&self) -> impl Iterator<Item = CallRefusal> {
+        let max_sessions = self.config.load().l2tp.max_sessions;
+        let reasons = [
+            (self.is_closing(), CallRefusal::ShuttingDown),
+            (!self.gate.carries, CallRefusal::NoTun),
+            (self.table.published().reserve_in_use(), CallRefusal::DiskFull),
+            (
+                self.directory.sessions() >= max_sessions,
+                CallRefusal::NodeSessions,
+            ),
+        ];
+        reasons
+            .into_iter()
+            .filter(|(is_so, _)| *is_so)
+            .map(|(_, why)| why)
+    }
+}
+
+/// The networks that the pools hand out, without those that are in use according to the table.
+fn stocks(config: &Config, cluster: Option<&dyn ClusterView>, table: &Table, now: Duration) -> Stocks {
+    let mut pools = Pools::new(&config.pools, &config.users);
+    let mut prefixes = Prefixes::new(&config.pools, &config.users);
+    if let Some(cluster) = cluster {
+        let wait = isolation::wait(cluster.isolation_limit());
+        pools.set_isolation_wait(wait);
+        prefixes.set_isolation_wait(wait);
+    }
+    pools.seed(table, now);
+    prefixes.seed(table, now);
+    Stocks {
+        pools: Arc::new(Mutex::new(pools)),
+        prefixes: Arc::new(Mutex::new(prefixes)),
+    }
+}

@@ -1,0 +1,249 @@
+//! Authorizes an authenticated subscriber: applies policies and limits, and assigns an address.
+//!
+//! An address is reserved here, before the session opens. The table's acceptance of the open row confirms it
+//! ([`crate::table::forwarding`]), and the end of the session frees it.
+
+use std::net::Ipv4Addr;
+
+use holdfast_cluster::records::{Prefix, Why};
+use holdfast_ppp::AuthRequest;
+use holdfast_protocol::Group;
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use tracing::span::EnteredSpan;
+
+use super::SharedState;
+use super::{claims, prefixes};
+use crate::aaa::conflict::Displaced;
+use crate::aaa::prefixes::Pair;
+use crate::aaa::{Claim, PickError, Seat};
+use crate::lns::inherited::Inherited;
+use crate::lns::profile::{Assignment, Profile};
+use crate::lns::session::{Denial, Grant};
+use crate::logging::Escaped;
+use crate::messages::SessionOrder;
+use crate::metrics::Counter;
+use crate::names;
+use crate::throttled;
+
+/// What the subscriber is told, whatever the cause.
+const NO_ADDRESS: &str = "No address available";
+
+/// Authenticates a local user, and finds an address. What is logged goes into `span`.
+pub fn decide(
+    shared: &SharedState,
+    ids: SessionIds,
+    request: &AuthRequest,
+    span: impl Fn() -> EnteredSpan,
+) -> Result<Grant, Denial> {
+    let open_sessions = |_: &str| claims::other_sessions(shared, ids, &request.name);
+    let judged = shared.subscribers.users.load().judge(request, open_sessions);
+    let granted = judged.map_err(|rejection| {
+        claims::count_rejection(shared, &rejection);
+        claims::denial(&rejection)
+    })?;
+    grant(shared, ids, &request.name, granted, span)
+}
+
+/// Finds an address and prefixes for an authenticated subscriber, who sent `name`.
+pub fn grant(
+    shared: &SharedState,
+    ids: SessionIds,
+    name: &[u8],
+    mut granted: Profile,
+    span: impl Fn() -> EnteredSpan,
+) -> Result<Grant, Denial> {
+    // The row has the name as it was sent, so the pools must know the subscriber by that spelling too.
+    granted.user = names::text(name);
+    complete(shared, name, &mut granted, &span)?;
+    let duplicate = super::login_rules::admit(shared, ids, name, &mut granted)?;
+    claims::check(shared, ids, &mut granted)?;
+    let claim = Claim {
+        user: &granted.user,
+        session: ids,
+        conflict: shared.config.load().ppp.address_conflict,
+        horizon: horizon(shared),
+    };
+    let address = granted.ipv4.as_ref().map(|wish| assign(shared, claim, wish));
+    let (address, displaced) = address
+        .transpose()
+        .map_err(|error| no_address(shared, &error))?
+        .unzip();
+    let assigned = prefixes::assign(shared, claim, displaced.flatten(), &granted, &span);
+    let prefixes = assigned.pair;
+    if let (None, [None, None], Some(conflict)) = (address, prefixes, assigned.conflict) {
+        shared.metrics.count(Counter::AddressTaken);
+        return Err(Denial::new(NO_ADDRESS, Why::AddressInUse, conflict.to_string()));
+    }
+    if let Some(displaced) = assigned.displaced.filter(|displaced| displaced.is_pending) {
+        end_pending(shared, displaced.session);
+    }
+    let inherits = inherited(shared, &granted.user, address, prefixes);
+    shared.metrics.count(Counter::AuthAccepted);
+    let config = shared.config.load();
+    let dns = if granted.dns.is_empty() {
+        &config.ppp.dns
+    } else {
+        &granted.dns
+    };
+    let dns = [dns.first().copied(), dns.get(1).copied()];
+    if granted.dns6.is_empty() {
+        granted.dns6.clone_from(&config.ppp.dns6);
+    }
+    Ok(Grant {
+        address,
+        link_prefix: prefixes[0],
+        delegated_prefix: prefixes[1],
+        local: address
+            .and_then(|address| config.gateway_for(address))
+            .unwrap_or(Ipv4Addr::UNSPECIFIED),
+        dns,
+        replaces: assigned.displaced.map(Displaced::key).or(duplicate),
+        inherits,
+        profile: granted,
+    })
+}
+
+fn no_address(shared: &SharedState, error: &PickError) -> Denial {
+    let (counter, why) = match error {
+        PickError::Taken { .. } => (Counter::AddressTaken, Why::AddressInUse),
+        PickError::Resting { .. } => (Counter::AddressResting, Why::AddressInUse),
+        PickError::Exhausted { waiting: true, .. } => (Counter::PoolWaiting, Why::NoFreeAddress),
+        PickError::Exhausted { .. } => (Counter::PoolExhausted, Why::NoFreeAddress),
+        PickError::Draining(_) | PickError::NoPool(_) => (Counter::PoolExhausted, Why::Misconfigured),
+    };
+    shared.metrics.count(counter);
+    Denial::new(NO_ADDRESS, why, error.to_string())
+}
+
+/// Ends a login at this node that is still negotiating, since a newer one has taken over its reservation.
+fn end_pending(shared: &SharedState, (tunnel, session): SessionIds) {
+    shared.order_session((tunnel, session), SessionOrder::Close(Why::Replaced));
+}
+
+/// Applies the policies that the profile names.
+fn complete(
+    shared: &SharedState,
+    name: &[u8],
+    granted: &mut Profile,
+    span: &impl Fn() -> EnteredSpan,
+) -> Result<(), Denial> {
+    let count = |unknown: &str| super::attributes::count_unknown_name(shared, unknown);
+    let completed = shared.subscribers.policies.load().complete_login(granted);
+    let unknown = completed.map_err(|unknown| {
+        count(&unknown.0);
+        Denial::new("Service not available", Why::Misconfigured, unknown.to_string())
+    })?;
+    for unknown in unknown {
+        let _span = span();
+        count(&unknown);
+        let fallback = &granted.service.policy;
+        throttled!(warn, user = %Escaped(name), "the configuration has no [[policy]] or [[filter]] \
+            {unknown:?}; the subscriber gets the fallback policy {fallback:?}");
+    }
+    Ok(())
+}
+
+/// The address of this session: the one it has already, if it is still right for the user, or a new one. Also the session that loses it.
+fn assign(
+    shared: &SharedState,
+    claim: Claim<'_>,
+    assignment: &Assignment,
+) -> Result<(Ipv4Addr, Option<Displaced>), PickError> {
+    let (key, user) = (claim.session, claim.user);
+    let now = shared.now().monotonic;
+    let mut pools = shared
+        .subscribers
+        .pools
+        .lock()
+        .expect("nothing panics with the pools locked");
+    let own = shared
+        .directory
+        .address_of(key)
+        .filter(|address| pools.is_held_by(*address, user));
+    let (address, displaced) = match (assignment, own) {
+        (Assignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
+        (Assignment::Pool(_), Some(address)) => (address, None),
+        (Assignment::Pool(pool), None) => {
+            let published = shared.table.published();
+            let is_own = |group| published.owner(group) == published.me();
+            let seat = seat(shared, key, &is_own);
+            (pools.reserve(now, pool.as_deref(), user, seat)?, None)
+        }
+    };
+    if let Some(displaced) = displaced.filter(|displaced| displaced.is_pending) {
+        // Otherwise its end would cancel the reservation that is now this session's.
+        shared.directory.unreserve(displaced.session);
+    }
+    if let Some(earlier) = shared
+        .directory
+        .reserve(key, address)
+        .filter(|earlier| *earlier != address)
+    {
+        pools.cancel(earlier);
+    }
+    Ok((address, displaced))
+}
+
+/// For which session something is picked.
+pub fn seat<'a>(shared: &SharedState, key: SessionIds, is_own: &'a dyn Fn(Group) -> bool) -> Seat<'a> {
+    Seat {
+        group: key.0.group(),
+        is_own,
+        horizon: horizon(shared),
+    }
+}
+
+/// See [`Seat::horizon`].
+fn horizon(shared: &SharedState) -> u64 {
+    let members = shared.cluster.as_ref();
+    members.map_or(u64::MAX, |members| members.horizon())
+}
+
+/// Those of a subscriber's networks that still rest in the table under another name, or under another spelling of the same one.
+fn inherited(shared: &SharedState, user: &str, address: Option<Ipv4Addr>, pair: Pair) -> Vec<Inherited> {
+    let now = shared.now().monotonic;
+    let from = |address| {
+        let pools = shared
+            .subscribers
+            .pools
+            .lock()
+            .expect("nothing panics with the pools locked");
+        let from = pools.inherited_from(now, address, user)?;
+        Some(Inherited {
+            network: Prefix::host(address.into()),
+            from: names::bytes(from),
+        })
+    };
+    let address = address.and_then(from);
+    let prefixes = prefixes::inherited(shared, user, pair);
+    address.into_iter().chain(prefixes).collect()
+}
+
+/// The table has refused the address that was reserved for this session: it gets another one next time.
+pub fn address_refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+    shared.metrics.count(Counter::AddressRefused);
+    prefixes::refused(shared, tunnel, session);
+    let now = shared.now().monotonic;
+    let index = shared.table.published().applied();
+    if let Some(address) = shared.directory.unreserve((tunnel, session)) {
+        shared
+            .subscribers
+            .pools
+            .lock()
+            .expect("nothing panics with the pools locked")
+            .refused(now, index, address);
+    }
+}
+
+/// The session's actor ends: an address that was reserved and never confirmed is free again.
+pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+    prefixes::release(shared, tunnel, session);
+    if let Some(address) = shared.directory.unreserve((tunnel, session)) {
+        shared
+            .subscribers
+            .pools
+            .lock()
+            .expect("nothing panics with the pools locked")
+            .cancel(address);
+    }
+}

@@ -1,0 +1,241 @@
+//! Produces the lines of `holdfast trace` for control messages, PPP frames and login decisions.
+
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+
+use holdfast_cluster::records::{Reason, SessionRow};
+use holdfast_ppp::{frame, iana::protocol};
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::SharedState;
+use crate::io::tap::Tapped;
+use crate::lns::kind::SessionKind;
+use crate::lns::session::{Denial, Grant, Session};
+use crate::support::{
+    Call, Line, LineIds, Subject, data_message, frame_in_words, frame_without_secrets, words,
+};
+use crate::table::forwarding::address;
+
+/// Lines of one session that are kept until it is known whose it is.
+const EARLY_MAX: usize = 64;
+/// For how long, in microseconds.
+const EARLY_US: u64 = 120_000_000;
+
+/// What is said of a session.
+#[derive(Debug)]
+pub enum Said<'a> {
+    /// By the subscriber.
+    Came(&'a [u8]),
+    /// To the subscriber.
+    Sent(&'a [u8]),
+    /// Something happened.
+    Words(String),
+}
+
+impl Said<'_> {
+    /// The link has ended.
+    pub fn over(reason: &Reason) -> Self {
+        Self::Words(format!(
+            "PPP ended: {}",
+            words::cause(reason.why(), &reason.detail)
+        ))
+    }
+
+    /// Somebody was judged.
+    pub fn decided(decision: &Result<Grant, Denial>) -> Self {
+        Self::Words(match decision {
+            Ok(grant) => format!("login accepted: {}", granted(grant)),
+            Err(Denial { reason, .. }) => words::cause(reason.why(), &reason.detail),
+        })
+    }
+}
+
+fn granted(grant: &Grant) -> String {
+    let networks = [grant.link_prefix, grant.delegated_prefix].into_iter().flatten();
+    let address = grant.address.map(|address| address.to_string());
+    let mut what: Vec<String> = address
+        .into_iter()
+        .chain(networks.map(|net| net.to_string()))
+        .collect();
+    let policy = &grant.profile.service.policy;
+    what.extend((!policy.is_empty()).then(|| format!("policy {policy}")));
+    what.join(", ")
+}
+
+/// Of one session.
+#[derive(Debug, Default)]
+pub struct Traced {
+    early: VecDeque<Line>,
+}
+
+impl Traced {
+    /// To be called only while somebody traces.
+    pub fn note(&mut self, shared: &SharedState, ids: SessionIds, core: &Session, said: &Said<'_>) {
+        let row = core.row();
+        let mut subject = subscriber(shared, ids.0, row);
+        if subject.user.is_empty() {
+            subject.user = core.name().to_vec();
+        }
+        let tracer = &shared.table.published().tracer;
+        let is_watched = tracer.is_watched(&subject);
+        if !is_watched && !subject.user.is_empty() {
+            self.early = VecDeque::new();
+            return;
+        }
+        let line = line(shared, ids, row, &subject, said);
+        if is_watched {
+            let early = std::mem::take(&mut self.early).into_iter();
+            // An earlier trace may have left some.
+            for mut early in early.filter(|early| early.at_us + EARLY_US >= line.at_us) {
+                early.who = subject.name();
+                tracer.tell(&subject, &early);
+            }
+            tracer.tell(&subject, &line);
+        } else {
+            if self.early.len() == EARLY_MAX {
+                self.early.pop_front();
+            }
+            self.early.push_back(line);
+        }
+    }
+}
+
+fn line(shared: &SharedState, ids: SessionIds, row: &SessionRow, subject: &Subject, said: &Said<'_>) -> Line {
+    let tunnel = shared.directory.tunnel(ids.0);
+    let theirs = tunnel.as_ref().map_or(0, |tunnel| tunnel.peer_tunnel.get());
+    let (text, datagram) = match said {
+        Said::Words(text) => (text.clone(), Vec::new()),
+        Said::Came(frame) => {
+            let octets = data_message(ids.0.get(), ids.1.get(), &frame_without_secrets(frame));
+            (frame_in_words(frame), octets)
+        }
+        Said::Sent(frame) => {
+            let octets = data_message(theirs, row.peer_session_id as u16, &frame_without_secrets(frame));
+            (frame_in_words(frame), octets)
+        }
+    };
+    Line {
+        session: ids.1.get().into(),
+        came: matches!(said, Said::Came(_)),
+        text,
+        datagram,
+        ..of_tunnel(shared, ids.0, subject)
+    }
+}
+
+/// A packet of a subscriber's own.
+pub fn note_packet(shared: &SharedState, copy: &Tapped) {
+    let Some(facts) = shared.directory.session(copy.session.0, copy.session.1) else {
+        return;
+    };
+    let protocol = match copy.packet.first().map(|octet| octet >> 4) {
+        Some(6) => protocol::IPV6,
+        _ => protocol::IPV4,
+    };
+    let frame = frame::encode(protocol, &copy.packet);
+    let said = if copy.came {
+        Said::Came(&frame)
+    } else {
+        Said::Sent(&frame)
+    };
+    let subject = subscriber(shared, copy.session.0, &facts.row);
+    let line = Line {
+        at_us: copy.at_us,
+        ..line(shared, copy.session, &facts.row, &subject, &said)
+    };
+    shared.table.published().tracer.tell_packet(&subject, &line);
+}
+
+/// Packets that should have been shown, and were not.
+pub fn note_missed(shared: &SharedState, packets: u64) {
+    let line = Line {
+        at_us: shared.clock.unix().as_micros() as u64,
+        node: shared.config.load().node.id.get(),
+        who: "-".to_owned(),
+        text: format!("{packets} packets not shown: they arrived faster than the trace can record them"),
+        ..Line::default()
+    };
+    shared.table.published().tracer.tell_of_packets(&line);
+}
+
+/// A control message of a tunnel; to be called only while somebody traces.
+pub fn note_control(shared: &SharedState, tunnel: TunnelId, came: bool, datagram: &[u8]) {
+    let call = Call::read(datagram);
+    let Some(text) = call.text else { return };
+    let subject = Subject {
+        calling_number: call.calling_number,
+        ..subject(shared, tunnel)
+    };
+    let line = Line {
+        came,
+        text,
+        datagram: call.datagram,
+        ..of_tunnel(shared, tunnel, &subject)
+    };
+    shared.table.published().tracer.tell(&subject, &line);
+}
+
+/// A LAC's first message, or our answer to one that gets no tunnel.
+pub fn note_first(shared: &SharedState, lac: SocketAddr, local: SocketAddr, came: bool, datagram: &[u8]) {
+    let tracer = &shared.table.published().tracer;
+    if !tracer.is_active() {
+        return;
+    }
+    let call = Call::read(datagram);
+    let Some(text) = call.text else { return };
+    let subject = Subject {
+        lac: if came { call.host_name } else { Vec::new() },
+        lac_address: Some(lac.ip()),
+        ..Subject::default()
+    };
+    let line = Line {
+        at_us: shared.clock.unix().as_micros() as u64,
+        node: shared.config.load().node.id.get(),
+        who: subject.name(),
+        came,
+        text,
+        datagram: call.datagram,
+        lac: lac.to_string(),
+        local: local.to_string(),
+        ..Line::default()
+    };
+    tracer.tell(&subject, &line);
+}
+
+fn of_tunnel(shared: &SharedState, tunnel: TunnelId, subject: &Subject) -> Line {
+    let facts = shared.directory.tunnel(tunnel);
+    let local = facts.as_ref().and_then(|facts| facts.local);
+    Line {
+        at_us: shared.clock.unix().as_micros() as u64,
+        node: shared.config.load().node.id.get(),
+        tunnel: tunnel.get().into(),
+        who: subject.name(),
+        lac: facts.map_or_else(String::new, |facts| facts.peer.to_string()),
+        local: local.map_or_else(String::new, |local| local.to_string()),
+        ..Line::default()
+    }
+}
+
+fn subscriber(shared: &SharedState, tunnel: TunnelId, row: &SessionRow) -> Subject {
+    let line = LineIds::of(row);
+    Subject {
+        circuit_id: line.circuit_id.to_vec(),
+        remote_id: line.remote_id.to_vec(),
+        site: SessionKind::of(row).site_name().to_owned(),
+        user: row.user().unwrap_or_default().to_vec(),
+        calling_number: row.calling_number.clone(),
+        address: address(row).map(IpAddr::V4),
+        ..subject(shared, tunnel)
+    }
+}
+
+fn subject(shared: &SharedState, tunnel: TunnelId) -> Subject {
+    let facts = shared.directory.tunnel(tunnel);
+    Subject {
+        lac: facts
+            .as_ref()
+            .map_or_else(Vec::new, |facts| facts.host_name.to_vec()),
+        lac_address: facts.map(|facts| facts.peer.ip()),
+        ..Subject::default()
+    }
+}

@@ -1,0 +1,423 @@
+//! The engine of one tunnel: feeds the tunnel's state machine (its core) and carries out the core's commands.
+//!
+//! If the core panics or the table rejects one of its changes, the engine drops it and restores a new one from the row.
+
+mod report;
+mod restore;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use holdfast_cluster::commands::{ChangeTunnel, RemoveTunnel};
+use holdfast_cluster::records::{Caller, Reason, Why};
+use holdfast_cluster::{Initiator, Life, Refusal};
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{call_result, error_code};
+use holdfast_protocol::message::Cdn;
+use holdfast_protocol::{SessionId, TunnelId};
+
+use super::goodbye::{self, Goodbye};
+use super::shard::reclaim_tunnel;
+use super::supervision::{PanicHistory, contain};
+use super::{Mail, Output, ShardContext, SharedState, TimerKey, accept, dialler, session};
+use crate::dataplane::TunnelShared;
+use crate::lns::reason::{self, End};
+use crate::lns::tunnel::{Command, SessionRequest, Tunnel};
+use crate::lns::{Now, terminate_cause};
+use crate::members::handover::Word;
+use crate::messages::{Image, Onwards, SessionOrder, ShardInput, TunnelOrder, session_row};
+use crate::metrics::Counter;
+use crate::table::ReplyTo;
+
+/// Orders that may wait until the tunnel is restored. One more is lost.
+const ORDERS_WAITING_MAX: usize = 16;
+
+/// An input of a [`TunnelEngine`].
+#[derive(Debug)]
+pub enum TunnelInput {
+    /// Start, or start again, from these rows.
+    Restore(Box<Image>),
+    /// The supervisor has restarted the actor.
+    Restarted,
+    /// A control message, with its source if that may differ from the peer.
+    Datagram(Option<SocketAddr>, Vec<u8>),
+    /// The table's answer to a change.
+    Verdict {
+        /// Of the core that proposed the change.
+        life: Life,
+        /// Of the change.
+        revision: u64,
+        /// `None` if the change was accepted.
+        refusal: Option<Refusal>,
+    },
+    /// The table's answer to the removal of the tombstone.
+    Removed(Option<Refusal>),
+    /// The deadline has passed.
+    Wake,
+    /// A request from one of the tunnel's sessions.
+    Request(SessionId, SessionRequest),
+    /// An order from outside.
+    Order(TunnelOrder),
+    /// Send the next Terminate-Requests.
+    Goodbye(Box<Goodbye>),
+}
+
+impl From<TunnelOrder> for TunnelInput {
+    fn from(order: TunnelOrder) -> Self {
+        Self::Order(order)
+    }
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct TunnelEngine {
+    shard: Rc<ShardContext>,
+    id: TunnelId,
+    /// `None` while the tunnel waits to be restored.
+    core: Option<Box<Tunnel>>,
+    /// Of the latest core, even if that was dropped. Verdicts for other lives are ignored.
+    life: Option<Life>,
+    peer: SocketAddr,
+    local: Option<SocketAddr>,
+    profile: String,
+    initiator: Initiator,
+    shared: Option<Arc<TunnelShared>>,
+    panics: PanicHistory,
+    give_up: bool,
+    /// Whether something is under way that another owner would have to begin anew.
+    under_way: Word,
+    /// Sessions whose PPP negotiation was under way when the tunnel was restored.
+    begun: BTreeSet<SessionId>,
+    /// Orders that came while there was no core.
+    waiting: Vec<TunnelOrder>,
+    /// Its subscribers are being told that it ends.
+    closing: bool,
+}
+
+/// Restores a tunnel from its rows, and starts an actor for it if it has none.
+pub(super) fn start(shard: &ShardContext, image: Box<Image>) {
+    let Some(id) = image.row.id() else { return };
+    if shard.tunnels.borrow_mut().insert(id) {
+        shard.emit(Output::StartTunnel(id));
+    }
+    shard.tell_tunnel(id, TunnelInput::Restore(image));
+}
+
+/// Stops the actors of a tunnel and of its sessions.
+pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId) {
+    shard.set_timer(TimerKey::Tunnel(tunnel), None);
+    shard.tunnels.borrow_mut().remove(&tunnel);
+    shard.emit(Output::StopTunnel(tunnel));
+    shard.closing.borrow_mut().remove(&tunnel);
+    stop_sessions(shard, tunnel, |_| true);
+}
+
+/// Ends the actors of a tunnel's sessions that are `gone`.
+fn stop_sessions(shard: &ShardContext, tunnel: TunnelId, gone: impl Fn(SessionId) -> bool) {
+    for (_, session) in shard.sessions_of(tunnel) {
+        if gone(session) {
+            session::stop(shard, tunnel, session);
+        }
+    }
+}
+
+/// Tells a session that no call carries it, for this reason; without one it may ask again at once.
+pub(super) fn not_brought(shared: &SharedState, caller: &Caller, reason: Reason) {
+    if let Some(ids) = caller.ids() {
+        let onwards = Onwards {
+            attempt: caller.attempt,
+            outcome: Err(Arc::new(reason)),
+        };
+        shared.order_session(ids, SessionOrder::Onwards(Box::new(onwards)));
+    }
+}
+
+impl TunnelEngine {
+    /// An engine that waits for [`TunnelInput::Restore`].
+    pub fn new(shard: Rc<ShardContext>, id: TunnelId) -> Self {
+        let departures = shard.shared.gate.departures.clone();
+        Self {
+            under_way: Word::new(departures, id.group()),
+            shard,
+            id,
+            begun: BTreeSet::new(),
+            waiting: Vec::new(),
+            closing: false,
+            core: None,
+            life: None,
+            peer: SocketAddr::from(([0, 0, 0, 0], 0)),
+            local: None,
+            profile: String::new(),
+            initiator: Initiator::Peer,
+            shared: None,
+            panics: PanicHistory::default(),
+            give_up: false,
+        }
+    }
+
+    /// Handles one input. The outputs are in the [`ShardContext`].
+    pub fn handle_input(&mut self, input: TunnelInput) {
+        match input {
+            TunnelInput::Restore(image) => self.on_image(&image),
+            TunnelInput::Restarted => self.reclaim(),
+            TunnelInput::Datagram(from, datagram) => {
+                self.trace(true, &datagram);
+                let from = from.unwrap_or(self.peer);
+                self.run(|core, now| core.handle_input_from(now, from, &datagram));
+            }
+            TunnelInput::Verdict { life, .. } if self.life != Some(life) => {}
+            TunnelInput::Verdict {
+                revision, refusal, ..
+            } => {
+                self.run(|core, now| core.handle_verdict(now, revision, refusal));
+            }
+            TunnelInput::Removed(refusal) => {
+                let refusal = refusal.map(|refusal| refusal.to_string());
+                self.run(|core, now| core.handle_removal(now, refusal));
+            }
+            TunnelInput::Wake if self.core.is_none() => self.reclaim(),
+            TunnelInput::Wake => self.run(|core, now| core.handle_timeout(now)),
+            TunnelInput::Request(session, request) => {
+                self.run(|core, now| core.handle_request(now, session, request));
+            }
+            TunnelInput::Order(order) => self.on_order(order),
+            TunnelInput::Goodbye(goodbye) => self.say_goodbye(goodbye),
+        }
+    }
+
+    /// The tunnel's state machine; `None` while the tunnel waits to be restored.
+    pub fn core(&self) -> Option<&Tunnel> {
+        self.core.as_deref()
+    }
+
+    /// Lets the core work, and carries out its commands. A panic drops the core.
+    pub fn run(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
+        let Some(mut core) = self.core.take() else { return };
+        let now = self.shard.now();
+        let refused = self.shard.shared.calls_refused(self.id, &self.profile);
+        let max_sessions = self.shard.shared.config.load().l2tp.max_sessions_per_tunnel;
+        let shared = self.shared.clone();
+        let holds_calls = self.shard.shared.gate.departures.holds_calls(self.id.group());
+        let survived = contain(|| {
+            core.refuse_calls(refused);
+            core.hold_calls(holds_calls);
+            core.set_max_sessions(max_sessions);
+            core.set_table_took(self.shard.table_took.get());
+            if let Some(heard) = shared.and_then(|shared| shared.last_received()) {
+                core.note_received(heard);
+            }
+            work(&mut core, now);
+            let commands: Vec<_> = std::iter::from_fn(|| core.poll_output()).collect();
+            (commands, core.poll_timeout(), core)
+        });
+        let Some((commands, deadline, core)) = survived else {
+            self.on_panic();
+            return;
+        };
+        self.panics.handled();
+        self.under_way.set(core.has_under_way());
+        self.shard.table_took.set(core.table_took());
+        if let Some(peer) = core.dialled_peer() {
+            self.peer = peer;
+            dialler::endpoints(&self.shard.shared).set_stalls_at(self.id, core.stalls_at());
+        }
+        self.core = Some(core);
+        self.shard.set_timer(TimerKey::Tunnel(self.id), deadline);
+        for command in commands {
+            self.carry_out(command);
+        }
+    }
+
+    /// Created only where something is logged, because it costs as much as handling a message.
+    fn span(&self) -> tracing::span::EnteredSpan {
+        tracing::info_span!("tunnel", id = %self.id, peer = %self.peer).entered()
+    }
+
+    fn on_panic(&mut self) {
+        let _span = self.span();
+        self.shard.shared.metrics.count(Counter::TunnelActorRestarts);
+        tracing::error!("tunnel actor restarted from the session table after a panic");
+        self.give_up |= self.panics.panicked(self.shard.now().monotonic);
+        self.shard.emit(Output::Restart);
+    }
+
+    fn carry_out(&mut self, command: Command) {
+        match command {
+            Command::Transmit(datagram) => self.transmit(datagram),
+            Command::Propose(change) => self.propose(Arc::unwrap_or_clone(change)),
+            Command::ProposeRemoval => self.propose_removal(),
+            Command::StartSession { session, row, proxy } => {
+                let begins = !self.begun.remove(&session);
+                session::start(&self.shard, (self.id, session), row, proxy, begins);
+            }
+            Command::StopSession(session) => session::stop(&self.shard, self.id, session),
+            Command::SessionAccepted { session, serial } => {
+                self.shard
+                    .tell_session((self.id, session), SessionOrder::Accepted(serial));
+            }
+            Command::NotBrought { caller, reason } => not_brought(&self.shard.shared, &caller, reason),
+            Command::Established => {
+                let _span = self.span();
+                accept::on_established(&self.shard, self.id);
+            }
+            Command::Closed(reason) => self.on_closed(&reason),
+            Command::Heard => self.shard.shared.directory.note_heard(self.id),
+            Command::TakeLife => reclaim_tunnel(&self.shard.shared, self.id),
+            Command::Refused(refused) => self.on_refused(refused),
+            Command::Rebirth(refusal) => {
+                let _span = self.span();
+                self.shard.shared.metrics.count(Counter::TunnelRebirths);
+                tracing::warn!(
+                    refusal,
+                    "tunnel actor restarted because the session table rejected a change"
+                );
+                self.core = None;
+                self.shard.emit(Output::Restart);
+            }
+            Command::Finished => stop(&self.shard, self.id),
+            Command::Count(occurrence) => self.count(occurrence),
+        }
+    }
+
+    fn transmit(&self, datagram: Vec<u8>) {
+        self.trace(false, &datagram);
+        self.shard.shared.metrics.count(Counter::ControlSent);
+        self.shard.emit(Output::Control {
+            tunnel: Some(self.id),
+            local: self.local,
+            peer: self.peer,
+            datagram,
+        });
+    }
+
+    fn propose(&self, change: ChangeTunnel) {
+        let (life, revision) = (Life::new(change.life), change.revision);
+        let reply = ReplyTo::Change {
+            tunnel: self.id,
+            life,
+            revision,
+        };
+        self.shard.shared.table.propose(reply, change);
+    }
+
+    fn propose_removal(&self) {
+        let life = self.core.as_ref().map_or(0, |core| core.life().get());
+        let command = RemoveTunnel {
+            tunnel_id: u32::from(self.id.get()),
+            life,
+        };
+        self.shard
+            .shared
+            .table
+            .propose(ReplyTo::Removal { tunnel: self.id }, command);
+    }
+
+    fn clear_replaced(&mut self, session: SessionId) {
+        let end = End {
+            terminate_cause: terminate_cause::ADMIN_RESET,
+            reason: reason::of(Why::Replaced, ""),
+        };
+        self.clear(session, "replaced by a newer session of the user", end);
+    }
+
+    /// Clears the outbound leg of a switched session that has ended.
+    fn clear_brought(&mut self, session: SessionId, reason: Option<&Reason>) {
+        let is_lost = reason.is_some_and(|reason| reason.why() == Why::LineLost);
+        let result = match is_lost {
+            true => call_result::LOSS_OF_CARRIER,
+            false => call_result::ADMINISTRATIVE,
+        };
+        let text = reason.map_or(&[][..], |reason| &reason.detail);
+        let cdn = Cdn::new(ResultCode::with_error(result, error_code::NONE, text));
+        let end = End {
+            terminate_cause: terminate_cause::USER_REQUEST,
+            reason: reason.cloned().unwrap_or_default(),
+        };
+        self.run(|core, now| core.disconnect(now, session, cdn, end));
+    }
+
+    /// Restores a session from its row, as that is once all earlier proposals are decided.
+    fn bear_session(&self, session: SessionId) {
+        let shared = self.shard.shared.clone();
+        let tunnel = self.id;
+        let node = shared.clone();
+        shared.table.query(move |table| {
+            let row = session_row(table, tunnel, session);
+            node.shard_of(tunnel)
+                .send(ShardInput::SessionBirth { tunnel, session, row });
+        });
+    }
+
+    fn clear(&mut self, session: SessionId, text: &'static str, end: End) {
+        let result = ResultCode::with_error(call_result::ADMINISTRATIVE, error_code::NONE, text);
+        goodbye::to(&self.shard, (self.id, session));
+        self.run(|core, now| core.disconnect(now, session, Cdn::new(result), end));
+    }
+
+    /// Sends a StopCCN, after a Terminate-Request to each subscriber. The order may be repeated meanwhile.
+    fn close(&mut self, result: ResultCode, cause: u32) {
+        if !std::mem::replace(&mut self.closing, true) {
+            self.shard.closing.borrow_mut().insert(self.id);
+            self.say_goodbye(Box::new(Goodbye::new(&self.shard, self.id, result, cause)));
+        }
+    }
+
+    fn say_goodbye(&mut self, mut goodbye: Box<Goodbye>) {
+        match goodbye.send_portion(&self.shard) {
+            Some(pause) => {
+                let mail = Mail::Tunnel(self.id, TunnelInput::Goodbye(goodbye));
+                self.shard.emit(Output::Later(pause, mail));
+            }
+            None => {
+                self.closing = false;
+                self.run(|core, now| core.close(now, goodbye.result, goodbye.cause));
+            }
+        }
+    }
+
+    fn on_order(&mut self, order: TunnelOrder) {
+        // Sessions are restored with their tunnel in any case.
+        let waits =
+            self.core.is_none() && !matches!(order, TunnelOrder::BearSession(_) | TunnelOrder::Describe(_));
+        if waits && self.waiting.len() < ORDERS_WAITING_MAX {
+            self.waiting.push(order);
+        } else {
+            self.carry_out_order(order);
+        }
+    }
+
+    fn carry_out_order(&mut self, order: TunnelOrder) {
+        match order {
+            TunnelOrder::Close(result, cause) => self.close(result, cause),
+            TunnelOrder::CloseSpare => self.run(|core, now| core.close_spare(now)),
+            TunnelOrder::GiveWay => self.run(|core, now| core.give_way(now)),
+            TunnelOrder::Abandon => self.run(|core, now| core.abandon(now)),
+            TunnelOrder::ClearReplaced(session) => self.clear_replaced(session),
+            TunnelOrder::BearSession(session) => self.bear_session(session),
+            TunnelOrder::GiveUpSession(session) => {
+                self.shard.shared.metrics.count(Counter::PanicLoops);
+                self.clear(session, "internal error", terminate_cause::NAS_ERROR.into());
+            }
+            TunnelOrder::ClearRefused(session, user) => {
+                let text = "no address available";
+                let detail = "the session table repeatedly rejected the subscriber's addresses";
+                let end = End {
+                    terminate_cause: terminate_cause::NAS_ERROR,
+                    reason: reason::of_user(reason::of(Why::AddressInUse, detail), &user),
+                };
+                self.clear(session, text, end);
+            }
+            TunnelOrder::Bring(bring) => self.run(|core, now| core.bring(now, *bring)),
+            TunnelOrder::GiveUpBrought(caller) => self.run(|core, now| core.give_up_brought(now, caller)),
+            TunnelOrder::ClearBrought(session, reason) => self.clear_brought(session, reason.as_deref()),
+            TunnelOrder::Cross(sccrq) => self.run(|core, now| core.cross(now, &sccrq)),
+            // The operator may have stopped waiting.
+            TunnelOrder::Describe(answer) => {
+                _ = self.core.as_ref().map(|core| answer.send(core.unacknowledged()))
+            }
+            TunnelOrder::InjectPanic => self.run(|core, _| panic!("injected into tunnel {}", core.id())),
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Counts, logs and traces what happens in a tunnel.
+
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::{Reason, Why};
+use holdfast_protocol::CloseReason;
+use holdfast_protocol::iana::stop_result;
+
+use super::TunnelEngine;
+use crate::engine::{accept, dialler, traced};
+use crate::lns::reason;
+use crate::lns::tunnel::{CallRefusal, Occurrence, RefusedSession};
+use crate::logging::Escaped;
+use crate::messages::SessionOrder;
+use crate::metrics::{Counter, Limit};
+use crate::support::words;
+use crate::throttled;
+
+impl TunnelEngine {
+    /// The table has rejected one session's part of a change. That session starts over or is cleared, and the others continue.
+    pub(super) fn on_refused(&self, refused: Box<RefusedSession>) {
+        let _span = self.span();
+        self.shard.shared.metrics.count(Counter::SessionsRefused);
+        throttled!(
+            of self.shard.shared.lac(self.id) => warn,
+            session = %refused.session,
+            user = %Escaped(&refused.user),
+            "the session table rejected a change to a subscriber's session: {}",
+            refused.refusal
+        );
+        self.shard
+            .tell_session((self.id, refused.session), SessionOrder::Refused(refused));
+    }
+
+    pub(super) fn on_closed(&self, reason: &CloseReason) {
+        let _span = self.span();
+        self.shard.shared.metrics.count(Counter::TunnelsClosed);
+        match self.initiator {
+            Initiator::Local => {
+                dialler::on_closed(&self.shard.shared, self.id, &self.profile, self.peer, reason)
+            }
+            Initiator::Peer => self.on_lac_closed(reason),
+        }
+    }
+
+    fn on_lac_closed(&self, reason: &CloseReason) {
+        let metrics = &self.shard.shared.metrics;
+        match reason {
+            CloseReason::NoAnswer => metrics.count(Counter::TunnelsNoAnswer),
+            CloseReason::Local(result) if result.result == stop_result::NOT_AUTHORIZED => {
+                metrics.count(Counter::TunnelSecretWrong);
+                throttled!(
+                    of self.shard.shared.lac(self.id) => warn,
+                    profile = self.profile,
+                    "wrong tunnel secret: the LAC's challenge response is incorrect; configure the same \
+                     secret on the LAC and in its [[lac]] section"
+                );
+                self.turned_away(reason::of(Why::LacSecret, ""));
+            }
+            CloseReason::Peer(Some(result)) if result.result == stop_result::NOT_AUTHORIZED => {
+                throttled!(
+                    of self.shard.shared.lac(self.id) => warn,
+                    profile = self.profile,
+                    "the LAC does not authorize us: configure the same secret on the LAC and in its \
+                     [[lac]] section"
+                );
+                self.turned_away(reason::of(
+                    Why::LacSecret,
+                    "the LAC refused to authorize this LNS",
+                ));
+            }
+            CloseReason::Local(_) | CloseReason::Peer(_) | CloseReason::TieLost => {}
+        }
+        throttled!(of self.shard.shared.lac(self.id) => info, profile = self.profile, reason = words::tunnel_end(reason), "tunnel closed");
+    }
+
+    pub(super) fn trace(&self, came: bool, datagram: &[u8]) {
+        let shared = &self.shard.shared;
+        if shared.table.published().tracer.is_active() {
+            traced::note_control(shared, self.id, came, datagram);
+        }
+    }
+
+    fn turned_away(&self, reason: Reason) {
+        let shared = &self.shard.shared;
+        let tunnel = shared.directory.tunnel(self.id);
+        let host_name = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
+        accept::turned_away(shared, self.peer, host_name, Vec::new(), reason);
+    }
+
+    pub(super) fn count(&self, occurrence: Occurrence) {
+        let metrics = &self.shard.shared.metrics;
+        if let Occurrence::CallRefused(why) = occurrence {
+            let _span = self.span();
+            let limit = match why {
+                CallRefusal::NodeSessions => Some(Limit::Sessions),
+                CallRefusal::ProfileSessions => Some(Limit::LacSessions),
+                CallRefusal::TunnelSessions | CallRefusal::NoSessionId => Some(Limit::SessionsPerTunnel),
+                CallRefusal::ShuttingDown
+                | CallRefusal::DiskFull
+                | CallRefusal::NoTun
+                | CallRefusal::NotAllowed => None,
+            };
+            if let Some(limit) = limit {
+                metrics.hit(limit);
+            }
+            throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, why = why.text(), "call refused");
+            self.turned_away(reason::of(Why::CallRefused, why.text()));
+        }
+        metrics.count(match occurrence {
+            Occurrence::ControlReceived => Counter::ControlReceived,
+            Occurrence::ControlDuplicate => Counter::ControlDuplicate,
+            Occurrence::ControlDropped => Counter::ControlDropped,
+            Occurrence::ControlRetransmitted => Counter::ControlRetransmitted,
+            Occurrence::CallReceived => Counter::CallsReceived,
+            Occurrence::CallRefused(_) => Counter::CallsRefused,
+            Occurrence::CallHeld => Counter::CallsHeld,
+            Occurrence::CallAbandoned => Counter::CallsAbandoned,
+            Occurrence::Fault => Counter::ControlMalformed,
+        });
+    }
+}

@@ -1,0 +1,160 @@
+//! Restores a tunnel from its rows: when it is new, after a panic or a rejected change, after a restart, and after a failover.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::{SessionRow, SessionState};
+use holdfast_protocol::Settings;
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{error_code, stop_result};
+
+use super::{TunnelEngine, stop_sessions};
+use crate::engine::shard::reclaim_tunnel;
+use crate::engine::supervision::contain;
+use crate::engine::{TimerKey, accept, dialler, sites};
+use crate::lns::kind::{self, SessionKind};
+use crate::lns::terminate_cause;
+use crate::lns::tunnel::{Birth, Tunnel, tie_breaker};
+use crate::messages::Image;
+use crate::metrics::Counter;
+
+/// A tunnel without a core asks for a new life again after this long.
+const RETRY: Duration = Duration::from_secs(1);
+
+impl TunnelEngine {
+    /// Drops the core and asks the table for a new life. The answer brings the rows.
+    pub(super) fn reclaim(&mut self) {
+        self.core = None;
+        // A restart has cancelled the remaining Terminate-Requests.
+        self.closing = false;
+        self.shard.closing.borrow_mut().remove(&self.id);
+        self.retry_later();
+        reclaim_tunnel(&self.shard.shared, self.id);
+    }
+
+    pub(super) fn on_image(&mut self, image: &Image) {
+        // Two cores with the same life would take each other's verdicts for their own.
+        if self.life.is_some_and(|life| image.life <= life) {
+            return;
+        }
+        self.life = Some(image.life);
+        // Within one epoch, only this actor has acted for the tunnel, so a core that still runs can continue.
+        let is_current = |core: &Tunnel| core.life().epoch() == image.life.epoch();
+        match self.core().is_some_and(is_current) {
+            true => self.run(|core, now| core.take_life(now, image.life, &image.row, &image.sessions)),
+            false => self.restore(image),
+        }
+    }
+
+    fn retry_later(&self) {
+        let retry = self.shard.now().monotonic + RETRY;
+        self.shard.set_timer(TimerKey::Tunnel(self.id), Some(retry));
+    }
+
+    fn restore(&mut self, image: &Image) {
+        let row = &image.row;
+        let (Some(peer), local) = (
+            row.peer.as_ref().and_then(|a| a.to_std()),
+            row.local.as_ref().and_then(|a| a.to_std()),
+        ) else {
+            tracing::error!(tunnel = %self.id, "cannot start the tunnel actor: the tunnel's row in the \
+                session table has no peer address");
+            return;
+        };
+        self.peer = peer;
+        self.local = local;
+        self.profile.clone_from(&row.profile);
+        self.initiator = row.initiator();
+        self.shared = self
+            .shard
+            .shared
+            .directory
+            .tunnel(self.id)
+            .map(|facts| facts.shared);
+        let config = self.shard.shared.config.load();
+        let birth = Birth {
+            row,
+            sessions: &image.sessions,
+            life: image.life,
+            seed: self.shard.seed(),
+            accounting_prefix: self.shard.shared.table.published().incarnation(),
+            max_sessions: config.l2tp.max_sessions_per_tunnel,
+        };
+        let settings = match self.initiator {
+            Initiator::Local => Settings {
+                tie_breaker: tie_breaker(row),
+                ..dialler::settings_of(&self.shard.shared, self.id, &row.profile)
+            },
+            Initiator::Peer => accept::settings(&config, &row.profile, None),
+        };
+        // The commands to stop them may have been lost with an earlier core.
+        stop_sessions(&self.shard, self.id, |session| {
+            let id = u32::from(session.get());
+            image
+                .sessions
+                .binary_search_by_key(&id, |row| row.session_id)
+                .is_err()
+        });
+        let begun =
+            |row: &&Arc<SessionRow>| row.state() == SessionState::Connected && kind::is_connecting(row);
+        self.begun = image
+            .sessions
+            .iter()
+            .filter(begun)
+            .filter_map(|row| row.id())
+            .collect();
+        let now = self.shard.now();
+        match contain(|| Box::new(Tunnel::born(now, settings, &birth))) {
+            Some(core) => self.core = Some(core),
+            // Every new core panics. Retry slowly, so that neither the log nor the disk is flooded.
+            None if self.give_up => {
+                self.shard.shared.metrics.count(Counter::PanicLoops);
+                return self.retry_later();
+            }
+            None => return self.on_panic(),
+        }
+        self.begin_life(image);
+    }
+
+    /// Repeats the orders that may have been lost with the previous core, and carries out those that have waited.
+    fn begin_life(&mut self, image: &Image) {
+        if self.shard.shared.directory.is_superseded(self.id) {
+            // The order to go was lost with the process.
+            self.run(|core, now| core.abandon(now));
+        } else if self.give_up {
+            self.shard.shared.metrics.count(Counter::PanicLoops);
+            let result = ResultCode::with_error(
+                stop_result::GENERAL_ERROR,
+                error_code::NO_RESOURCES,
+                "internal error",
+            );
+            self.run(|core, now| core.close(now, result, terminate_cause::NAS_ERROR));
+        } else {
+            self.run(|core, now| core.rest_ids(now, &image.resting));
+        }
+        // These sessions were replaced before this core started.
+        for session in &image.replaced {
+            self.clear_replaced(*session);
+        }
+        // Switched sessions may have ended, or moved to a later call, while this tunnel had no owner.
+        let brought = image
+            .sessions
+            .iter()
+            .filter_map(|row| Some((row.id()?, SessionKind::of(row).caller()?)));
+        for (session, (caller, _)) in brought {
+            let directory = &self.shard.shared.directory;
+            let is_current = directory.onward(caller) == Some((self.id, session));
+            if !is_current || directory.session(caller.0, caller.1).is_none() {
+                self.clear_brought(session, None);
+            }
+        }
+        let line = sites::call_of(&self.shard.shared.config.load(), &self.profile);
+        if let Some(line) = line.filter(|_| self.initiator == Initiator::Local) {
+            self.run(|core, now| core.dial_out(now, line));
+        }
+        for order in std::mem::take(&mut self.waiting) {
+            self.carry_out_order(order);
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! What tunnels and sessions need to know about the cluster. The simulation has its own implementation.
+
+use std::fmt::Debug;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use holdfast_cluster::{NodeId, Timers};
+
+use super::Members;
+use crate::peers::Frame;
+use crate::traffic::Totals;
+
+/// The other members, as this node sees them. No method waits.
+pub trait ClusterView: Debug + Send + Sync {
+    /// Whether a member answers.
+    fn is_alive(&self, node: NodeId) -> bool;
+
+    /// The end of this node's lease: until then it may send frames that wait for no commit.
+    fn fresh_until(&self) -> Duration;
+
+    /// The cluster's timers.
+    fn timers(&self) -> Timers;
+
+    /// The last log entry that every node has applied that still forwards.
+    fn horizon(&self) -> u64;
+
+    /// How long a node may forward without following the leader.
+    fn isolation_limit(&self) -> Duration;
+
+    /// The addresses of the other members.
+    fn addresses(&self) -> Vec<IpAddr>;
+
+    /// The traffic of a session that other nodes have forwarded and reported.
+    fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals;
+
+    /// Queues a frame for a member. Returns `false` if it was dropped.
+    fn send(&self, to: NodeId, frame: Frame) -> bool;
+
+    /// Queues an order for all connected members.
+    fn order_all(&self, order: &[u8]);
+}
+
+impl ClusterView for Members {
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.is_alive(node)
+    }
+
+    fn fresh_until(&self) -> Duration {
+        self.fresh_until()
+    }
+
+    fn timers(&self) -> Timers {
+        self.timing().timers
+    }
+
+    fn horizon(&self) -> u64 {
+        self.horizon()
+    }
+
+    fn isolation_limit(&self) -> Duration {
+        self.isolation_limit
+    }
+
+    fn addresses(&self) -> Vec<IpAddr> {
+        self.peers.addresses().into_iter().map(|(_, ip)| ip).collect()
+    }
+
+    fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals {
+        self.reports().of(acct_session_id)
+    }
+
+    fn send(&self, to: NodeId, frame: Frame) -> bool {
+        self.peers.send(to, frame)
+    }
+
+    fn order_all(&self, order: &[u8]) {
+        self.peers.order_all(order);
+    }
+}

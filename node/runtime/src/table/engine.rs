@@ -1,0 +1,480 @@
+//! Proposes changes to the session table, and tells the rest of the node what the applied ones mean.
+//!
+//! An accepted change reaches the forwarding tables before it reaches its proposer. A shard therefore knows a new tunnel before the SCCRP
+//! leaves that invites traffic for it.
+//!
+//! The engine has no thread and no clock. [`super::thread`] drives it in the daemon, and the simulation drives it in virtual time.
+
+mod switching;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use holdfast_cluster::commands::ExtendedCommand;
+use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
+use holdfast_cluster::table::Ownership;
+use holdfast_cluster::{Effect, Epoch, NodeId, Verdict};
+use holdfast_protocol::{Group, TunnelId};
+
+use super::forwarding::Forwarding;
+use super::handle::{Query, ReplyTo, Request, TableEnd};
+use super::over::{Event, Over};
+use super::published::Published;
+use crate::anycast::Networks;
+use crate::lns::kind::SessionKind;
+use crate::lns::reason;
+use crate::messages::{Image, ShardInput, ShardSender, TunnelOrder};
+use crate::metrics::{Counter, Metrics};
+
+/// The replica of the session table, and everything that is derived from it.
+pub struct TableEngine {
+    replica: Replica,
+    deferred: VecDeque<Deferred>,
+    has_ended: bool,
+    /// The last log entry whose effects have all been handed out. The table can be one entry ahead.
+    handed_out: u64,
+    published: Arc<Published>,
+    forwarding: Forwarding,
+    shards: Vec<ShardSender>,
+    /// This process acts for its groups, and so numbers their sequenced sessions.
+    numbers: bool,
+    /// Groups have changed their owner since the routers were told.
+    groups_changed: bool,
+    /// See [`Self::take_decided_assigns`].
+    decided_assigns: Vec<(NodeId, u64)>,
+    replies: BTreeMap<u64, ReplyTo>,
+    next_token: u64,
+    metrics: Arc<Metrics>,
+}
+
+/// What [`TableEngine::step`] has done.
+#[derive(Debug)]
+pub enum Step {
+    /// It has handed out this output of the replica.
+    Output(Output),
+    /// It has applied a log entry or answered a query.
+    Progress,
+    /// Nothing is left to do.
+    Idle,
+}
+
+/// A request that waits for the proposals that came before it.
+struct Deferred {
+    /// The token of the first proposal that came after it.
+    before: u64,
+    /// `None` ends the engine.
+    query: Option<Query>,
+}
+
+impl std::fmt::Debug for TableEngine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TableEngine")
+            .field("replies", &self.replies.len())
+            .finish_non_exhaustive()
+    }
+}
+
+impl TableEngine {
+    /// `forwarding` has been built from the replica's table.
+    pub fn new(end: &TableEnd, replica: Replica, forwarding: Forwarding, shards: Vec<ShardSender>) -> Self {
+        end.published.adopt(replica.table());
+        end.published.accounting.rebuild(replica.table());
+        Self {
+            handed_out: replica.table().applied(),
+            replica,
+            deferred: VecDeque::new(),
+            has_ended: false,
+            published: end.published.clone(),
+            forwarding,
+            shards,
+            numbers: false,
+            groups_changed: true,
+            decided_assigns: Vec::new(),
+            replies: BTreeMap::new(),
+            next_token: 0,
+            metrics: end.metrics.clone(),
+        }
+    }
+
+    /// The Raft replica and its table.
+    pub fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// For Raft's messages and ticks, and for writing the log.
+    pub fn replica_mut(&mut self) -> &mut Replica {
+        &mut self.replica
+    }
+
+    /// The last log entry that the whole node knows of.
+    pub fn handed_out(&self) -> u64 {
+        self.handed_out
+    }
+
+    /// Whether nothing can be done before the next input.
+    pub fn is_idle(&self) -> bool {
+        self.replica.is_idle() && self.deferred.is_empty()
+    }
+
+    /// Whether a [`Request::Stop`] has had its turn.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// Takes a request from the queue.
+    pub fn handle_input(&mut self, request: Request) {
+        let before = self.next_token;
+        let mut defer = |query| self.deferred.push_back(Deferred { before, query });
+        match request {
+            Request::Query(query) => defer(Some(query)),
+            Request::Stop => defer(None),
+            Request::Propose(reply, command) => self.propose(reply, (*command).into()),
+            Request::Steer(steer) => steer(&mut self.replica),
+            Request::Filters(filters) => self.forwarding.set_filters(filters),
+            Request::Pools(pools) => self.forwarding.set_pools(pools),
+        }
+    }
+
+    /// Proposes a command. Its verdict goes to `reply`.
+    pub fn propose(&mut self, reply: ReplyTo, command: ExtendedCommand) {
+        let token = self.next_token;
+        self.next_token += 1;
+        match self.replica.propose_extended(token, command) {
+            Ok(()) => {
+                self.replies.insert(token, reply);
+            }
+            // The copy that waits will get the verdict.
+            Err(ProposeError::Repeated) => self.metrics.count(Counter::ProposalsRepeated),
+            Err(ProposeError::Full | ProposeError::TooLarge { .. }) => self.never_judged(reply),
+        }
+    }
+
+    /// Does one small piece of the work on committed entries, so that the caller can bound the time that it spends.
+    ///
+    /// # Errors
+    /// An entry cannot be applied. The node must stop.
+    pub fn step(&mut self, now: Duration) -> Result<Step, ReplicaError> {
+        self.begin_numbers();
+        if let Some(output) = self.replica.poll_output() {
+            self.on_output(now, &output);
+            return Ok(Step::Output(output));
+        }
+        self.handed_out = self.replica.table().applied();
+        Ok(match self.answer_next() || self.replica.apply_next()? {
+            true => Step::Progress,
+            false => Step::Idle,
+        })
+    }
+
+    /// For the failure detector: the nodes whose Assign was decided or lost, each with the last log index that was applied then.
+    pub fn take_decided_assigns(&mut self) -> Vec<(NodeId, u64)> {
+        std::mem::take(&mut self.decided_assigns)
+    }
+
+    /// Updates the kernel's routes. Returns the networks that this node must announce, if they have changed.
+    pub fn update_routes(&mut self) -> Option<Networks> {
+        let (published, anyway) = (&self.published, std::mem::take(&mut self.groups_changed));
+        let owned = |group| published.owner(group) == published.me;
+        self.forwarding.tell_kernel(anyway, owned)
+    }
+
+    /// Answers the oldest deferred request if it is due: the earlier proposals are decided, or cannot get further without the other members.
+    fn answer_next(&mut self) -> bool {
+        let oldest = self
+            .replies
+            .first_key_value()
+            .map_or(u64::MAX, |(token, _)| *token);
+        let is_idle = self.replica.is_idle();
+        let Some(deferred) = self
+            .deferred
+            .pop_front_if(|deferred| is_idle || deferred.before <= oldest)
+        else {
+            return false;
+        };
+        self.publish();
+        match deferred.query {
+            Some(query) => query(self.replica.table()),
+            None => self.has_ended = true,
+        }
+        true
+    }
+
+    fn never_judged(&mut self, reply: ReplyTo) {
+        self.metrics.count(Counter::ProposalsDropped);
+        match reply {
+            ReplyTo::Birth {
+                tunnel,
+                key: Some(key),
+            } => self.forwarding.claim_judged(&key, tunnel, false),
+            ReplyTo::Assign(from) => self.on_assign_judged(from),
+            _ => {}
+        }
+    }
+
+    /// This process numbers the sequenced sessions of its groups only after its Take is applied. Until then, the log may still bring
+    /// sequence numbers that an earlier process of this node has reserved and used.
+    fn begin_numbers(&mut self) {
+        if self.numbers || !self.published.bearing.load(Relaxed) {
+            return;
+        }
+        self.numbers = true;
+        for group in self.published.own_groups() {
+            self.forwarding.set_numbered(group, true);
+        }
+    }
+
+    fn on_output(&mut self, now: Duration, output: &Output) {
+        match output {
+            Output::Effect(effect) => self.on_effect(now, effect),
+            Output::Verdict { token, verdict } => self.on_verdict(*token, verdict),
+            Output::Unanswered { token } => {
+                if let Some(reply) = self.replies.remove(token) {
+                    self.never_judged(reply);
+                }
+            }
+            Output::Members(members) => {
+                let [voters, learners] =
+                    [&members.voters, &members.learners].map(|nodes| super::listed(nodes));
+                tracing::info!(voters, learners, "cluster membership changed");
+            }
+            Output::SnapshotTaken { index } => {
+                self.metrics.count(Counter::Snapshots);
+                tracing::debug!(index, "snapshot of the session table written");
+            }
+            Output::SnapshotFailed { reason } => tracing::warn!(
+                reason,
+                "cannot write a snapshot of the session table; the Raft log keeps growing until a snapshot \
+                 succeeds"
+            ),
+        }
+    }
+
+    /// Updates what other threads can read without asking.
+    pub fn publish(&self) {
+        let leadership = self.replica.leadership();
+        self.published.term.store(leadership.term, Relaxed);
+        self.published.waiting.store(self.replica.waiting(), Relaxed);
+        self.published
+            .leader
+            .store(leadership.leader.unwrap_or(NodeId::NONE).get(), Relaxed);
+        self.published.is_leader.store(leadership.is_self, Relaxed);
+        self.published
+            .applied
+            .store(self.replica.table().applied(), Relaxed);
+        self.published
+            .committed
+            .store(self.replica.commit_index(), Relaxed);
+        self.published
+            .version
+            .store(self.replica.table().version(), Relaxed);
+        self.published.set_time(self.replica.table());
+        let sizes = self.replica.log_sizes();
+        self.published.log_octets.store(sizes.log, Relaxed);
+        self.published.snapshot_octets.store(sizes.snapshot, Relaxed);
+        if self.handed_out == self.replica.table().applied() {
+            self.published
+                .caught_up
+                .store(self.replica.is_caught_up(), Relaxed);
+        }
+        let reserve = self.replica.reserve_in_use();
+        if reserve != self.published.reserve_in_use.swap(reserve, Relaxed) {
+            if reserve {
+                self.metrics.count(Counter::DiskFull);
+            }
+            log_reserve(reserve);
+        }
+    }
+
+    fn on_effect(&mut self, now: Duration, effect: &Effect) {
+        if let Effect::GroupTaken { group, owner, epoch } = effect {
+            self.on_group_taken(*group, *owner, *epoch);
+        }
+        if *effect == Effect::TableReplaced {
+            self.on_table_replaced(now);
+        }
+        self.tell_other_end(effect);
+        self.forwarding.apply(now, effect, self.replica.table().applied());
+        self.drop_stale_tunnels();
+        self.published.accounting.follow(self.replica.table(), effect);
+        if let Effect::SessionRemoved {
+            tunnel, row, reason, ..
+        } = effect
+        {
+            self.metrics.count(Counter::SessionsClosed);
+            if SessionKind::of(row).is_listed() {
+                self.note_over(*tunnel, row, reason.clone());
+            }
+        }
+        if let Effect::SessionReplaced { tunnel, session, row } = effect {
+            self.metrics.count(Counter::SessionsReplaced);
+            let reason = reason::of(Why::Replaced, "");
+            self.note_over(*tunnel, row, Some(Arc::new(reason)));
+            let input = ShardInput::Replaced {
+                tunnel: *tunnel,
+                session: *session,
+            };
+            self.shards[tunnel.shard(self.shards.len())].send(input);
+        }
+    }
+
+    fn note_over(&self, tunnel: TunnelId, row: &Arc<SessionRow>, reason: Option<Arc<Reason>>) {
+        let table = self.replica.table();
+        let lac = self.forwarding.directory().tunnel(tunnel);
+        let over = Over {
+            tunnel,
+            lac: lac.map(|lac| (lac.peer, lac.host_name)),
+            row: row.clone(),
+            reason,
+            table_ms: table.now_ms(),
+            elapsed_ms: table.elapsed_ms(),
+            unix_s: table.unix_s(),
+        };
+        self.published.calls_over.note(&self.metrics, Event::Over(over));
+    }
+
+    /// The group's actors on this node stop silently. If this node is the new owner, it restores them from their rows.
+    fn on_group_taken(&mut self, group: Group, owner: NodeId, epoch: Epoch) {
+        self.groups_changed = true;
+        let ours = owner == self.published.me;
+        let is_new = ours && self.published.owner(group) != owner;
+        self.published.set_owner(group, owner, epoch);
+        self.forwarding.set_numbered(group, ours && self.numbers);
+        if !self.published.bearing.load(Relaxed) {
+            return;
+        }
+        if is_new {
+            self.metrics.count(Counter::GroupsTaken);
+        }
+        for shard in &self.shards {
+            shard.send(ShardInput::GroupTaken { group });
+        }
+        if ours {
+            for (tunnel, _) in self.replica.table().tunnels_of(group) {
+                self.bear(tunnel);
+            }
+        }
+        for shard in &self.shards {
+            shard.send(ShardInput::Replay { group });
+        }
+    }
+
+    /// Older tunnels of the same peer under the same key belong to a LAC that has forgotten them. Wherever the new one was
+    /// established, it is the old one's owner that lets it go.
+    fn drop_stale_tunnels(&mut self) {
+        for tunnel in self.forwarding.take_established() {
+            let stale = self.forwarding.directory().superseded_by(tunnel);
+            if let Some(stale) = stale.filter(|stale| self.published.owns(*stale)) {
+                tracing::info!(%stale, "the LAC has restarted; dropping its stale tunnel");
+                self.metrics.count(Counter::TunnelsReplaced);
+                self.shards[stale.shard(self.shards.len())].send(ShardInput::Tunnel {
+                    tunnel: stale,
+                    order: TunnelOrder::Abandon,
+                });
+            }
+        }
+    }
+
+    /// A snapshot took the table's place: whatever was derived from it is derived anew.
+    fn on_table_replaced(&mut self, now: Duration) {
+        self.forwarding.replace(now, self.replica.table());
+        for group in Group::all() {
+            let Ownership { owner, epoch, .. } = self.replica.table().ownership(group);
+            self.on_group_taken(group, owner, epoch);
+        }
+    }
+
+    /// What a tunnel of this node is born from. `None` also if the table, which is ahead of what has been told, has given its group
+    /// away already.
+    fn image(&self, tunnel: TunnelId) -> Option<Box<Image>> {
+        let group = tunnel.group();
+        let Ownership { owner, epoch, .. } = self.replica.table().ownership(group);
+        let is_ours = owner == self.published.me && self.published.own_epoch(group) == Some(epoch);
+        let image = is_ours.then(|| Image::of(self.replica.table(), tunnel)).flatten();
+        image.map(Box::new)
+    }
+
+    fn bear(&self, tunnel: TunnelId) {
+        let image = self.image(tunnel);
+        if image.is_none() {
+            return;
+        }
+        self.shards[tunnel.shard(self.shards.len())].send(ShardInput::Birth {
+            tunnel,
+            image,
+            refusal: None,
+        });
+    }
+
+    fn on_assign_judged(&mut self, from: NodeId) {
+        self.decided_assigns.push((from, self.replica.table().applied()));
+    }
+
+    fn on_verdict(&mut self, token: u64, verdict: &Verdict) {
+        let Some(reply) = self.replies.remove(&token) else {
+            return;
+        };
+        if !verdict.is_accepted() {
+            self.metrics.count(Counter::ProposalsRefused);
+        }
+        let refusal = match verdict {
+            Verdict::Accepted { .. } => None,
+            Verdict::Refused(refusal) => Some(refusal.clone()),
+        };
+        let (tunnel, input) = match reply {
+            ReplyTo::Waiter(waiter) => {
+                // A waiter that gave up needs no answer.
+                let _ = waiter.send(verdict.clone());
+                return;
+            }
+            ReplyTo::Assign(from) => return self.on_assign_judged(from),
+            ReplyTo::Nobody => return,
+            ReplyTo::Change {
+                tunnel,
+                life,
+                revision,
+            } => (
+                tunnel,
+                ShardInput::ChangeVerdict {
+                    tunnel,
+                    life,
+                    revision,
+                    refusal,
+                },
+            ),
+            ReplyTo::Removal { tunnel } => (tunnel, ShardInput::RemovalVerdict { tunnel, refusal }),
+            ReplyTo::Birth { tunnel, key } => {
+                if let Some(key) = key {
+                    self.forwarding.claim_judged(&key, tunnel, refusal.is_none());
+                }
+                let image = self.image(tunnel).filter(|_| refusal.is_none());
+                (
+                    tunnel,
+                    ShardInput::Birth {
+                        tunnel,
+                        image,
+                        refusal,
+                    },
+                )
+            }
+        };
+        self.shards[tunnel.shard(self.shards.len())].send(input);
+    }
+}
+
+fn log_reserve(in_use: bool) {
+    if in_use {
+        tracing::error!(
+            "the disk of the data directory is full: established sessions continue on reserved space, and \
+             new calls are refused; free some space. In a cluster, other nodes take over this node's tunnel \
+             groups"
+        );
+    } else {
+        tracing::info!(
+            "the disk of the data directory has free space again, and new calls are accepted. In a cluster, \
+             run \"holdfast cluster undrain\" to give this node its share of the tunnel groups again"
+        );
+    }
+}

@@ -1,0 +1,75 @@
+//! Switched sessions: tells the owner of each leg what has happened to the other leg, whichever node owns that one.
+//!
+//! The rows say which outbound call belongs to which session, so an actor that starts later reads the same from the table.
+
+use std::sync::Arc;
+
+use holdfast_cluster::Effect;
+use holdfast_cluster::records::{Reason, SessionState};
+use holdfast_protocol::SessionIds;
+
+use super::TableEngine;
+use crate::lns::kind::SessionKind;
+use crate::messages::{Onwards, SessionOrder, ShardInput, TunnelOrder};
+
+impl TableEngine {
+    /// To be called before what is derived from the table follows the effect.
+    pub(super) fn tell_other_end(&self, effect: &Effect) {
+        match effect {
+            Effect::SessionChanged {
+                tunnel, session, row, ..
+            } => {
+                let Some((caller, attempt)) = SessionKind::of(row).caller() else {
+                    return;
+                };
+                let call = (*tunnel, *session);
+                let outdated = self.forwarding.directory().outdated(caller, attempt, call);
+                if let Some(outdated) = outdated {
+                    // Whoever had asked for it died, or did not wait for it.
+                    self.clear_call(outdated, None);
+                }
+                if self.replica.table().session(caller.0, caller.1).is_none() {
+                    // The subscriber hung up while the tunnel was being opened.
+                    self.clear_call(call, None);
+                } else if row.state() == SessionState::Connected {
+                    self.tell_caller(caller, attempt, Ok(call));
+                }
+            }
+            Effect::SessionRemoved {
+                tunnel,
+                session,
+                row,
+                reason,
+            } => match SessionKind::of(row).caller() {
+                Some((caller, attempt)) => {
+                    let reason = reason.clone().unwrap_or_default();
+                    self.tell_caller(caller, attempt, Err(reason));
+                }
+                None => {
+                    let call = self.forwarding.directory().onward((*tunnel, *session));
+                    call.into_iter()
+                        .for_each(|call| self.clear_call(call, reason.clone()));
+                }
+            },
+            _ => {}
+        }
+    }
+
+    fn tell_caller(&self, caller: SessionIds, attempt: u32, outcome: Result<SessionIds, Arc<Reason>>) {
+        if self.published.owns(caller.0) {
+            let order = SessionOrder::Onwards(Box::new(Onwards { attempt, outcome }));
+            self.shards[caller.0.shard(self.shards.len())].send(ShardInput::Session {
+                tunnel: caller.0,
+                session: caller.1,
+                order,
+            });
+        }
+    }
+
+    fn clear_call(&self, (tunnel, session): SessionIds, reason: Option<Arc<Reason>>) {
+        if self.published.owns(tunnel) {
+            let order = TunnelOrder::ClearBrought(session, reason);
+            self.shards[tunnel.shard(self.shards.len())].send(ShardInput::Tunnel { tunnel, order });
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Sessions whose subscribers were asked for a sign of life, on behalf of a call at this node. Their owners report the answers.
+
+use dashmap::DashMap;
+use holdfast_protocol::SessionIds;
+
+/// For each awaited session, whether its subscriber has answered.
+#[derive(Debug, Default)]
+pub struct SignsOfLife(DashMap<SessionIds, bool>);
+
+impl SignsOfLife {
+    /// Awaits a sign of life, until [`Self::forget`].
+    pub fn expect(&self, ids: SessionIds) {
+        self.0.insert(ids, false);
+    }
+
+    /// A subscriber has answered. Owners tell all nodes, so usually this node has not asked.
+    pub fn note(&self, ids: SessionIds) {
+        if let Some(mut has_come) = self.0.get_mut(&ids) {
+            *has_come = true;
+        }
+    }
+
+    /// Whether the awaited sign has come.
+    pub fn has_come(&self, ids: SessionIds) -> bool {
+        self.0.get(&ids).is_some_and(|has_come| *has_come)
+    }
+
+    /// The sign is no longer awaited.
+    pub fn forget(&self, ids: SessionIds) {
+        self.0.remove(&ids);
+    }
+}
