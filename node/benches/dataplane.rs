@@ -11,7 +11,7 @@ use etherparse::PacketBuilder;
 use holdfast::dataplane::downlink::{self, HEADROOM};
 use holdfast::dataplane::sequence::SendSequence;
 use holdfast::dataplane::uplink::{self, Policy, Uplink};
-use holdfast::dataplane::{Magics, SessionEntry, SessionShared, Table, TableUpdate, TunnelEntry};
+use holdfast::dataplane::{ForwardingTable, Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
 use holdfast_protocol::header::DataHeader;
 use holdfast_protocol::{SessionId, TunnelId};
 
@@ -41,8 +41,8 @@ fn ids(session: u32) -> (TunnelId, SessionId) {
     (ids.0.expect("not zero"), ids.1.expect("not zero"))
 }
 
-fn table(sessions: u32) -> Table {
-    let mut table = Table::new(&["198.51.100.1:1701".parse().expect("an address")]);
+fn table(sessions: u32) -> ForwardingTable {
+    let mut table = ForwardingTable::new(&["198.51.100.1:1701".parse().expect("an address")]);
     for session in 0..sessions {
         let (tunnel, id) = ids(session);
         if session % SESSIONS_PER_TUNNEL == 0 {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
-use super::ledger::{self, Account, Counts, Line};
+use super::ledger::{self, Account, CacheLine, Counts};
 use super::path::UNLIMITED;
 use super::rate::Buckets;
 use super::sequence::SendSequence;
@@ -370,7 +370,7 @@ fn counted(slots: &FastSlots) -> Counts {
 /// reasons a word, which stop at 2^32 - 1.
 #[derive(Debug)]
 enum Lines {
-    Own(Box<[Line]>),
+    Own(Box<[CacheLine]>),
     InLedger(Account),
 }
 
@@ -380,7 +380,7 @@ const SENT: usize = 2;
 const DROPS: usize = 4;
 
 impl Lines {
-    fn all(&self) -> &[Line] {
+    fn all(&self) -> &[CacheLine] {
         match self {
             Self::Own(lines) => lines,
             Self::InLedger(account) => account.shards(),
@@ -388,14 +388,14 @@ impl Lines {
     }
 
     fn count(&self, shard: usize, direction: usize, octets: usize) {
-        let Line(words) = &self.all()[shard];
+        let CacheLine(words) = &self.all()[shard];
         add(&words[direction], 1);
         add(&words[direction + 1], octets as u64);
     }
 }
 
 /// The word that counts drops of a reason, and the bit at which they begin.
-fn drops_in(line: &Line, reason: usize) -> (&AtomicU64, usize) {
+fn drops_in(line: &CacheLine, reason: usize) -> (&AtomicU64, usize) {
     (&line.0[DROPS + reason / 2], reason % 2 * 32)
 }
 
@@ -458,7 +458,7 @@ impl SessionShared {
     /// For a session forwarded by `shards` shards, all of the node's. `sequence` holds the Ns that are committed for this node's use; see
     /// [`SendSequence::new`].
     pub fn new(shards: usize, sequence: SendSequence) -> Self {
-        let lines = (0..shards).map(|_| Line::default()).collect();
+        let lines = (0..shards).map(|_| CacheLine::default()).collect();
         Self::with(Lines::Own(lines), sequence)
     }
 

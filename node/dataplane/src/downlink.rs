@@ -10,7 +10,7 @@ use super::icmp;
 use super::ip::View;
 use super::mss;
 use super::sequence::Drawn;
-use super::table::{Session, Table};
+use super::table::{ForwardingTable, Session};
 use super::uplink::{PPP_IPV4, PPP_IPV6, Policy};
 
 /// Octets of Address, Control and Protocol in front of a packet.
@@ -52,7 +52,7 @@ pub fn is_numbered_elsewhere(session: &Session) -> bool {
 }
 
 /// Which other shard of this node numbers the data messages of `session`: that of its tunnel does, if it has numbers.
-pub fn numbering_shard(table: &Table, session: &Session, policy: &Policy) -> Option<usize> {
+pub fn numbering_shard(table: &ForwardingTable, session: &Session, policy: &Policy) -> Option<usize> {
     if !session.sequencing {
         return None;
     }
@@ -64,7 +64,7 @@ pub fn numbering_shard(table: &Table, session: &Session, policy: &Policy) -> Opt
 ///
 /// # Errors
 /// The reason to drop the packet.
-pub fn route(table: &Table, packet: &[u8]) -> Result<(u32, View), DropReason> {
+pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, View), DropReason> {
     let view = View::parse(packet)?;
     // A LAC whose address is routed to the subscribers: our own datagrams would come back for ever (S-100).
     if table.is_endpoint(view.source)
@@ -87,7 +87,7 @@ pub fn route(table: &Table, packet: &[u8]) -> Result<(u32, View), DropReason> {
 /// # Errors
 /// The reason to drop them.
 pub fn pass_filters(
-    table: &Table,
+    table: &ForwardingTable,
     session: u32,
     view: &View,
     packet: &[u8],
@@ -132,7 +132,7 @@ pub fn clamp_mss(session: &Session, packet: &mut [u8], view: &View) {
 }
 
 /// What stands in front of each packet for a session that has no numbers.
-pub fn lead(table: &Table, session: &Session, ipv4: bool) -> [u8; DATA_LEAD] {
+pub fn lead(table: &ForwardingTable, session: &Session, ipv4: bool) -> [u8; DATA_LEAD] {
     let mut lead = [0; DATA_LEAD];
     write_lead(table, session, &mut lead, DATA_LEAD, ipv4, None);
     lead
@@ -150,7 +150,7 @@ pub fn inner(datagram: &[u8]) -> Option<&[u8]> {
 
 /// Writes PPP and L2TP headers right before `at`; returns where they begin.
 fn write_lead(
-    table: &Table,
+    table: &ForwardingTable,
     session: &Session,
     buffer: &mut [u8],
     at: usize,
@@ -180,7 +180,7 @@ pub struct Encapsulated {
 /// # Errors
 /// No number is left; what to ask for, if it was not asked for yet.
 pub fn encapsulate(
-    table: &Table,
+    table: &ForwardingTable,
     session: &Session,
     policy: &Policy,
     buffer: &mut [u8],
@@ -230,8 +230,8 @@ mod tests {
         has_tun: true,
     };
 
-    fn table(entry: SessionEntry) -> Table {
-        let mut table = Table::new(&["0.0.0.0:1701".parse().expect("an address")]);
+    fn table(entry: SessionEntry) -> ForwardingTable {
+        let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("an address")]);
         table.apply(TableUpdate::Tunnel(tunnel(4)));
         table.apply(TableUpdate::Session(entry));
         table
@@ -270,12 +270,12 @@ mod tests {
         packet
     }
 
-    fn judged(table: &Table, packet: &[u8]) -> Downlink {
+    fn judged(table: &ForwardingTable, packet: &[u8]) -> Downlink {
         let (index, view) = route(table, packet).expect("a session has the address");
         judge(table.session(index), &POLICY, &mut packet.to_vec(), view)
     }
 
-    fn encapsulated(table: &Table, packet: &[u8]) -> Result<(Vec<u8>, Option<u64>), Option<u64>> {
+    fn encapsulated(table: &ForwardingTable, packet: &[u8]) -> Result<(Vec<u8>, Option<u64>), Option<u64>> {
         let (index, view) = route(table, packet).expect("a session has the address");
         let mut buffer = [&[0xee; HEADROOM], packet].concat();
         let done = encapsulate(

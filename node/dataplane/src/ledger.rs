@@ -30,10 +30,10 @@ const NAME_OCTETS_MAX: usize = COUNTED * 8;
 /// Accounts and pairs are written one higher than they are, so that fresh memory names none.
 const NONE: u64 = 0;
 
-/// A cache line. That of a shard begins with its [`Counts`].
+/// One cache line of counters. A shard's line begins with its [`Counts`].
 #[derive(Debug, Default)]
 #[repr(C, align(64))]
-pub struct Line(pub [AtomicU64; WORDS]);
+pub struct CacheLine(pub [AtomicU64; WORDS]);
 
 /// Packets and octets from the subscriber, then the same to him.
 pub type Counts = [u64; 4];
@@ -50,7 +50,7 @@ pub struct Shape {
 /// The writer's side.
 #[derive(Debug)]
 pub struct Ledger {
-    lines: &'static [Line],
+    lines: &'static [CacheLine],
     shape: Shape,
     /// A channel, since the last to let go of a session may be a packet thread, which takes no lock.
     close: Sender<usize>,
@@ -60,14 +60,14 @@ pub struct Ledger {
 /// The counters of one session. They stay readable when it is dropped, until another session needs the room.
 #[derive(Debug)]
 pub struct Account {
-    shards: &'static [Line],
+    shards: &'static [CacheLine],
     ledger: Arc<Ledger>,
     number: usize,
 }
 
 impl Shape {
     /// Of what a ledger has written; `None`: it is none, or of a later release.
-    pub fn of(lines: &[Line]) -> Option<Self> {
+    pub fn of(lines: &[CacheLine]) -> Option<Self> {
         let [version, shards, pairs, _] = lines.get(HEAD)?.read(0);
         let shape = Self {
             shards: u16::try_from(shards).ok()?.into(),
@@ -81,14 +81,14 @@ impl Shape {
         OWNERS + self.pairs.div_ceil(WORDS) + accounts * (1 + self.shards)
     }
 
-    fn account(self, lines: &[Line], number: usize) -> Option<&[Line]> {
+    fn account(self, lines: &[CacheLine], number: usize) -> Option<&[CacheLine]> {
         lines.get(self.lines(number)..self.lines(number + 1))
     }
 }
 
 impl Ledger {
     /// In memory that is all zeros, of [`Shape::lines`].
-    pub fn new(lines: &'static [Line], shape: Shape) -> Arc<Self> {
+    pub fn new(lines: &'static [CacheLine], shape: Shape) -> Arc<Self> {
         lines[HEAD].write(0, [VERSION, shape.shards as u64, shape.pairs as u64, 0]);
         let (close, closed) = channel();
         Arc::new(Self {
@@ -122,7 +122,7 @@ impl Ledger {
 
 impl Account {
     /// A line for each shard.
-    pub fn shards(&self) -> &[Line] {
+    pub fn shards(&self) -> &[CacheLine] {
         self.shards
     }
 
@@ -161,7 +161,7 @@ impl Drop for Account {
 }
 
 /// By accounting id, all that was counted in a ledger and in the `slots` of its fast path, once nothing moves there any more.
-pub fn read(shape: Shape, lines: &[Line], slots: &[Line]) -> Vec<(String, Counts)> {
+pub fn read(shape: Shape, lines: &[CacheLine], slots: &[CacheLine]) -> Vec<(String, Counts)> {
     let [moved_pair, moved_to, ..] = lines[JOURNAL].read(0);
     let opened = lines[HEAD].0[OPENED].load(Acquire) as usize;
     let of_account = |number: usize| {
@@ -189,7 +189,7 @@ pub fn sum(one: Counts, other: Counts) -> Counts {
     std::array::from_fn(|at| one[at].saturating_add(other[at]))
 }
 
-impl Line {
+impl CacheLine {
     /// Four words.
     pub(crate) fn read(&self, from: usize) -> [u64; 4] {
         std::array::from_fn(|at| self.0[from + at].load(Acquire))
@@ -202,7 +202,7 @@ impl Line {
     }
 }
 
-fn owner(lines: &[Line], pair: usize) -> &AtomicU64 {
+fn owner(lines: &[CacheLine], pair: usize) -> &AtomicU64 {
     &lines[OWNERS + pair / WORDS].0[pair % WORDS]
 }
 
@@ -213,7 +213,7 @@ fn name_in_words(name: &str) -> Option<[u64; 4]> {
     Some(std::array::from_fn(|at| u64::from_le_bytes(words[at])))
 }
 
-fn name_of(line: &Line) -> String {
+fn name_of(line: &CacheLine) -> String {
     let octets = line.read(0).into_iter().flat_map(u64::to_le_bytes);
     octets.take_while(|octet| *octet != 0).map(char::from).collect()
 }
@@ -226,17 +226,17 @@ mod tests {
 
     const SHAPE: Shape = Shape { shards: 2, pairs: 2 };
 
-    fn lines<const N: usize>(words: [[u64; WORDS]; N]) -> [Line; N] {
-        words.map(|line| Line(line.map(AtomicU64::new)))
+    fn lines<const N: usize>(words: [[u64; WORDS]; N]) -> [CacheLine; N] {
+        words.map(|line| CacheLine(line.map(AtomicU64::new)))
     }
 
     fn ledger(accounts: usize) -> Arc<Ledger> {
-        let lines: Vec<_> = (0..SHAPE.lines(accounts)).map(|_| Line::default()).collect();
+        let lines: Vec<_> = (0..SHAPE.lines(accounts)).map(|_| CacheLine::default()).collect();
         Ledger::new(lines.leak(), SHAPE)
     }
 
     /// The second pair has counted 1, 10, 2 and 20.
-    fn slots() -> [Line; 4] {
+    fn slots() -> [CacheLine; 4] {
         lines([
             [9; 8],
             [9; 8],
@@ -245,7 +245,7 @@ mod tests {
         ])
     }
 
-    fn found(lines: &[Line]) -> Vec<(String, Counts)> {
+    fn found(lines: &[CacheLine]) -> Vec<(String, Counts)> {
         read(Shape::of(lines).expect("a ledger"), lines, &slots())
     }
 

@@ -1,7 +1,7 @@
 //! What happens to one packet: pure code on octets in place (RFC 2661 §3.1, §5.4; RFC 1661; RFC 791; RFC 8200).
 //!
 //! Nothing here opens, reads or writes a descriptor, looks at a clock or allocates per packet. A shard of `node`'s `io`
-//! owns one [`Table`] and asks [`uplink`] what a datagram from a LAC is and [`downlink`] how an IP packet for a
+//! owns one [`ForwardingTable`] and asks [`uplink`] what a datagram from a LAC is and [`downlink`] how an IP packet for a
 //! subscriber leaves.
 //!
 //! ```text
@@ -52,4 +52,4 @@ pub use counters::{DropReason, SessionShared, SessionTotals, ShardCounters, Shar
 pub use entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 pub use lcp_echo::Magics;
 pub use protect::Protected;
-pub use table::Table;
+pub use table::ForwardingTable;

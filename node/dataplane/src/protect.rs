@@ -17,7 +17,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::filter::flow::{Place, Transport};
+use super::filter::flow::{Transport, TransportLocation};
 use super::filter::rule::{ACK, RST};
 use super::filter::{Direction, Flow, Rule};
 use super::icmp::ICMP_HEADER;
@@ -211,8 +211,8 @@ fn is_answer(session: &Session, flow: &Flow, view: &View, packet: &[u8]) -> bool
         (Transport::Tcp { flags, .. }, _) => flags & (ACK | RST) != 0,
         (Transport::Icmp(0), ICMP) | (Transport::Icmp(129), ICMPV6) => true,
         (Transport::Icmp(3 | 11 | 12), ICMP) | (Transport::Icmp(1..=4), ICMPV6) => {
-            let place = Place::of(view, packet);
-            let quoted = place.and_then(|place| packet.get(place.at + ICMP_HEADER..view.length));
+            let location = TransportLocation::of(view, packet);
+            let quoted = location.and_then(|location| packet.get(location.at + ICMP_HEADER..view.length));
             quoted
                 .and_then(ends)
                 .is_some_and(|(from, to)| from == view.destination && session.owns(to))
@@ -245,7 +245,7 @@ mod tests {
 
     use super::*;
     use crate::samples::entries::{session, tunnel};
-    use crate::{Table, TableUpdate};
+    use crate::{ForwardingTable, TableUpdate};
 
     const SUBSCRIBER: [u8; 4] = [100, 64, 0, 9];
     const HOST: [u8; 4] = [192, 0, 2, 7];
@@ -262,8 +262,8 @@ mod tests {
     }
 
     /// Two subscribers: one with a name server of ours, IPv6 and a network, and one with an address that is said to be ours.
-    fn table() -> Table {
-        let mut table = Table::new(&[]);
+    fn table() -> ForwardingTable {
+        let mut table = ForwardingTable::new(&[]);
         table.apply(TableUpdate::Tunnel(tunnel(4)));
         let mut first = session(4, 10, SUBSCRIBER);
         first.ipv6 = true;
@@ -284,7 +284,7 @@ mod tests {
         Protected::new(nets.iter().map(|text| net(text)), lacs, open.into())
     }
 
-    fn stops(protected: &Protected, table: &Table, id: u16, packet: &[u8]) -> bool {
+    fn stops(protected: &Protected, table: &ForwardingTable, id: u16, packet: &[u8]) -> bool {
         let view = View::parse(packet).expect("well formed");
         let session = table.session(table.find_session(4, id).expect("it exists"));
         let stops = protected.stops(table.routes(), session, &view, packet);

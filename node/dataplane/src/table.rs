@@ -151,7 +151,7 @@ fn carried(tunnel: &Tunnel, takes: u16, numbered: bool) -> u16 {
 
 /// All tunnels, sessions and routes, as one shard knows them.
 #[derive(Debug)]
-pub struct Table {
+pub struct ForwardingTable {
     tunnel_index: Box<[u32]>,
     tunnels: Slab<Tunnel>,
     sessions: Slab<Session>,
@@ -164,7 +164,7 @@ pub struct Table {
     last: Option<(u32, u32)>,
 }
 
-impl Table {
+impl ForwardingTable {
     /// An empty table of a node that listens at `listen`.
     pub fn new(listen: &[SocketAddr]) -> Self {
         let mut endpoints = Endpoints::default();
@@ -234,7 +234,7 @@ impl Table {
         self.session_index.get(&key(tunnel, session)).copied()
     }
 
-    /// As [`Table::find_session`], at next to no cost if it is the same as before.
+    /// As [`ForwardingTable::find_session`], at next to no cost if it is the same as before.
     pub fn find_session_again(&mut self, tunnel: u16, session: u16) -> Option<u32> {
         let key = key(tunnel, session);
         match self.last {
@@ -267,7 +267,7 @@ impl Table {
         }
     }
 
-    /// Like [`Table::session`], to change.
+    /// Like [`ForwardingTable::session`], to change.
     pub fn session_mut(&mut self, index: u32) -> &mut Session {
         self.sessions
             .get_mut(index)
@@ -487,8 +487,8 @@ mod tests {
     use crate::samples::entries::{SHARDS, session, session_id, tunnel, tunnel_id};
     use crate::sequence::SendSequence;
 
-    fn table() -> Table {
-        let mut table = Table::new(&["0.0.0.0:1701".parse().expect("an address")]);
+    fn table() -> ForwardingTable {
+        let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("an address")]);
         table.apply(TableUpdate::Tunnel(tunnel(1)));
         table.apply(TableUpdate::Tunnel(tunnel(2)));
         for (id, last) in [(10, 1), (11, 2), (12, 3)] {
@@ -498,7 +498,7 @@ mod tests {
         table
     }
 
-    fn route(table: &Table, last: u8) -> Option<(u16, u16)> {
+    fn route(table: &ForwardingTable, last: u8) -> Option<(u16, u16)> {
         let session = table.session(table.route(IpAddr::from([10, 0, 0, last]))?);
         Some((table.tunnel_of(session).id.get(), session.id.get()))
     }
@@ -570,7 +570,7 @@ mod tests {
     }
 
     /// Session 10 with a route, then session 20 with the same one.
-    fn shared_route(first: (u32, u64), second: (u32, u64)) -> Table {
+    fn shared_route(first: (u32, u64), second: (u32, u64)) -> ForwardingTable {
         let mut table = table();
         for (id, octet, (metric, opened_ms)) in [(10, 1, first), (20, 2, second)] {
             let mut entry = session(1, id, [10, 0, 0, octet]);
@@ -586,7 +586,7 @@ mod tests {
 
     #[test]
     fn of_two_sessions_with_one_route_the_lower_metric_has_it_and_the_other_takes_over() {
-        let holder = |table: &Table| {
+        let holder = |table: &ForwardingTable| {
             let index = table.route([192, 0, 2, 5].into())?;
             Some(table.session(index).id.get())
         };
@@ -638,7 +638,7 @@ mod tests {
         let mut numbered = session(1, 11, [10, 0, 0, 2]);
         numbered.sequencing = true;
         table.apply(TableUpdate::Session(numbered));
-        let mtu = |table: &Table| {
+        let mtu = |table: &ForwardingTable| {
             [1, 2, 9].map(|last| {
                 table
                     .session(table.route(IpAddr::from([10, 0, 0, last])).expect("a route"))

@@ -14,7 +14,7 @@ use super::ip::{UDP, View};
 use super::lcp_echo::{self, PPP_LCP};
 use super::link_scope::{self, Scope};
 use super::mss;
-use super::table::Table;
+use super::table::ForwardingTable;
 
 /// PPP protocol numbers of user data; everything else but an LCP echo goes to the control side.
 pub const PPP_IPV4: u16 = 0x0021;
@@ -121,7 +121,7 @@ pub enum Uplink {
 /// Judges a datagram that came from `from`, `now_ms` milliseconds of CLOCK_BOOTTIME. The MSS of a TCP SYN is changed in
 /// place; a drop that a session is to blame for is counted there, other counters are the caller's.
 pub fn classify(
-    table: &mut Table,
+    table: &mut ForwardingTable,
     policy: &Policy,
     from: SocketAddr,
     datagram: &mut [u8],
@@ -187,7 +187,7 @@ fn classify_unknown(tunnel: TunnelId, session: u16, frame: Range<usize>, datagra
 /// What becomes of user data of a known session. One function, since the order of the checks is what matters: each relies on those
 /// before it, and the cheap ones and the common way come first.
 fn classify_data(
-    table: &mut Table,
+    table: &mut ForwardingTable,
     policy: &Policy,
     tunnel: TunnelId,
     index: u32,
@@ -337,7 +337,7 @@ fn ppp_protocol(frame: &[u8]) -> Result<(u16, usize), DropReason> {
 
 /// Whether the packet goes to a tunnel endpoint of ours (S-100). Where the endpoint's address is also the node's address
 /// in the sessions only L2TP is meant.
-fn is_recursion(table: &Table, policy: &Policy, view: &View, packet: &[u8]) -> bool {
+fn is_recursion(table: &ForwardingTable, policy: &Policy, view: &View, packet: &[u8]) -> bool {
     if !table.is_endpoint(view.destination) {
         return false;
     }

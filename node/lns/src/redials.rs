@@ -31,12 +31,13 @@ pub const LINES_MAX: usize = 65_536;
 /// See the module. Lines are known by a digest that nobody outside can foresee.
 #[derive(Debug, Default)]
 pub struct Redials {
-    recent: HashMap<u64, Line>,
-    earlier: HashMap<u64, Line>,
+    recent: HashMap<u64, RedialState>,
+    earlier: HashMap<u64, RedialState>,
 }
 
+/// The recent calls of one access line.
 #[derive(Debug, Default)]
-struct Line {
+struct RedialState {
     pace: Pace,
     /// Held by each of its calls too.
     calls: Arc<()>,

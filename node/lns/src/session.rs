@@ -32,8 +32,8 @@ use super::tunnel::SessionRequest;
 use super::{Now, ending, rows};
 use crate::profile::Profile;
 
-mod line;
 mod progress;
+mod site;
 
 pub use progress::{Phase, Progress};
 

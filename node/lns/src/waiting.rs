@@ -51,8 +51,8 @@ pub struct Waiter {
 #[derive(Debug, Default)]
 pub struct Waiting {
     waiters: HashMap<u64, Entry>,
-    repeated: Line,
-    single: Line,
+    repeated: FairQueue,
+    single: FairQueue,
     /// When messages came first: the present generation, and the one before.
     seen: [HashMap<u64, Duration>; 2],
 }
@@ -65,9 +65,9 @@ struct Entry {
     is_repeated: bool,
 }
 
-/// Those who wait in the same rank.
+/// The waiters of one priority, served round-robin by source address.
 #[derive(Debug, Default)]
-struct Line {
+struct FairQueue {
     /// By source, the first come first.
     sources: HashMap<IpAddr, VecDeque<u64>>,
     /// Sources in the order in which they are served, each once; one may have nobody left.
@@ -110,7 +110,7 @@ impl Waiting {
         if !self.make_room(waiter.from.ip(), is_repeated) {
             return false;
         }
-        self.line(is_repeated).push(waiter.from.ip(), digest);
+        self.queue(is_repeated).push(waiter.from.ip(), digest);
         let entry = Entry {
             waiter: waiter.clone(),
             heard: now,
@@ -131,12 +131,12 @@ impl Waiting {
         let mut taken = Vec::new();
         for is_repeated in [true, false] {
             let mut in_vain = 0;
-            while taken.len() < most && in_vain < self.line(is_repeated).turns.len() {
-                let Some(source) = self.line(is_repeated).next_turn() else {
+            while taken.len() < most && in_vain < self.queue(is_repeated).turns.len() {
+                let Some(source) = self.queue(is_repeated).next_turn() else {
                     break;
                 };
                 self.forget_silent(now, source, is_repeated);
-                let Some(first) = self.line(is_repeated).first(source) else {
+                let Some(first) = self.queue(is_repeated).first(source) else {
                     continue;
                 };
                 let admitted = admit(source);
@@ -146,7 +146,7 @@ impl Waiting {
                 } else {
                     in_vain += 1;
                 }
-                self.line(is_repeated).wait_for_turn(source);
+                self.queue(is_repeated).wait_for_turn(source);
                 if admitted.is_none() {
                     return taken;
                 }
@@ -155,7 +155,7 @@ impl Waiting {
         taken
     }
 
-    fn line(&mut self, is_repeated: bool) -> &mut Line {
+    fn queue(&mut self, is_repeated: bool) -> &mut FairQueue {
         match is_repeated {
             true => &mut self.repeated,
             false => &mut self.single,
@@ -182,19 +182,19 @@ impl Waiting {
         } else if self.len() < WAITING_MAX {
             return true;
         } else {
-            let has_more = |line: &Line, size: usize| size > line.size(source) + 1;
+            let has_more = |queue: &FairQueue, size: usize| size > queue.size(source) + 1;
             let of_single = self.single.largest();
             let of_single = of_single.filter(|(size, _)| is_repeated || has_more(&self.single, *size));
             let of_repeated = self.repeated.largest();
             let of_repeated = of_repeated.filter(|(size, _)| is_repeated && has_more(&self.repeated, *size));
-            let newest = |line: &Line, found: Option<(usize, IpAddr)>| line.newest(found?.1);
+            let newest = |queue: &FairQueue, found: Option<(usize, IpAddr)>| queue.newest(found?.1);
             newest(&self.single, of_single).or_else(|| newest(&self.repeated, of_repeated))
         };
         loser.and_then(|loser| self.remove(loser)).is_some()
     }
 
     fn forget_silent(&mut self, now: Duration, source: IpAddr, is_repeated: bool) {
-        while let Some(first) = self.line(is_repeated).first(source)
+        while let Some(first) = self.queue(is_repeated).first(source)
             && now.saturating_sub(self.waiters[&first].heard) >= WAITING_TIME
         {
             self.remove(first);
@@ -205,12 +205,12 @@ impl Waiting {
         let Entry {
             waiter, is_repeated, ..
         } = self.waiters.remove(&digest)?;
-        self.line(is_repeated).remove(waiter.from.ip(), digest);
+        self.queue(is_repeated).remove(waiter.from.ip(), digest);
         Some(waiter)
     }
 }
 
-impl Line {
+impl FairQueue {
     fn size(&self, source: IpAddr) -> usize {
         self.sources.get(&source).map_or(0, VecDeque::len)
     }

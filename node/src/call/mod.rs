@@ -2,7 +2,7 @@
 //! proper end (RFC 2661 §5, RFC 1661 §3.2).
 //!
 //! ```text
-//!   line.rs: socket, clock, signals --datagrams, now--> Call --> protocol::Connection    the tunnel
+//! driver.rs: socket, clock, signals --datagrams, now--> Call --> protocol::Connection    the tunnel
 //!        ^                                               |  `--> ppp::Client             the subscriber
 //!        +-------------poll_output-----------------------+  `--> Pings                   what goes through
 //! ```
@@ -10,9 +10,9 @@
 //! [`Call`] is pure. It is bounded in time by its plan, and in size whatever the far end sends. It is no load generator, and it
 //! takes no packets of the host: nothing is routed through the session but its own echoes.
 
+mod driver;
 mod failure;
 mod icmp;
-mod line;
 mod machine;
 mod ping;
 #[cfg(test)]
@@ -24,9 +24,9 @@ use std::time::Duration;
 use holdfast_ppp::{AuthMethod, Login};
 use holdfast_protocol::{Secret, SessionId, TunnelId};
 
+pub use driver::dial;
 pub use failure::{Failure, Reason};
 pub use icmp::{EchoReply, echo_request, parse_echo_reply};
-pub use line::dial;
 pub use machine::{Call, Output};
 
 /// Addresses that one call may ping.

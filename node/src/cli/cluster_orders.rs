@@ -4,7 +4,7 @@ use super::list::{Format, List};
 use super::output::{self, Output};
 use super::query::{ask, unexpected};
 use super::table::Align::{Left, Right};
-use super::table::Table;
+use super::table::TextTable;
 use super::{CliError, NodeArgs, human};
 use crate::api::{ClusterOrder, ClusterStatus, NodeStatus, Reply, Request};
 use holdfast_cluster::NodeId;
@@ -49,8 +49,8 @@ pub fn request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliE
     output.finish()
 }
 
-fn columns() -> Table<12> {
-    Table::new([
+fn columns() -> TextTable<12> {
+    TextTable::new([
         ("NODE", Right),
         ("ADDRESS", Left),
         ("STATE", Left),

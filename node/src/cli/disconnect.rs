@@ -75,7 +75,7 @@ impl Rate {
 }
 
 /// A session by its ids, and by the name that no other one has.
-type Line = (Target, String);
+type ListedSession = (Target, String);
 
 /// What became of it.
 #[derive(Debug, Default, serde::Serialize)]
@@ -94,22 +94,22 @@ struct Outcome {
 pub fn lac(node: &NodeArgs, name: &str, rate: Rate, json: bool) -> Result<(), CliError> {
     let mut client = connect::connect(node)?;
     let (tunnels, what) = choose(name, tunnels(&mut client)?)?;
-    let lines = sessions(&mut client, &tunnels)?;
+    let listed = sessions(&mut client, &tunnels)?;
     let say = |text: String| if json { Ok(()) } else { output::print(text) };
-    let takes = human::duration(rate.turn(lines.len()).as_secs());
+    let takes = human::duration(rate.turn(listed.len()).as_secs());
     let (sessions_count, tunnels_count) = (
-        human::count(lines.len() as u64, "session"),
+        human::count(listed.len() as u64, "session"),
         human::count(tunnels.len() as u64, "tunnel"),
     );
     say(format!(
         "{what}: {sessions_count} in {tunnels_count}; disconnecting them at {rate} takes {takes}. Press \
          Ctrl-C to stop."
     ))?;
-    let known: BTreeSet<&Line> = lines.iter().collect();
-    let mut outcome = end_lines(&mut client, &lines, rate, |client, number| {
-        say(format!("  {number} of {}", lines.len()))?;
+    let known: BTreeSet<&ListedSession> = listed.iter().collect();
+    let mut outcome = end_sessions(&mut client, &listed, rate, |client, number| {
+        say(format!("  {number} of {}", listed.len()))?;
         // To list sessions is work for every node, and the tunnels' counts show whether there can be any newcomer.
-        if !has_more(name, self::tunnels(client)?, lines.len() - number) {
+        if !has_more(name, self::tunnels(client)?, listed.len() - number) {
             return Ok(0);
         }
         newcomers(client, name, &known).map(|came| came.len() as u64)
@@ -119,7 +119,7 @@ pub fn lac(node: &NodeArgs, name: &str, rate: Rate, json: bool) -> Result<(), Cl
         outcome.returned = came.len() as u64;
         let busy = |tunnel: &TunnelId| {
             came.iter()
-                .any(|(line, _)| matches!(line, Target::Session(of, _) if of == tunnel))
+                .any(|(target, _)| matches!(target, Target::Session(of, _) if of == tunnel))
         };
         for tunnel in tunnels.into_iter().filter(|tunnel| !busy(tunnel)) {
             outcome.tunnels += u64::from(end(&mut client, Target::Tunnel(tunnel))?);
@@ -166,22 +166,22 @@ fn back(returned: u64) -> String {
 }
 
 /// Ends them in turn. Now and then `look` is told how many that were, and says how many lines have come back; the first time the operator hears of it.
-fn end_lines(
+fn end_sessions(
     client: &mut Client,
-    lines: &[Line],
+    listed: &[ListedSession],
     rate: Rate,
     look: impl Fn(&mut Client, usize) -> Result<u64, CliError>,
 ) -> Result<Outcome, CliError> {
     let mut pause = Pause::new()?;
     let (mut begun, mut looked, mut warned) = (Instant::now(), Instant::now(), false);
     let mut outcome = Outcome::default();
-    for (number, (target, _)) in lines.iter().enumerate() {
+    for (number, (target, _)) in listed.iter().enumerate() {
         let late = begun.elapsed().saturating_sub(rate.turn(number));
         if late > CATCH_UP {
             begun += late;
         }
         if pause.is_interrupted(begun + rate.turn(number)) {
-            outcome.left = (lines.len() - number) as u64;
+            outcome.left = (listed.len() - number) as u64;
             break;
         }
         outcome.sessions += u64::from(end(client, *target)?);
@@ -214,14 +214,18 @@ fn has_more(name: &str, tunnels: Vec<TunnelInfo>, left: usize) -> bool {
 }
 
 /// Lines that have come in through this LAC and are none of those known.
-fn newcomers(client: &mut Client, name: &str, known: &BTreeSet<&Line>) -> Result<Vec<Line>, CliError> {
+fn newcomers(
+    client: &mut Client,
+    name: &str,
+    known: &BTreeSet<&ListedSession>,
+) -> Result<Vec<ListedSession>, CliError> {
     // Without a tunnel it has none.
     let Ok((tunnels, _)) = choose(name, tunnels(client)?) else {
         return Ok(Vec::new());
     };
-    let mut lines = sessions(client, &tunnels)?;
-    lines.retain(|line| !known.contains(line));
-    Ok(lines)
+    let mut listed = sessions(client, &tunnels)?;
+    listed.retain(|session| !known.contains(session));
+    Ok(listed)
 }
 
 /// Whether it was there to be ended.
@@ -248,20 +252,20 @@ fn tunnels(client: &mut Client) -> Result<Vec<TunnelInfo>, CliError> {
     Ok(tunnels)
 }
 
-fn sessions(client: &mut Client, tunnels: &BTreeSet<TunnelId>) -> Result<Vec<Line>, CliError> {
-    let mut lines = Vec::new();
+fn sessions(client: &mut Client, tunnels: &BTreeSet<TunnelId>) -> Result<Vec<ListedSession>, CliError> {
+    let mut listed = Vec::new();
     client.request(Request::Sessions { user: None }, |reply| match reply {
         Reply::Session(info) => {
             let ids = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id));
             let ids = ids.filter(|(tunnel, _)| tunnels.contains(tunnel));
-            lines.extend(
+            listed.extend(
                 ids.map(|(tunnel, session)| (Target::Session(tunnel, session), info.acct_session_id)),
             );
             Ok(())
         }
         _ => Err(query::unexpected()),
     })?;
-    Ok(lines)
+    Ok(listed)
 }
 
 /// The tunnels that `name` means, and what it was taken for. A LAC's own name and address mean fewer lines than a profile, so they go first.

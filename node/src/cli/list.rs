@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use super::csv::Csv;
 use super::output::{self, Output};
-use super::table::Table;
+use super::table::TextTable;
 use super::{CliError, human};
 
 /// How a list is printed: as a table unless one of these is set.
@@ -25,7 +25,7 @@ pub struct List<T, const N: usize> {
     format: Format,
     /// What a row is, for the count below a table.
     noun: Option<&'static str>,
-    table: Table<N>,
+    table: TextTable<N>,
     cells: fn(&T) -> [String; N],
     count: u64,
     output: Output,
@@ -33,7 +33,12 @@ pub struct List<T, const N: usize> {
 
 impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
     /// `cells` makes a row of `table`.
-    pub fn new(format: Format, noun: &'static str, table: Table<N>, cells: fn(&T) -> [String; N]) -> Self {
+    pub fn new(
+        format: Format,
+        noun: &'static str,
+        table: TextTable<N>,
+        cells: fn(&T) -> [String; N],
+    ) -> Self {
         Self {
             format,
             noun: Some(noun),

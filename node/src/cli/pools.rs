@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::list::{Format, List};
 use super::table::Align::{Left, Right};
-use super::table::Table;
+use super::table::TextTable;
 use super::{CliError, NodeArgs, query};
 use crate::api::{PoolStatus, PrefixPoolStatus, Reply, Request};
 
@@ -29,7 +29,7 @@ pub fn pools(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     };
     let ipv6 = status.prefix_pools.into_iter().map(of_prefixes);
     let rows: Vec<Row> = status.pools.into_iter().map(of_addresses).chain(ipv6).collect();
-    let table = Table::new([
+    let table = TextTable::new([
         ("POOL", Left),
         ("KIND", Left),
         ("SIZE", Right),

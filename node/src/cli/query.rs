@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::list::{Format, List};
 use super::output::{self, Output};
 use super::table::Align::{Left, Right};
-use super::table::Table;
+use super::table::TextTable;
 use super::{CliError, NodeArgs, connect, human};
 use crate::api::{ReloadReport, Reply, Request, SiteInfo, Target, TunnelInfo};
 
@@ -17,7 +17,7 @@ const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(120);
 
 /// `holdfast tunnels`
 pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
-    let table = Table::new([
+    let table = TextTable::new([
         ("TUNNEL", Right),
         ("PEER", Left),
         ("HOST NAME", Left),
@@ -62,7 +62,7 @@ fn tunnel_row(info: &TunnelInfo) -> [String; 12] {
 
 /// `holdfast sites`
 pub fn sites(node: &NodeArgs, format: Format) -> Result<(), CliError> {
-    let table = Table::new([
+    let table = TextTable::new([
         ("SITE", Left),
         ("STATE", Left),
         ("UPTIME", Right),

@@ -15,7 +15,7 @@ use holdfast_protocol::iana::UDP_PORT;
 use md5::{Digest, Md5};
 
 use super::output::{self, Output};
-use super::table::{Align::Left, Table};
+use super::table::{Align::Left, TextTable};
 use super::{CliError, human, password};
 use crate::aaa::radius::Packet;
 use crate::aaa::radius::client::{Ask, Purpose, Settings};
@@ -255,7 +255,7 @@ fn ask(config: &Config, groups: &[String], content: Content) -> Result<Answer, C
 fn print(server: &str, report: &Report) -> Result<(), CliError> {
     let mut output = Output::new();
     output.line(format!("{} from {server}\n", report.reply))?;
-    let mut table = Table::new([
+    let mut table = TextTable::new([
         ("ATTRIBUTE", Left),
         ("VALUE", Left),
         ("ACTION", Left),

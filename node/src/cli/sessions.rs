@@ -8,7 +8,7 @@ use super::human::{dash, or_dash};
 use super::list::{Format, List};
 use super::output;
 use super::table::Align::{Left, Right};
-use super::table::Table;
+use super::table::TextTable;
 use super::{CliError, NodeArgs, connect, human, name_argument, query};
 use crate::api::{ClientError, ErrorCode, Reply, Request, SessionInfo, Target};
 use crate::names;
@@ -143,8 +143,8 @@ fn session(reply: Reply) -> Option<SessionInfo> {
     }
 }
 
-fn columns() -> Table<14> {
-    Table::new([
+fn columns() -> TextTable<14> {
+    TextTable::new([
         ("SESSION", Left),
         ("USER", Left),
         ("ADDRESS", Left),

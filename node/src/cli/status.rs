@@ -3,7 +3,7 @@
 use super::output::{self, Output};
 use super::query::{ask, unexpected};
 use super::table::Align::{Left, Right};
-use super::table::Table;
+use super::table::TextTable;
 use super::{CliError, NodeArgs, human};
 use crate::api::{PoolStatus, Reply, Request, StateCount, StatusReport};
 use crate::metrics::CounterRow;
@@ -90,7 +90,7 @@ fn states(counts: &[StateCount]) -> String {
 
 fn pools(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     output.line("")?;
-    let mut table = Table::new([
+    let mut table = TextTable::new([
         ("POOL", Left),
         ("PREFIXES", Left),
         ("GATEWAY", Left),
@@ -135,7 +135,7 @@ fn radius_attributes(report: &StatusReport, output: &mut Output) -> Result<(), C
         return Ok(());
     }
     output.line("")?;
-    let mut table = Table::new([
+    let mut table = TextTable::new([
         ("RADIUS ATTRIBUTE", Left),
         ("ACTION", Left),
         ("COUNT", Right),
@@ -159,7 +159,7 @@ fn radius(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
         return Ok(());
     }
     output.line("")?;
-    let mut table = Table::new([
+    let mut table = TextTable::new([
         ("RADIUS", Left),
         ("SERVER", Left),
         ("PURPOSE", Left),
@@ -196,7 +196,7 @@ fn prefix_pools(report: &StatusReport, output: &mut Output) -> Result<(), CliErr
         return Ok(());
     }
     output.line("")?;
-    let mut table = Table::new([
+    let mut table = TextTable::new([
         ("POOL", Left),
         ("IPV6 USE", Left),
         ("PREFIXES", Left),
@@ -224,7 +224,7 @@ fn prefix_pools(report: &StatusReport, output: &mut Output) -> Result<(), CliErr
 
 fn shards(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     output.line("")?;
-    let mut table = Table::new([
+    let mut table = TextTable::new([
         ("SHARD", Right),
         ("TUNNELS", Right),
         ("SESSIONS", Right),
@@ -257,7 +257,7 @@ fn limits(report: &StatusReport, all: bool, output: &mut Output) -> Result<(), C
         return Ok(());
     }
     output.line("")?;
-    let mut table = Table::new([
+    let mut table = TextTable::new([
         ("LIMIT", Left),
         ("VALUE", Right),
         ("CURRENT", Right),
@@ -282,7 +282,7 @@ fn limits(report: &StatusReport, all: bool, output: &mut Output) -> Result<(), C
 
 fn counter_table(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     output.line("")?;
-    let mut table = Table::new([("COUNTER", Left), ("VALUE", Right), ("", Left)]);
+    let mut table = TextTable::new([("COUNTER", Left), ("VALUE", Right), ("", Left)]);
     for counter in &report.counters {
         table.row(
             [

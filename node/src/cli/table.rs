@@ -20,14 +20,14 @@ pub enum Align {
 
 /// A table being written.
 #[derive(Debug)]
-pub struct Table<const N: usize> {
+pub struct TextTable<const N: usize> {
     aligns: [Align; N],
     widths: [usize; N],
     /// The head and the first rows, until the widths are known.
     waiting: Option<Vec<[String; N]>>,
 }
 
-impl<const N: usize> Table<N> {
+impl<const N: usize> TextTable<N> {
     /// Column heads with their alignment.
     pub fn new(columns: [(&str, Align); N]) -> Self {
         let head = columns.map(|(title, _)| title.to_owned());
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped_before_a_cell_is_measured() {
-        let mut table = Table::new([("NAME", Align::Left)]);
+        let mut table = TextTable::new([("NAME", Align::Left)]);
         table
             .row(["a\x1b[2Jb".to_owned()], &mut Output::new())
             .expect("held back");
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn columns_are_straight_and_lines_end_clean() {
-        let mut table = Table::new([
+        let mut table = TextTable::new([
             ("ID", Align::Left),
             ("SESSIONS", Align::Right),
             ("NAME", Align::Left),

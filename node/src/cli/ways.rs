@@ -13,14 +13,14 @@ const FAR: (Ipv4Addr, Ipv6Addr) = (
 );
 
 /// Where a datagram leaves, in words, with the LAC's side as far as it is known and the largest IP packet that fits.
-type Way = (String, SocketAddr, u16);
+type EgressPath = (String, SocketAddr, u16);
 
-/// Says so if the narrowest way has no room for what sessions may carry.
+/// Says so if the narrowest path has no room for what sessions may carry.
 pub fn narrow(config: &Config) -> Option<String> {
-    let room = |(_, peer, mtu): &Way| path::room(*mtu, path::overhead(peer, false));
-    let way = ways(config).into_iter().min_by_key(room)?;
-    let (room, wanted) = (room(&way), config.ppp.mtu);
-    let (name, peer, mtu) = way;
+    let room = |(_, peer, mtu): &EgressPath| path::room(*mtu, path::overhead(peer, false));
+    let egress = egress_paths(config).into_iter().min_by_key(room)?;
+    let (room, wanted) = (room(&egress), config.ppp.mtu);
+    let (name, peer, mtu) = egress;
     (room < wanted).then(|| {
         format!(
             "{name} has an MTU of {mtu} bytes, which leaves {room} bytes for subscriber packets, less than \
@@ -31,15 +31,15 @@ pub fn narrow(config: &Config) -> Option<String> {
     })
 }
 
-fn ways(config: &Config) -> Vec<Way> {
+fn egress_paths(config: &Config) -> Vec<EgressPath> {
     let mut probe = PathProbe::default();
-    let mut ways = Vec::new();
+    let mut egress_paths = Vec::new();
     for lac in &config.lacs {
         for net in lac.addresses.iter().filter(|net| net.prefix_len() > 0) {
             let peer = SocketAddr::new(net.hosts().next().unwrap_or(net.addr()), 1701);
             let routed = probe.mtu(None, peer).ok();
             let known = routed.into_iter().chain(lac.path_mtu).min();
-            ways.extend(known.map(|mtu| {
+            egress_paths.extend(known.map(|mtu| {
                 (
                     format!("the path to {net} of [[lac]] \"{}\"", lac.name),
                     peer,
@@ -49,7 +49,7 @@ fn ways(config: &Config) -> Vec<Way> {
         }
     }
     if config.lacs.iter().all(|lac| !lac.addresses.is_empty()) {
-        return ways;
+        return egress_paths;
     }
     for listen in &config.node.listen {
         let far = match listen {
@@ -57,7 +57,7 @@ fn ways(config: &Config) -> Vec<Way> {
             SocketAddr::V6(_) => IpAddr::V6(FAR.1),
         };
         let peer = SocketAddr::new(far, 1701);
-        ways.extend(match listen.ip().is_unspecified() {
+        egress_paths.extend(match listen.ip().is_unspecified() {
             true => (probe.mtu(None, peer).ok()).map(|mtu| ("the default route".to_owned(), peer, mtu)),
             false => interface_mtu(listen.ip()).map(|mtu| {
                 (
@@ -68,5 +68,5 @@ fn ways(config: &Config) -> Vec<Way> {
             }),
         });
     }
-    ways
+    egress_paths
 }

@@ -10,7 +10,7 @@ use super::human::{dash, or_dash};
 use super::output::{self, Output};
 use super::story::{Clock, Story, is_online, tell};
 use super::table::Align::{Left, Right};
-use super::table::Table;
+use super::table::TextTable;
 use super::{CliError, NodeArgs, human, query};
 use crate::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
 use crate::names;
@@ -134,7 +134,7 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
 }
 
 fn table(report: &WhyReport, clock: Clock, output: &mut Output) -> Result<(), CliError> {
-    let mut table = Table::new([
+    let mut table = TextTable::new([
         ("ENDED", Left),
         ("ONLINE", Right),
         ("WHAT HAPPENED", Left),

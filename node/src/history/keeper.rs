@@ -60,7 +60,7 @@ impl History {
         let folder = data_dir.join(FOLDER);
         let compaction = Arc::new(Compaction::load(&data_dir, clock::unix()));
         tokio::spawn(compaction.clone().run(common.clone()));
-        let keeper = Keeper {
+        let writer = HistoryWriter {
             common: common.clone(),
             checkpoint,
             compaction,
@@ -72,7 +72,7 @@ impl History {
         let events = common.table.published().calls_over.take();
         let work = move || {
             if let Some(events) = events {
-                keeper.keep(events);
+                writer.keep(events);
             }
         };
         let thread = thread::Builder::new().name("history".into()).spawn(work)?;
@@ -130,7 +130,8 @@ fn limits(config: &Config) -> Limits {
     }
 }
 
-struct Keeper {
+/// The state of the thread that writes the history.
+struct HistoryWriter {
     common: Common,
     checkpoint: Arc<Checkpoint>,
     compaction: Arc<Compaction>,
@@ -142,7 +143,7 @@ struct Keeper {
     runtime: Handle,
 }
 
-impl Keeper {
+impl HistoryWriter {
     fn keep(mut self, mut events: Receiver<Event>) {
         let mut batch = Vec::with_capacity(BATCH);
         while events.blocking_recv_many(&mut batch, BATCH) > 0 {

@@ -1,7 +1,7 @@
 //! What became of each call, for support: kept on this node's disk, and found again by name, number, address or LAC.
 //!
 //! ```text
-//!   table's thread, actors --Event--> Keeper (a thread) --Record--> log line, Disk
+//!   table's thread, actors --Event--> HistoryWriter (a thread) --Record--> log line, Disk
 //!   "holdfast why" --> search over the Disk, and the sessions that are there
 //! ```
 //!

@@ -1,6 +1,6 @@
 //! Dynamic authorization (RFC 5176) and Interim-Updates, for which accel-ppp and l2tpns have the same defaults.
 
-use super::draft::{Draft, Item, Table};
+use super::draft::{Draft, DraftTable, Item};
 use super::source::Origin;
 
 /// What `[accounting] interim_interval` takes besides 0, in seconds.
@@ -27,7 +27,7 @@ pub fn listen(address: Item, senders: Option<Vec<Item>>, secret: &Item, origin: 
     );
     draft.warn(origin, note);
     for address in senders.unwrap_or_else(|| vec![Item::own(ANY_SENDER)]) {
-        let mut client = Table::new("coa_client", address.origin.clone());
+        let mut client = DraftTable::new("coa_client", address.origin.clone());
         client.set("address", address);
         client.set("secret", secret.clone());
         draft.add(client);

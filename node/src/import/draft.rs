@@ -59,7 +59,7 @@ pub struct Entry {
 
 /// A section, or one table of a list.
 #[derive(Clone, Debug)]
-pub struct Table {
+pub struct DraftTable {
     /// Its name.
     pub section: &'static str,
     /// Its keys, in the order in which they were set.
@@ -74,7 +74,7 @@ pub struct Table {
 #[derive(Clone, Debug, Default)]
 pub struct Draft {
     /// In no particular order, but that of a list's tables.
-    pub tables: Vec<Table>,
+    pub tables: Vec<DraftTable>,
     left: Vec<Left>,
     /// Sections that are written as comments, ready to be used.
     pub suggestions: Vec<String>,
@@ -98,7 +98,7 @@ impl Item {
     }
 }
 
-impl Table {
+impl DraftTable {
     /// An empty one.
     pub fn new(section: &'static str, origin: Option<Origin>) -> Self {
         Self {
@@ -157,22 +157,22 @@ impl Entry {
 
 impl Draft {
     /// A section that exists once.
-    pub fn section(&mut self, section: &'static str) -> &mut Table {
+    pub fn section(&mut self, section: &'static str) -> &mut DraftTable {
         let place = self.tables.iter().position(|table| table.section == section);
         let place = place.unwrap_or_else(|| {
-            self.tables.push(Table::new(section, None));
+            self.tables.push(DraftTable::new(section, None));
             self.tables.len() - 1
         });
         &mut self.tables[place]
     }
 
     /// One more table of a list.
-    pub fn add(&mut self, table: Table) {
+    pub fn add(&mut self, table: DraftTable) {
         self.tables.push(table);
     }
 
     /// The tables of a section in their order.
-    pub fn all(&self, section: &'static str) -> impl Iterator<Item = &Table> {
+    pub fn all(&self, section: &'static str) -> impl Iterator<Item = &DraftTable> {
         self.tables.iter().filter(move |table| table.section == section)
     }
 

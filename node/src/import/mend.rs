@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::Format;
-use super::draft::{Draft, Setting, Table};
+use super::draft::{Draft, DraftTable, Setting};
 use super::source::Origin;
 use super::write;
 use crate::config::{Config, LoadError, Mistake};
@@ -34,9 +34,9 @@ const UNSHOWN: [(&str, &str); 3] = [
     ("policy", "names a [[policy]] that does not exist"),
 ];
 
-/// What a mistake is about. The order is that of the file.
+/// The section, key and list element that an error refers to. The order is that of the file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct KeyPath {
     section: String,
     /// Index among the tables of the section.
     table: usize,
@@ -88,9 +88,9 @@ fn without_value(mut mistake: Mistake) -> Mistake {
 
 /// Takes out what the mistakes are about, where it came from the old file. `false`: nothing of that is left.
 fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
-    let places: BTreeMap<Place, &str> = mistakes
+    let key_paths: BTreeMap<KeyPath, &str> = mistakes
         .iter()
-        .filter_map(|mistake| Some((place(&mistake.key)?, mistake.text.as_str())))
+        .filter_map(|mistake| Some((key_path(&mistake.key)?, mistake.text.as_str())))
         .collect();
     let mut tables: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, table) in draft.tables.iter().enumerate() {
@@ -98,16 +98,16 @@ fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
     }
     let (mut gone, mut left) = (BTreeSet::new(), Vec::new());
     // From the back, so that the indices of a list stay right.
-    for (place, why) in places.into_iter().rev() {
+    for (key_path, why) in key_paths.into_iter().rev() {
         let index = tables
-            .get(place.section.as_str())
-            .and_then(|all| all.get(place.table));
+            .get(key_path.section.as_str())
+            .and_then(|all| all.get(key_path.table));
         let Some(index) = index.copied().filter(|index| !gone.contains(index)) else {
             continue;
         };
         let table = &mut draft.tables[index];
         let whole = table.origin.clone();
-        let origins = match take_from(table, &place) {
+        let origins = match take_from(table, &key_path) {
             Taken::Values(origins) => origins,
             Taken::Table(origin) => {
                 gone.insert(index);
@@ -117,7 +117,7 @@ fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
         let is_there = !gone.contains(&index);
         left.extend(origins.into_iter().map(|origin| {
             // The rest of what the line says stays.
-            let part = place
+            let part = key_path
                 .key
                 .as_ref()
                 .filter(|_| is_there && whole.as_ref() == Some(&origin));
@@ -134,8 +134,8 @@ fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
     took
 }
 
-fn take_from(table: &mut Table, place: &Place) -> Taken {
-    let key = place.key.as_deref();
+fn take_from(table: &mut DraftTable, key_path: &KeyPath) -> Taken {
+    let key = key_path.key.as_deref();
     if let Some(origin) = table.origin.as_ref()
         && key.is_none_or(|key| NEEDED.contains(&key))
     {
@@ -149,7 +149,7 @@ fn take_from(table: &mut Table, place: &Place) -> Taken {
     if let Some(origin) = table.origin.as_ref().filter(|_| entry.items().is_empty()) {
         return Taken::Table(origin.clone());
     }
-    let element = place.element.filter(|element| *element < entry.items().len());
+    let element = key_path.element.filter(|element| *element < entry.items().len());
     let origins: Vec<Origin> = match element {
         Some(element) => entry.items()[element].origin.clone().into_iter().collect(),
         None => entry
@@ -168,7 +168,7 @@ fn take_from(table: &mut Table, place: &Place) -> Taken {
 }
 
 /// Reads `ppp.mru`, `user[2].password`, `pool[0].prefixes[3]`, `lac[1]`. `None`: the whole section is missing.
-fn place(path: &str) -> Option<Place> {
+fn key_path(path: &str) -> Option<KeyPath> {
     let indexed = |part: &str| match part.split_once('[') {
         None => Some((part.to_owned(), None)),
         Some((name, rest)) => Some((name.to_owned(), Some(rest.strip_suffix(']')?.parse().ok()?))),
@@ -180,7 +180,7 @@ fn place(path: &str) -> Option<Place> {
         "" => (None, None),
         key => indexed(key).map(|(key, element)| (Some(key), element))?,
     };
-    Some(Place {
+    Some(KeyPath {
         section,
         table: table.unwrap_or(0),
         key,
@@ -194,19 +194,21 @@ mod tests {
 
     #[test]
     fn paths_of_mistakes_are_understood() {
-        let place = |path| place(path).map(|place| (place.section, place.table, place.key, place.element));
+        let key_path = |path| {
+            key_path(path).map(|key_path| (key_path.section, key_path.table, key_path.key, key_path.element))
+        };
         let found = |section: &str, table, key: &str, element| {
             let key = (!key.is_empty()).then(|| key.to_owned());
             Some((section.to_owned(), table, key, element))
         };
-        assert_eq!(place("ppp.mru"), found("ppp", 0, "mru", None));
-        assert_eq!(place("user[2].password"), found("user", 2, "password", None));
+        assert_eq!(key_path("ppp.mru"), found("ppp", 0, "mru", None));
+        assert_eq!(key_path("user[2].password"), found("user", 2, "password", None));
         assert_eq!(
-            place("pool[1].prefixes[3]"),
+            key_path("pool[1].prefixes[3]"),
             found("pool", 1, "prefixes", Some(3))
         );
-        assert_eq!(place("lac[1]"), found("lac", 1, "", None));
-        assert_eq!(place("user"), None);
-        assert_eq!(place(""), None);
+        assert_eq!(key_path("lac[1]"), found("lac", 1, "", None));
+        assert_eq!(key_path("user"), None);
+        assert_eq!(key_path(""), None);
     }
 }

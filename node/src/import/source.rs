@@ -67,9 +67,13 @@ impl Origin {
     }
 }
 
-/// One line without its end.
+/// The name of [`SourceLine`] in earlier releases; see `aliases.rs`.
+#[doc(hidden)]
+pub use SourceLine as Line;
+
+/// One line of a source file, without its line ending.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct SourceLine {
     /// Index of the file.
     pub file: usize,
     /// Counted from 1.
@@ -80,7 +84,7 @@ pub struct Line {
     pub is_latin1: bool,
 }
 
-impl Line {
+impl SourceLine {
     /// Names the line, or a part of it.
     pub fn origin(&self, what: impl Into<String>) -> Origin {
         Origin {
@@ -94,7 +98,7 @@ impl Line {
 /// The files that were read so far, and the way to others.
 pub struct Files<'f, 'a> {
     names: Vec<String>,
-    first: Vec<Line>,
+    first: Vec<SourceLine>,
     find: &'f mut Find<'a>,
 }
 
@@ -122,7 +126,7 @@ impl<'f, 'a> Files<'f, 'a> {
     }
 
     /// The lines of the first file, once.
-    pub fn take_first(&mut self) -> Vec<Line> {
+    pub fn take_first(&mut self) -> Vec<SourceLine> {
         std::mem::take(&mut self.first)
     }
 
@@ -135,7 +139,7 @@ impl<'f, 'a> Files<'f, 'a> {
     ///
     /// # Errors
     /// It is too large, or there are too many.
-    pub fn more(&mut self, path: &str) -> Result<Result<Vec<Line>, String>, SourceError> {
+    pub fn more(&mut self, path: &str) -> Result<Result<Vec<SourceLine>, String>, SourceError> {
         match (self.find)(path) {
             Ok(found) => self.lines(found).map(Ok),
             Err(why) => Ok(Err(why)),
@@ -147,7 +151,7 @@ impl<'f, 'a> Files<'f, 'a> {
         self.names
     }
 
-    fn lines(&mut self, found: Found) -> Result<Vec<Line>, SourceError> {
+    fn lines(&mut self, found: Found) -> Result<Vec<SourceLine>, SourceError> {
         let Found { name, octets } = found;
         if octets.len() > FILE_MAX {
             return Err(SourceError::TooLarge(name));
@@ -181,14 +185,14 @@ fn from_utf16(octets: &[u8]) -> Option<String> {
         .collect()
 }
 
-fn line(file: usize, number: usize, octets: &[u8]) -> Line {
+fn line(file: usize, number: usize, octets: &[u8]) -> SourceLine {
     let octets = octets.trim_ascii_end();
     let (text, is_latin1) = match str::from_utf8(octets) {
         Ok(text) => (text.to_owned(), false),
         // Latin-1 has the first 256 code points of Unicode in their order.
         Err(_) => (octets.iter().map(|octet| char::from(*octet)).collect(), true),
     };
-    Line {
+    SourceLine {
         file,
         number,
         text,

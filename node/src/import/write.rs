@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::Format;
-use super::draft::{Draft, Entry, Item, SECTIONS, Setting, Table};
+use super::draft::{Draft, DraftTable, Entry, Item, SECTIONS, Setting};
 use super::notes::{self, Kind, plain};
 
 /// Values of a list that share a line.
@@ -106,7 +106,7 @@ fn write_notes(text: &mut String, heading: &str, kind: Kind, draft: &Draft, name
     }
 }
 
-fn write_table(text: &mut String, table: &Table, is_list: bool, names: &[String]) {
+fn write_table(text: &mut String, table: &DraftTable, is_list: bool, names: &[String]) {
     comment(text, table.remark.as_deref());
     let (open, close) = if is_list { ("[[", "]]") } else { ("[", "]") };
     writeln!(text, "{open}{}{close}", table.section).expect("a string takes all");

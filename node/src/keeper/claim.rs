@@ -5,9 +5,9 @@ use std::io;
 
 use holdfast_cluster::log::LOCK_FILE;
 
+use super::connection::{ATTENDED, KeeperConnection, NAME, SHOW};
 use super::kept::{self, BEFORE, Kept, LEASE, LEDGER, PLACE, SLOTS, SOCKET, SUMS, TUN};
-use super::line::{ATTENDED, Line, NAME, SHOW};
-use super::place::Place;
+use super::network_setup::NetworkSetup;
 use crate::config::Config;
 use crate::io::fast::{Hook, Succession};
 use crate::io::tun::{self, LeftTun};
@@ -17,7 +17,7 @@ const PROCESSES_MAX: usize = 16;
 
 /// To be placed before the data folder is locked: a keeper lets go when somebody takes that without a word.
 #[derive(Debug, Default)]
-pub struct Call(Option<Line>);
+pub struct Call(Option<KeeperConnection>);
 
 /// What there is to go on with.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub struct Claim {
     pub sockets: Vec<File>,
     /// For the fast path.
     pub succession: Succession,
-    pub(super) line: Option<Line>,
+    pub(super) connection: Option<KeeperConnection>,
     /// Leases and counters of earlier processes whose program still forwards.
     pub(super) earlier: Kept,
 }
@@ -36,19 +36,19 @@ pub struct Claim {
 impl Call {
     /// To the keeper, if there is one.
     pub fn place() -> Self {
-        let line = Line::connect_to_end(NAME).inspect_err(|error| {
+        let connection = KeeperConnection::connect_to_end(NAME).inspect_err(|error| {
             if error.kind() != io::ErrorKind::ConnectionRefused {
                 tracing::warn!("keeper: {error}; run \"ss -xlp\" to identify the process");
             }
         });
-        Self(line.ok())
+        Self(connection.ok())
     }
 
     /// For whoever has the data folder now, before other members hear how far his table is. `lingers`: he has a use for a keeper.
     pub fn claim(self, config: &Config, lingers: bool, is_alone: bool) -> Claim {
         let claimed = self
             .0
-            .map(|line| claim(line, config, lingers, is_alone))
+            .map(|connection| claim(connection, config, lingers, is_alone))
             .transpose();
         let claimed = claimed.inspect_err(|error| {
             tracing::warn!(
@@ -68,23 +68,28 @@ impl Claim {
     pub fn give_up(&mut self) {
         let given_up = std::mem::take(self);
         self.succession.hooks = given_up.succession.hooks;
-        if let Some(line) = given_up.line {
+        if let Some(connection) = given_up.connection {
             close(&given_up.earlier);
             // A keeper that misses the request finds the lease ended.
-            let _ = line.end();
+            let _ = connection.end();
         }
     }
 }
 
-fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::Result<Claim> {
-    let (word, kept) = line.ask(SHOW, &Kept::default())?;
-    let before = match (kept.one(PLACE), line.check_user()) {
+fn claim(
+    mut connection: KeeperConnection,
+    config: &Config,
+    lingers: bool,
+    is_alone: bool,
+) -> io::Result<Claim> {
+    let (word, kept) = connection.ask(SHOW, &Kept::default())?;
+    let before = match (kept.one(PLACE), connection.check_user()) {
         (Some(before), Ok(())) => before,
-        (Some(_), Err(why)) if word != ATTENDED => return end(line, Vec::new(), &why.to_string()),
+        (Some(_), Err(why)) if word != ATTENDED => return end(connection, Vec::new(), &why.to_string()),
         _ => return Ok(Claim::default()),
     };
-    let before: Option<Place> = serde_json::from_str(&kept::text_of(before)?).ok();
-    let now = Place::of(config);
+    let before: Option<NetworkSetup> = serde_json::from_str(&kept::text_of(before)?).ok();
+    let now = NetworkSetup::of(config);
     let is_ours = kept.is_of(&File::open(config.node.data_dir.join(LOCK_FILE))?);
     // Links alone are held indefinitely, and would keep this node from the keeper and from the NICs.
     let is_in_way = !kept.forwards() || before.as_ref().is_none_or(|before| before.is_in_way_of(&now));
@@ -101,22 +106,22 @@ fn claim(mut line: Line, config: &Config, lingers: bool, is_alone: bool) -> io::
         Some(before) => match before.change_to(&now) {
             Some(change) => change,
             None if kept.one(TUN).is_some_and(is_gone) => "the TUN device was removed",
-            None => return go_on(line, kept, before),
+            None => return go_on(connection, kept, before),
         },
     };
-    end(line, kept.hooks(), why)
+    end(connection, kept.hooks(), why)
 }
 
 /// Ends the previous process's forwarding. This process reuses its `hooks`, so that no link is reset.
-fn end(line: Line, hooks: Vec<Hook>, why: &str) -> io::Result<Claim> {
+fn end(connection: KeeperConnection, hooks: Vec<Hook>, why: &str) -> io::Result<Claim> {
     tracing::info!("stopping the fast path of the previous process: {why}");
-    line.end()?;
+    connection.end()?;
     let mut claim = Claim::default();
     claim.succession.hooks = hooks;
     Ok(claim)
 }
 
-fn go_on(line: Line, mut kept: Kept, before: Place) -> io::Result<Claim> {
+fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> io::Result<Claim> {
     let queue = kept.one(TUN).map(File::try_clone).transpose()?;
     let sockets = kept.all(SOCKET).map(|(_, socket)| socket.try_clone());
     let sockets = sockets.collect::<io::Result<_>>()?;
@@ -135,7 +140,7 @@ fn go_on(line: Line, mut kept: Kept, before: Place) -> io::Result<Claim> {
         tun: queue.map(|queue| LeftTun { queue, routes }),
         sockets,
         succession,
-        line: Some(line),
+        connection: Some(connection),
         earlier: kept,
     })
 }

@@ -12,9 +12,9 @@ use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_cluster::log::LOCK_FILE;
 
 use super::claim::{self, Claim};
+use super::connection::{DONE, END, KEEP, KeeperConnection, NAME};
 use super::kept::{BEFORE, HOLD, Kept, LEASE, LEDGER, LOCK, PLACE, SLOTS, SOCKET, SUMS, TUN};
-use super::line::{DONE, END, KEEP, Line, NAME};
-use super::place::Place;
+use super::network_setup::NetworkSetup;
 use super::process;
 use crate::config::Config;
 use crate::dataplane::fast::PAIRS_MAX;
@@ -73,7 +73,7 @@ struct State {
     own: Own,
     /// What was counted before this process, and by whom while that goes on.
     earlier: Kept,
-    line: Option<Line>,
+    connection: Option<KeeperConnection>,
     /// What the keeper at its other end has of us.
     given: Kept,
     retry_at: Duration,
@@ -91,12 +91,12 @@ impl Own {
             pairs: PAIRS_MAX as usize,
         };
         let (file, lines) = (memory::file(LEDGER)?, shape.lines(ACCOUNTS_MAX));
-        file.set_len((lines * size_of::<ledger::Line>()) as u64)?;
+        file.set_len((lines * size_of::<ledger::CacheLine>()) as u64)?;
         let ledger = Ledger::new(Mapping::of(&file, lines)?.for_good(), shape);
         let mut always = Kept::default();
         always.add(format!("{LEDGER} {number}"), file);
         always.add(LOCK, File::open(folder.join(LOCK_FILE))?);
-        always.add_text(PLACE, &serde_json::to_vec(&Place::of(config))?)?;
+        always.add_text(PLACE, &serde_json::to_vec(&NetworkSetup::of(config))?)?;
         for socket in sockets.descriptors() {
             always.add(SOCKET, File::from(socket.try_clone_to_owned()?));
         }
@@ -151,7 +151,7 @@ impl Deposit {
                 false => claim.earlier,
             },
             own,
-            line: claim.line,
+            connection: claim.connection,
             given: Kept::default(),
             retry_at: Duration::ZERO,
         };
@@ -215,7 +215,10 @@ impl Deposit {
         };
         let mut links = state.with_hooks(&self.dataplane).links();
         // A keeper that misses the request finds the lease ended.
-        let _ = state.line.as_mut().map(|line| line.ask(END, &Kept::default()));
+        let _ = state
+            .connection
+            .as_mut()
+            .map(|connection| connection.ask(END, &Kept::default()));
         if links.is_empty() {
             return;
         }
@@ -297,19 +300,21 @@ impl State {
     fn give(&mut self, wanted: Kept) -> io::Result<Prospect> {
         let given = std::mem::take(&mut self.given);
         // A keeper says nothing unasked, so news is its end.
-        let line = self.line.take().filter(|line| !line.has_news());
+        let connection = self.connection.take().filter(|connection| !connection.has_news());
         if wanted.is_empty() {
-            line.map(|mut line| line.ask(KEEP, &wanted)).transpose()?;
+            connection
+                .map(|mut connection| connection.ask(KEEP, &wanted))
+                .transpose()?;
             return Ok(Prospect::Idle);
         }
-        let has_all = line.is_some() && given.is(&wanted);
-        let mut line = line.map_or_else(find_keeper, Ok)?;
-        if !has_all && line.ask(KEEP, &wanted)?.0 != DONE {
+        let has_all = connection.is_some() && given.is(&wanted);
+        let mut connection = connection.map_or_else(find_keeper, Ok)?;
+        if !has_all && connection.ask(KEEP, &wanted)?.0 != DONE {
             return Err(io::Error::other(
                 "the keeper in this network namespace is in use by another node",
             ));
         }
-        (self.line, self.given) = (Some(line), wanted);
+        (self.connection, self.given) = (Some(connection), wanted);
         Ok(match self.given.forwards() {
             true => Prospect::GoesOn(self.own.linger),
             false => Prospect::Idle,
@@ -317,15 +322,15 @@ impl State {
     }
 }
 
-fn find_keeper() -> io::Result<Line> {
-    Line::connect(NAME).or_else(|missing| {
+fn find_keeper() -> io::Result<KeeperConnection> {
+    KeeperConnection::connect(NAME).or_else(|missing| {
         process::spawn().map_err(|error| match missing.kind() {
             io::ErrorKind::PermissionDenied => io::Error::other(format!(
                 "{error} ({missing}; the keeper must run as the same user as the daemon)"
             )),
             _ => error,
         })?;
-        Line::connect(NAME)
+        KeeperConnection::connect(NAME)
     })
 }
 

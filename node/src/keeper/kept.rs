@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
-use crate::dataplane::ledger::{self, Counts, Line, Shape};
+use crate::dataplane::ledger::{self, CacheLine, Counts, Shape};
 use crate::io::fast::{Hook, wait_for_packets};
 use crate::io::memory::{self, Mapping};
 use crate::traffic::{Totals, figures};
 
 /// The lock of the data folder, not locked: it tells whose all this is.
 pub const LOCK: &str = "lock";
-/// A [`super::place::Place`].
+/// A [`super::network_setup::NetworkSetup`].
 pub const PLACE: &str = "place";
 /// In the order of their groups.
 pub const SOCKET: &str = "socket";
@@ -177,7 +177,7 @@ impl Kept {
     }
 
     fn counted(&self, process: &str, ledger: &File) -> io::Result<Vec<(String, Counts)>> {
-        let lines = Mapping::of(ledger, ledger.metadata()?.len() as usize / size_of::<Line>())?;
+        let lines = Mapping::of(ledger, ledger.metadata()?.len() as usize / size_of::<CacheLine>())?;
         let shape = Shape::of(&lines)
             .ok_or_else(|| io::Error::other("the counters were written by a newer version"))?;
         let slots = self.all(SLOTS).find(|(of, _)| *of == process);

@@ -9,13 +9,13 @@
 //!                                       writes the counters to the data folder, and lets go
 //! ```
 //!
-//! `kept` names the descriptors, `line` carries them, `place` says whether they fit a configuration. docs/design/keeper.md has the reasons.
+//! `kept` names the descriptors, `connection` carries them, `network_setup` says whether they fit a configuration. docs/design/keeper.md has the reasons.
 
 mod claim;
+mod connection;
 mod deposit;
 mod kept;
-mod line;
-mod place;
+mod network_setup;
 pub mod process;
 #[cfg(test)]
 mod tests;

@@ -14,8 +14,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use socket2::Socket;
 
+use super::connection::{ATTENDED, DONE, END, KEEP, KeeperConnection, NAME, SHOW, TAKEN};
 use super::kept::{Kept, LOCK, SOCKET};
-use super::line::{ATTENDED, DONE, END, KEEP, Line, NAME, SHOW, TAKEN};
 use crate::anycast::parent::CHILD_OPTION;
 use crate::io::helper::{self, say};
 use crate::io::{clock, local, service_manager};
@@ -23,7 +23,7 @@ use crate::io::{clock, local, service_manager};
 /// What `ps` shows. `pkill holdfast` is meant for the node.
 const TITLE: &std::ffi::CStr = c"lns-keeper";
 /// Processes that may be connected: the node, and some that ask.
-const LINES_MAX: usize = 16;
+const CONNECTIONS_MAX: usize = 16;
 /// How often lease and data folder are looked at while no node is there.
 const LOOK_MS: u8 = 20;
 /// How long a keeper that a node has started waits to hear of it.
@@ -59,15 +59,15 @@ pub fn run(is_spawned: bool) -> io::Result<()> {
 /// # Errors
 /// The node runs, or the keeper does not answer.
 pub fn end() -> io::Result<bool> {
-    let mut line = match Line::connect_to_end(NAME) {
+    let mut connection = match KeeperConnection::connect_to_end(NAME) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(false),
-        line => line?,
+        connection => connection?,
     };
-    let (word, kept) = line.ask(SHOW, &Kept::default())?;
+    let (word, kept) = connection.ask(SHOW, &Kept::default())?;
     if word == ATTENDED {
         return Err(io::Error::other("the daemon is running; stop it first"));
     }
-    line.end().map(|()| !kept.is_empty())
+    connection.end().map(|()| !kept.is_empty())
 }
 
 /// Starts a keeper, which listens when this returns. Not where it would be killed together with the node.
@@ -97,8 +97,8 @@ pub(super) fn spawn() -> io::Result<()> {
 #[derive(Debug)]
 pub(super) struct Keeper {
     listener: Socket,
-    lines: Vec<Line>,
-    /// By [`LINES_MAX`], since it began.
+    connections: Vec<KeeperConnection>,
+    /// By [`CONNECTIONS_MAX`], since it began.
     turned_away: usize,
     kept: Kept,
     /// [`Kept::taken_at`] by the last node that has told us.
@@ -111,7 +111,7 @@ impl Keeper {
     pub(super) fn listen(name: &str) -> io::Result<Self> {
         Ok(Self {
             listener: local::listen(name)?,
-            lines: Vec::new(),
+            connections: Vec::new(),
             turned_away: 0,
             kept: Kept::default(),
             taken_at: None,
@@ -131,14 +131,14 @@ impl Keeper {
                 match () {
                     () if is_stopped => self.let_go("the keeper is shutting down"),
                     () if taken_at.is_none() => self.let_go("the data directory was removed"),
-                    () if taken_at != self.taken_at && self.lines.is_empty() => {
+                    () if taken_at != self.taken_at && self.connections.is_empty() => {
                         self.let_go("another process has locked the data directory")
                     }
                     () if clock::since_boot() >= self.kept.lease() => self.keep_only_links(),
                     () => {}
                 }
             }
-            let is_idle = self.lines.is_empty() && self.kept.is_empty();
+            let is_idle = self.connections.is_empty() && self.kept.is_empty();
             if is_stopped || is_idle && self.idle_until.is_some_and(|until| clock::since_boot() >= until) {
                 return Ok(());
             }
@@ -147,14 +147,14 @@ impl Keeper {
 
     /// A process that has only connected is still starting, and may hang there.
     fn is_attended(&self) -> bool {
-        self.lines.iter().any(|line| line.has_spoken)
+        self.connections.iter().any(|connection| connection.has_spoken)
     }
 
     /// Whether it is to stop.
     fn sleep(&self, stop: BorrowedFd<'_>) -> io::Result<bool> {
         let all = [stop, self.listener.as_fd()]
             .into_iter()
-            .chain(self.lines.iter().map(AsFd::as_fd));
+            .chain(self.connections.iter().map(AsFd::as_fd));
         let mut all: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
         let looks = !self.is_attended() && (!self.kept.is_empty() || self.idle_until.is_some());
         match poll(&mut all, PollTimeout::from(looks.then_some(LOOK_MS))) {
@@ -164,16 +164,16 @@ impl Keeper {
     }
 
     fn accept(&mut self) {
-        let arrived = std::iter::from_fn(|| self.listener.accept().ok()).take(LINES_MAX);
-        let lines = arrived.filter_map(|(socket, _)| Line::over(socket).ok());
-        for line in lines.filter(|line| line.check_user().is_ok()) {
-            self.lines.push(line);
+        let arrived = std::iter::from_fn(|| self.listener.accept().ok()).take(CONNECTIONS_MAX);
+        let connections = arrived.filter_map(|(socket, _)| KeeperConnection::over(socket).ok());
+        for connection in connections.filter(|connection| connection.check_user().is_ok()) {
+            self.connections.push(connection);
             self.idle_until = self.idle_until.and(Some(Duration::ZERO));
         }
-        if self.lines.len() > LINES_MAX {
-            self.turned_away += self.lines.drain(LINES_MAX..).count();
+        if self.connections.len() > CONNECTIONS_MAX {
+            self.turned_away += self.connections.drain(CONNECTIONS_MAX..).count();
             say(format_args!(
-                "the keeper has reached its limit of {LINES_MAX} connections and has refused {} more; stop \
+                "the keeper has reached its limit of {CONNECTIONS_MAX} connections and has refused {} more; stop \
                  any hung processes that are connected to it",
                 self.turned_away
             ));
@@ -182,13 +182,13 @@ impl Keeper {
 
     /// Oldest first, so that who has died is not taken for alive by who comes after him.
     fn hear(&mut self) {
-        for _ in 0..self.lines.len() {
-            let mut line = self.lines.remove(0);
-            if !line.has_news() || self.answer(&mut line).is_ok() {
-                self.lines.push(line);
-            } else if self.lines.is_empty() && !self.kept.is_empty() {
+        for _ in 0..self.connections.len() {
+            let mut connection = self.connections.remove(0);
+            if !connection.has_news() || self.answer(&mut connection).is_ok() {
+                self.connections.push(connection);
+            } else if self.connections.is_empty() && !self.kept.is_empty() {
                 // It has died between taking the data folder and asking.
-                if !line.has_spoken {
+                if !connection.has_spoken {
                     self.taken_at = self.kept.taken_at();
                 }
                 let seconds = self.kept.lease().saturating_sub(clock::since_boot()).as_secs();
@@ -202,23 +202,23 @@ impl Keeper {
         }
     }
 
-    fn answer(&mut self, line: &mut Line) -> io::Result<()> {
-        let Some((word, given)) = line.hear()? else {
+    fn answer(&mut self, connection: &mut KeeperConnection) -> io::Result<()> {
+        let Some((word, given)) = connection.hear()? else {
             return Ok(());
         };
         let is_anothers = !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.is_of(lock));
         match word.as_str() {
             SHOW => {}
-            KEEP if is_anothers => return line.say(TAKEN, &Kept::default()),
+            KEEP if is_anothers => return connection.say(TAKEN, &Kept::default()),
             KEEP => self.kept = given,
             END => self.let_go("requested by the daemon or an operator"),
             _ => return Err(io::ErrorKind::InvalidData.into()),
         }
         self.taken_at = self.kept.taken_at();
         match word.as_str() {
-            SHOW if self.lines.is_empty() => line.say(DONE, &self.kept),
-            SHOW => line.say(ATTENDED, &self.kept),
-            _ => line.say(DONE, &Kept::default()),
+            SHOW if self.connections.is_empty() => connection.say(DONE, &self.kept),
+            SHOW => connection.say(ATTENDED, &self.kept),
+            _ => connection.say(DONE, &Kept::default()),
         }
     }
 

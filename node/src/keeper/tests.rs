@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 use nix::poll::{PollFd, PollFlags, poll};
 use tempfile::TempDir;
 
+use super::connection::{ATTENDED, DONE, END, KEEP, KeeperConnection, SHOW, TAKEN};
 use super::kept::{BEFORE, HOLD, HOOK, Kept, LEASE, LEDGER, LOCK, SUMS};
-use super::line::{ATTENDED, DONE, END, KEEP, Line, SHOW, TAKEN};
 use super::process::Keeper;
 use crate::dataplane::SessionShared;
 use crate::dataplane::ledger::{Ledger, Shape};
@@ -31,8 +31,8 @@ struct Bed {
 }
 
 impl Bed {
-    /// With the line of its node, of which two processes have counted a packet of 100 octets each.
-    fn new() -> (Self, Line) {
+    /// With the connection of its node, of which two processes have counted a packet of 100 octets each.
+    fn new() -> (Self, KeeperConnection) {
         let name = format!("holdfast-test-{}", rand::random::<u64>());
         let (keeper, (stopped, stop)) = (Keeper::listen(&name).unwrap(), pipe().unwrap());
         std::thread::spawn(move || keeper.serve(stopped.as_fd()));
@@ -48,8 +48,8 @@ impl Bed {
         (1..=2).for_each(|process| kept.add(format!("{LEDGER} {process}"), ledger()));
         let ((witness, held), mut given) = (pipe().unwrap(), kept.clone());
         given.add("of a later release", File::from(OwnedFd::from(held)));
-        let mut line = Line::connect(&name).unwrap();
-        assert_eq!(line.ask(KEEP, &given).unwrap().0, DONE);
+        let mut connection = KeeperConnection::connect(&name).unwrap();
+        assert_eq!(connection.ask(KEEP, &given).unwrap().0, DONE);
         let stop = Some(stop);
         (
             Self {
@@ -59,12 +59,15 @@ impl Bed {
                 witness,
                 stop,
             },
-            line,
+            connection,
         )
     }
 
     fn ask(&self, word: &str, kept: &Kept) -> (String, Kept) {
-        Line::connect(&self.name).unwrap().ask(word, kept).unwrap()
+        KeeperConnection::connect(&self.name)
+            .unwrap()
+            .ask(word, kept)
+            .unwrap()
     }
 
     fn lets_go_within(&self, milliseconds: u16) -> bool {
@@ -109,8 +112,8 @@ fn however_forwarding_ends_the_lease_is_over_and_the_sums_are_on_disk() {
         |bed| bed.stop = None,
     ];
     for (number, end) in ends.into_iter().enumerate() {
-        let (mut bed, line) = Bed::new();
-        drop(line);
+        let (mut bed, connection) = Bed::new();
+        drop(connection);
         assert!(!bed.lets_go_within(A_WHILE_MS));
         end(&mut bed);
         assert!(bed.lets_go_within(PATIENCE_MS), "{number}");
@@ -129,12 +132,12 @@ fn held_links_outlive_the_lease_but_no_other_end() {
         |bed| bed.stop = None,
     ];
     for (number, end) in ends.into_iter().enumerate() {
-        let (mut bed, mut line) = Bed::new();
-        let ((link, hook), mut given) = (pipe().unwrap(), line.ask(SHOW, &Kept::default()).unwrap().1);
+        let (mut bed, mut connection) = Bed::new();
+        let ((link, hook), mut given) = (pipe().unwrap(), connection.ask(SHOW, &Kept::default()).unwrap().1);
         given.add(format!("{HOOK} 2 true"), File::from(OwnedFd::from(hook)));
         given.add_text(HOLD, &[]).unwrap();
-        assert_eq!(line.ask(KEEP, &given).unwrap().0, DONE);
-        drop((line, given));
+        assert_eq!(connection.ask(KEEP, &given).unwrap().0, DONE);
+        drop((connection, given));
         bed.run_out();
         assert!(bed.lets_go_within(PATIENCE_MS), "everything else is released");
         bed.witness = link;
@@ -147,11 +150,11 @@ fn held_links_outlive_the_lease_but_no_other_end() {
 /// Without [`HOLD`], this keeper behaves like an older one.
 #[test]
 fn an_endless_lease_makes_any_keeper_hold_its_descriptors() {
-    let (bed, mut line) = Bed::new();
-    let mut given = line.ask(SHOW, &Kept::default()).unwrap().1;
+    let (bed, mut connection) = Bed::new();
+    let mut given = connection.ask(SHOW, &Kept::default()).unwrap().1;
     given.add_endless_lease().unwrap();
-    assert_eq!(line.ask(KEEP, &given).unwrap().0, DONE);
-    drop((line, given));
+    assert_eq!(connection.ask(KEEP, &given).unwrap().0, DONE);
+    drop((connection, given));
     bed.run_out();
     assert!(!bed.lets_go_within(A_WHILE_MS));
 }
@@ -169,9 +172,9 @@ fn nothing_ends_while_a_node_is_there() {
 fn a_node_that_hangs_while_it_starts_gets_no_more_than_the_lease() {
     let ends: [fn(&mut Bed); 2] = [|bed| bed.run_out(), |bed| bed.stop = None];
     for end in ends {
-        let (mut bed, line) = Bed::new();
-        drop(line);
-        let _starting = Line::connect(&bed.name).unwrap();
+        let (mut bed, connection) = Bed::new();
+        drop(connection);
+        let _starting = KeeperConnection::connect(&bed.name).unwrap();
         bed.take_folder();
         assert!(!bed.lets_go_within(A_WHILE_MS));
         end(&mut bed);
@@ -194,7 +197,12 @@ fn another_node_half_a_deposit_and_nonsense_change_nothing() {
     let mut others = Kept::default();
     others.add(LOCK, tempfile::tempfile().unwrap());
     assert_eq!(bed.ask(KEEP, &others).0, TAKEN);
-    assert!(Line::connect(&bed.name).unwrap().ask("what", &others).is_err());
+    assert!(
+        KeeperConnection::connect(&bed.name)
+            .unwrap()
+            .ask("what", &others)
+            .is_err()
+    );
     let dying = local::open().unwrap();
     dying.connect(&local::address(&bed.name).unwrap()).unwrap();
     local::send(&dying, LOCK, bed.kept.one(LOCK)).unwrap();
@@ -208,14 +216,14 @@ fn another_node_half_a_deposit_and_nonsense_change_nothing() {
 fn an_answer_that_never_ends_times_out_as_a_whole() {
     let name = format!("holdfast-test-{}", rand::random::<u64>());
     let listener = local::listen(&name).unwrap();
-    let mut line = Line::connect(&name).unwrap();
-    line.timeout = Duration::from_millis(200);
+    let mut connection = KeeperConnection::connect(&name).unwrap();
+    connection.timeout = Duration::from_millis(200);
     let (keeper, file) = (listener.accept().unwrap().0, tempfile::tempfile().unwrap());
     std::thread::spawn(move || {
         while local::send(&keeper, "more", Some(&file)).is_ok() {
             std::thread::sleep(Duration::from_millis(20));
         }
     });
-    let error = line.ask(SHOW, &Kept::default()).unwrap_err();
+    let error = connection.ask(SHOW, &Kept::default()).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
 }

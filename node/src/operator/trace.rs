@@ -17,7 +17,7 @@ use crate::api::{ApiError, ErrorCode, TraceLine};
 use crate::members::traces;
 use crate::metrics::Counter;
 use crate::peers::Frame;
-use crate::support::{Line, WATCHES_MAX, Who};
+use crate::support::{TraceEvent, WATCHES_MAX, Who};
 
 /// Lines that may wait for the operator; more are dropped.
 const WAITING: usize = 4_096;
@@ -88,7 +88,7 @@ fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
     }
 }
 
-async fn pass_on(mut heard: mpsc::Receiver<Line>, operator: &mpsc::Sender<TraceLine>) {
+async fn pass_on(mut heard: mpsc::Receiver<TraceEvent>, operator: &mpsc::Sender<TraceLine>) {
     while let Some(line) = heard.recv().await {
         let datagram = line.datagram.iter().fold(String::new(), |mut digits, octet| {
             let _ = write!(digits, "{octet:02x}");

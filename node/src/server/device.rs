@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::StartError;
 use crate::anycast::{Leash, Presence};
 use crate::config::{Config, TunMode};
-use crate::io::fast::{Expected, Place, Succession};
+use crate::io::fast::{Expected, FastPathConfig, Succession};
 use crate::io::netlink::Untracked;
 use crate::io::{Dataplane, KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunError, clock, host};
 
@@ -166,7 +166,7 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
     let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
         return;
     };
-    let place = Place {
+    let place = FastPathConfig {
         interfaces,
         tun: &config.tun.name,
         listen: dataplane.addresses(),

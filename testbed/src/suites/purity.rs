@@ -71,7 +71,7 @@ const PURE: &[Pure] = &[
     },
     Pure {
         folder: "node/src/call",
-        except: &["node/src/call/line.rs"],
+        except: &["node/src/call/driver.rs"],
     },
     Pure {
         folder: "node/src/import",

@@ -141,9 +141,9 @@ impl Record {
     }
 }
 
-/// What is to be told of one session.
+/// The pending requests of one session.
 #[derive(Debug, Default)]
-struct Line {
+struct SessionQueue {
     records: BTreeSet<u64>,
     interim: Option<u64>,
 }
@@ -171,7 +171,7 @@ struct Silence {
 #[derive(Debug, Default)]
 pub struct Sender {
     records: BTreeMap<u64, Record>,
-    lines: BTreeMap<String, Line>,
+    queues: BTreeMap<String, SessionQueue>,
     groups: BTreeMap<Arc<str>, ServerGroup>,
     interims: BTreeMap<u64, (Arc<str>, Arc<Interim>)>,
     /// By request under way, its group and when it was sent.
@@ -218,9 +218,9 @@ impl Sender {
             rests: false,
         };
         self.records.insert(sequence, record);
-        let line = self.lines.entry(name.clone()).or_default();
-        line.records.insert(sequence);
-        if let Some(number) = line
+        let queue = self.queues.entry(name.clone()).or_default();
+        queue.records.insert(sequence);
+        if let Some(number) = queue
             .interim
             .filter(|number| !self.under_way.contains_key(&Key::Interim(*number)))
         {
@@ -253,8 +253,8 @@ impl Sender {
         let name = interim.session.acct_session_id.clone();
         let (group, state) = self.group(group);
         let has_room = state.interims.len() < INTERIMS_MAX && state.silent.is_none() && state.on.is_none();
-        let line = self.lines.entry(name.clone()).or_default();
-        match line.interim {
+        let queue = self.queues.entry(name.clone()).or_default();
+        match queue.interim {
             // Not even the last one is answered.
             Some(number) if self.under_way.contains_key(&Key::Interim(number)) => {
                 self.tally.interims_dropped += 1;
@@ -263,14 +263,14 @@ impl Sender {
                 self.tally.interims_dropped += 1;
                 self.interims.insert(number, (group, Arc::new(interim)));
             }
-            None if !has_room || !line.records.is_empty() => {
+            None if !has_room || !queue.records.is_empty() => {
                 self.tally.interims_dropped += 1;
                 self.forget_line(&name);
             }
             None => {
                 self.next_number += 1;
                 let number = self.next_number;
-                line.interim = Some(number);
+                queue.interim = Some(number);
                 self.interims.insert(number, (group.clone(), Arc::new(interim)));
                 self.groups.entry(group).or_default().interims.insert(number);
             }
@@ -550,8 +550,10 @@ impl Sender {
 
     /// Has the first record of a session sent if nothing is in its way.
     fn refresh(&mut self, name: &str) {
-        let Some(line) = self.lines.get(name) else { return };
-        let Some(&head) = line.records.first().filter(|_| line.interim.is_none()) else {
+        let Some(queue) = self.queues.get(name) else {
+            return;
+        };
+        let Some(&head) = queue.records.first().filter(|_| queue.interim.is_none()) else {
             return self.forget_line(name);
         };
         let record = self
@@ -568,9 +570,9 @@ impl Sender {
     }
 
     fn forget_line(&mut self, name: &str) {
-        let is_idle = |line: &Line| line.records.is_empty() && line.interim.is_none();
-        if self.lines.get(name).is_some_and(is_idle) {
-            self.lines.remove(name);
+        let is_idle = |queue: &SessionQueue| queue.records.is_empty() && queue.interim.is_none();
+        if self.queues.get(name).is_some_and(is_idle) {
+            self.queues.remove(name);
         }
     }
 
@@ -593,8 +595,8 @@ impl Sender {
             }
         }
         let name = &record.owed.session.acct_session_id;
-        if let Some(line) = self.lines.get_mut(name) {
-            line.records.remove(&sequence);
+        if let Some(queue) = self.queues.get_mut(name) {
+            queue.records.remove(&sequence);
         }
         self.refresh(name);
     }
@@ -615,8 +617,8 @@ impl Sender {
             return;
         };
         let name = &interim.session.acct_session_id;
-        if let Some(line) = self.lines.get_mut(name) {
-            line.interim = None;
+        if let Some(queue) = self.queues.get_mut(name) {
+            queue.interim = None;
         }
         self.refresh(name);
     }

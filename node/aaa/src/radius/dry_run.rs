@@ -32,7 +32,7 @@ pub struct Report {
     /// The type of the reply, such as `Access-Accept`.
     pub reply: &'static str,
     /// Every attribute of the reply.
-    pub attributes: Vec<Line>,
+    pub attributes: Vec<AttributeReport>,
     /// What would happen to the login.
     pub result: Verdict,
     /// Why it would be rejected; empty if it would not.
@@ -53,9 +53,9 @@ pub enum Verdict {
     Rejected,
 }
 
-/// One attribute.
+/// What Holdfast would do with one attribute.
 #[derive(Debug, Serialize)]
-pub struct Line {
+pub struct AttributeReport {
     /// Its name, as `[aaa] ignore_attributes` takes it.
     pub attribute: String,
     /// Its value, unless that is secret.
@@ -93,7 +93,7 @@ pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config, lac: &str
             reading
                 .findings
                 .iter()
-                .map(|finding| line(finding, fallback))
+                .map(|finding| attribute_report(finding, fallback))
                 .collect(),
         ),
         Code::ACCESS_CHALLENGE => ("Access-Challenge", of_refusal(packet)),
@@ -120,7 +120,7 @@ pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config, lac: &str
     }
 }
 
-fn line(finding: &Finding<'_>, fallback: Option<&str>) -> Line {
+fn attribute_report(finding: &Finding<'_>, fallback: Option<&str>) -> AttributeReport {
     let (action, detail) = match (&finding.outcome, fallback) {
         (Outcome::UnknownName(_), Some(policy)) => (
             "applied",
@@ -132,7 +132,7 @@ fn line(finding: &Finding<'_>, fallback: Option<&str>) -> Line {
         }
         (Outcome::Rejected(_) | Outcome::UnknownName(_), _) => ("rejected", finding.detail()),
     };
-    Line {
+    AttributeReport {
         attribute: finding.item.name.to_string(),
         value: value(&finding.item),
         action,
@@ -141,14 +141,14 @@ fn line(finding: &Finding<'_>, fallback: Option<&str>) -> Line {
 }
 
 /// Only the texts of a refusal reach the subscriber.
-fn of_refusal(packet: &Packet<'_>) -> Vec<Line> {
+fn of_refusal(packet: &Packet<'_>) -> Vec<AttributeReport> {
     let finding = |item: Item<'_>| {
         let outcome = match (item.whole.vendor, item.whole.kind) {
             (None, attribute::REPLY_MESSAGE | attribute::MESSAGE_AUTHENTICATOR) => Outcome::Applied,
             (Some(MICROSOFT), microsoft::MS_CHAP_ERROR) => Outcome::Applied,
             _ => Outcome::Ignored("has no effect in a reply that rejects the login"),
         };
-        line(&Finding { item, outcome }, None)
+        attribute_report(&Finding { item, outcome }, None)
     };
     items(packet).into_iter().map(finding).collect()
 }

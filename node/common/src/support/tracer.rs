@@ -10,7 +10,7 @@ use holdfast_cluster::NodeId;
 use ipnet::IpNet;
 use tokio::sync::mpsc;
 
-use super::{Identity, Line, LineIds, Who};
+use super::{Identity, LineIds, TraceEvent, Who};
 
 /// Traces at once; each looks at all that is said.
 pub const WATCHES_MAX: usize = 16;
@@ -64,7 +64,7 @@ impl Subject {
 pub struct ForMember {
     pub member: NodeId,
     pub number: u64,
-    pub line: Line,
+    pub line: TraceEvent,
 }
 
 #[derive(Debug)]
@@ -84,7 +84,7 @@ pub struct Tracer {
     is_active: AtomicBool,
     watches: Mutex<Vec<Watch>>,
     /// Operators at this node, by the number of their trace.
-    operators: Mutex<HashMap<u64, mpsc::Sender<Line>>>,
+    operators: Mutex<HashMap<u64, mpsc::Sender<TraceEvent>>>,
     outbox: (mpsc::Sender<ForMember>, Mutex<Option<mpsc::Receiver<ForMember>>>),
 }
 
@@ -107,7 +107,13 @@ impl Tracer {
     }
 
     /// An operator at this node traces `who` from now on. `None`: too many do.
-    pub fn begin(&self, number: u64, who: Who, time: Duration, lines: mpsc::Sender<Line>) -> Option<()> {
+    pub fn begin(
+        &self,
+        number: u64,
+        who: Who,
+        time: Duration,
+        events: mpsc::Sender<TraceEvent>,
+    ) -> Option<()> {
         let until = Instant::now() + time;
         self.watch(Watch {
             number,
@@ -116,7 +122,7 @@ impl Tracer {
             member: None,
             packets: false,
         })?;
-        lock(&self.operators).insert(number, lines);
+        lock(&self.operators).insert(number, events);
         Some(())
     }
 
@@ -183,21 +189,21 @@ impl Tracer {
     }
 
     /// Tells everybody who traces this one. Never waits: a reader who is too slow misses some.
-    pub fn tell(&self, subject: &Subject, line: &Line) {
+    pub fn tell(&self, subject: &Subject, line: &TraceEvent) {
         self.tell_where(line, |watch| subject.is(&watch.who));
     }
 
     /// As [`Self::tell`], for one of the subscriber's own packets.
-    pub fn tell_packet(&self, subject: &Subject, line: &Line) {
+    pub fn tell_packet(&self, subject: &Subject, line: &TraceEvent) {
         self.tell_where(line, |watch| watch.packets && subject.is(&watch.who));
     }
 
     /// Tells everybody who sees packets.
-    pub fn tell_of_packets(&self, line: &Line) {
+    pub fn tell_of_packets(&self, line: &TraceEvent) {
         self.tell_where(line, |watch| watch.packets);
     }
 
-    fn tell_where(&self, line: &Line, is_meant: impl Fn(&Watch) -> bool) {
+    fn tell_where(&self, line: &TraceEvent, is_meant: impl Fn(&Watch) -> bool) {
         self.retain(|watch| watch.until > Instant::now());
         for watch in lock(&self.watches).iter().filter(|watch| is_meant(watch)) {
             match watch.member {
@@ -215,9 +221,9 @@ impl Tracer {
     }
 
     /// To an operator at this node, if the trace still runs.
-    pub fn deliver(&self, number: u64, line: Line) {
-        if let Some(lines) = lock(&self.operators).get(&number) {
-            let _ = lines.try_send(line);
+    pub fn deliver(&self, number: u64, line: TraceEvent) {
+        if let Some(events) = lock(&self.operators).get(&number) {
+            let _ = events.try_send(line);
         }
     }
 
@@ -248,18 +254,18 @@ mod tests {
             ..Subject::default()
         };
         assert!(!tracer.is_active());
-        let (lines, mut heard) = mpsc::channel(8);
+        let (events, mut heard) = mpsc::channel(8);
         let hour = Duration::from_secs(3_600);
-        tracer.begin(1, who("ada"), hour, lines).expect("there is room");
+        tracer.begin(1, who("ada"), hour, events).expect("there is room");
         tracer.begin_for(NodeId::new(2), 9, who("10.0.0.0/8"));
-        tracer.tell(&ada, &Line::default());
-        tracer.tell(&Subject::default(), &Line::default());
+        tracer.tell(&ada, &TraceEvent::default());
+        tracer.tell(&Subject::default(), &TraceEvent::default());
         assert!(heard.try_recv().is_ok() && heard.try_recv().is_err());
         let lac = Subject {
             lac_address: Some([10, 0, 0, 7].into()),
             ..Subject::default()
         };
-        tracer.tell(&lac, &Line::default());
+        tracer.tell(&lac, &TraceEvent::default());
         let mut outbox = tracer.outbox().expect("once");
         assert_eq!(
             outbox.try_recv().map(|told| (told.member, told.number)),
@@ -274,8 +280,8 @@ mod tests {
     fn there_are_so_many_traces_and_no_more() {
         let tracer = Tracer::default();
         let begin = |number| {
-            let (lines, _) = mpsc::channel(1);
-            tracer.begin(number, who("x"), Duration::from_secs(60), lines)
+            let (events, _) = mpsc::channel(1);
+            tracer.begin(number, who("x"), Duration::from_secs(60), events)
         };
         let begun = (0..100).filter_map(begin).count();
         assert_eq!(begun, WATCHES_MAX);

@@ -13,7 +13,7 @@ use crate::io::tap::Tapped;
 use crate::lns::kind::SessionKind;
 use crate::lns::session::{Denial, Grant, Session};
 use crate::support::{
-    Call, Line, LineIds, Subject, data_message, frame_in_words, frame_without_secrets, words,
+    Call, LineIds, Subject, TraceEvent, data_message, frame_in_words, frame_without_secrets, words,
 };
 use crate::table::forwarding::address;
 
@@ -66,7 +66,7 @@ fn granted(grant: &Grant) -> String {
 /// Of one session.
 #[derive(Debug, Default)]
 pub struct Traced {
-    early: VecDeque<Line>,
+    early: VecDeque<TraceEvent>,
 }
 
 impl Traced {
@@ -101,7 +101,13 @@ impl Traced {
     }
 }
 
-fn line(shared: &Shared, ids: SessionIds, row: &SessionRow, subject: &Subject, said: &Said<'_>) -> Line {
+fn line(
+    shared: &Shared,
+    ids: SessionIds,
+    row: &SessionRow,
+    subject: &Subject,
+    said: &Said<'_>,
+) -> TraceEvent {
     let tunnel = shared.directory.tunnel(ids.0);
     let theirs = tunnel.as_ref().map_or(0, |tunnel| tunnel.peer_tunnel.get());
     let (text, datagram) = match said {
@@ -115,7 +121,7 @@ fn line(shared: &Shared, ids: SessionIds, row: &SessionRow, subject: &Subject, s
             (frame_in_words(frame), octets)
         }
     };
-    Line {
+    TraceEvent {
         session: ids.1.get().into(),
         came: matches!(said, Said::Came(_)),
         text,
@@ -140,7 +146,7 @@ pub fn note_packet(shared: &Shared, copy: &Tapped) {
         Said::Sent(&frame)
     };
     let subject = subscriber(shared, copy.session.0, &facts.row);
-    let line = Line {
+    let line = TraceEvent {
         at_us: copy.at_us,
         ..line(shared, copy.session, &facts.row, &subject, &said)
     };
@@ -149,12 +155,12 @@ pub fn note_packet(shared: &Shared, copy: &Tapped) {
 
 /// Packets that should have been shown, and were not.
 pub fn note_missed(shared: &Shared, packets: u64) {
-    let line = Line {
+    let line = TraceEvent {
         at_us: clock::unix().as_micros() as u64,
         node: shared.config.load().node.id.get(),
         who: "-".to_owned(),
         text: format!("{packets} packets not shown: they arrived faster than the trace can record them"),
-        ..Line::default()
+        ..TraceEvent::default()
     };
     shared.table.published().tracer.tell_of_packets(&line);
 }
@@ -167,7 +173,7 @@ pub fn note_control(shared: &Shared, tunnel: TunnelId, came: bool, datagram: &[u
         calling_number: call.calling_number,
         ..subject(shared, tunnel)
     };
-    let line = Line {
+    let line = TraceEvent {
         came,
         text,
         datagram: call.datagram,
@@ -189,7 +195,7 @@ pub fn note_first(shared: &Shared, lac: SocketAddr, local: SocketAddr, came: boo
         lac_address: Some(lac.ip()),
         ..Subject::default()
     };
-    let line = Line {
+    let line = TraceEvent {
         at_us: clock::unix().as_micros() as u64,
         node: shared.config.load().node.id.get(),
         who: subject.name(),
@@ -198,22 +204,22 @@ pub fn note_first(shared: &Shared, lac: SocketAddr, local: SocketAddr, came: boo
         datagram: call.datagram,
         lac: lac.to_string(),
         local: local.to_string(),
-        ..Line::default()
+        ..TraceEvent::default()
     };
     tracer.tell(&subject, &line);
 }
 
-fn of_tunnel(shared: &Shared, tunnel: TunnelId, subject: &Subject) -> Line {
+fn of_tunnel(shared: &Shared, tunnel: TunnelId, subject: &Subject) -> TraceEvent {
     let facts = shared.directory.tunnel(tunnel);
     let local = facts.as_ref().and_then(|facts| facts.local);
-    Line {
+    TraceEvent {
         at_us: clock::unix().as_micros() as u64,
         node: shared.config.load().node.id.get(),
         tunnel: tunnel.get().into(),
         who: subject.name(),
         lac: facts.map_or_else(String::new, |facts| facts.peer.to_string()),
         local: local.map_or_else(String::new, |local| local.to_string()),
-        ..Line::default()
+        ..TraceEvent::default()
     }
 }
 

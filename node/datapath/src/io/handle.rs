@@ -12,7 +12,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
-use super::fast::{FastError, FastPath, Place, Succession};
+use super::fast::{FastError, FastPath, FastPathConfig, Succession};
 use super::inbound::Inbound;
 use super::mailbox::{self, Mailbox, Outgoing, Remote};
 use super::packet_loop::Shard;
@@ -203,12 +203,12 @@ impl Dataplane {
     }
 
     /// Starts the fast path. If that fails, the packet threads forward everything. Must be called before the first [`Self::update`].
-    pub fn start_fast_path(&self, place: Place<'_>, succession: Succession) {
+    pub fn start_fast_path(&self, config: FastPathConfig<'_>, succession: Succession) {
         let inner = &self.inner;
         let (until, tap) = (inner.forward_until_ms.clone(), inner.tap.clone());
-        let started = FastPath::start(place, until, tap, succession);
+        let started = FastPath::start(config, until, tap, succession);
         match &started {
-            Err(why) if place.interfaces.is_empty() => tracing::info!("fast path: off: {why}"),
+            Err(why) if config.interfaces.is_empty() => tracing::info!("fast path: off: {why}"),
             Err(why) => tracing::warn!("fast path: off: {why}"),
             Ok(_) => {}
         }

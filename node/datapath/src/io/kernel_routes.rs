@@ -61,7 +61,7 @@ impl KernelRoutes {
         let present: BTreeSet<IpNet> = device.iter().copied().chain(left).collect();
         let wishes = Arc::new(WishBox::default());
         wishes.wish().networks.clone_from(&present);
-        let mut keeper = Keeper {
+        let mut installer = RouteInstaller {
             netlink,
             interface: link.index(),
             device,
@@ -71,7 +71,7 @@ impl KernelRoutes {
         let at_desk = wishes.clone();
         let thread = std::thread::Builder::new()
             .name("routes".into())
-            .spawn(move || serve(&at_desk, &mut keeper, &restored))?;
+            .spawn(move || serve(&at_desk, &mut installer, &restored))?;
         Ok(Self {
             wishes,
             thread: Some(thread),
@@ -99,19 +99,19 @@ impl Drop for KernelRoutes {
     }
 }
 
-fn serve(wishes: &WishBox, keeper: &mut Keeper, restored: &AtomicU64) {
+fn serve(wishes: &WishBox, installer: &mut RouteInstaller, restored: &AtomicU64) {
     let mut seen = restored.load(Ordering::Acquire);
     let (mut done, mut looks) = (0, 0);
     let mut wish = wishes.wish();
     while !wish.over {
         let now_restored = restored.load(Ordering::Acquire);
         let again = now_restored != seen;
-        let retry = !keeper.failed.is_empty() && looks >= RETRY_LOOKS;
+        let retry = !installer.failed.is_empty() && looks >= RETRY_LOOKS;
         if wish.revision != done || again || retry {
             (seen, done, looks) = (now_restored, wish.revision, 0);
             let networks = wish.networks.clone();
             drop(wish);
-            keeper.make(&networks, again);
+            installer.make(&networks, again);
             wish = wishes.wish();
             continue;
         }
@@ -124,7 +124,8 @@ fn serve(wishes: &WishBox, keeper: &mut Keeper, restored: &AtomicU64) {
     }
 }
 
-struct Keeper {
+/// Adds and removes routes until the kernel has the wanted ones.
+struct RouteInstaller {
     netlink: Netlink,
     interface: u32,
     /// What comes back with the device's link.
@@ -134,7 +135,7 @@ struct Keeper {
     failed: BTreeSet<IpNet>,
 }
 
-impl Keeper {
+impl RouteInstaller {
     /// Makes it so. `again`: the link was down meanwhile and the kernel has dropped what it had.
     fn make(&mut self, wanted: &BTreeSet<IpNet>, again: bool) {
         if again {

@@ -8,7 +8,7 @@ use std::ptr;
 
 use nix::sys::memfd::{MFdFlags, memfd_create};
 
-use crate::dataplane::ledger::Line;
+use crate::dataplane::ledger::CacheLine;
 
 /// An empty file that is on no disk; `/proc` shows the name.
 ///
@@ -21,7 +21,7 @@ pub fn file(name: &str) -> io::Result<File> {
 /// The beginning of such a file, or of a map of the fast path, in place.
 #[derive(Debug)]
 pub struct Mapping {
-    first: *mut Line,
+    first: *mut CacheLine,
     lines: usize,
 }
 
@@ -32,7 +32,7 @@ impl Mapping {
     /// The kernel's.
     pub fn of(memory: impl AsFd, lines: usize) -> io::Result<Self> {
         let (descriptor, access) = (memory.as_fd().as_raw_fd(), libc::PROT_READ | libc::PROT_WRITE);
-        let octets = lines * size_of::<Line>();
+        let octets = lines * size_of::<CacheLine>();
         // SAFETY: a new mapping at a place of the kernel's choice disturbs nothing.
         let first = unsafe { libc::mmap(ptr::null_mut(), octets, access, libc::MAP_SHARED, descriptor, 0) };
         if first == libc::MAP_FAILED {
@@ -43,15 +43,15 @@ impl Mapping {
     }
 
     /// For as long as this process lives.
-    pub fn for_good(self) -> &'static [Line] {
+    pub fn for_good(self) -> &'static [CacheLine] {
         Box::leak(Box::new(self))
     }
 }
 
 impl Deref for Mapping {
-    type Target = [Line];
+    type Target = [CacheLine];
 
-    fn deref(&self) -> &[Line] {
+    fn deref(&self) -> &[CacheLine] {
         // SAFETY: mapped until `self` is dropped, and aligned to a page. A line is atomics alone, so others may write to it.
         unsafe { std::slice::from_raw_parts(self.first, self.lines) }
     }
@@ -60,6 +60,6 @@ impl Deref for Mapping {
 impl Drop for Mapping {
     fn drop(&mut self) {
         // SAFETY: our own mapping, of which nothing is borrowed any more.
-        unsafe { libc::munmap(self.first.cast(), self.lines * size_of::<Line>()) };
+        unsafe { libc::munmap(self.first.cast(), self.lines * size_of::<CacheLine>()) };
     }
 }

@@ -39,16 +39,16 @@ use super::{MAX_DATAGRAM, clock};
 use crate::dataplane::offload::Coalescer;
 use crate::dataplane::rate::Shaper;
 use crate::dataplane::uplink::Policy;
-use crate::dataplane::{DropReason, ShardCounters, Table, TableUpdate};
+use crate::dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 
 mod allowance;
 mod backlog;
+mod cross_shard;
 mod echoes;
 mod egress;
 mod errors;
 mod filtering;
 mod from_core;
-mod handover;
 mod ingress;
 #[cfg(test)]
 mod offload_tests;
@@ -120,7 +120,7 @@ struct Ready {
 
 struct Worker {
     shard: Shard,
-    table: Table,
+    table: ForwardingTable,
     send: SendBatch,
     /// Packets of the batch that is being received, on their way to the TUN.
     coalescer: Coalescer,
@@ -163,7 +163,7 @@ impl Worker {
 
     fn new(shard: Shard) -> Self {
         let listen: Vec<SocketAddr> = shard.sockets.iter().map(|socket| socket.address).collect();
-        let table = Table::new(&listen);
+        let table = ForwardingTable::new(&listen);
         let now = clock::since_boot();
         let offload = shard.tun.as_ref().map(TunQueue::offload).unwrap_or_default();
         let send = SendBatch::new(&shard.sockets);

@@ -23,10 +23,10 @@ const NO_PORT: u32 = 65_536;
 const PASSES: u8 = 254;
 const GOES_UP: u8 = 255;
 
-/// `struct rule` of `node/bpf/fast.h`.
+/// One filter rule as the XDP program reads it. Mirrors `struct rule` of `node/bpf/fast.h`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(C)]
-pub struct Line {
+pub struct XdpRule {
     near: [[u8; 16]; 2],
     far: [[u8; 16]; 2],
     near_ports: [u32; 2],
@@ -42,7 +42,7 @@ pub struct Line {
 }
 
 /// Fits any packet.
-const ANY: Line = Line {
+const ANY: XdpRule = XdpRule {
     near: [[0; 16]; 2],
     far: [[0; 16]; 2],
     near_ports: [0, NO_PORT],
@@ -58,7 +58,7 @@ const ANY: Line = Line {
 };
 
 /// `struct list`.
-pub type List = [Line; RULES_MAX];
+pub type List = [XdpRule; RULES_MAX];
 
 /// Which lists there are.
 #[derive(Debug, Default)]
@@ -112,40 +112,40 @@ fn compile(set: &FilterSet, direction: Direction, v6: bool) -> Option<Box<List>>
     let FilterSet::Filters(filters) = set else {
         return None;
     };
-    let mut lines = Vec::new();
+    let mut entries = Vec::new();
     for filter in filters {
-        append(&mut lines, filter, direction, v6)?;
+        append(&mut entries, filter, direction, v6)?;
     }
     // Whoever gets here has passed all filters.
-    lines.push(Line { then: PASSES, ..ANY });
+    entries.push(XdpRule { then: PASSES, ..ANY });
     let mut list = Box::new([ANY; RULES_MAX]);
-    list.get_mut(..lines.len())?.copy_from_slice(&lines);
+    list.get_mut(..entries.len())?.copy_from_slice(&entries);
     Some(list)
 }
 
 /// The rules of one filter, behind which those of the next one stand.
-fn append(lines: &mut Vec<Line>, filter: &Filter, direction: Direction, v6: bool) -> Option<()> {
+fn append(entries: &mut Vec<XdpRule>, filter: &Filter, direction: Direction, v6: bool) -> Option<()> {
     let Some(last) = filter.rules().last() else {
         return Some(());
     };
-    let start = lines.len();
+    let start = entries.len();
     for rule in filter.rules() {
-        lines.extend(translate(rule, direction, v6)?);
+        entries.extend(translate(rule, direction, v6)?);
     }
     if last.action == Action::Permit {
-        lines.push(ANY);
+        entries.push(ANY);
     }
-    let next = u8::try_from(lines.len()).ok().filter(|next| *next < PASSES)?;
-    for line in &mut lines[start..] {
-        if line.then == PASSES {
-            line.then = next;
+    let next = u8::try_from(entries.len()).ok().filter(|next| *next < PASSES)?;
+    for entry in &mut entries[start..] {
+        if entry.then == PASSES {
+            entry.then = next;
         }
     }
     Some(())
 }
 
-/// As many lines as it has ranges of ports; none where it fits nothing that the fast path judges.
-fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<Line>> {
+/// As many entries as it has ranges of ports; none where it fits nothing that the fast path judges.
+fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<XdpRule>> {
     const ICMP: [u8; 2] = [1, 58];
     let is_about = rule.direction.is_none_or(|own| own == direction);
     if !is_about || rule.options.fragment {
@@ -166,7 +166,7 @@ fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<Line>> {
     }
     let passes = rule.action == Action::Permit && !looks_at_type;
     let options = &rule.options;
-    let line = Line {
+    let entry = XdpRule {
         near: near_net,
         far: far_net,
         protocol: rule.protocol.unwrap_or(0),
@@ -184,12 +184,12 @@ fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<Line>> {
     let pairs = near
         .iter()
         .flat_map(|near| far.iter().map(move |far| (*near, *far)));
-    let lines = pairs.map(|(near_ports, far_ports)| Line {
+    let entries = pairs.map(|(near_ports, far_ports)| XdpRule {
         near_ports,
         far_ports,
-        ..line
+        ..entry
     });
-    Some(lines.take(RULES_MAX + 1).collect())
+    Some(entries.take(RULES_MAX + 1).collect())
 }
 
 /// A net with its mask, and whether all others are meant. `None`: no address of the family fits.

@@ -22,11 +22,11 @@ use super::counters::SessionShared;
 use super::entry::TableUpdate;
 use super::protect::Protected;
 use super::routes::AssignedMap;
-use super::table::{Session, Table};
+use super::table::{ForwardingTable, Session};
 use lists::Lists;
-pub use lists::{Line, List};
+pub use lists::{List, XdpRule};
 use way::key;
-pub use way::{Ends6, OUTER6, Way, Ways};
+pub use way::{Ends6, FlowEntry, OUTER6, Ways};
 
 mod lists;
 #[cfg(test)]
@@ -74,7 +74,7 @@ struct Taken {
 /// Follows the forwarding table.
 #[derive(Debug)]
 pub struct Plan {
-    table: Table,
+    table: ForwardingTable,
     /// Where we listen: the same port at all addresses.
     port: u16,
     /// By our ids, who goes the fast way.
@@ -103,7 +103,7 @@ impl Plan {
     /// Of a node that listens at `listen`.
     pub fn new(listen: &[SocketAddr]) -> Self {
         Self {
-            table: Table::new(listen),
+            table: ForwardingTable::new(listen),
             port: listen.first().map_or(0, SocketAddr::port),
             taken: AssignedMap::default(),
             addresses: AssignedMap::default(),
@@ -123,7 +123,7 @@ impl Plan {
     }
 
     /// The forwarding table as it is now.
-    pub fn table(&self) -> &Table {
+    pub fn table(&self) -> &ForwardingTable {
         &self.table
     }
 

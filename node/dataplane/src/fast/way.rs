@@ -6,7 +6,7 @@ use holdfast_protocol::SessionIds;
 
 use crate::path;
 use crate::rate::{Limit, Tariff};
-use crate::table::{Session, Table};
+use crate::table::{ForwardingTable, Session};
 
 /// IPv6 may pass. See `enum trait` of `node/bpf/fast.h`, as for the others.
 const IPV6: u8 = 1;
@@ -18,10 +18,11 @@ pub const OUTER6: u8 = 8;
 /// Numbers of filters that have rules in the kernel; sessions with others go the slow way.
 pub const FILTERS_MAX: u16 = 1024;
 
-/// One way of a session, from the subscriber or to him, as `node/bpf/fast.h` has it. Addresses, ports and ids stand as on the wire.
+/// One direction of a session, upstream or downstream. Mirrors `struct way` of `node/bpf/fast.h`. Addresses, ports and
+/// IDs are in network byte order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
-pub struct Way {
+pub struct FlowEntry {
     /// The subscriber's own address, zeros if he has none; or our ids of the session by which all leaves.
     pub inner: [u8; 4],
     /// The LAC's address, if it is of IPv4.
@@ -68,18 +69,18 @@ pub struct Ends6 {
     pub sum: u32,
 }
 
-/// Both ways of a session: from the subscriber, and to him.
+/// The flow entries of a session: upstream, then downstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ways {
     /// In the order of their slots.
-    pub both: [Way; 2],
+    pub both: [FlowEntry; 2],
     /// With [`OUTER6`] alone.
     pub ends: Option<Ends6>,
 }
 
 impl Ways {
     /// `None`: the session goes the slow way. `port` is where we listen.
-    pub(super) fn of(table: &Table, session: &Session, port: u16) -> Option<Self> {
+    pub(super) fn of(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
         let is_plain = session.open && !session.shared.is_line() && session.filters < FILTERS_MAX;
         if session.sequencing || !(is_plain || onward.is_some()) {
@@ -91,7 +92,7 @@ impl Ways {
             return None;
         }
         let (outside, ends) = outside(tunnel.peer, local)?;
-        let way = Way {
+        let entry = FlowEntry {
             lac_port: tunnel.peer.port().to_be_bytes(),
             ..outside
         };
@@ -100,41 +101,41 @@ impl Ways {
             (tunnel.peer_tunnel, session.peer_session),
         ];
         let ways = |up, down| {
-            let both = [(up, ours), (down, theirs)].map(|(way, ids)| Way {
+            let both = [(up, ours), (down, theirs)].map(|(entry, ids)| FlowEntry {
                 ids: key(ids).to_be_bytes(),
-                ..way
+                ..entry
             });
             Some(Self { both, ends })
         };
         if let Some(to) = onward {
             let room = path::room(tunnel.shared.path_mtu(), path::overhead(&tunnel.peer, false));
-            let onward = Way {
+            let onward = FlowEntry {
                 inner: key(to).to_be_bytes(),
                 mtu: room.saturating_add(path::PPP_HEADER as u16),
-                traits: way.traits | ONWARD,
-                ..way
+                traits: entry.traits | ONWARD,
+                ..entry
             };
             return ways(onward, onward);
         }
         let special = [(session.ipv6, IPV6), (session.mss_clamp, CLAMP)];
         let special = special.iter().filter(|(is_so, _)| *is_so);
-        let way = Way {
+        let entry = FlowEntry {
             inner: session.address.map_or([0; 4], |address| address.octets()),
             mtu: session.mtu,
             filters: session.filters,
-            traits: special.fold(way.traits, |all, (_, one)| all | one),
-            ..way
+            traits: special.fold(entry.traits, |all, (_, one)| all | one),
+            ..entry
         };
         ways(
-            held_to(way, session.up_limit())?,
-            held_to(way, session.down_limit())?,
+            held_to(entry, session.up_limit())?,
+            held_to(entry, session.down_limit())?,
         )
     }
 
     /// The same in a pair of slots.
     pub(super) fn at(mut self, pair: u32) -> Self {
-        for way in &mut self.both {
-            way.session = pair;
+        for entry in &mut self.both {
+            entry.session = pair;
         }
         self
     }
@@ -152,39 +153,39 @@ impl Ways {
 }
 
 /// `None`: it is a rate that the fast path cannot reckon with.
-fn held_to(way: Way, limit: Option<Limit>) -> Option<Way> {
-    let Some(limit) = limit else { return Some(way) };
+fn held_to(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
+    let Some(limit) = limit else { return Some(entry) };
     let Tariff { price, shift, burst } = limit.tariff()?;
-    Some(Way {
+    Some(FlowEntry {
         price,
         shift,
         burst,
-        ..way
+        ..entry
     })
 }
 
-fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(Way, Option<Ends6>)> {
+fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ends6>)> {
     match (lac.ip(), lns.ip()) {
         (IpAddr::V4(lac), IpAddr::V4(lns)) => {
             let (lac, lns) = (lac.octets(), lns.octets());
             const TTL_AND_UDP: [u8; 2] = [64, 17];
             let fixed = [[0x45, 0], TTL_AND_UDP].concat();
-            let way = Way {
+            let entry = FlowEntry {
                 lac,
                 lns,
                 outer_sum: fold(sum(&lac) + sum(&lns) + sum(&fixed)),
-                ..Way::default()
+                ..FlowEntry::default()
             };
-            Some((way, None))
+            Some((entry, None))
         }
         (IpAddr::V6(lac), IpAddr::V6(lns)) => {
             let (lac, lns) = (lac.octets(), lns.octets());
             let sum = fold(sum(&lac) + sum(&lns)).into();
-            let way = Way {
+            let entry = FlowEntry {
                 traits: OUTER6,
-                ..Way::default()
+                ..FlowEntry::default()
             };
-            Some((way, Some(Ends6 { lac, lns, sum })))
+            Some((entry, Some(Ends6 { lac, lns, sum })))
         }
         _ => None,
     }

@@ -61,12 +61,12 @@ impl Flow {
     /// Of the packet that starts with `view`. `None` if it hides its transport: behind too many or broken extension headers, in a
     /// first fragment too short for it, or in a fragment made to overwrite it (RFC 1858 §3).
     pub fn of(view: &View, packet: &[u8]) -> Option<Self> {
-        let place = Place::of(view, packet)?;
+        let location = TransportLocation::of(view, packet)?;
         Some(Self {
             source: view.source,
             destination: view.destination,
-            protocol: place.protocol,
-            transport: transport(&place, packet.get(..view.length)?)?,
+            protocol: location.protocol,
+            transport: transport(&location, packet.get(..view.length)?)?,
         })
     }
 
@@ -82,9 +82,9 @@ impl Flow {
     }
 }
 
-/// Where the transport begins.
+/// Where the transport header begins in an IP packet.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub struct TransportLocation {
     /// The transport's number.
     pub protocol: u8,
     /// Octets before it.
@@ -93,7 +93,7 @@ pub struct Place {
     pub offset: usize,
 }
 
-impl Place {
+impl TransportLocation {
     /// `None` if there is no telling.
     pub fn of(view: &View, packet: &[u8]) -> Option<Self> {
         let (protocol, at) = (view.protocol, view.header);
@@ -102,27 +102,27 @@ impl Place {
             let offset = usize::from(offset) * 8;
             return Some(Self { protocol, at, offset });
         }
-        let mut place = Self {
+        let mut location = Self {
             protocol,
             at,
             offset: 0,
         };
         for _ in 0..=EXTENSIONS_MAX {
-            let header = packet.get(place.at..view.length)?;
-            let length = match (place.protocol, header) {
+            let header = packet.get(location.at..view.length)?;
+            let length = match (location.protocol, header) {
                 (HOP_BY_HOP | ROUTING | DESTINATION, [_, length, ..]) => (usize::from(*length) + 1) * 8,
                 (AUTHENTICATION, [_, length, ..]) => (usize::from(*length) + 2) * 4,
                 (FRAGMENT, [_, _, high, low, ..]) => {
-                    place.offset = usize::from(u16::from_be_bytes([*high, *low]) & !7);
+                    location.offset = usize::from(u16::from_be_bytes([*high, *low]) & !7);
                     FRAGMENT_HEADER
                 }
                 (HOP_BY_HOP | ROUTING | DESTINATION | AUTHENTICATION | FRAGMENT, _) => return None,
-                _ => return Some(place),
+                _ => return Some(location),
             };
-            place.protocol = header[0];
-            place.at += length;
-            if place.offset > 0 {
-                return Some(place);
+            location.protocol = header[0];
+            location.at += length;
+            if location.offset > 0 {
+                return Some(location);
             }
         }
         None
@@ -130,14 +130,14 @@ impl Place {
 }
 
 /// `None` if its header is not whole where it should be.
-fn transport(place: &Place, packet: &[u8]) -> Option<Transport> {
-    if place.offset > 0 {
-        let overwrites = place.protocol == TCP && place.offset <= TCP_FLAGS;
+fn transport(location: &TransportLocation, packet: &[u8]) -> Option<Transport> {
+    if location.offset > 0 {
+        let overwrites = location.protocol == TCP && location.offset <= TCP_FLAGS;
         return (!overwrites).then_some(Transport::Elsewhere);
     }
-    let header = packet.get(place.at..).unwrap_or_default();
+    let header = packet.get(location.at..).unwrap_or_default();
     let port = |at: usize| Some(u16::from_be_bytes(*header.get(at..)?.first_chunk()?));
-    Some(match place.protocol {
+    Some(match location.protocol {
         TCP => Transport::Tcp {
             source: port(0)?,
             destination: port(2)?,

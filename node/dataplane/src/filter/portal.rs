@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use super::MAX_ANSWER;
-use super::flow::Place;
+use super::flow::TransportLocation;
 use super::rule::{ACK, RST, SYN};
 use crate::checksum;
 use crate::ip::{self, IPV4_HEADER, IPV6_HEADER, TCP, View};
@@ -57,11 +57,11 @@ pub struct Segment<'a> {
 impl<'a> Segment<'a> {
     /// `None` if the packet is no whole TCP segment for port 80.
     pub fn of(view: &View, packet: &'a [u8]) -> Option<Self> {
-        let place = Place::of(view, packet)?;
+        let location = TransportLocation::of(view, packet)?;
         let more = view.source.is_ipv4() && ip::fragment_word(packet).0;
-        let octets = packet.get(place.at..view.length)?;
+        let octets = packet.get(location.at..view.length)?;
         let header: &[u8; TCP_HEADER] = octets.first_chunk()?;
-        if place.protocol != TCP || place.offset > 0 || more {
+        if location.protocol != TCP || location.offset > 0 || more {
             return None;
         }
         let word = |at: usize| u16::from_be_bytes([header[at], header[at + 1]]);

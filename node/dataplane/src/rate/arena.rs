@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::slab::NONE;
 
-/// Octets of a place. A longer packet does not wait: it is dropped if it may not pass.
+/// Bytes of a slot. A longer packet does not wait: it is dropped if it may not pass.
 pub(super) const PLACE: usize = 2_048;
 
 /// A list of packets, oldest first.
@@ -23,8 +23,9 @@ impl Default for List {
     }
 }
 
+/// Describes the packet in one slot of the arena.
 #[derive(Clone, Copy, Debug, Default)]
-struct Place {
+struct PacketSlot {
     next: u32,
     length: u16,
     since: Duration,
@@ -34,17 +35,17 @@ struct Place {
 #[derive(Debug, Default)]
 pub(super) struct Arena {
     octets: Vec<u8>,
-    places: Vec<Place>,
+    slots: Vec<PacketSlot>,
     free: Vec<u32>,
 }
 
 impl Arena {
-    /// Takes the room of `places` packets. The kernel gives the memory as far as it is used.
-    pub(super) fn new(places: u32) -> Self {
+    /// Takes the room of `slots` packets. The kernel gives the memory as far as it is used.
+    pub(super) fn new(slots: u32) -> Self {
         Self {
-            octets: vec![0; places as usize * PLACE],
-            places: vec![Place::default(); places as usize],
-            free: (0..places).rev().collect(),
+            octets: vec![0; slots as usize * PLACE],
+            slots: vec![PacketSlot::default(); slots as usize],
+            free: (0..slots).rev().collect(),
         }
     }
 
@@ -61,14 +62,14 @@ impl Arena {
         };
         let start = at as usize * PLACE;
         self.octets[start..start + length].copy_from_slice(packet);
-        self.places[at as usize] = Place {
+        self.slots[at as usize] = PacketSlot {
             next: NONE,
             length: length as u16,
             since,
         };
         match list.tail {
             NONE => list.head = at,
-            tail => self.places[tail as usize].next = at,
+            tail => self.slots[tail as usize].next = at,
         }
         list.tail = at;
         true
@@ -77,7 +78,7 @@ impl Arena {
     /// Takes the oldest packet of a list out, to where `to` copies it, and says how long it is and since when it waited.
     pub(super) fn pop(&mut self, list: &mut List, to: impl FnOnce(&[u8])) -> Option<(usize, Duration)> {
         let at = list.head;
-        let place = *self.places.get(at as usize)?;
+        let place = *self.slots.get(at as usize)?;
         list.head = place.next;
         if list.head == NONE {
             list.tail = NONE;
@@ -90,7 +91,7 @@ impl Arena {
 
     /// Octets and age of the oldest packet.
     pub(super) fn oldest(&self, list: &List) -> Option<(usize, Duration)> {
-        let place = self.places.get(list.head as usize)?;
+        let place = self.slots.get(list.head as usize)?;
         Some((usize::from(place.length), place.since))
     }
 }

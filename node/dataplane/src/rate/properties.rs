@@ -76,42 +76,42 @@ proptest! {
     ) {
         let limits = Limits::new((0, 0), (rate, 1_600));
         let (shared, limit) = (shared(&limits), limits.down.expect("it limits"));
-        let mut line = Line { shaper: Shaper::default(), limit, shared, passed: Vec::new() };
+        let mut session = ShapedSession { shaper: Shaper::default(), limit, shared, passed: Vec::new() };
         let mut now = Duration::from_secs(1_000);
         let (mut offered, mut dropped) = (0_u32, 0_u32);
         for (gap, flow, octets) in arrivals {
             now += Duration::from_micros(gap);
-            dropped += line.drain(now);
+            dropped += session.drain(now);
             let (packet, view) = packet(5_000 + flow, octets);
             offered += 1;
-            match line.shaper.offer(IDS, &packet, &view, now, &limit, &line.shared.buckets.down) {
-                Offered::Send => line.passed.push((now, packet.len())),
+            match session.shaper.offer(IDS, &packet, &view, now, &limit, &session.shared.buckets.down) {
+                Offered::Send => session.passed.push((now, packet.len())),
                 Offered::Waits { dropped: others } => dropped += others,
                 Offered::Full => dropped += 1,
             }
-            let waiting = offered - dropped - line.passed.len() as u32;
+            let waiting = offered - dropped - session.passed.len() as u32;
             prop_assert!(waiting <= PACKETS_PER_SESSION_MAX, "{waiting} wait");
         }
         // Nobody sends any more: all that waits leaves, or is too old.
-        while let Some(due) = line.shaper.next_due() {
+        while let Some(due) = session.shaper.next_due() {
             prop_assert!(due < now + Duration::from_secs(3_600), "it waits for ever");
             now = now.max(due);
-            dropped += line.drain(now);
+            dropped += session.drain(now);
         }
-        prop_assert_eq!(line.passed.len() as u32 + dropped, offered, "each packet leaves or is counted");
-        within(&line.passed, rate, 1_600_u64.max(rate / 8 / 250))?;
+        prop_assert_eq!(session.passed.len() as u32 + dropped, offered, "each packet leaves or is counted");
+        within(&session.passed, rate, 1_600_u64.max(rate / 8 / 250))?;
     }
 }
 
-/// A session's way down.
-struct Line {
+/// The downstream direction of a session with a rate limit.
+struct ShapedSession {
     shaper: Shaper,
     limit: Limit,
     shared: SessionShared,
     passed: Vec<(Duration, usize)>,
 }
 
-impl Line {
+impl ShapedSession {
     /// What a shard does when something is due; how many were dropped.
     fn drain(&mut self, now: Duration) -> u32 {
         let mut out = [0; 2_048];

@@ -18,13 +18,13 @@ const FAR: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 
 
 /// One tunnel, 4, of shard 0, and its sessions: 10 (open), 11 (not open), 12 (sequenced), 13 (with IPv6).
 struct Bench {
-    table: Table,
+    table: ForwardingTable,
     policy: Policy,
 }
 
 impl Bench {
     fn new() -> Self {
-        let mut table = Table::new(&["0.0.0.0:1701".parse().expect("an address")]);
+        let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("an address")]);
         table.apply(TableUpdate::Tunnel(tunnel(4)));
         table.apply(TableUpdate::Session(session(4, 10, SUBSCRIBER)));
         let mut closed = session(4, 11, [10, 0, 0, 2]);

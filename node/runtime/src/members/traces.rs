@@ -3,7 +3,7 @@
 use holdfast_cluster::NodeId;
 use prost::Message;
 
-use crate::support::{Line, Tracer};
+use crate::support::{TraceEvent, Tracer};
 
 const TRACE: u8 = 0xd9;
 const TRACED: u8 = 0xda;
@@ -20,7 +20,7 @@ pub fn encode_packets(number: u64) -> Vec<u8> {
 }
 
 /// One of them.
-pub fn encode_line(number: u64, line: &Line) -> Vec<u8> {
+pub fn encode_line(number: u64, line: &TraceEvent) -> Vec<u8> {
     [&[TRACED], &number.to_be_bytes()[..], &line.encode_to_vec()].concat()
 }
 
@@ -40,7 +40,7 @@ pub fn take(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
                 .for_each(|who| tracer.begin_for(from, number, who));
         }
         PACKETS => tracer.add_packets(number),
-        _ => Line::decode(body)
+        _ => TraceEvent::decode(body)
             .into_iter()
             .for_each(|line| tracer.deliver(number, line)),
     }

@@ -17,7 +17,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::datagram::{Key, Sealer};
 use super::frame::{self, BEAT as EMPTY};
-use super::handle::{Line, Member, Shared};
+use super::handle::{Member, MemberConnection, Shared};
 use super::limits::{BEAT, REDIAL, SETUP_TIMEOUT};
 use super::refusal::Refusal;
 use super::stream::{self, Ended, Shown};
@@ -40,7 +40,7 @@ impl Dialler {
     pub(super) async fn run(&self) {
         let hung_up = async {
             self.member.hang_up.notified().await;
-            self.member.line.load().is_some()
+            self.member.connection.load().is_some()
         };
         let was_up = tokio::select! {
             () = self.dial() => return,
@@ -162,13 +162,13 @@ impl Dialler {
         let member = &*self.member;
         let (frames, queue) = unbounded_channel();
         let (long, long_queue) = unbounded_channel();
-        let line = Arc::new(Line::new(frames, long, address, sealer, shown));
+        let connection = Arc::new(MemberConnection::new(frames, long, address, sealer, shown));
         // It may have been away when it was said.
         let revoked = self.shared.revoked.all();
         if !revoked.is_empty() {
-            line.tell_revoked(&revoked);
+            connection.tell_revoked(&revoked);
         }
-        member.line.store(Some(line.clone()));
+        member.connection.store(Some(connection.clone()));
         let _down = Down(member);
         let node = self.node;
         tracing::info!(node = node.get(), %address, program = hello.program, "connected to a member");
@@ -182,8 +182,8 @@ impl Dialler {
         // Both at once: a peer that is gone is noticed while a frame waits for room.
         tokio::select! {
             ended = watch(reader) => ended,
-            ended = write(writer, queue, long_queue, &line) => ended,
-            refusal = line.cut() => refusal.into(),
+            ended = write(writer, queue, long_queue, &connection) => ended,
+            refusal = connection.cut() => refusal.into(),
         }
     }
 
@@ -216,12 +216,12 @@ impl Dialler {
     }
 }
 
-/// Takes the line away however its task ends.
+/// Removes the connection however its task ends.
 struct Down<'m>(&'m Member);
 
 impl Drop for Down<'_> {
     fn drop(&mut self) {
-        self.0.line.store(None);
+        self.0.connection.store(None);
     }
 }
 
@@ -239,14 +239,14 @@ async fn write(
     mut writer: impl AsyncWrite + Unpin,
     mut frames: UnboundedReceiver<Vec<u8>>,
     mut long_frames: UnboundedReceiver<Vec<u8>>,
-    line: &Line,
+    connection: &MemberConnection,
 ) -> Ended {
     // A long message, and how much of it is written.
     let mut long: Option<(Vec<u8>, usize)> = None;
     loop {
         let mut octets = Vec::new();
         if long.is_none() {
-            // The line holds the other ends of both queues, so that neither is ever closed.
+            // The connection holds the other ends of both queues, so that neither is ever closed.
             tokio::select! {
                 biased;
                 Some(frame) = frames.recv() => octets = frame,
@@ -283,7 +283,7 @@ async fn write(
         if let Err(error) = written.await {
             return error.into();
         }
-        line.frames.queued.fetch_sub(taken, Ordering::Relaxed);
-        line.long.queued.fetch_sub(finished, Ordering::Relaxed);
+        connection.frames.queued.fetch_sub(taken, Ordering::Relaxed);
+        connection.long.queued.fetch_sub(finished, Ordering::Relaxed);
     }
 }

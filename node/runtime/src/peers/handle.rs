@@ -84,7 +84,7 @@ pub(super) struct Member {
     /// Where its name last led, if it has one.
     pub(super) found: ArcSwapOption<IpAddr>,
     /// The stream to it, while it is ready.
-    pub(super) line: ArcSwapOption<Line>,
+    pub(super) connection: ArcSwapOption<MemberConnection>,
     /// The stream from it, while it is ready.
     pub(super) inbound: Mutex<Option<Inbound>>,
     /// It has reached us, and so can be reached.
@@ -106,7 +106,7 @@ pub(super) struct Notes {
 
 /// A ready stream to a member, as its senders see it.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct MemberConnection {
     pub(super) frames: Lane,
     /// Raft messages that go in parts.
     pub(super) long: Lane,
@@ -121,7 +121,7 @@ pub(super) struct Line {
     since: Instant,
 }
 
-/// A queue of a line.
+/// A send queue of a connection.
 #[derive(Debug)]
 pub(super) struct Lane {
     /// Bounded by `queued`.
@@ -180,7 +180,7 @@ impl PeersHandle {
     /// counted. Never waits; `true` does not mean that it will arrive.
     pub fn send(&self, to: NodeId, frame: Frame) -> bool {
         let metrics = &self.shared.metrics;
-        let Some(line) = self.shared.line(to) else {
+        let Some(connection) = self.shared.connection(to) else {
             metrics.count(Counter::PeersFramesUnreachable);
             return false;
         };
@@ -189,8 +189,8 @@ impl PeersHandle {
             _ => (QUEUE_OCTETS_MAX, Limit::PeerQueue),
         };
         let (octets, lane, limit) = match frame.encode() {
-            Ok(Encoded::Frame(octets)) => (octets, &line.frames, limit),
-            Ok(Encoded::Long(octets)) => (octets, &line.long, LONG_OCTETS_MAX),
+            Ok(Encoded::Frame(octets)) => (octets, &connection.frames, limit),
+            Ok(Encoded::Long(octets)) => (octets, &connection.long, LONG_OCTETS_MAX),
             Err(_) => {
                 metrics.count(Counter::PeersFramesDropped);
                 return false;
@@ -229,8 +229,8 @@ impl PeersHandle {
 
     /// Sends what is of use only if it does not hold up others: where much is queued it is dropped.
     pub fn send_at_leisure(&self, to: NodeId, frame: Frame) {
-        let line = self.shared.line(to);
-        if line.is_some_and(|line| line.frames.queued() < PROBE_QUEUE_MAX) {
+        let connection = self.shared.connection(to);
+        if connection.is_some_and(|connection| connection.frames.queued() < PROBE_QUEUE_MAX) {
             let _ = self.send(to, frame);
         }
     }
@@ -238,10 +238,10 @@ impl PeersHandle {
     /// Seals and sends a datagram of 1,200 octets at most. `false`: not sent; counted.
     pub fn send_datagram(&self, to: NodeId, octets: Vec<u8>) -> bool {
         let shared = &self.shared;
-        let sent = shared.line(to).is_some_and(|line| {
-            let target = reachable_from(shared.listen, line.address);
+        let sent = shared.connection(to).is_some_and(|connection| {
+            let target = reachable_from(shared.listen, connection.address);
             // An error may be ICMP's word on an earlier one; a datagram that is lost comes again.
-            let sealed = line.sealer.seal(&octets);
+            let sealed = connection.sealer.seal(&octets);
             sealed.is_some_and(|sealed| shared.udp.send_to(&sealed, target).is_ok())
         });
         let counter = if sent {
@@ -260,7 +260,8 @@ impl PeersHandle {
 
     /// The members to which frames can be sent now, in the order of their ids.
     pub fn connected(&self) -> Vec<NodeId> {
-        let connected = |(id, member): (&NodeId, &Arc<Member>)| member.line.load().is_some().then_some(*id);
+        let connected =
+            |(id, member): (&NodeId, &Arc<Member>)| member.connection.load().is_some().then_some(*id);
         self.shared.members.load().iter().filter_map(connected).collect()
     }
 
@@ -387,8 +388,8 @@ impl Shared {
         }
         for member in self.members.load().values() {
             // Before its stream is cut: it may be the one that has to be replaced.
-            if let Some(line) = &*member.line.load() {
-                line.tell_revoked(&new);
+            if let Some(connection) = &*member.connection.load() {
+                connection.tell_revoked(&new);
             }
         }
         self.judge_anew();
@@ -405,11 +406,11 @@ impl Shared {
             self.revoked.check(own, identity.node)
         };
         for member in self.members.load().values() {
-            if let Some(line) = member.line.load_full()
-                && let Err(refusal) = judge(&line.shown, Role::Acceptor)
+            if let Some(connection) = member.connection.load_full()
+                && let Err(refusal) = judge(&connection.shown, Role::Acceptor)
             {
-                let _ = line.refusal.set(refusal);
-                line.cut.notify_one();
+                let _ = connection.refusal.set(refusal);
+                connection.cut.notify_one();
             }
             let inbound = member.inbound.lock().expect("never poisoned: held for a swap");
             if let Some(inbound) = inbound.as_ref()
@@ -426,8 +427,8 @@ impl Shared {
         self.members.load().get(&node).cloned()
     }
 
-    fn line(&self, to: NodeId) -> Option<Arc<Line>> {
-        self.members.load().get(&to)?.line.load_full()
+    fn connection(&self, to: NodeId) -> Option<Arc<MemberConnection>> {
+        self.members.load().get(&to)?.connection.load_full()
     }
 
     fn set_members(&self, configured: &[MemberConfig]) {
@@ -485,7 +486,7 @@ impl Member {
         Self {
             config: ArcSwap::from_pointee(config),
             found: ArcSwapOption::empty(),
-            line: ArcSwapOption::empty(),
+            connection: ArcSwapOption::empty(),
             inbound: Mutex::default(),
             heard_of: Notify::new(),
             hang_up: Notify::new(),
@@ -520,17 +521,19 @@ impl Member {
     }
 
     fn status(&self) -> PeerStatus {
-        let line = self.line.load();
+        let connection = self.connection.load();
         let notes = self.notes.lock().expect("never poisoned: held for assignments");
         PeerStatus {
             member: MemberConfig::clone(&self.config.load()),
             hello: notes.hello.clone(),
-            connected: line.as_ref().map(|line| line.since.elapsed()),
+            connected: connection.as_ref().map(|connection| connection.since.elapsed()),
             heard: notes.heard,
-            certificate: line.as_ref().map(|line| Fingerprint::of(&line.shown.0[0])),
-            queued_octets: line
+            certificate: connection
                 .as_ref()
-                .map_or(0, |line| line.frames.queued() + line.long.queued()),
+                .map(|connection| Fingerprint::of(&connection.shown.0[0])),
+            queued_octets: connection.as_ref().map_or(0, |connection| {
+                connection.frames.queued() + connection.long.queued()
+            }),
             last_error: notes.last_error.clone(),
             doubled: notes
                 .doubled
@@ -541,7 +544,7 @@ impl Member {
     }
 }
 
-impl Line {
+impl MemberConnection {
     /// With nothing queued.
     pub(super) fn new(
         frames: UnboundedSender<Vec<u8>>,
@@ -567,11 +570,11 @@ impl Line {
     }
 }
 
-impl Line {
+impl MemberConnection {
     /// Puts an encoded frame behind those that wait, however many.
     fn push(&self, octets: Vec<u8>) {
         self.frames.queued.fetch_add(octets.len(), Ordering::Relaxed);
-        // A line that has ended needs nothing.
+        // A connection that has ended needs nothing.
         let _ = self.frames.octets.send(octets);
     }
 

@@ -74,7 +74,7 @@ pub(super) fn start(
             // Nothing is ever sent: it ends when the other end is dropped.
             stop.await.unwrap_or_default();
         });
-        // Dropping the runtime ends all tasks, and each takes its line away.
+        // Dropping the runtime ends all tasks, and each removes its connection.
     };
     std::thread::Builder::new()
         .name("peers".to_owned())

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::import::draft::Draft;
-use crate::import::source::{Files, Line, Origin, SourceError};
+use crate::import::source::{Files, Origin, SourceError, SourceLine};
 
 const REPEATED: &str = "repeats a section. accel-ppp reads only the first section with this name, but the \
                         import has merged them; check that you want the options of this section";
@@ -105,7 +105,7 @@ impl Settings {
         self.sections.into_iter().flat_map(of_section)
     }
 
-    fn line(&mut self, line: &Line, text: &str, draft: &mut Draft) {
+    fn line(&mut self, line: &SourceLine, text: &str, draft: &mut Draft) {
         if self.depth > 0 {
             self.depth -= usize::from(text.starts_with('}'));
             self.depth += usize::from(text.ends_with('{'));
@@ -130,7 +130,7 @@ impl Settings {
         }
     }
 
-    fn option(&mut self, section: String, line: &Line, text: &str) {
+    fn option(&mut self, section: String, line: &SourceLine, text: &str) {
         let end = text.find([' ', '\t', '=']).unwrap_or(text.len());
         let (name, rest) = text.split_at(end);
         let value = rest.trim_ascii_start().strip_prefix(['=', ',']);

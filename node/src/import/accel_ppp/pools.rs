@@ -8,7 +8,7 @@ use super::Reader;
 use super::file::Setting;
 use super::login::Families;
 use crate::import::addresses::{Range, prefixes, to_last_octet, with_length};
-use crate::import::draft::{Item, Table};
+use crate::import::draft::{DraftTable, Item};
 use crate::import::source::Origin;
 
 /// Where RADIUS assigns every address, accel-ppp needs no pool.
@@ -327,8 +327,8 @@ fn unused_name(pools: &[Pool]) -> String {
     name
 }
 
-fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> Table {
-    let mut table = Table::new("pool", None);
+fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> DraftTable {
+    let mut table = DraftTable::new("pool", None);
     table.set("name", Item::own(pool.name));
     if !pool.is_default {
         table.set("default", Item::own(false));

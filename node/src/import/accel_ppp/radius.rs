@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::file::Setting;
 use super::{Reader, elsewhere};
-use crate::import::draft::{Item, Table};
+use crate::import::draft::{DraftTable, Item};
 use crate::import::source::Origin;
 use crate::import::{UNSIGNED_REPLIES, dae};
 
@@ -159,9 +159,9 @@ impl Reader<'_> {
         servers
     }
 
-    fn server(&mut self, server: &Server, has_others: bool, timers: &[Timer]) -> Table {
+    fn server(&mut self, server: &Server, has_others: bool, timers: &[Timer]) -> DraftTable {
         let origin = &server.setting.origin;
-        let mut table = Table::new("radius", Some(origin.clone()));
+        let mut table = DraftTable::new("radius", Some(origin.clone()));
         table.set("address", Item::new(server.address.to_string(), origin.clone()));
         table.set("secret", self.secret(&server.secret, &server.setting));
         for (part, key) in [("auth-port", "auth_port"), ("acct-port", "acct_port")] {
@@ -265,7 +265,7 @@ impl Reader<'_> {
 }
 
 /// What is said of all servers, and then what is said of this one.
-fn set_timers(table: &mut Table, server: &Server, timers: &[Timer]) {
+fn set_timers(table: &mut DraftTable, server: &Server, timers: &[Timer]) {
     for (key, timer) in timers {
         let Some((number, setting)) = timer else { continue };
         let origin = setting.origin.clone();

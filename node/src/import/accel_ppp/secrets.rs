@@ -10,8 +10,8 @@ use super::pools::Gateways;
 use super::shaper::{Limits, Rates};
 use crate::config::is_rate;
 use crate::import::NOT_UTF8;
-use crate::import::draft::{Item, Table};
-use crate::import::source::{Files, Line, Origin, SourceError};
+use crate::import::draft::{DraftTable, Item};
+use crate::import::source::{Files, Origin, SourceError, SourceLine};
 
 /// Unless the configuration names another.
 const FILE: &str = "/etc/ppp/chap-secrets";
@@ -72,7 +72,7 @@ impl Reader<'_> {
                 return Ok(());
             }
             Err(why) => {
-                let mut user = Table::new("user", None);
+                let mut user = DraftTable::new("user", None);
                 user.remark = Some(format!("Fill in the users of chap-secrets: {why}."));
                 user.set("name", Item::own(""));
                 user.set("password", Item::own(""));
@@ -98,7 +98,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn user(&mut self, line: &Line, known: &mut Known<'_>) {
+    fn user(&mut self, line: &SourceLine, known: &mut Known<'_>) {
         let text = line.text.trim_ascii_start();
         if text.starts_with('#') || text.is_empty() {
             return;
@@ -116,7 +116,7 @@ impl Reader<'_> {
             self.draft.warn(origin.clone(), NOT_UTF8);
         }
         let item = |text: &str| Item::new(text, origin.clone());
-        let mut user = Table::new("user", Some(origin.clone()));
+        let mut user = DraftTable::new("user", Some(origin.clone()));
         user.set("name", item(name));
         user.set("password", item(password));
         let key = match address.as_str() {

@@ -6,7 +6,7 @@ use ipnet::{Ipv4Net, Ipv4Subnets};
 
 use super::Reader;
 use crate::import::addresses::to_last_octet;
-use crate::import::draft::{Item, Table};
+use crate::import::draft::{DraftTable, Item};
 use crate::import::source::Origin;
 
 const L2TP_PORT: u16 = 1701;
@@ -161,7 +161,7 @@ impl Reader<'_> {
 
     /// `[[lac]]`
     pub(super) fn lac(&mut self) {
-        let mut lac = Table::new("lac", None);
+        let mut lac = DraftTable::new("lac", None);
         lac.set("name", Item::own("any"));
         lac.set("host_name", Item::own("*"));
         let mut obstacles = Vec::new();
@@ -240,8 +240,8 @@ impl Reader<'_> {
 }
 
 /// A configuration must allow some LAC. This profile has the secret of `closed`, and lets the operator make test calls from the host itself.
-fn loopback_only(closed: &Table) -> Table {
-    let mut lac = Table::new("lac", None);
+fn loopback_only(closed: &DraftTable) -> DraftTable {
+    let mut lac = DraftTable::new("lac", None);
     lac.remark = Some("Only for test calls from this host.".to_owned());
     lac.set("name", Item::own("loopback"));
     lac.list("addresses", vec![Item::own("127.0.0.1/32")]);

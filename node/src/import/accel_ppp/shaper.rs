@@ -3,7 +3,7 @@
 use super::file::Setting;
 use super::{Reader, leading_number};
 use crate::config::AttributeName;
-use crate::import::draft::{Item, Table};
+use crate::import::draft::{DraftTable, Item};
 use crate::import::notes::plain;
 use crate::import::source::Origin;
 
@@ -51,8 +51,8 @@ pub(super) struct Limits {
 
 impl Limits {
     /// A policy with these rates. Each has the session timeout, since a subscriber with a policy does not get the default one.
-    pub(super) fn policy(&self, name: Item, rates: Option<(Rates, &Origin)>) -> Table {
-        let mut policy = Table::new("policy", None);
+    pub(super) fn policy(&self, name: Item, rates: Option<(Rates, &Origin)>) -> DraftTable {
+        let mut policy = DraftTable::new("policy", None);
         policy.set("name", name);
         if let Some(((down, up), origin)) = rates {
             for (key, bits) in [("rate_down", down), ("rate_up", up)]
@@ -175,7 +175,7 @@ impl Reader<'_> {
                 continue;
             }
             let origin = name.origin.clone().or_else(|| unit.as_ref()?.origin.clone());
-            let mut table = Table::new("rate_attribute", origin);
+            let mut table = DraftTable::new("rate_attribute", origin);
             table.set("name", name);
             table.set("direction", Item::own(direction));
             table.set("unit", unit.clone().unwrap_or_else(|| Item::own(KBIT as i64)));

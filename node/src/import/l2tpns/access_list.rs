@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use crate::import::draft::{Draft, Item, Table};
+use crate::import::draft::{Draft, DraftTable, Item};
 use crate::import::source::Origin;
 
 const UNREADABLE: &str = "is missing from the [[filter]]: it is not a valid rule";
@@ -92,7 +92,7 @@ impl AccessList {
             let ends = [("deny", direction), ("permit", other)];
             let ends =
                 ends.map(|(action, direction)| Item::own(format!("{action} {direction} ip from any to any")));
-            let mut filter = Table::new("filter", Some(self.origin.clone()));
+            let mut filter = DraftTable::new("filter", Some(self.origin.clone()));
             filter.set(
                 "name",
                 Item::new(format!("{}.{direction}", self.name), self.origin.clone()),

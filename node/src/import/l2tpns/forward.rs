@@ -3,8 +3,8 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use crate::import::NOT_UTF8;
-use crate::import::draft::{Draft, Item, Table};
-use crate::import::source::{Line, Origin};
+use crate::import::draft::{Draft, DraftTable, Item};
+use crate::import::source::{Origin, SourceLine};
 
 const MALFORMED: &str = "is left out, so the sessions of these users are not switched: the command is not \
                          of the form MASK ADDRESS PORT SECRET";
@@ -21,7 +21,7 @@ pub struct Forward {
 
 impl Forward {
     /// Reads the words after `setforward`, or notes why they cannot be read.
-    pub fn read(line: &Line, words: &[&str], draft: &mut Draft) -> Option<Self> {
+    pub fn read(line: &SourceLine, words: &[&str], draft: &mut Draft) -> Option<Self> {
         let origin = line.origin("setforward");
         let read = || {
             let [mask, address, port, secret] = words else {
@@ -44,9 +44,9 @@ impl Forward {
     }
 
     /// The `[[forward]]`; `number` makes its name unique.
-    pub fn table(self, number: usize, source: Option<&(Ipv4Addr, Origin)>) -> Table {
+    pub fn table(self, number: usize, source: Option<&(Ipv4Addr, Origin)>) -> DraftTable {
         let item = |text: String| Item::new(text, self.origin.clone());
-        let mut table = Table::new("forward", Some(self.origin.clone()));
+        let mut table = DraftTable::new("forward", Some(self.origin.clone()));
         table.set("name", item(format!("forward-{number}")));
         table.list("users", vec![item(format!("*{}*", self.mask))]);
         table.list("endpoints", vec![item(self.endpoint.to_string())]);

@@ -2,7 +2,7 @@
 
 use super::forward::Forward;
 use super::settings::Variables;
-use crate::import::draft::{Item, Table};
+use crate::import::draft::{DraftTable, Item};
 use crate::import::source::Origin;
 
 /// The default of `throttle_speed`, in kbit/s.
@@ -87,7 +87,7 @@ impl Variables<'_> {
             None if has_plugin => (THROTTLE_SPEED, None),
             None => return,
         };
-        let mut policy = Table::new("policy", None);
+        let mut policy = DraftTable::new("policy", None);
         policy.remark = Some("For subscribers whose RADIUS reply has Cisco-AVPair throttle=yes.".to_owned());
         policy.set("name", Item::own("throttled"));
         for key in ["rate_up", "rate_down"].into_iter().filter(|_| speed > 0) {

@@ -14,7 +14,7 @@ mod words;
 use std::collections::BTreeMap;
 
 use super::draft::{Draft, Item};
-use super::source::{Files, Line, Origin, SourceError};
+use super::source::{Files, Origin, SourceError, SourceLine};
 use access_list::AccessList;
 use forward::Forward;
 
@@ -99,7 +99,7 @@ fn listed(addresses: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Takes one command; whether l2tpns knows it.
-fn command(line: &Line, words: &[&str], commands: &mut Commands, draft: &mut Draft) -> bool {
+fn command(line: &SourceLine, words: &[&str], commands: &mut Commands, draft: &mut Draft) -> bool {
     let origin = |what: &str| line.origin(what);
     match words {
         [] => return false,
@@ -180,7 +180,7 @@ impl Commands {
     }
 
     /// A later command for the same mask replaces the earlier one.
-    fn forward(&mut self, line: &Line, words: &[&str], draft: &mut Draft) {
+    fn forward(&mut self, line: &SourceLine, words: &[&str], draft: &mut Draft) {
         let Some(new) = Forward::read(line, words, draft) else {
             return;
         };
@@ -198,7 +198,7 @@ impl Commands {
 }
 
 /// Who may use l2tpns's command line.
-fn accounts(lines: &[Line], draft: &mut Draft) {
+fn accounts(lines: &[SourceLine], draft: &mut Draft) {
     let used = lines
         .iter()
         .filter(|line| !line.text.is_empty() && !line.text.starts_with('#'));

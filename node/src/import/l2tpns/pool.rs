@@ -8,10 +8,10 @@ use ipnet::Ipv4Net;
 use super::{Variable, listed};
 use crate::import::addresses::Range;
 use crate::import::draft::Draft;
-use crate::import::source::Line;
+use crate::import::source::SourceLine;
 
 /// The addresses that this server hands out.
-pub fn ranges(lines: &[Line], variables: &BTreeMap<String, Variable>, draft: &mut Draft) -> Vec<Range> {
+pub fn ranges(lines: &[SourceLine], variables: &BTreeMap<String, Variable>, draft: &mut Draft) -> Vec<Range> {
     let value = |name: &str| variables.get(name).map(|variable| variable.value.as_str());
     // Of several addresses the first one is the server's own.
     let own = match value("bind_multi_address") {
@@ -71,7 +71,7 @@ mod tests {
             };
             ((*name).to_owned(), variable)
         };
-        let line = Line {
+        let line = SourceLine {
             file: 1,
             number: 1,
             text: text.to_owned(),

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use super::forward::Forward;
 use super::{Variable, elsewhere};
 use crate::import::addresses::{Range, prefixes};
-use crate::import::draft::{Draft, Item, Table};
+use crate::import::draft::{Draft, DraftTable, Item};
 use crate::import::source::Origin;
 use crate::import::{NOT_UTF8, UNSIGNED_REPLIES, dae};
 
@@ -348,7 +348,7 @@ impl Variables<'_> {
         // A server without a secret is one that was never asked: the user has to know.
         let secret = secret.cloned().unwrap_or_else(|| Item::own(""));
         let address = Item::new(address.to_string(), origin);
-        let mut server = Table::new("radius", None);
+        let mut server = DraftTable::new("radius", None);
         server.set("address", address);
         server.set("secret", secret);
         let auth_port = port.as_ref().map_or(RADIUS_PORT, |(port, _)| *port);
@@ -369,7 +369,7 @@ impl Variables<'_> {
 
     /// `[[pool]]`
     fn pool(&mut self, ranges: Result<Vec<Range>, String>, listen: &[(Ipv4Addr, Origin)]) {
-        let mut pool = Table::new("pool", None);
+        let mut pool = DraftTable::new("pool", None);
         pool.set("name", Item::own("default"));
         let gateway = self.address("peer_address");
         let ranges = ranges.unwrap_or_else(|why| {
@@ -401,7 +401,7 @@ impl Variables<'_> {
 
     /// `[[lac]]`
     fn lac(&mut self) {
-        let mut lac = Table::new("lac", None);
+        let mut lac = DraftTable::new("lac", None);
         lac.set("name", Item::own("any"));
         lac.set("host_name", Item::own("*"));
         if let Some(secret) = self

@@ -15,7 +15,7 @@ use holdfast::dataplane::rate::Limits;
 use holdfast::dataplane::sequence::SendSequence;
 use holdfast::dataplane::uplink::{Policy, Uplink, classify};
 use holdfast::dataplane::{
-    Magics, Protected, SessionEntry, SessionShared, Table, TableUpdate, TunnelEntry, ecn, gateway,
+    ForwardingTable, Magics, Protected, SessionEntry, SessionShared, TableUpdate, TunnelEntry, ecn, gateway,
 };
 use holdfast_protocol::{SessionId, TunnelId};
 
@@ -139,7 +139,7 @@ fn large(input: &[u8]) {
     assert!(done <= packet.len());
 }
 
-fn down(table: &Table, policy: &Policy, packet: &[u8]) {
+fn down(table: &ForwardingTable, policy: &Policy, packet: &[u8]) {
     let Ok((index, view)) = downlink::route(table, packet) else {
         return;
     };
@@ -168,8 +168,8 @@ fn down(table: &Table, policy: &Policy, packet: &[u8]) {
 }
 
 /// One tunnel 0x2002 with the sessions 0x4004, and 0x4005, which has sequence numbers.
-fn table() -> Table {
-    let mut table = Table::new(&["192.0.2.9:1701".parse().expect("an address")]);
+fn table() -> ForwardingTable {
+    let mut table = ForwardingTable::new(&["192.0.2.9:1701".parse().expect("an address")]);
     let id = |number| TunnelId::new(number).expect("not zero");
     let tunnel = TunnelEntry {
         tunnel: id(0x2002),

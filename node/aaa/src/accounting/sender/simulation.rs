@@ -242,7 +242,7 @@ impl World {
         assert!(self.table.is_empty(), "not delivered: {:?}", self.table.keys());
         for sender in &self.nodes {
             assert_eq!((sender.waiting(), sender.poll_timeout()), (0, None));
-            assert!(sender.lines.is_empty() && sender.under_way.is_empty() && sender.interims.is_empty());
+            assert!(sender.queues.is_empty() && sender.under_way.is_empty() && sender.interims.is_empty());
         }
     }
 

@@ -244,7 +244,7 @@ fn an_interim_is_dropped_rather_than_late() {
         (tally.unanswered, tally.interims_dropped, tally.interims),
         (1, 6, 0)
     );
-    assert!(sender.lines.is_empty() && sender.interims.is_empty());
+    assert!(sender.queues.is_empty() && sender.interims.is_empty());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use crate::dataplane::Table;
+use crate::dataplane::ForwardingTable;
 
 /// LACs whose routes are asked for at each look. Beyond them there is hardly one behind another card; if there is, its packets are counted as
 /// `port`.
@@ -22,7 +22,7 @@ pub struct Callers {
 
 impl Callers {
     /// Of the forwarding table.
-    pub fn of(table: &Table) -> Self {
+    pub fn of(table: &ForwardingTable) -> Self {
         let mut callers = Self::default();
         let (mut of_ipv4, mut of_ipv6) = (None, None);
         for id in 1..=u16::MAX {

@@ -16,7 +16,7 @@ use super::ports::{LIKELY_CAUSES, Ports, index_of};
 use super::resets::{self, Resets};
 use super::surroundings::Surroundings;
 use super::trial::{Asked, Trial};
-use super::{Expected, Place, Standing, features, obstacles, probe};
+use super::{Expected, FastPathConfig, Standing, features, obstacles, probe};
 use crate::io::netlink::{Bond, Link};
 
 /// The time between two polls.
@@ -80,7 +80,7 @@ struct Choice {
 }
 
 impl Follower {
-    pub fn new(place: Place<'_>, ports: Ports, last_known: LastKnown) -> Result<Self, FastError> {
+    pub fn new(config: FastPathConfig<'_>, ports: Ports, last_known: LastKnown) -> Result<Self, FastError> {
         let inherit = |hook: &Hook| Card {
             resets: true,
             trial: if hook.is_open {
@@ -91,11 +91,11 @@ impl Follower {
             exits: BTreeSet::new(),
         };
         Ok(Self {
-            named: place.interfaces.to_vec(),
-            expected: place.expected.clone(),
-            tun: place.tun.to_owned(),
-            tun_index: index_of(place.tun)?,
-            simulates_resets: place.simulates_resets,
+            named: config.interfaces.to_vec(),
+            expected: config.expected.clone(),
+            tun: config.tun.to_owned(),
+            tun_index: index_of(config.tun)?,
+            simulates_resets: config.simulates_resets,
             cards: ports.hooks().map(|hook| (hook.card, inherit(hook))).collect(),
             ports,
             last_known,

@@ -12,11 +12,11 @@ use aya::programs::Xdp;
 use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
 use ipnet::IpNet;
 
-use super::Place;
+use super::FastPathConfig;
 use super::ports::index_of;
 use crate::dataplane::counters::{FastSlot, FastSlots};
-use crate::dataplane::fast::{Change, Ends6, List, OUTER6, PAIRS_MAX, Way, Ways};
-use crate::dataplane::ledger::Line;
+use crate::dataplane::fast::{Change, Ends6, FlowEntry, List, OUTER6, PAIRS_MAX, Ways};
+use crate::dataplane::ledger::CacheLine;
 use crate::io::memory::Mapping;
 
 /// Compiled by `node/bpf/build.sh`.
@@ -87,7 +87,7 @@ impl Counted {
 struct Raw<T>(T);
 
 // SAFETY: integers without padding, valid for any octets.
-unsafe impl Pod for Raw<Way> {}
+unsafe impl Pod for Raw<FlowEntry> {}
 // SAFETY: the same.
 unsafe impl Pod for Raw<Ends6> {}
 // SAFETY: the same.
@@ -101,11 +101,11 @@ struct Slot {
     limit: [u32; 2],
 }
 
-const LINE_WORDS: usize = size_of::<Line>() / size_of::<u64>();
+const LINE_WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
 
-/// Where [`Way`] has its traits.
+/// Where [`FlowEntry`] has its traits.
 const TRAITS: usize = 28;
-const _: () = assert!(size_of::<Slot>() == size_of::<Way>() && size_of::<Way>() == 64);
+const _: () = assert!(size_of::<Slot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
 
 /// Why there is no fast path.
 #[derive(Debug, thiserror::Error)]
@@ -155,8 +155,8 @@ pub struct Kernel {
     pub(super) program: Option<Ebpf>,
     slots: &'static [Slot],
     /// One word for each pair of slots: see [`FastSlots::policed`].
-    policed: &'static [Line],
-    ways: Array<MapData, Raw<Way>>,
+    policed: &'static [CacheLine],
+    ways: Array<MapData, Raw<FlowEntry>>,
     ends6: HashMap<MapData, u32, Raw<Ends6>>,
     lists: Array<MapData, Raw<List>>,
     list_of: Array<MapData, u32>,
@@ -171,10 +171,10 @@ pub struct Kernel {
 
 impl Kernel {
     /// Has the kernel take the program.
-    pub fn load(place: Place<'_>) -> Result<Self, FastError> {
-        let port = place.listen.first().map_or(0, SocketAddr::port);
+    pub fn load(config: FastPathConfig<'_>) -> Result<Self, FastError> {
+        let port = config.listen.first().map_or(0, SocketAddr::port);
         let port = u16::from_ne_bytes(port.to_be_bytes());
-        let tun = index_of(place.tun)?;
+        let tun = index_of(config.tun)?;
         let mut program = EbpfLoader::new()
             .override_global("listen_port", &port, true)
             .override_global("tun", &tun, true)

@@ -56,9 +56,9 @@ mod upkeep;
 /// For how long the kernel goes on after this process was last seen to run, beyond [`Succession::linger`]: some renewals may come late.
 const LEASE: Duration = Duration::from_secs(1);
 
-/// Where packets come from and go to.
+/// The interfaces and addresses that the fast path works with.
 #[derive(Clone, Copy, Debug)]
-pub struct Place<'a> {
+pub struct FastPathConfig<'a> {
     /// The interfaces between which the kernel forwards; none: those that its routes name, when they have been tried.
     pub interfaces: &'a [String],
     /// The TUN, by which subscribers' packets would come into the kernel's routing.
@@ -155,21 +155,22 @@ impl FastPath {
     /// # Errors
     /// Why there can be none.
     pub fn start(
-        place: Place<'_>,
+        config: FastPathConfig<'_>,
         forward_until_ms: Arc<AtomicU64>,
         tap: Arc<Tap>,
         succession: Succession,
     ) -> Result<Self, FastError> {
         check_privileges()?;
         let (wake, woken) = mpsc::sync_channel(1);
-        let may_reset_at_start = !succession.is_at_work && resets::are_due_at_start(place, &succession.hooks);
+        let may_reset_at_start =
+            !succession.is_at_work && resets::are_due_at_start(config, &succession.hooks);
         let shared = Arc::new(Shared {
             wake,
             awaits_lac: false.into(),
             awaits_subscriber: false.into(),
             may_reset_at_start,
             carriers_at_start: Mutex::new(may_reset_at_start.then(Carriers::note)),
-            needs_hooks_held: resets::on_detach(place, &succession.hooks).into(),
+            needs_hooks_held: resets::on_detach(config, &succession.hooks).into(),
             is_retry_requested: false.into(),
             pending_note: Mutex::default(),
             backlog: Backlog::new(),
@@ -185,21 +186,21 @@ impl FastPath {
             tap,
         });
         let seen = Arc::downgrade(&shared);
-        if place.interfaces.is_empty() {
-            let (tun, listen) = (place.tun.to_owned(), place.listen.to_vec());
-            let (expected, simulates_resets) = (place.expected.clone(), place.simulates_resets);
+        if config.interfaces.is_empty() {
+            let (tun, listen) = (config.tun.to_owned(), config.listen.to_vec());
+            let (expected, simulates_resets) = (config.expected.clone(), config.simulates_resets);
             spawn("fast-path-cards", move || {
-                let place = Place {
+                let config = FastPathConfig {
                     interfaces: &[],
                     tun: &tun,
                     listen: &listen,
                     expected: &expected,
                     simulates_resets,
                 };
-                find_cards(place, &seen, &woken);
+                find_cards(config, &seen, &woken);
             })?;
         } else {
-            shared.begin(place)?;
+            shared.begin(config)?;
             shared.look(Resets::Forbidden);
             spawn("fast-path-cards", move || follow(&seen, &woken))?;
         }
@@ -341,8 +342,8 @@ impl Shared {
     }
 
     /// Has the kernel take the program, and tells it of the table. Nothing leaves by any card yet.
-    fn begin(self: &Arc<Self>, place: Place<'_>) -> Result<(), FastError> {
-        let loaded = self.load(place);
+    fn begin(self: &Arc<Self>, config: FastPathConfig<'_>) -> Result<(), FastError> {
+        let loaded = self.load(config);
         self.backlog.release(|update| self.update(update));
         let seen = Arc::downgrade(self);
         let begun = loaded.and_then(|follower| {
@@ -356,14 +357,14 @@ impl Shared {
         })
     }
 
-    fn load(&self, place: Place<'_>) -> Result<Follower, FastError> {
-        let mut kernel = Kernel::load(place)?;
+    fn load(&self, config: FastPathConfig<'_>) -> Result<Follower, FastError> {
+        let mut kernel = Kernel::load(config)?;
         let last_known = LastKnown::take(&mut kernel)?;
         let ports = Ports::take(&mut kernel, lock(&self.hooks).clone())?;
-        let follower = Follower::new(place, ports, last_known)?;
+        let follower = Follower::new(config, ports, last_known)?;
         let state = State {
             kernel,
-            plan: Plan::new(place.listen),
+            plan: Plan::new(config.listen),
             written: upkeep::Watched::new(),
             retired: Vec::new(),
             retired_lists: Vec::new(),
@@ -466,9 +467,9 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastErr
 }
 
 /// The thread of a fast path that selects its NICs automatically.
-fn find_cards(place: Place<'_>, seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
+fn find_cards(config: FastPathConfig<'_>, seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
     if let Some(shared) = seen.upgrade()
-        && let Err(why) = shared.begin(place)
+        && let Err(why) = shared.begin(config)
     {
         shared.publish(Standing::off(why.to_string()));
     }

@@ -18,24 +18,24 @@ use super::kernel::{FastError, Kernel, PROBE, PROGRAM, in_words, refused, wait_f
 /// `TICK_NS` of `node/bpf/maps.h`.
 const TICK: Duration = Duration::from_millis(10);
 
-/// `struct exit` of `node/bpf/fast.h`.
+/// How frames leave through an interface. Mirrors `struct exit` of `node/bpf/fast.h`.
 #[derive(Clone, Copy)]
 #[repr(C)]
-struct Way {
+struct ExitEntry {
     port: u32,
     /// Whether there is a tag, and which, both as on the wire.
     tag: [u8; 4],
 }
 
 // SAFETY: integers without padding, valid for any octets.
-unsafe impl Pod for Way {}
+unsafe impl Pod for ExitEntry {}
 
 /// See the module. When it is dropped cards lose the program, unless somebody else has their hooks.
 pub struct Ports {
     program: Ebpf,
     own: HashMap<MapData, u32, u64>,
     ports: DevMapHash<MapData>,
-    exits: HashMap<MapData, u32, Way>,
+    exits: HashMap<MapData, u32, ExitEntry>,
     answers: HashMap<MapData, [u8; 4], u64>,
     needs_tun: Array<MapData, u32>,
     attached: BTreeMap<u32, Attached>,
@@ -169,11 +169,11 @@ impl Ports {
     /// Packets may leave there from now on.
     pub fn open(&mut self, exit: Exit) -> Result<(), MapError> {
         let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
-        let way = Way {
+        let entry = ExitEntry {
             port: exit.card,
             tag: [0, u8::from(exit.vlan.is_some()), high, low],
         };
-        self.exits.insert(exit.interface, way, 0)
+        self.exits.insert(exit.interface, entry, 0)
     }
 
     /// No packet leaves there any more when it returns, not even by a route that the program recalls.

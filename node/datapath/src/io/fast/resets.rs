@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixDatagram;
 
-use super::{Hook, Place, cards, features, obstacles};
+use super::{FastPathConfig, Hook, cards, features, obstacles};
 use crate::io::netlink::{Link, Netlink};
 
 /// Drivers that keep the link up. Any other driver is assumed to reset it.
@@ -63,36 +63,36 @@ pub fn on_replace(card: &Link, links: &[Link]) -> bool {
 }
 
 /// Whether closing one of these hooks would reset a link.
-pub fn on_detach(place: Place<'_>, hooks: &[Hook]) -> bool {
+pub fn on_detach(config: FastPathConfig<'_>, hooks: &[Hook]) -> bool {
     let links = if hooks.is_empty() { Vec::new() } else { links() };
-    hooked(hooks, &links).any(|card| place.simulates_resets || on_attach(card, &links))
+    hooked(hooks, &links).any(|card| config.simulates_resets || on_attach(card, &links))
 }
 
 /// Whether a starting process may have to reset a link. This check needs no loaded program, so that any other start is not delayed.
 ///
 /// A process that inherits hooks and selects its NICs automatically attaches nothing at the start.
-pub fn are_due_at_start(place: Place<'_>, inherited: &[Hook]) -> bool {
+pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[Hook]) -> bool {
     let links = links();
     let is_candidate = |card: &Link| {
         let is_nic = cards::below(card.index, &links).is_ok_and(|below| below.index == card.index);
         is_nic
             && card.program == 0
-            && (place.simulates_resets || on_attach(card, &links))
+            && (config.simulates_resets || on_attach(card, &links))
             && features::runs_programs(card.index) != Some(false)
     };
     let mut candidates = links.iter().filter(|card| is_candidate(card));
-    let may_attach = match place.interfaces {
+    let may_attach = match config.interfaces {
         [] => {
             inherited.is_empty()
                 && candidates.next().is_some()
-                && !matches!(obstacles::find(place.tun), Ok(Some(_)))
+                && !matches!(obstacles::find(config.tun), Ok(Some(_)))
         }
         named => candidates.any(|card| cards::is_named(card.index, named, &links)),
     };
     let is_detached = |card: &Link| {
-        !place.interfaces.is_empty()
-            && !cards::is_named(card.index, place.interfaces, &links)
-            && (place.simulates_resets || on_attach(card, &links))
+        !config.interfaces.is_empty()
+            && !cards::is_named(card.index, config.interfaces, &links)
+            && (config.simulates_resets || on_attach(card, &links))
     };
     may_attach || hooked(inherited, &links).any(|card| on_replace(card, &links) || is_detached(card))
 }

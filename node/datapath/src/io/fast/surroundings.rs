@@ -54,8 +54,8 @@ impl Surroundings {
         }
         let mut core = BTreeSet::new();
         for subscriber in callers.subscribers.iter().chain(&expected.subscribers) {
-            for place in internet(*subscriber) {
-                core.extend(routes.find_network(Some(*subscriber), Some(tun), *place)?);
+            for config in internet(*subscriber) {
+                core.extend(routes.find_network(Some(*subscriber), Some(tun), *config)?);
             }
         }
         let mut configured = Vec::new();
@@ -66,8 +66,8 @@ impl Surroundings {
         let internet = INTERNET
             .iter()
             .filter(|_| expected.subscribers.is_empty() && core.is_empty());
-        for place in expected.lac_side.iter().chain(internet) {
-            configured.extend(routes.find_network(None, None, *place)?);
+        for config in expected.lac_side.iter().chain(internet) {
+            configured.extend(routes.find_network(None, None, *config)?);
         }
         let Routes {
             mut netlink,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::Worker;
-use super::handover::Origin;
+use super::cross_shard::Origin;
 use crate::dataplane::DropReason;
 use crate::dataplane::ecn::{self, ECN};
 use crate::dataplane::uplink::{self, Uplink};

@@ -11,8 +11,8 @@ use proptest::prelude::*;
 
 use super::Worker;
 use super::backlog::tests::worker;
+use super::cross_shard::Origin;
 use super::from_core::tests::worker_with_offload;
-use super::handover::Origin;
 use crate::dataplane::offload::vnet::VNET_HEADER;
 use crate::dataplane::offload::{Coalescer, VnetHeader};
 use crate::dataplane::sequence::SendSequence;

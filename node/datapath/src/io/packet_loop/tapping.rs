@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_protocol::SessionIds;
 
 use super::allowance::Allowance;
-use crate::dataplane::Table;
+use crate::dataplane::ForwardingTable;
 use crate::dataplane::offload::split::finish_checksum;
 use crate::dataplane::offload::{Split, VnetHeader};
 use crate::dataplane::uplink::Uplink;
@@ -32,7 +32,13 @@ impl Tapping {
     }
 
     /// What a subscriber sent, whatever becomes of it.
-    pub(super) fn note_uplink(&mut self, now: Duration, table: &Table, judged: &Uplink, octets: &[u8]) {
+    pub(super) fn note_uplink(
+        &mut self,
+        now: Duration,
+        table: &ForwardingTable,
+        judged: &Uplink,
+        octets: &[u8],
+    ) {
         if let Uplink::Packet { session, packet }
         | Uplink::Echo { session, packet }
         | Uplink::ForeignSource { session, packet } = judged
@@ -46,7 +52,7 @@ impl Tapping {
     pub(super) fn note_downlink(
         &mut self,
         now: Duration,
-        (table, session): (&Table, u32),
+        (table, session): (&ForwardingTable, u32),
         (header, split): (&VnetHeader, Option<&Split>),
         packet: &[u8],
     ) {
@@ -72,13 +78,19 @@ impl Tapping {
     }
 
     /// What this node itself says to him.
-    pub(super) fn note_answer(&mut self, now: Duration, table: &Table, session: u32, packet: &[u8]) {
+    pub(super) fn note_answer(
+        &mut self,
+        now: Duration,
+        table: &ForwardingTable,
+        session: u32,
+        packet: &[u8],
+    ) {
         if let Some(ids) = self.chosen(table, session) {
             self.copy(now, ids, false, || packet.to_vec());
         }
     }
 
-    fn chosen(&self, table: &Table, session: u32) -> Option<SessionIds> {
+    fn chosen(&self, table: &ForwardingTable, session: u32) -> Option<SessionIds> {
         let entry = table.session(session);
         let ids = (table.tunnel_of(entry).id, entry.id);
         self.tap.is_chosen(ids).then_some(ids)

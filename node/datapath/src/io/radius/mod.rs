@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
-use self::line::Line;
+use self::connection::RadiusConnection;
 use super::clock;
 use crate::aaa::radius::client::{
     Ask, AskError, Client, Discarded, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState,
@@ -25,7 +25,7 @@ use crate::io::{Pulse, Pulses};
 use crate::metrics::{Counter, Limit, Metrics};
 use crate::throttled;
 
-mod line;
+mod connection;
 mod server_name;
 pub mod tls;
 mod udp;
@@ -111,7 +111,7 @@ enum Arrival {
         endpoint: EndpointId,
         socket: u16,
         /// Which of the streams in this place.
-        line: u64,
+        connection: u64,
         why: String,
     },
 }
@@ -190,8 +190,8 @@ struct Worker {
     settings: Arc<Mutex<Option<Settings>>>,
     metrics: Arc<Metrics>,
     takers: HashMap<u64, Taker>,
-    lines: BTreeMap<(EndpointId, u16), Line>,
-    next_line: u64,
+    connections: BTreeMap<(EndpointId, u16), RadiusConnection>,
+    next_connection: u64,
     arrivals: mpsc::Sender<Arrival>,
     arrived: mpsc::Receiver<Arrival>,
 }
@@ -208,8 +208,8 @@ impl Worker {
             settings,
             metrics,
             takers: HashMap::new(),
-            lines: BTreeMap::new(),
-            next_line: 0,
+            connections: BTreeMap::new(),
+            next_connection: 0,
             arrivals,
             arrived,
         }
@@ -269,15 +269,15 @@ impl Worker {
             Arrival::Ended {
                 endpoint,
                 socket,
-                line,
+                connection,
                 why,
             } => {
                 if self
-                    .lines
+                    .connections
                     .get(&(endpoint, socket))
-                    .is_some_and(|known| known.number() == line)
+                    .is_some_and(|known| known.number() == connection)
                 {
-                    self.lines.remove(&(endpoint, socket));
+                    self.connections.remove(&(endpoint, socket));
                     let mut client = lock(&self.client);
                     if let Some(settings) = client.endpoint(endpoint) {
                         throttled!(
@@ -353,9 +353,9 @@ impl Worker {
                              next request"
                         );
                     }
-                    self.lines.remove(&(endpoint, socket));
+                    self.connections.remove(&(endpoint, socket));
                 }
-                Output::Close(endpoint) => self.lines.retain(|(of, _), _| *of != endpoint),
+                Output::Close(endpoint) => self.connections.retain(|(of, _), _| *of != endpoint),
             }
         }
         let under_way = lock(&self.client).under_way();
@@ -371,13 +371,13 @@ impl Worker {
     /// What cannot be sent now is lost, as on the wire: it is sent again.
     fn send(&mut self, endpoint: EndpointId, socket: u16, octets: Arc<[u8]>) {
         let place = (endpoint, socket);
-        if !self.lines.contains_key(&place) {
+        if !self.connections.contains_key(&place) {
             let Some(settings) = lock(&self.client).endpoint(endpoint).cloned() else {
                 return;
             };
-            self.next_line += 1;
-            match Line::open(&settings, place, self.next_line, self.arrivals.clone()) {
-                Ok(line) => drop(self.lines.insert(place, line)),
+            self.next_connection += 1;
+            match RadiusConnection::open(&settings, place, self.next_connection, self.arrivals.clone()) {
+                Ok(connection) => drop(self.connections.insert(place, connection)),
                 Err(error) => {
                     throttled!(
                         warn,
@@ -389,7 +389,7 @@ impl Worker {
                 }
             }
         }
-        if !self.lines[&place].send(octets) {
+        if !self.connections[&place].send(octets) {
             self.metrics.count(Counter::RadiusNotSent);
         }
     }

@@ -72,7 +72,7 @@ pub(super) async fn carry(
     name: ServerName<'static>,
     mut packets: mpsc::Receiver<Arc<[u8]>>,
     (endpoint, socket): (EndpointId, u16),
-    line: u64,
+    connection: u64,
     arrivals: mpsc::Sender<Arrival>,
 ) {
     let connected = tokio::time::timeout(SETUP_TIMEOUT, connect(address, config, name)).await;
@@ -88,7 +88,7 @@ pub(super) async fn carry(
     let ended = Arrival::Ended {
         endpoint,
         socket,
-        line,
+        connection,
         why,
     };
     // Without a client there is nobody to be told.

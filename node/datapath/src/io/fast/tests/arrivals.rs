@@ -59,9 +59,9 @@ fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
     let (lac, isp) = (raw_socket("lac"), raw_socket("isp"));
     let listen = [tunnel(4).local.expect("an address")];
     let interfaces = interfaces();
-    let (place, forward_until) = (place(&interfaces, &listen), Arc::new(AtomicU64::new(u64::MAX)));
+    let (config, forward_until) = (config(&interfaces, &listen), Arc::new(AtomicU64::new(u64::MAX)));
     let fast =
-        FastPath::start(place, forward_until, Arc::default(), Succession::default()).expect("it works");
+        FastPath::start(config, forward_until, Arc::default(), Succession::default()).expect("it works");
     let entry = session(4, 11, [10, 0, 0, 1]);
     let carrier = tunnel(4);
     fast.update(TableUpdate::Tunnel(carrier.clone()));

@@ -111,7 +111,7 @@ fn start() -> FastPath {
     let listen = [tunnel(4).local.expect("an address")];
     let forward_until = Arc::new(AtomicU64::new(u64::MAX));
     let fast = FastPath::start(
-        place(&[], &listen),
+        config(&[], &listen),
         forward_until,
         Arc::default(),
         Succession::default(),
@@ -214,7 +214,7 @@ fn cards_for_jumbo_frames_take_it_and_pass_those_up() {
 fn attach_core() -> (u32, Ports) {
     let listen = [tunnel(4).local.expect("an address")];
     let interfaces = ["core".to_owned()];
-    let mut kernel = Kernel::load(place(&interfaces, &listen)).expect("the kernel takes it");
+    let mut kernel = Kernel::load(config(&interfaces, &listen)).expect("the kernel takes it");
     let mut ports = Ports::take(&mut kernel, Vec::new()).expect("they are there");
     let core = if_nametoindex("core").expect("it is there");
     ports.attach(core).expect("veth supports XDP");

@@ -45,9 +45,9 @@ fn vlans_on_a_bond_use_all_members_or_name_the_hash_policy() {
     ["far1", "far2"].into_iter().for_each(take_redirected);
     let interfaces = ["access", "bond0"].map(str::to_owned);
     let listen = [tunnel(4).local.expect("an address")];
-    let place = place(&interfaces, &listen);
+    let config = config(&interfaces, &listen);
     let fast = FastPath::start(
-        place,
+        config,
         Arc::new(u64::MAX.into()),
         Arc::default(),
         Succession::default(),

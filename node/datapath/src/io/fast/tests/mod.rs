@@ -13,10 +13,10 @@ use md5::{Digest, Md5};
 use nix::sched::{CloneFlags, unshare};
 
 use super::kernel::{Kernel, OBJECT, wait_for_packets};
-use super::{Expected, Hook, Place, Succession};
+use super::{Expected, FastPathConfig, Hook, Succession};
 use crate::dataplane::fast::{Change, Plan};
 use crate::dataplane::uplink::Policy;
-use crate::dataplane::{SessionEntry, SessionShared, Table, TableUpdate, TunnelEntry};
+use crate::dataplane::{ForwardingTable, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
 use crate::samples::entries::tunnel;
 
 mod arrivals;
@@ -110,8 +110,8 @@ fn interfaces() -> [String; 2] {
 }
 
 /// There is no TUN: subscribers' packets are routed as if they came from the LAC.
-fn place<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> Place<'a> {
-    Place {
+fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathConfig<'a> {
+    FastPathConfig {
         interfaces,
         tun: "access",
         listen,
@@ -124,7 +124,7 @@ fn place<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> Place<'a> {
 struct Bed {
     kernel: Kernel,
     plan: Plan,
-    table: Table,
+    table: ForwardingTable,
     /// Pairs of slots that nothing names any more.
     retired: Vec<(u32, Arc<SessionShared>)>,
     _hooks: Vec<Hook>,
@@ -134,8 +134,8 @@ impl Bed {
     fn new(tunnels: &[TunnelEntry], sessions: &[SessionEntry]) -> Self {
         build_network();
         let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-        let place = place(&interfaces, &listen);
-        let mut kernel = Kernel::load(place).expect("the kernel takes it");
+        let config = config(&interfaces, &listen);
+        let mut kernel = Kernel::load(config).expect("the kernel takes it");
         let _hooks = kernel
             .attach(&interfaces)
             .expect("a pair of interfaces takes programs");
@@ -144,7 +144,7 @@ impl Bed {
             kernel,
             _hooks,
             plan: Plan::new(&listen),
-            table: Table::new(&listen),
+            table: ForwardingTable::new(&listen),
             retired: Vec::new(),
         };
         let tunnels = tunnels.iter().cloned().map(TableUpdate::Tunnel);

@@ -20,7 +20,7 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
         ..Succession::default()
     };
     let fast = FastPath::start(
-        place(&interfaces, &listen),
+        config(&interfaces, &listen),
         Arc::new(u64::MAX.into()),
         Arc::default(),
         succession,

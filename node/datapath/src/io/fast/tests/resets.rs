@@ -22,16 +22,16 @@ fn attached() -> Vec<String> {
 
 fn start(expected: &Expected, hooks: Vec<Hook>) -> FastPath {
     let listen = [tunnel(4).local.expect("an address")];
-    let place = Place {
+    let config = FastPathConfig {
         expected,
         simulates_resets: true,
-        ..place(&[], &listen)
+        ..config(&[], &listen)
     };
     let succession = Succession {
         hooks,
         ..Succession::default()
     };
-    FastPath::start(place, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("it starts")
+    FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("it starts")
 }
 
 fn routers() -> Expected {
@@ -115,7 +115,7 @@ fn with_an_obstacle_at_the_start_nothing_is_attached() {
 fn a_refused_attach_is_retried_on_request() {
     let _far = build(&["lac", "isp"]);
     shell("ip link add upper type bridge; ip link set core master upper");
-    let mut other = Kernel::load(place(&[], &[])).expect("the kernel takes it");
+    let mut other = Kernel::load(config(&[], &[])).expect("the kernel takes it");
     let program = ports::xdp(other.program.as_mut().expect("it has its program"), PROGRAM);
     program
         .attach("upper", XdpMode::Skb)

@@ -121,7 +121,7 @@ fn the_lease_is_never_longer_than_the_node_may_forward() {
     };
     let before = clock::since_boot();
     let fast = FastPath::start(
-        place(&interfaces, &listen),
+        config(&interfaces, &listen),
         until_ms.clone(),
         Arc::default(),
         succession,
@@ -146,12 +146,12 @@ fn a_card_stands_in_for_the_tun_unless_routes_may_tell_them_apart() {
         shell(&format!("ip link add gone type veth; ip rule add {rule} table 7"));
         let (lac, isp) = (arrivals::raw_socket("lac"), arrivals::raw_socket("isp"));
         let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-        let place = Place {
+        let config = FastPathConfig {
             tun: "gone",
-            ..place(&interfaces, &listen)
+            ..config(&interfaces, &listen)
         };
         let fast = FastPath::start(
-            place,
+            config,
             Arc::new(u64::MAX.into()),
             Arc::default(),
             Succession::default(),
@@ -177,7 +177,7 @@ fn a_program_outlives_its_fast_path_and_gives_way_to_the_next() {
             awaits_deposit: false,
         };
         let fast = FastPath::start(
-            place(&interfaces, &listen),
+            config(&interfaces, &listen),
             Arc::new(u64::MAX.into()),
             Arc::default(),
             succession,

@@ -36,9 +36,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Descriptors in one request or answer. A node has one for each shard and listen address, one for each NIC, and a few more.
 const DESCRIPTORS_MAX: usize = 16_384;
 
-/// Either end.
+/// Either end of a connection between a daemon and the keeper.
 #[derive(Debug)]
-pub struct Line {
+pub struct KeeperConnection {
     socket: Socket,
     /// Descriptors that have come, while their word has not.
     arrived: Kept,
@@ -48,7 +48,7 @@ pub struct Line {
     pub timeout: Duration,
 }
 
-impl Line {
+impl KeeperConnection {
     /// Connects to the keeper of this name that runs as root or as this user.
     ///
     /// # Errors
@@ -171,7 +171,7 @@ fn as_timeout(error: io::Error) -> io::Error {
     }
 }
 
-impl AsFd for Line {
+impl AsFd for KeeperConnection {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }

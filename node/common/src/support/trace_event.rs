@@ -1,8 +1,8 @@
 //! One thing that was said, as it goes from the node that heard it to whoever traces.
 
-/// Texts are safe to be shown, and no secret is in it.
+/// One event of a trace. Its texts are safe to print, and it contains no secret.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Line {
+pub struct TraceEvent {
     /// Microseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub at_us: u64,

@@ -15,59 +15,59 @@ use crate::config::Transport;
 /// Packets that wait for a TLS stream; more are dropped.
 const STREAM_QUEUE: usize = 256;
 
-/// Ends with its value.
-pub(super) struct Line {
+/// A UDP socket or a TLS stream to a server. Dropping it closes the connection.
+pub(super) struct RadiusConnection {
     number: u64,
-    way: Way,
+    sink: PacketSink,
     task: JoinHandle<()>,
 }
 
-enum Way {
+enum PacketSink {
     Udp(Arc<UdpSocket>, SockAddr),
     Stream(mpsc::Sender<Arc<[u8]>>),
 }
 
-impl Line {
+impl RadiusConnection {
     /// Opens it; a stream is connected meanwhile.
     pub(super) fn open(
         settings: &EndpointSettings,
-        place: (EndpointId, u16),
+        key: (EndpointId, u16),
         number: u64,
         arrivals: mpsc::Sender<Arrival>,
     ) -> io::Result<Self> {
-        let (way, task) = match &settings.transport {
+        let (sink, task) = match &settings.transport {
             Transport::Udp => {
                 let socket = Arc::new(udp::open(settings.address)?);
-                let task = tokio::spawn(udp::receive(socket.clone(), settings.address, place, arrivals));
-                (Way::Udp(socket, settings.address.into()), task)
+                let task = tokio::spawn(udp::receive(socket.clone(), settings.address, key, arrivals));
+                (PacketSink::Udp(socket, settings.address.into()), task)
             }
             Transport::Tls(files) => {
                 let (packets, queue) = mpsc::channel(STREAM_QUEUE);
                 let config = tls::config(files, settings.address).map_err(io::Error::other)?;
                 let name = server_name::asked_for(&tls::name(files, settings.address), settings.address);
-                let task = tls::carry(settings.address, config, name, queue, place, number, arrivals);
-                (Way::Stream(packets), tokio::spawn(task))
+                let task = tls::carry(settings.address, config, name, queue, key, number, arrivals);
+                (PacketSink::Stream(packets), tokio::spawn(task))
             }
         };
-        Ok(Self { number, way, task })
+        Ok(Self { number, sink, task })
     }
 
-    /// Tells lines in the same place apart.
+    /// Distinguishes successive connections that have the same key.
     pub(super) fn number(&self) -> u64 {
         self.number
     }
 
     /// `false` if it could not be sent.
     pub(super) fn send(&self, octets: Arc<[u8]>) -> bool {
-        match &self.way {
+        match &self.sink {
             // Not by way of the runtime, which takes a new socket for a full one until it has been polled: the first packet would be lost.
-            Way::Udp(socket, server) => SockRef::from(&**socket).send_to(&octets, server).is_ok(),
-            Way::Stream(packets) => packets.try_send(octets).is_ok(),
+            PacketSink::Udp(socket, server) => SockRef::from(&**socket).send_to(&octets, server).is_ok(),
+            PacketSink::Stream(packets) => packets.try_send(octets).is_ok(),
         }
     }
 }
 
-impl Drop for Line {
+impl Drop for RadiusConnection {
     fn drop(&mut self) {
         self.task.abort();
     }

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
 
-/// Kept as JSON.
+/// The settings of the sockets and the TUN interface. The keeper holds them as JSON.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct NetworkSetup {
     listen: Vec<SocketAddr>,
     tun: String,
     address: Ipv4Addr,
@@ -20,7 +20,7 @@ pub struct Place {
     pub routes: Vec<IpNet>,
 }
 
-impl Place {
+impl NetworkSetup {
     pub fn of(config: &Config) -> Self {
         let anycast = config.anycast.as_ref();
         Self {
@@ -68,7 +68,7 @@ mod tests {
     const STORED: &str = r#"{"listen":["192.0.2.1:1701"],"tun":"lns0","address":"100.64.0.1","offload":true,
         "anycast":[["192.0.2.9"],200],"routes":["100.64.0.0/16"]}"#;
 
-    fn with(changes: &[(&str, &str)]) -> Place {
+    fn with(changes: &[(&str, &str)]) -> NetworkSetup {
         let change = |text: String, (from, to): &(&str, &str)| text.replace(from, to);
         serde_json::from_str(&changes.iter().fold(STORED.to_owned(), change)).expect("a place")
     }
