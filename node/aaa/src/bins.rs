@@ -1,7 +1,7 @@
-//! What nobody has of a pool, addresses or prefixes alike, each by a number, and by the part of the pool it lies in.
+//! The free list of a pool. Addresses and prefixes are both stored as numbers, grouped by the part of the pool that
+//! contains them.
 //!
-//! Whatever is asked for is found by looking into sorted maps: no question costs a walk over numbers, however large the pool and
-//! however few are left in it.
+//! Every query is a lookup in sorted maps. None scans the numbers, however large or full the pool is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! The one rule for a login that is assigned an address or a prefix which another session has: who counts as the same user, and whether the
-//! other session is replaced.
+//! Resolves address conflicts, in which a login is assigned an address or prefix that another session has. This module
+//! decides which names count as the same user, and whether the other session is replaced.
 //!
-//! The session table only keeps addresses unique, and it compares names byte by byte. It is told the result: [`Displaced::key`] names the
-//! session to replace, and `lns::inherited` passes on what still rests under another spelling of the name.
+//! The session table only keeps addresses unique, and it compares names byte by byte, so it is given the result:
+//! [`Displaced::key`] names the session to replace, and `lns::inherited` passes on addresses that are still in
+//! hold-down under another spelling of the name.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,5 @@
-//! The filters of the configuration, by name.
+//! Looks up the configured filters by name, including names whose suffix limits a filter to one direction or address
+//! family.
 
 use std::collections::HashMap;
 use std::sync::Arc;

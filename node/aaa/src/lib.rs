@@ -1,9 +1,12 @@
-//! Who may dial in, and with which address.
+//! Authentication, authorization and accounting (AAA), and address assignment.
 //!
-//! `profile` is what a subscriber gets, `policy` what products are held to, `pool` picks addresses and `prefixes` IPv6 prefixes, both
-//! from `bins`, `conflict` decides who keeps an address that two sessions are given, `resting` knows what was somebody's until a moment ago, `local` judges the users of the configuration file, `networks` says what nobody may have; `radius` speaks with servers, `accounting` says
-//! what they are told, `coa` hears their orders. All are pure: time, the sessions of a user and the rows of the session table are handed
-//! in.
+//! * `local` authenticates the users in the configuration file, and `radius` is the RADIUS codec and client.
+//! * `login`, `policy` and `filters` complete the profile of an accepted subscriber.
+//! * `pool` allocates IPv4 addresses and `prefixes` IPv6 prefixes. `bins` is their free list, `pool_slices` divides a
+//!   pool among the tunnel groups, `resting` tracks the hold-down, and `conflict` resolves address conflicts.
+//! * `accounting` builds and delivers accounting records, and `coa` handles CoA and Disconnect requests.
+//!
+//! No module does I/O. The caller passes in the time, a user's sessions and the rows of the session table.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 

@@ -1,8 +1,8 @@
-//! Judges the users of the configuration file.
+//! Authenticates the local users, which are defined in the configuration file.
 //!
-//! An unknown user costs the same digests as a wrong password and is told the same words, so that neither the answer
-//! nor its time tells which names exist. (The lookup itself is a hash table's, and PAP's comparison gives away a
-//! password's length at most.)
+//! An unknown user costs the same digest computations as a wrong password and gets the same message, so neither the
+//! reply nor its timing reveals which names exist. (The lookup itself is an ordinary hash table lookup, and the PAP
+//! comparison leaks at most the length of a password.)
 
 use std::collections::HashMap;
 

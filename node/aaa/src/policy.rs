@@ -1,4 +1,5 @@
-//! Policies of the configuration: what the sessions of a product are held to, by its name.
+//! Applies the configured policies, which are named sets of rate limits, timeouts and filters, to logins and CoA
+//! requests.
 
 use std::collections::{HashMap, HashSet};
 

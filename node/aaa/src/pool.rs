@@ -1,19 +1,23 @@
-//! Picks addresses for subscribers.
+//! Allocates IPv4 addresses to subscribers from the address pools.
 //!
-//! A pick is a guess that the session table confirms or refuses (its `apply` checks that addresses are unique in the
-//! cluster); here we only see to it that guesses rarely fail. Order: the user's last address, then one from the slices
-//! of the session's group ([`crate::pool_slices`]), then one from elsewhere; of each, one that nobody had yet, then the
-//! one released longest ago (in `stock` and [`super::bins`]), and last of all one that ends in .0 or .255. So members seldom pick the same, and what an owner announces is whole slices.
-//! A released address rests 30 s before another user gets it, for packets to the old one may still be on their way; the
-//! same user may have it back at once. In a cluster it rests on until every node that still forwards has applied the release
-//! ([`Seat::horizon`]), or cannot forward any more whoever it is.
+//! An allocation is tentative until the session table accepts it, because `apply` enforces that addresses are unique in
+//! the cluster. This module only makes rejections rare. It prefers the user's last address, then an address from the
+//! slices of the session's tunnel group ([`crate::pool_slices`]), then any other. Within each of these it prefers an
+//! address that was never used, then the one released longest ago (see `stock` and [`super::bins`]), and takes an
+//! address that ends in .0 or .255 last. Members therefore seldom pick the same address, and each owner announces whole
+//! slices.
+//!
+//! A released address is in hold-down for 30 s before another user gets it, because packets for the previous user may
+//! still be in flight. The same user can get it back at once. In a cluster, the hold-down continues until every node
+//! that still forwards has applied the release ([`Seat::horizon`]), or until any node that has not must have stopped
+//! forwarding.
 //!
 //! ```text
 //!            reserve              confirm            release
-//!    free ------------> reserved ---------> in use ----------> resting --30 s--> free
+//!    free ------------> reserved ---------> in use ----------> hold-down --30 s--> free
 //!     ^                    |
-//!     +---- cancel --------+   (or after RESERVATION_LIFE, should its owner have vanished)
-//!                          +---- refused ---------------------> resting
+//!     +---- cancel --------+   (or after RESERVATION_LIFE, if its owner has vanished)
+//!                          +---- refused ---------------------> hold-down
 //! ```
 
 use std::collections::btree_map::Entry;

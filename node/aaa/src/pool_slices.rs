@@ -1,16 +1,17 @@
-//! How an address pool is cut into slices, and to which groups of tunnels each slice belongs.
+//! Divides an address pool into slices, and assigns each slice to tunnel groups.
 //!
-//! Addresses are picked from the slices of the session's own group ([`crate::Pools`]). So the networks that the owner of a group announces
-//! ([`crate::anycast::Slices`]) stay few and whole.
+//! A session gets its address from the slices of its own group ([`crate::Pools`]), so the owner of a group announces
+//! only a few whole slices (`holdfast_datapath::anycast::Slices`).
 //!
-//! Each prefix of a pool is cut into as many slices as there are groups, or into single addresses if it has fewer than that. Then several groups share a slice:
+//! Each prefix of a pool is divided into as many slices as there are groups. A prefix with fewer addresses than that is
+//! divided into single addresses, and several groups then share a slice:
 //!
 //! ```text
 //!   100.64.0.0/16, 256 slices of /24:   slice 7 = 100.64.7.0/24   belongs to group 7
 //!   10.0.0.0/29,     8 slices of /32:   slice 7 = 10.0.0.7/32     belongs to groups 224 to 255
 //! ```
 //!
-//! A slice belongs to the same groups for ever, whoever is a member or owns what.
+//! The assignment never changes. It does not depend on the cluster's members or on the owners of the groups.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;

@@ -1,8 +1,9 @@
-//! Picks IPv6 prefixes for subscribers: one for the link (a /64) and one to delegate (RFC 8415 §6.3).
+//! Allocates IPv6 prefixes to subscribers: a /64 for the PPP link, and a prefix to delegate (RFC 8415 §6.3).
 //!
-//! As with addresses ([`super::pool`]) a pick is a guess that the session table confirms or refuses, it comes from the slices of the
-//! session's group first, a released prefix rests before another user gets it, and the same user gets his own back. What is kept
-//! here is keyed by session, so that whoever ends a session need not know what was reserved for it.
+//! Allocation works as for IPv4 addresses ([`super::pool`]). It is tentative until the session table accepts it, it
+//! prefers the slices of the session's tunnel group, a released prefix is in hold-down before another user gets it, and
+//! a returning user gets the same prefix back. The state is keyed by session, so the code that ends a session need not
+//! know what was reserved for it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Networks that somebody had until a moment ago, as the session table remembers them.
+//! Tracks the addresses and prefixes that are in hold-down after their release, as the session table does.
 //!
-//! For 30 s the table gives such a network to its last user alone, and to him only as the very same one. Pools pick nothing that rests;
-//! whoever is given a network by name is told here what the table would say, before it is asked.
+//! For 30 s, the table gives a released network only to its last user, and only as exactly the same network. The pools
+//! skip networks in hold-down. For a statically assigned network, this module predicts the table's decision before the
+//! change is proposed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Names of policies and filters that RADIUS servers use and the configuration does not have, and how often each came.
+//! Counts the policy and filter names that RADIUS servers send but the configuration does not define.
 
 use std::collections::BTreeMap;
 

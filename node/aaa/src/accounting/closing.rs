@@ -1,9 +1,10 @@
-//! When the traffic of a session that has ended is known to the last octet.
+//! Decides when the traffic counters of an ended session are final, so that its Stop record can be sent.
 //!
-//! Any node may have forwarded for it, and a packet thread may still be at its last packets when the table removes it. So each node
-//! waits a moment, tells the others what it has forwarded for the session in the end, and up to which Stop it has done so ("closed
-//! before"). The owner takes the sum once every connected member has closed that Stop. One that does not say so in time, because it
-//! hangs or is of an older version, is counted with what it reported last.
+//! Any node may have forwarded packets for the session, and a packet thread may still be handling the last ones when
+//! the session table removes it. Each node therefore waits briefly, and then reports its final counters and the Stop
+//! record up to which it has done so ("closed before"). The owner takes the sum once every connected member has closed
+//! that Stop. If a member does not report in time, because it hangs or runs an older version, its last reported
+//! counters are used.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! When each session's next Interim-Update is due (RFC 2869 §2.1).
+//! Schedules each session's Interim-Update records (RFC 2869 §2.1).
 //!
-//! The schedule follows from the row alone: when the session opened, its interval, and its accounting id, which spreads sessions that
-//! opened together over half an interval. So every node knows the schedule of every session, a new owner goes on where the former one
-//! was, and a takeover costs nothing. What is looked at in a turn is what is due.
+//! The schedule depends only on the session's row: its start time, its interval, and its accounting ID, which spreads
+//! sessions that opened together over half an interval. Every node therefore knows every session's schedule, and a new
+//! owner continues it after a failover at no cost. Each poll visits only the sessions that are due.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,14 @@
-//! Accounting (RFC 2866): what the servers are told of each session, and that they hear it. Pure: time, rows and what the packet
-//! threads counted are handed in.
+//! RADIUS accounting (RFC 2866): the contents of the records, and their reliable delivery. This module does no I/O; the
+//! caller passes in the time, the rows and the traffic counters.
 //!
-//! The session table owes a Start when a session opens and a Stop when it is gone. The owner of the session's group delivers them:
-//! `sender` decides what is sent when, `record` what it says, `interim` when a session is due in between, and `closing` when the traffic of
-//! one that has ended is known to the last octet.
+//! The session table queues a Start record when a session opens and a Stop record when it ends. The owner of the
+//! session's tunnel group delivers them. `sender` decides what is sent when, `record` builds the requests, `interim`
+//! schedules Interim-Updates, and `closing` decides when the counters of an ended session are final.
 //!
-//! **Accounting-On** is sent by the leader of a table that has never owed a record: the cluster has just been founded, and sessions that
-//! a server still knows under our name are over. A restart, a takeover or an upgrade sends none, for sessions outlive them. An
-//! **Accounting-Off** is sent when the whole cluster ends its sessions on purpose and no record is left ([`crate::accounting::last_records`]).
+//! The leader sends **Accounting-On** if the table has never queued a record: the cluster is new, so any session that a
+//! server still lists for this NAS is over. A restart, failover or upgrade sends none, because sessions survive them.
+//! **Accounting-Off** is sent when the whole cluster ends its sessions deliberately and no record is pending
+//! (`holdfast_runtime::accounting::last_records`).
 
 pub mod closing;
 pub mod interim;

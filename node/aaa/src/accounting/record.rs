@@ -1,8 +1,8 @@
-//! What an Accounting-Request says (RFC 2866, RFC 2867, RFC 2869, RFC 3162, RFC 4372, RFC 4818).
+//! Builds the attributes of an Accounting-Request (RFC 2866, RFC 2867, RFC 2869, RFC 3162, RFC 4372, RFC 4818).
 //!
-//! Input is what came from the subscriber, Output what went to him; octets are those of his IP packets, of both families. Whoever writes a
-//! record from the same row says the same, octet for octet: Event-Timestamp tells when it was, and Acct-Delay-Time, which would change
-//! with each attempt, is not sent.
+//! Input is traffic from the subscriber and Output is traffic to the subscriber. The octet counters cover the IP
+//! packets of both address families. Every node builds the same bytes from the same row: Event-Timestamp gives the time
+//! of the event, and Acct-Delay-Time, which would change with each attempt, is not sent.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

@@ -1,21 +1,23 @@
-//! What is sent to the accounting servers, and when: delivery of each Start and Stop at least once.
+//! Decides which accounting requests are sent when, and delivers each Start and Stop at least once.
 //!
 //! ```text
 //!            owe()                     its turn                  answered()             acknowledged()
-//!   outbox ────────> waits ──────────────────> ready ──> under way ──────────> delivered ─────────────> gone
-//!                    for the Start of the      ^               │
-//!                    same session, for an      └───────────────┘
-//!                    interim under way,           unanswered()
-//!                    for its traffic
+//!   outbox ────────> waiting ────────────────> ready ──> in flight ──────────> delivered ─────────────> removed
+//!                    for the session's Start,  ^               │
+//!                    for an Interim-Update in  └───────────────┘
+//!                    flight, or for its final     unanswered()
+//!                    counters
 //! ```
 //!
-//! Of one session one request is under way at a time, in the order of its records. The client beneath repeats a request and tries all
-//! servers of a group; when it has given up, the group counts as silent: one record a time is tried, ever more seldom, until one is
-//! answered. Interims are not worth that: while the group is silent they are dropped, and so is one that is not sent when the next is due.
+//! Each session has one request in flight at a time, in the order of its records. The RADIUS client retransmits a
+//! request and tries all servers of a group. When the client gives up, the group counts as unresponsive: one record at
+//! a time is retried, with exponential backoff, until one is answered. Interim-Updates are not retried. They are
+//! dropped while the group is unresponsive, and so is one that is still unsent when the next is due.
 //!
-//! A group is silent only if it has answered nothing since the request was sent; a record that is left out by itself is [`left_out`]'s.
+//! A group counts as unresponsive only if it has answered nothing since the request was sent. [`left_out`] handles a
+//! single record that gets no reply while others do.
 //!
-//! Nothing here is lost with the process: whatever is not acknowledged is in the table, and the next owner begins with that.
+//! A crash loses no Start or Stop: every unacknowledged record is in the session table, where the next owner finds it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! ACK and NAK (RFC 5176 §2.3, §3.5).
+//! Encodes the ACK or NAK for a CoA-Request or Disconnect-Request (RFC 5176 §2.3, §3.5).
 
 use std::fmt;
 

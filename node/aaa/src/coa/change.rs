@@ -1,7 +1,9 @@
-//! What a request wants changed (RFC 5176 §3.2, §3.3): all of it or nothing.
+//! Reads the changes that a CoA-Request or Disconnect-Request asks for (RFC 5176 §3.2, §3.3). Either all changes apply
+//! or none does.
 //!
-//! An attribute that is there replaces all values that the session had of it; one that is not leaves them. Rates stand for themselves
-//! whatever attribute brings them, so a Filter-Id with a rate leaves the filters alone, and one with a name the rates.
+//! An attribute in the request replaces all values that the session had for it, and an absent attribute leaves them
+//! unchanged. Rate limits are treated separately, whichever attribute carries them: a Filter-Id with a rate leaves the
+//! filters unchanged, and a Filter-Id with a name leaves the rate limits unchanged.
 
 use super::answer::{ErrorCause, Refusal};
 use super::identify::identifies;

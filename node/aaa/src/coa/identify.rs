@@ -1,4 +1,4 @@
-//! Whom a request means (RFC 5176 §3): every attribute that identifies has to fit.
+//! Matches a CoA-Request or Disconnect-Request to sessions (RFC 5176 §3). Every identification attribute must match.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

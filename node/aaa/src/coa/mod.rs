@@ -1,10 +1,12 @@
-//! What RADIUS servers order of sessions that run: Disconnect and Change of Authorization (RFC 5176). Pure: sockets, clocks, the
-//! session table and other nodes are the caller's.
+//! RADIUS dynamic authorization (RFC 5176): Disconnect and Change of Authorization (CoA) for active sessions. This
+//! module does no I/O; the caller handles sockets, clocks, the session table and the other nodes.
 //!
-//! `server` decides which packets are heard, `identify` whom they mean, `change` what they want; `answer` says how it went.
+//! `server` authenticates requests and detects duplicates, `identify` matches them to sessions, `change` and
+//! `remainder` work out the changes, and `answer` encodes the reply.
 //!
-//! What is deliberately not done: a request that means several sessions changes none (Error-Cause 508), for rows of several tunnels are
-//! not accepted by the table as one; a Disconnect ends all of them, for ending is repeated without harm. Authorize-Only is refused (405).
+//! A CoA-Request that matches several sessions changes none of them (Error-Cause 508), because the table cannot change
+//! rows of several tunnels atomically. A Disconnect-Request ends all matching sessions, because ending a session is
+//! idempotent. Authorize-Only is rejected (Error-Cause 405).
 
 pub mod answer;
 pub mod change;

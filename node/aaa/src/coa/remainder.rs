@@ -1,4 +1,5 @@
-//! A CoA-Request that sets the access list of one direction or address family leaves the session's other restrictions in force.
+//! A CoA-Request that sets the access list of one direction or address family leaves the session's other restrictions
+//! in force.
 
 use super::answer::{ErrorCause, Refusal};
 use crate::Policies;

@@ -1,13 +1,15 @@
-//! Which packets are heard, and which were heard before (RFC 5176 §2.3, §3.3, §6).
+//! Authenticates CoA and Disconnect requests, and detects duplicates and replays (RFC 5176 §2.3, §3.3, §6).
 //!
-//! What does not prove that a client sent it just now is dropped without an answer: the source must be a client's, the Request
-//! Authenticator right, a Message-Authenticator that is there too, and the Event-Timestamp, required unless configured otherwise, within
-//! the window around now. Without it nothing tells a recorded packet from a new one once the cache has forgotten it.
+//! A packet is silently dropped unless it comes from a configured client, its Request Authenticator and any
+//! Message-Authenticator are valid, and its Event-Timestamp is within the allowed window. Event-Timestamp is required
+//! by default: without it, a replayed packet looks like a new one once it has left the cache.
 //!
-//! Each packet is acted upon once and answered alike for as long as its Event-Timestamp could be believed. Its octets are what counts,
-//! told by the authenticator that signs them: one with Event-Timestamp is the same packet from whatever port it comes again, or whoever
-//! recorded it could send it from another. Each node has its own cache. Another node knows a CoA-Request by its mark in the session's row, and
-//! a session that began after the request was made is not meant by it, unless the request names its Acct-Session-Id.
+//! Each request is executed once, and duplicates get the same reply for as long as its Event-Timestamp is acceptable.
+//! The authenticator identifies the request, because it covers all its bytes. The source port is ignored if the request
+//! has an Event-Timestamp, since an attacker could replay the packet from another port.
+//!
+//! Each node has its own cache. Other nodes recognise a CoA-Request by the mark that it leaves in the session's row. A
+//! request does not apply to a session that began after the request was made, unless it names the Acct-Session-Id.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};

@@ -1,4 +1,4 @@
-//! What a process that starts finds in the session table.
+//! Initialises the address pools from the session table: the addresses that are in use or in hold-down.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The addresses of one pool that nobody has, by the part of the pool they lie in.
+//! The free IPv4 addresses of one pool, grouped by the part of the pool that contains them.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Picks and releases on virtual time.
+//! Tests of address allocation and release, in virtual time.
 
 mod change;
 

@@ -1,5 +1,7 @@
-//! Which other networks are in the way of a prefix: a RADIUS server may give out any, of any length, in or beside what the pools hand
-//! out, and the session table lets no two sessions have addresses in common.
+//! Finds the prefixes that overlap a wanted prefix.
+//!
+//! A RADIUS server may assign a prefix of any length, inside or outside the pools, and the session table does not allow
+//! the prefixes of two sessions to overlap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

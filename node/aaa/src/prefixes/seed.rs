@@ -1,4 +1,4 @@
-//! What a process that starts finds in the session table.
+//! Initialises the prefix pools from the session table: the prefixes that are in use or in hold-down.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The prefixes of one shelf that nobody has, by the part of the pool they lie in.
+//! The free IPv6 prefixes of one kind in one pool, grouped by the part of the pool that contains them.
 
 use std::net::Ipv6Addr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Picks and releases on virtual time.
+//! Tests of prefix allocation and release, in virtual time.
 
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 

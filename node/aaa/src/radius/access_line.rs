@@ -1,4 +1,5 @@
-//! The subscriber's line as RADIUS has it (RFC 4679): the attributes of RFC 5515 under the same numbers, some written otherwise.
+//! Converts the access line AVPs of L2TP (RFC 5515) to the DSL Forum's RADIUS attributes (RFC 4679). The numbers are
+//! the same, but some values are encoded differently.
 
 use holdfast_cluster::records::LineAttribute;
 

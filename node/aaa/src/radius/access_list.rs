@@ -1,6 +1,7 @@
 //! Translates the entries of a Cisco access list, standard or extended, into the rules of a filter.
 //!
-//! An entry that a rule cannot express exactly is an error, since leaving it out could let more pass than the list does.
+//! An entry that a rule cannot express exactly is an error, since leaving it out could let more pass than the list
+//! does.
 
 use std::net::{IpAddr, Ipv4Addr};
 

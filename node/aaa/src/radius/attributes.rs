@@ -1,4 +1,4 @@
-//! Attributes: typed readers over a value, and the writer of a packet.
+//! RADIUS attributes: typed readers for their values, and a builder that writes them into a packet.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -1,6 +1,7 @@
-//! Authenticators, Message-Authenticator and hidden values (RFC 2865 §3 and §5.2, RFC 2866 §3, RFC 2868 §3.5, RFC 3579 §3.2, RFC 5176 §2.3).
+//! Computes and verifies authenticators and Message-Authenticator, and hides and reveals passwords (RFC 2865 §3 and
+//! §5.2, RFC 2866 §3, RFC 2868 §3.5, RFC 3579 §3.2, RFC 5176 §2.3).
 //!
-//! MD5 and HMAC-MD5 are what RADIUS has; who does not trust the network between uses TLS.
+//! RADIUS offers only MD5 and HMAC-MD5. On an untrusted network, use RADIUS over TLS.
 
 use hmac::{Hmac, KeyInit, Mac};
 use md5::{Digest, Md5};

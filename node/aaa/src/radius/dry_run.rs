@@ -1,4 +1,5 @@
-//! Describes what Holdfast would do with a reply, for `holdfast radius test`. The reply is read by the code that reads it for a login.
+//! Describes what Holdfast would do with a reply, for `holdfast radius test`. The reply is read by the code that reads
+//! it for a login.
 
 use serde::Serialize;
 

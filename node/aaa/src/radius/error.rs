@@ -1,4 +1,5 @@
-//! What can be wrong with a packet, a signature or a value. None of it repeats a secret or a value.
+//! Errors for malformed packets, failed verification and invalid values. No error contains a secret or an attribute's
+//! value.
 
 use std::fmt;
 

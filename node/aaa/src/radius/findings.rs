@@ -1,4 +1,4 @@
-//! What became of each attribute of a packet.
+//! The outcome of each attribute of a packet: whether it was applied, was ignored or caused a rejection, and why.
 
 use std::fmt;
 

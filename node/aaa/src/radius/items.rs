@@ -1,7 +1,7 @@
-//! Takes a packet apart into the units that the table of attributes decides on.
+//! Splits a packet into items, which are the units that the attribute table decides on.
 //!
-//! A Vendor-Specific attribute may hold several attributes, and one Cisco-AVPair may hold several interface commands. Each is an item of its
-//! own, so that no part of a packet goes unseen.
+//! A Vendor-Specific attribute may hold several attributes, and one Cisco-AVPair may hold several interface commands.
+//! Each becomes a separate item, so that no part of a packet is overlooked.
 
 use super::attributes::Attribute;
 use super::dictionary::attribute;

@@ -1,9 +1,9 @@
-//! RADIUS (RFC 2865, 2866, 5176): packets, what they say of a subscriber, and the client's decisions. Pure: sockets, clocks and random
-//! numbers are the caller's.
+//! RADIUS (RFC 2865, 2866, 5176): the packet codec, the interpretation of attributes, and the client. This module does
+//! no I/O; the caller provides sockets, clocks and random numbers.
 //!
-//! `packet` and `attributes` read and write octets, `authenticator` signs and checks them, `client` finds a server that answers, and
-//! `request` writes an Access-Request. `items` takes a reply apart, `reply` and `service` apply the table of attributes to it, and `findings`
-//! records what became of each attribute.
+//! `packet` and `attributes` parse and build packets, `authenticator` signs and verifies them, `client` handles
+//! retransmission and server failover, and `request` builds an Access-Request. `items` splits a reply, `reply` and
+//! `service` apply the attribute table to it, and `findings` records the outcome of each attribute.
 
 pub mod access_line;
 mod access_list;

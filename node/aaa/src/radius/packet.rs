@@ -1,4 +1,4 @@
-//! A RADIUS packet over borrowed octets (RFC 2865 §3).
+//! A zero-copy parser for RADIUS packets (RFC 2865 §3).
 //!
 //! ```text
 //!  0                   1                   2                   3

@@ -1,6 +1,7 @@
-//! Rate limits in the formats of the vendors. A rate of 0 is no limit, as on routers.
+//! Parses rate limits in the vendors' formats. A rate of 0 means unlimited, as on routers.
 //!
-//! A value that is no rate, or a rate that no line has, is an error: the subscriber must not run unlimited because of a typing error.
+//! A malformed or implausible rate is an error, so that a typing mistake does not give a subscriber unlimited
+//! bandwidth.
 
 use crate::attributes::Direction;
 

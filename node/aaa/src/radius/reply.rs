@@ -1,7 +1,7 @@
 //! Reads a RADIUS server's reply into a [`Profile`] or a refusal, and records what became of each attribute.
 //!
-//! [`crate::attributes::table`] decides what each attribute does. An attribute that restricts the subscriber and cannot be applied rejects
-//! the login. Any other attribute that has no effect is reported.
+//! [`crate::attributes::table`] decides what each attribute does. An attribute that restricts the subscriber and cannot
+//! be applied rejects the login. Any other attribute that has no effect is reported.
 
 mod ms_chap;
 mod network;

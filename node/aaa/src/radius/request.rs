@@ -1,5 +1,5 @@
-//! What a server is told of a subscriber: the attributes of a session (RFC 2865, 2868, 2869), with his credentials in an
-//! Access-Request.
+//! Builds RADIUS requests: the attributes that describe the NAS and a session (RFC 2865, 2868, 2869), and the
+//! subscriber's credentials in an Access-Request.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -1,4 +1,5 @@
-//! The LNSs to which a RADIUS server wants a session switched: the tunnel attributes of RFC 2868 and Cisco's `vpdn:` pairs.
+//! The LNSs to which a RADIUS server wants a session switched: the tunnel attributes of RFC 2868 and Cisco's `vpdn:`
+//! pairs.
 //!
 //! Attributes with the same tag describe one tunnel. Untagged attributes are defaults for all tags (§3.1).
 

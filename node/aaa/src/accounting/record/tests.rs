@@ -1,3 +1,5 @@
+//! Tests of the attributes in each kind of accounting record.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
-//! Records that a server leaves unanswered while it answers others: one that it drops each time, for whatever reason of its own.
+//! Retries for an accounting record that a server keeps ignoring while it answers other records.
 //!
-//! Such a record says nothing of the server, so others go on; it is tried again by itself, ever more seldom, holds up its own session's later
-//! records meanwhile, and is given up after [`LEFT_OUT_MAX`]. The time in which no server answers anything does not count.
+//! Such a record does not mean that the server is down, so other sessions' records continue. The record is retried
+//! separately with exponential backoff, blocks the later records of its own session meanwhile, and is dropped after
+//! [`LEFT_OUT_MAX`]. Time during which no server answers anything does not count towards that limit.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,7 @@
-//! Nodes that take groups from each other, a server that loses most of what it gets and is dead for a while, and proposals that vanish.
-//! In the end the server has heard of each session: a Start before its Stop, interims between them, octets that never fall.
+//! Simulates accounting with failovers, lost proposals, and a server that loses most requests and is down for a while.
+//!
+//! In the end, the server must have received for each session a Start before the Stop, Interim-Updates only between the
+//! two, and byte counters that never decrease.
 
 use std::collections::VecDeque;
 

@@ -1,3 +1,5 @@
+//! Tests of the ordering, retries and acknowledgement of accounting records.
+
 use holdfast_protocol::Group;
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Pools that grow, shrink and are drained, and who gives way to whom.
+//! Tests of pools that grow, shrink or are drained, and of address conflicts.
 
 use super::*;
 

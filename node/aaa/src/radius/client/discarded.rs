@@ -1,4 +1,5 @@
-//! A reply that arrived but failed verification. Its server is reachable, so the remedy differs from that for a timeout.
+//! A reply that arrived but failed verification. Its server is reachable, so the remedy differs from that for a
+//! timeout.
 
 use std::fmt;
 use std::net::SocketAddr;

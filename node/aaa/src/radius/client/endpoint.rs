@@ -1,4 +1,5 @@
-//! One server for one purpose: its state, its identifiers, what was heard of it.
+//! The state of one RADIUS server for one purpose (authentication or accounting): its health, its packet identifiers
+//! and its counters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! One question on its way from server to server.
+//! One RADIUS request, with its retransmissions and its failover from server to server.
 
 use std::sync::Arc;
 use std::time::Duration;

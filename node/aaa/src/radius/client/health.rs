@@ -1,11 +1,11 @@
-//! Whether a server answers.
+//! The state machine that tracks whether a RADIUS server is responding.
 //!
-//! | state | it answers | a wait ends in silence | all tries of a request end in silence | a request is sent to it |
+//! | State | Reply | One timeout | All attempts of a request time out | A request is sent |
 //! |---|---|---|---|---|
-//! | alive | alive | the third in a row: suspect | dead | alive |
-//! | suspect: after those that are alive | alive | suspect | dead | suspect |
-//! | dead: left alone for its time | alive | dead | dead, its time anew | past its time: on trial |
-//! | on trial: one request at a time | alive | dead, its time anew | dead, its time anew | on trial |
+//! | alive | alive | suspect at the third in a row | dead | alive |
+//! | suspect: used after the alive servers | alive | suspect | dead | suspect |
+//! | dead: skipped for the dead time | alive | dead | dead, time restarts | on trial after the dead time |
+//! | on trial: one request at a time | alive | dead, time restarts | dead, time restarts | on trial |
 
 use std::time::Duration;
 

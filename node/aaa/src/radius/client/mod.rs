@@ -1,13 +1,15 @@
-//! Finds a server that answers: identifiers, retransmission, the next server, servers that are dead (RFC 2865 §2.5, RFC 5080 §2.2, RFC 5997).
+//! The RADIUS client, without I/O: identifiers, retransmission, server failover and dead server detection
+//! (RFC 2865 §2.5, RFC 5080 §2.2, RFC 5997).
 //!
-//! Pure. A request goes to the best server of its groups, again and again with the same octets at growing intervals, then to the next one;
-//! all identifiers that it has used stay open until the first valid reply decides (S-152). When all servers were tried they are tried
-//! again, until its patience ends. Which server is best: those that are alive, by group and priority, in turns; then suspects; then
-//! the one that is dead longest.
+//! A request goes to the best server of its server groups, is retransmitted unchanged at growing intervals, and then
+//! goes to the next server. All identifiers that it has used stay reserved until the first valid reply decides it
+//! (S-152). After the last server, the request starts another round, until its overall timeout expires. The client
+//! prefers alive servers, by group and priority and then round-robin; next suspect servers; and last the server that
+//! has been dead longest.
 //!
 //! ```text
 //!   ask ------> Exchange --Send--> socket .......> server
-//!                 ^  |  `--timer--> the same octets, or the next server
+//!                 ^  |  `--timer--> retransmit, or try the next server
 //!      Answered <-'  `--> Unanswered
 //! ```
 

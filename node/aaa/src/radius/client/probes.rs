@@ -1,5 +1,5 @@
-//! Status-Server packets (RFC 5997): to servers that do not answer, where they are configured to be asked so. Each has a new identifier and a new
-//! authenticator, and none is sent again.
+//! Probes unresponsive servers with Status-Server (RFC 5997), if they are configured for it. Each probe has a new
+//! identifier and authenticator, and is never retransmitted.
 
 use std::time::Duration;
 

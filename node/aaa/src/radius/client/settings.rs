@@ -1,4 +1,4 @@
-//! What the client is told of the servers.
+//! The RADIUS client's settings for each server, derived from the configuration.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Identifiers: 256 a socket, and as many sockets as the load needs. The one that was given back longest ago is used first, so that a late
-//! reply seldom meets a new request (RFC 2865 §3).
+//! Allocates RADIUS packet identifiers: 256 per socket, on as many sockets as the load needs. The identifier that has
+//! been free longest is used first, so that a late reply seldom matches a new request (RFC 2865 §3).
 
 use std::collections::VecDeque;
 

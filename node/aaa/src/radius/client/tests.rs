@@ -1,3 +1,5 @@
+//! Tests of the RADIUS client against scripted servers, in virtual time.
+
 use std::time::Duration;
 
 use holdfast_ppp::{AuthRequest, Credential, Secret as Password};

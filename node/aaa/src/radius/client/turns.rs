@@ -1,5 +1,5 @@
-//! Questions that wait for room at one server. Each LAC has a turn after the other, and its questions come in their order: one that brings all
-//! its lines again and again waits behind itself.
+//! A fair queue for the requests that wait for one server. LACs are served round-robin, and each LAC's requests in
+//! order, so a LAC whose subscribers keep reconnecting delays only its own requests.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;

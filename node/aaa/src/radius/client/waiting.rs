@@ -1,5 +1,5 @@
-//! Questions for which the server that they are for has no room now ([`super::window`]). They are asked when it is their turn
-//! ([`super::turns`]), unless nobody waits for the answer any more.
+//! Queues requests while their server's window is full ([`super::window`]). A queued request is sent in its turn
+//! ([`super::turns`]), unless its caller no longer needs the reply.
 
 use std::time::Duration;
 

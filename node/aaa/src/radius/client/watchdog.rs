@@ -1,7 +1,8 @@
-//! Looks after connections over TLS, which can hang without a word: a firewall has forgotten them, or the server's process is stuck.
+//! Detects hung TLS connections, for example after a firewall has dropped their state or when the server's process is
+//! stuck.
 //!
-//! While a server is quiet it is sent a Status-Server every [`INTERVAL`] (RFC 6613 §2.6). A connection on which that, or a request, is not
-//! answered is closed, and made anew for the next request.
+//! An idle server gets a Status-Server every [`INTERVAL`] (RFC 6613 §2.6). If that probe or a request gets no reply,
+//! the connection is closed, and the next request opens a new one.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
-//! How many requests one server is given at once.
+//! Congestion control: limits the number of requests in flight to one RADIUS server.
 //!
-//! After an outage tens of thousands of subscribers dial at the same time, and a server with a database behind it answers some hundreds of
-//! requests a second. Given all of them at once it would answer most when nobody waits any more, and look dead meanwhile. So it is given as
-//! many as it answers well before they are sent again; the others wait here.
+//! After an outage, tens of thousands of subscribers connect at once, while a server with a database answers a few
+//! hundred requests per second. If the server got all requests at once, it would answer most of them too late and
+//! appear dead meanwhile. The window therefore admits only as many requests as the server answers well within the
+//! retransmission timeout. The others wait in the client.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Reads Framed-Route and Framed-IPv6-Route in the forms that databases hold.
+//! Parses Framed-Route and Framed-IPv6-Route, in the formats that are common in RADIUS databases.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -1,7 +1,7 @@
 //! Decides whether an Access-Accept switches the session to another LNS.
 //!
-//! A server that names an LNS often accepts the whole realm without checking the password, since that LNS will. So a reply that asks for
-//! tunnelling in any form is switched or rejected, and never served locally (RFC 2868 §3.1).
+//! A server that names an LNS often accepts the whole realm without checking the password, since that LNS will. So a
+//! reply that asks for tunnelling in any form is switched or rejected, and never served locally (RFC 2868 §3.1).
 
 use crate::attributes::Action;
 use crate::lns::profile::NextLns;

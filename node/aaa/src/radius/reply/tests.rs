@@ -1,3 +1,5 @@
+//! Tests of how Access-Accept and Access-Reject packets are interpreted.
+
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 

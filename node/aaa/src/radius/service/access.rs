@@ -1,7 +1,7 @@
 //! Combines the access restrictions of one packet into the names of filters and one list of rules.
 //!
-//! A Cisco `ip:` access list covers IPv4 only. Holdfast applies it to IPv6 too, unless the packet has an `ipv6:` list for that direction:
-//! otherwise a dual-stack subscriber would leave a walled garden by IPv6.
+//! A Cisco `ip:` access list covers IPv4 only. Holdfast applies it to IPv6 too, unless the packet has an `ipv6:` list
+//! for that direction: otherwise a dual-stack subscriber would leave a walled garden by IPv6.
 
 use std::collections::BTreeMap;
 

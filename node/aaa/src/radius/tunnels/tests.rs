@@ -1,3 +1,5 @@
+//! Tests of how tunnel attributes and Cisco's `vpdn:` pairs select the LNSs for tunnel switching.
+
 use super::super::authenticator::{hide_tunnel_password, reveal_tunnel_passwords};
 use super::super::dictionary::attribute::{
     TUNNEL_ASSIGNMENT_ID, TUNNEL_CLIENT_AUTH_ID, TUNNEL_MEDIUM_TYPE, TUNNEL_PASSWORD, TUNNEL_PREFERENCE,

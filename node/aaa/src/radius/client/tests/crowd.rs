@@ -1,4 +1,5 @@
-//! After an outage everybody dials at once, and the server answers some hundreds of requests a second.
+//! Tests a login storm: all subscribers reconnect after an outage, and the server answers a few hundred requests per
+//! second.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};

@@ -1,4 +1,4 @@
-//! Servers that are asked by TLS: connections fall silent, break and are refused.
+//! Tests of RADIUS over TLS with connections that hang, break or are refused.
 
 use super::*;
 use crate::config::TlsSettings;
