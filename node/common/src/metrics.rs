@@ -1,7 +1,8 @@
-//! Counters and limits by name: one flat table, so that nothing is counted that nobody can see.
+//! The definitions of the control plane's counters and limits, in one flat table so that every counter is visible to
+//! the operator.
 //!
-//! The control side counts here, with relaxed atomics. The packet threads count in tables of their own and hand in
-//! [`CounterRow`]s when somebody asks. Names follow Prometheus' rules, for a metrics endpoint comes later.
+//! The control plane updates them with relaxed atomics. The packet threads have their own counters, which are converted
+//! to [`CounterRow`]s on request. The names follow Prometheus conventions, because `/metrics` exports them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

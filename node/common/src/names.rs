@@ -1,8 +1,9 @@
 //! Names that a peer chose (user names, calling numbers, host names), as text.
 //!
-//! A name is any sequence of bytes. JSON and the command line need Unicode, and a terminal must not get control characters, so there is one
-//! notation for a byte that cannot stand for itself: `\x{fc}`. [`text`] and [`shown`] write it and [`bytes`] reads it, so whatever a command
-//! prints finds the same name again. The usual `\xfc` would not do: `CORP\xabier` is an ordinary name and must stay as it is.
+//! A name is any sequence of bytes. JSON and the command line need Unicode, and a terminal must not get control
+//! characters, so there is one notation for a byte that cannot stand for itself: `\x{fc}`. [`text`] and [`shown`] write
+//! it and [`bytes`] reads it, so whatever a command prints finds the same name again. The usual `\xfc` would not do:
+//! `CORP\xabier` is an ordinary name and must stay as it is.
 
 use std::fmt::Write;
 

@@ -1,4 +1,5 @@
-//! Who asks for somebody's data, or ends his session: it is in the log, by name where the system knows one.
+//! The audit log: records which operator requested a subscriber's data or ended a session, with the user name if the
+//! system knows it.
 
 use std::fs;
 

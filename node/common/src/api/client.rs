@@ -1,4 +1,4 @@
-//! The client's side of the operator's socket: blocking, for the program's own subcommands.
+//! A blocking client for the control socket, which the `holdfast` subcommands use.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;

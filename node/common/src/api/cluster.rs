@@ -1,4 +1,4 @@
-//! What the operator's socket says of a cluster.
+//! The control socket's cluster commands and cluster status reports.
 
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};

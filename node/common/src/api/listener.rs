@@ -1,4 +1,5 @@
-//! The Unix socket itself: bound with the right mode from its first moment, and never on top of a living one.
+//! Binds the control socket. The socket file has the right permissions from the start, and never replaces a socket that
+//! is in use.
 
 use std::fs;
 use std::io;

@@ -1,7 +1,7 @@
-//! The operator's socket: a Unix socket whose file permissions are the access control.
+//! The management API on the control socket, a Unix socket whose file permissions are the access control.
 //!
-//! One JSON object a line, both ways. The server turns each request into a call on a [`Backend`], the client is
-//! what the program's own subcommands use.
+//! Both directions carry one JSON object per line. The server turns each request into a call to a [`Backend`], and the
+//! `holdfast` subcommands use the client.
 
 mod attribute;
 mod audit;

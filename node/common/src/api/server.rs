@@ -1,8 +1,8 @@
-//! The server's side of the operator's socket.
+//! The server side of the control socket.
 //!
-//! A connection carries one request after another; each answer is a run of lines that ends with `End` or `Error`.
-//! Lists are asked of the backend page by page and written as they come, so that 100,000 sessions cost no more
-//! memory than a page. Bounds: connections at once, octets of a request, time to send or to take a line.
+//! A connection carries one request after another, and each response is a series of lines that ends with `End` or
+//! `Error`. Lists are fetched from the backend and written page by page, so 100,000 sessions need no more memory than
+//! one page. The number of connections, the size of a request, and the time to send or receive a line are all limited.
 
 use std::future::Future;
 use std::io;

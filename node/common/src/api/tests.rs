@@ -1,4 +1,4 @@
-//! Server and client over a real socket in a temporary folder, with a backend made up here.
+//! Tests of the server and the client over a real socket in a temporary directory, with a fake backend.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

@@ -1,7 +1,7 @@
-//! What the operator's socket speaks: requests, replies and the reports in them.
+//! The protocol of the control socket: requests, replies and the reports in them.
 //!
-//! Field names are stable and carry their unit. New fields may be added within a version; a field that changes its
-//! meaning, or goes, makes a new version.
+//! Field names are stable and include their unit. A version may gain new fields. Removing a field or changing its
+//! meaning requires a new version.
 
 use std::fmt;
 use std::net::Ipv4Addr;

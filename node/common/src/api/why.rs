@@ -1,4 +1,4 @@
-//! What `holdfast why` is answered.
+//! The reports for `holdfast why` and `holdfast trace`.
 
 use serde::{Deserialize, Serialize};
 

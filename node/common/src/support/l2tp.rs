@@ -1,4 +1,4 @@
-//! L2TP's control messages in words, and without the secrets in them.
+//! Decodes L2TP control messages into text for traces, and removes the secrets from them.
 
 use holdfast_protocol::header::CONTROL_HEADER_LEN;
 use holdfast_protocol::iana::{MessageType, attribute};

@@ -1,4 +1,4 @@
-//! What support staff type and read: which subscriber they mean, why a call ended, PPP and L2TP in words, and live traces.
+//! Shared types of the support commands: subscriber search, disconnect reasons, PPP and L2TP decoding, and live traces.
 
 mod drop_times;
 mod l2tp;

@@ -1,4 +1,4 @@
-//! Subscribers' own packets in words.
+//! Summarises a subscriber's IP packet in one line of text, for traces.
 
 use crate::dataplane::ip::{ICMP, ICMPV6, TCP, UDP, View, upper_layer};
 

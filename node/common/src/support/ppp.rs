@@ -1,4 +1,4 @@
-//! PPP's control packets in words, and without the secrets in them.
+//! Decodes PPP control packets into text for traces, and removes the secrets from them.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

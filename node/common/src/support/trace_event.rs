@@ -1,4 +1,4 @@
-//! One thing that was said, as it goes from the node that heard it to whoever traces.
+//! One event of a live trace, as it travels from the node that observed it to the operator's node.
 
 /// One event of a trace. Its texts are safe to print, and it contains no secret.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -1,4 +1,4 @@
-//! Who traces whom at this node, and where the lines go.
+//! The active traces on this node: which subscribers they match, and which operator or member receives their events.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
