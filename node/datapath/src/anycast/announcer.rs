@@ -1,22 +1,22 @@
-//! Tells the BGP speaker what this node announces right now.
+//! Tells the BGP speaker (BIRD) which routes this node announces.
 //!
-//! BIRD is told by a routing table of the kernel's that nobody forwards by: a route in it is a wish to announce, its
-//! metric says how eagerly. BIRD learns the table's changes by netlink as they happen (`learn` in the configuration
-//! that [`bird`](super::bird) prints).
+//! The interface to BIRD is a kernel routing table that is not used for forwarding. Each route in it is a route to
+//! announce, and its metric sets the preference. BIRD follows the table's changes through netlink (`learn` in the
+//! configuration that [`bird`](super::bird) generates).
 //!
-//! The other way would be a file that BIRD includes and `configure` on BIRD's control socket. Measured with BIRD 2.0.12
-//! and 256 slices, one veth to a router's BIRD: by the table all are routes of the router 14 ms after the first request, by
-//! the file after 2 ms. A single slice takes 3 to 5 ms, and 2 ms. Both are quick enough, so other things decide:
+//! The alternative is a file that BIRD includes, and `configure` on BIRD's control socket. With BIRD 2.0.12 and one
+//! veth to a router's BIRD, 256 slices reach the router in 14 ms through the table and in 2 ms through the file. A
+//! single slice takes 3 to 5 ms and 2 ms. Both are fast enough, and the table has these advantages:
 //!
-//! * The routes go through our TUN device, so they vanish with it: when the process dies (4 to 18 ms from kill -9 to
-//!   the router) or its parent sets the link down (200 to 300 ms from SIGSTOP) nobody has to withdraw anything. A file
-//!   would go on announcing a dead node's slices.
-//! * A change costs one request, not a reading of the whole configuration, and no right to write BIRD's files. A mistake
-//!   that somebody has left in these does not keep a slice from being withdrawn.
-//! * BIRD may be restarted at any time and finds the table as it is.
+//! * The routes point to the TUN interface and vanish with it. Nothing has to withdraw them when the process dies (4 to
+//!   18 ms from `kill -9` to the router) or when the parent process sets the link down (200 to 300 ms from SIGSTOP). A
+//!   file would keep announcing a dead node's slices.
+//! * A change costs one netlink request instead of a configuration reload, and needs no write access to BIRD's files.
+//!   An error in those files cannot prevent a withdrawal.
+//! * BIRD can restart at any time and finds the current routes in the table.
 //!
-//! A node that is not ready keeps its addresses on the device and has no route in the table: so it can withdraw first
-//! and serve on until the traffic has gone elsewhere, without loss.
+//! A node that is not ready has no routes in the table, but keeps its addresses on the interface. It can therefore
+//! withdraw its routes first, and keep serving without loss until the traffic has moved.
 
 use std::collections::BTreeSet;
 use std::io;

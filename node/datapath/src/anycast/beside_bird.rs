@@ -1,11 +1,12 @@
-//! The watch beside BIRD: a process of its own that takes a frozen server's announcements back.
+//! The watch process (`holdfast anycast watch`), which runs next to BIRD and withdraws the routes of a frozen daemon.
 //!
-//! A parent process takes a hung server off the network, but it is frozen together with it when their container is paused or their
-//! cgroup frozen, while BIRD runs on in its own and announces. So this process lives where BIRD does, and shares nothing with
-//! the server but the network namespace. It hears the same beats by a [`line`](super::line) of its own, waits a little longer than
-//! the parent, and sets the link down. It never kills anybody, and when it ends nothing changes.
+//! The parent process takes a hung daemon off the network. But a paused container or a frozen cgroup freezes both of
+//! them, while BIRD keeps announcing from its own container. The watch process therefore runs where BIRD runs, and
+//! shares only the network namespace with the daemon. It receives the same heartbeats over its own connection
+//! ([`line`](super::line)), waits slightly longer than the parent process, and then sets the TUN link down. It never
+//! kills a process, and its own exit changes nothing.
 //!
-//! One that begins while the server is frozen already has never heard it, and does nothing.
+//! A watch process that starts while the daemon is already frozen has received no heartbeat, and does nothing.
 
 use std::io;
 use std::os::fd::AsFd;

@@ -1,9 +1,9 @@
-//! The configuration of BIRD 2 beside a node.
+//! Generates the configuration for the BIRD 2 instance next to a node.
 //!
-//! What it says: announce what the kernel's table holds that [`announcer`](super::announcer) keeps, with a longer AS path what is
-//! there as a last resort; notice a dead router by BFD; never restart gracefully, which would keep a dead node's routes
-//! alive (seen for 123 s). Packets that still come for an address or a pool that the node does not serve any more go
-//! into a blackhole: they neither loop nor raise ICMP.
+//! BIRD announces the routes in the kernel table that [`announcer`](super::announcer) maintains, and prepends the AS
+//! path of last-resort routes. It detects a dead router with BFD. Graceful restart is off, because it would keep a dead
+//! node's routes alive (for 123 s in a test). Packets for an address or pool that the node no longer serves hit a
+//! blackhole route, so they neither loop nor trigger ICMP errors.
 
 use std::fmt::{self, Write};
 use std::net::IpAddr;

@@ -1,8 +1,10 @@
-//! The line between the server and the watch beside BIRD: the beats one way, "your link is down" the other, as to the parent.
+//! The connection between the daemon and the watch process. As with the parent process, heartbeats go in one direction
+//! and "link is down" notifications in the other.
 //!
-//! It is a [local socket](crate::io::local) that is called after the TUN device. The watch listens and the server connects, so either may be
-//! started first, and again. A stranger at the server's place could beat for a dead one, and one at the watch's could have the link restored
-//! again and again.
+//! The connection is a [local socket](crate::io::local) that is named after the TUN interface. The watch process
+//! listens and the daemon connects, so either may start first or restart. Each end checks the other's user: a fake
+//! daemon could send heartbeats for a dead one, and a fake watch process could make the daemon restore its link
+//! repeatedly.
 
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};

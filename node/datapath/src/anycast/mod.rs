@@ -1,18 +1,19 @@
-//! One address, many nodes: what this node announces to the routers, and that it is silent when it should be.
+//! Anycast routing: the routes that this node announces, and their withdrawal when the node hangs.
 //!
 //! ```text
-//!   parent process, watch beside BIRD <--beats-- heart <--pulses-- table's thread, packet threads, control threads
+//!   parent process, watch process <--heartbeats-- heartbeat <--pulses-- table, packet and control threads
 //!        | link down                               | link up again
 //!        v                                         v
-//!     the TUN device: anycast addresses, pool, and the table by which BIRD is told what to announce
+//!     TUN interface: anycast addresses, pool routes, and the kernel table that BIRD announces
 //!        ^
 //!        | routes                                                       BGP, BFD
-//!   announcer <--standing, slices-- whoever knows the session table     BIRD ----------> routers
+//!   announcer <--readiness, slices-- the session table's state          BIRD ----------> routers
 //! ```
 //!
-//! `slices`, `outside` and `watch` decide and are pure; `announcer`, `heartbeat`, `parent` and `beside_bird` act; `line` joins the last
-//! to the server; `bird` prints BIRD's configuration, `speaker` asks BIRD how the routers are.
-//! [`Presence`] is all of it for a running node. BGP itself is BIRD's: no packet of it is seen here.
+//! `slices`, `outside` and `watch` make the decisions, without I/O. `announcer`, `heartbeat`, `parent` and
+//! `beside_bird` carry them out, and `line` connects the watch process to the daemon. `bird` generates BIRD's
+//! configuration, and `speaker` queries BIRD for the state of the routers. [`Presence`] combines these parts for a
+//! running node. BIRD speaks BGP; this module never sees a BGP packet.
 
 pub mod announcer;
 pub mod beside_bird;

@@ -1,14 +1,15 @@
-//! Networks of open sessions that no pool covers: addresses fixed for their users, and routes to what lies behind subscribers.
+//! Tracks the networks of active sessions that lie outside all pools: static addresses and framed routes.
 //!
-//! The whole of a pool is routed to the TUN and announced at any time; each of these is by itself, and only while its session is
-//! open. Every node routes all of them to its TUN, for any node forwards for any session. To the routers the owner of the
-//! session announces it as it does its slices; every other node announces it too, but by a longer path, so that it is reached
-//! there as soon as the owner is dead, without waiting for a takeover. (What lies in a pool needs no such thing: the whole
-//! catches it.) Of several sessions with one network that of the lowest metric has it, of equals the one that opened last.
+//! A pool is always routed to the TUN interface and announced as a whole. A network outside the pools is routed and
+//! announced individually, and only while its session is active. Every node routes all such networks to its TUN
+//! interface, because any node forwards for any session. The session's owner announces the network like one of its
+//! slices. Every other node announces it with a longer AS path, so that it stays reachable when the owner dies, without
+//! waiting for a failover. (For addresses in a pool, the pool's aggregate does that.) If several sessions have the same
+//! network, the lowest metric wins, and then the session that opened last.
 //!
-//! A prefix that a reload has taken from its pool goes on as a whole until the last address in it is released.
+//! A prefix that a reload has removed from its pool stays announced as a whole until its last address is released.
 //!
-//! Pure, and kept current session by session.
+//! This module does no I/O, and is updated incrementally for each session.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

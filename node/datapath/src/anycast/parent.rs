@@ -1,19 +1,19 @@
-//! The small parent process of a node behind an anycast address.
+//! The parent process, which supervises a daemon that announces an anycast address.
 //!
-//! A process that dies takes its TUN device, and so its announcements, along. One that *hangs* is seen by nobody: BIRD and BFD
-//! beside it are well, and a watchdog inside hangs with it. So `holdfast run` with `[anycast]` runs the server as its child
-//! and listens to its beats; [`Watch`] says when silence is too long.
+//! When the daemon dies, its TUN interface and its announcements vanish with it. A daemon that *hangs* would go
+//! unnoticed: BIRD and BFD keep running, and an internal watchdog hangs too. With `[anycast]`, `holdfast run` therefore
+//! starts the daemon as a child process and monitors its heartbeats. [`Watch`] decides when they have timed out.
 //!
 //! ```text
-//!   parent --spawns--> child: the server                 one socket pair, the child's standard input
-//!     | <------- beat: index of the TUN device, 100 ms ------ |
-//!     | --------- "your link is down", once a silence ------> |  the child sets it up again when it resumes
-//!     | ---- SIGTERM, SIGINT, SIGHUP, as they come ---------> |
-//!     | <------------------ its exit code ------------------- |
+//!   parent --spawns--> child: the daemon                 one socket pair, the child's standard input
+//!     | <--- heartbeat every 100 ms: TUN interface index ---- |
+//!     | --------- "link is down", once per timeout ---------> |  the child sets the link up when it resumes
+//!     | -------- SIGTERM, SIGINT, SIGHUP, forwarded --------> |
+//!     | <-------------------- exit code --------------------- |
 //! ```
 //!
-//! The child dies with its parent (PR_SET_PDEATHSIG). The parent has no state worth keeping, and does nothing that could
-//! block on the child, on a disk or on the log.
+//! The child dies with its parent (`PR_SET_PDEATHSIG`). The parent has no persistent state, and does nothing that could
+//! block on the child, a disk or the log.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};

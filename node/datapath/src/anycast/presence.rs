@@ -1,4 +1,4 @@
-//! The anycast side of a running node: its beats and its announcements.
+//! Runs the anycast functions of a node: its heartbeats and its route announcements.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,16 +1,17 @@
-//! Which parts of the subscribers' pool this node announces besides the whole of it.
+//! Selects the pool slices that this node announces in addition to the whole pool.
 //!
-//! Every node announces the whole pool, so a packet for any subscriber reaches a live node at any time. In the steady
-//! state it should reach the owner of the subscriber's tunnel at once: that node adds the *slices* of the pool whose
-//! subscribers are its own, and the longer prefix wins. When it dies its slices vanish with it and the whole catches
-//! everything, without waiting for a takeover.
+//! Every node announces the whole pool, so a packet for any subscriber always reaches a live node. In the steady state,
+//! the packet should go directly to the owner of the subscriber's tunnel. The owner therefore also announces the
+//! *slices* that contain its subscribers, and the longer prefix wins. When the owner dies, its slices vanish and the
+//! pool's aggregate takes the traffic, without waiting for a failover.
 //!
-//! A slice belongs to the group that most of its addresses in use belong to, the lowest of equals, and is announced by
-//! that group's owner. Every node finds the same from the same table, so no slice has two announcers and none needs a
-//! message. How a pool is cut is in [`crate::aaa::pool_slices`]; addresses are picked so that a slice's are mostly of the group that it was cut
-//! for. An address that is fixed to its user goes by itself, a /32, for it follows him to whatever group he dials into.
+//! A slice belongs to the tunnel group that uses most of its addresses (the lowest group in a tie), and that group's
+//! owner announces it. Every node computes the same result from the same table, so each slice has one announcer and no
+//! messages are needed. [`crate::aaa::pool_slices`] divides the pools, and address allocation keeps most addresses of a
+//! slice in the group that it is meant for. A static address is announced as a /32, because it follows its user into
+//! any group.
 //!
-//! Pure, and kept current address by address: a session costs one update, not a walk over all.
+//! This module does no I/O. It is updated incrementally, so each session costs one update instead of a full scan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

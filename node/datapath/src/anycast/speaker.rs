@@ -1,6 +1,7 @@
-//! What BIRD says of the routers, by its control socket: who is up, and whether anything is announced to them.
+//! Queries BIRD's control socket for the BGP neighbours: which are up, and whether routes are exported to them.
 //!
-//! With BFD a router that falls silent is down here within a fraction of a second, while a static route, or a default one, stays.
+//! With BFD, BIRD shows an unresponsive router as down within a fraction of a second, whereas a static or default route
+//! stays in place.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};

@@ -1,15 +1,16 @@
-//! When silence of the server is too long, for its parent process and for the watch beside BIRD. Pure: the time comes in, an
-//! order comes out.
+//! The heartbeat timeout state machine of the parent process and the watch process. It does no I/O: it takes the time
+//! and returns an action.
 //!
 //! ```text
-//!                 beat             too long silent -> set the link down     far too long -> kill
+//!               heartbeat          timeout -> set the link down            long timeout -> kill
 //!   Unheard ----------------> Alive --------------------------------> Silent -------------------> Killed
 //!                               ^                                       |
-//!                               +---------------- beat -----------------+
+//!                               +-------------- heartbeat --------------+
 //! ```
 //!
-//! How long that is says a [`Patience`]. A server that has not beaten yet is starting: it has no device, and a long log may take
-//! it any time. Who was himself held up gives the server its time once more.
+//! [`Patience`] holds the timeouts. None applies before the first heartbeat: a starting daemon has no TUN interface
+//! yet, and replaying a long log can take any time. If the monitoring process was itself delayed, it restarts the
+//! timeout, but only once.
 
 use std::time::Duration;
 

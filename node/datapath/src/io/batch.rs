@@ -1,7 +1,7 @@
-//! Many datagrams a system call: recvmmsg(2) and sendmmsg(2) over buffers that are allocated once.
+//! Batched datagram I/O with recvmmsg(2) and sendmmsg(2), on buffers that are allocated once.
 //!
-//! The pointers that the kernel needs lead into vectors that are allocated once and never grow: those of what is received are set when the batch
-//! is made, those of what is sent before each call.
+//! The pointers that the kernel needs point into vectors that never grow. The receive pointers are set when the batch
+//! is created, and the send pointers before each call.
 
 mod receive;
 mod segments;

@@ -1,4 +1,5 @@
-//! The clock of deadlines and of "last heard": CLOCK_BOOTTIME, which never jumps and counts while the host sleeps.
+//! The clocks. Deadlines and last-seen times use `CLOCK_BOOTTIME`, which never jumps and keeps counting while the host
+//! is suspended. Event timestamps use the wall clock.
 
 use std::time::Duration;
 

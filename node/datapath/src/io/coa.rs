@@ -1,5 +1,5 @@
-//! The socket on which RADIUS servers order changes (RFC 5176 §2.2): answers leave from the address that was asked, so that the address
-//! shared by several nodes works too.
+//! The UDP socket for CoA and Disconnect requests (RFC 5176 §2.2). Each reply is sent from the address that received
+//! the request, so the anycast address works too.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

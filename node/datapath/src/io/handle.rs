@@ -1,4 +1,4 @@
-//! The packet threads as the rest of the node sees them.
+//! The handle through which the rest of the node starts the packet threads and sends them updates and messages.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

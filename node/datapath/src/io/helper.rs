@@ -1,4 +1,5 @@
-//! What the small processes beside a node have in common: one thread that polls, and no logger.
+//! Signal handling and error output for the node's small auxiliary processes, which have one polling thread and no
+//! logger.
 
 use std::fmt::Display;
 

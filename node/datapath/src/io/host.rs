@@ -1,4 +1,4 @@
-//! What the host's kernel is set to, as far as it matters to us.
+//! The host and process settings that the daemon depends on: the umask, capabilities and IP forwarding.
 
 use caps::{CapSet, Capability};
 use nix::sys::stat::{Mode, umask};

@@ -1,4 +1,4 @@
-//! What the packet threads tell the control side.
+//! The messages from the packet threads to the control plane, and their bounded channels.
 
 use std::net::SocketAddr;
 use std::time::Duration;

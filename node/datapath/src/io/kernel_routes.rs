@@ -1,8 +1,10 @@
-//! Keeps routes to the TUN in the kernel's main table: for what subscribers have outside the pools, and for prefixes that a pool
-//! was given after the start. Those of the start are the device's own ([`super::tun`]).
+//! Maintains routes to the TUN interface in the kernel's main table, for subscriber networks outside the pools and for
+//! prefixes that were added to a pool after startup. The routes for the initial pools are set up with the interface
+//! ([`super::tun`]).
 //!
-//! A thread of its own, for a request waits for the kernel. A route that is not ours is never replaced, however much a RADIUS
-//! server may want the network: it is said, and tried again. All of them vanish with the device.
+//! This runs on its own thread, because netlink requests block. A route that Holdfast did not create is never replaced,
+//! even if a RADIUS server assigns that network; the conflict is logged and the route is retried. All routes vanish
+//! with the interface.
 
 use std::collections::BTreeSet;
 use std::io;

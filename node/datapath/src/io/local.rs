@@ -1,8 +1,9 @@
-//! Unix sockets between our own processes. Their names are abstract, so they belong to the network namespace, as interfaces do: two containers of
-//! a pod share them without a folder in common. Messages keep their bounds (`SOCK_SEQPACKET`).
+//! Unix sockets between Holdfast's own processes. Their names are abstract, so they belong to the network namespace,
+//! and two containers of a pod can use them without a shared directory. Message boundaries are preserved
+//! (`SOCK_SEQPACKET`).
 //!
-//! An abstract name has no owner and no mode, so each end asks the kernel who the other is. [`listen`] and [`find`] work even when
-//! another user has bound the name.
+//! An abstract name has no owner and no permissions, so each end asks the kernel for the peer's credentials. [`listen`]
+//! and [`find`] work even when another user has bound the name.
 
 mod name;
 

@@ -1,4 +1,5 @@
-//! Memory that is shared with the kernel or with other processes, and lives as long as anybody has its descriptor.
+//! Memory that is shared with the kernel or with other processes. It exists as long as any process holds its file
+//! descriptor.
 
 use std::fs::File;
 use std::io;

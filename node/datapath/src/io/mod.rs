@@ -1,15 +1,16 @@
-//! Everything that touches the world: sockets, the TUN device, the clock, and the packet threads.
+//! The daemon's kernel interfaces: L2TP and RADIUS sockets, the TUN interface, netlink, XDP, the clock and the packet
+//! threads.
 //!
 //! ```text
-//!    LACs                                                     control side
-//!     |  UDP, one SO_REUSEPORT group a listening address            ^  | updates, control and PPP messages
+//!    LACs                                                     control plane
+//!     |  UDP, one SO_REUSEPORT group per listen address             ^  | updates, control and PPP messages
 //!     v                                                    Inbound  |  v  (bounded channels, one wake-up each)
 //!   steering (BPF in the kernel) --> shard 0 .. n-1: socket <-> dataplane <-> TUN queue
 //!                                       ^------- datagrams of other shards' tunnels
-//!                                       ^------> packets of sequenced sessions, from and to other nodes ([`passage`])
+//!                                       ^------> packets of sequenced sessions, from and to other nodes (passage)
 //! ```
 //!
-//! Sockets and TUN queues are opened here ([`socket`], [`tun`]) and handed to the shards ([`handle::Dataplane::start`]),
+//! [`socket`] and [`tun`] open the sockets and TUN queues, and [`handle::Dataplane::start`] passes them to the shards,
 //! which open nothing themselves.
 
 #![allow(unsafe_code)]

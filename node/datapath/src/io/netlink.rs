@@ -1,8 +1,8 @@
-//! The few requests to the kernel's rtnetlink(7) that ioctl(2) cannot carry: a link by its index, IPv6 addresses, routes
-//! in a table of their own.
+//! A minimal netlink client, mainly for rtnetlink(7). It changes links, addresses and routes, and its submodules query
+//! the host's network configuration.
 //!
-//! One request, one acknowledgement, in the caller's thread: the parent process has no runtime to drive a netlink crate
-//! with, and may wait for nothing but the kernel.
+//! Each request blocks the caller's thread until the kernel acknowledges it. The parent process has no async runtime
+//! for a netlink crate, and must wait for nothing but the kernel.
 
 mod addresses;
 mod dump;

@@ -1,9 +1,9 @@
-//! From which address of ours an ICMP error leaves (RFC 1812 §4.3.2.4, RFC 4443 §2.2): the one that the kernel would take itself for
-//! the way to whom it is for.
+//! Selects the source address of an ICMP error (RFC 1812 §4.3.2.4, RFC 4443 §2.2): the address that the kernel itself
+//! would use to reach the recipient.
 //!
-//! Errors enter the kernel by the TUN device, and an IPv4 packet that comes from outside with an address of the host's own is a
-//! martian to it, unless the interface has `accept_local`. Where the reverse path is looked at strictly it takes the interface's
-//! own address alone. IPv6 knows neither.
+//! The errors enter the kernel through the TUN interface. The kernel treats an incoming IPv4 packet with one of the
+//! host's own addresses as a martian, unless the interface has `accept_local`. With strict reverse path filtering, it
+//! accepts only the interface's own address. IPv6 has neither restriction.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};

@@ -1,16 +1,18 @@
-//! A packet thread: its sockets, its TUN queue, its forwarding table.
+//! The event loop of a packet thread (the slow path), with its sockets, its TUN queue and its forwarding table.
 //!
-//! One round: wait, take table updates, send what the control side gave, then one bounded batch from each source. No
-//! allocation and no lock per packet of user data; what goes to the control side or to another shard is copied. What a
-//! batch brings for the TUN is written at its end, so nothing waits for a packet that may not come.
+//! Each iteration waits, applies table updates, sends the control plane's messages, and then handles one bounded batch
+//! from each source. User data needs no allocation and no lock per packet; only packets for the control plane or for
+//! another shard are copied. Packets for the TUN queue are written at the end of their batch, so none waits for a later
+//! packet.
 //!
-//! Updates are taken again after each receive and before the batch is looked at: so whatever was announced before a
-//! datagram arrived is known when it is judged.
+//! Updates are applied again between receiving a batch and processing it, so every update that was sent before a
+//! datagram arrived applies to that datagram.
 //!
-//! Before each batch the thread looks whether this node may still forward: a node that was cut off from its cluster for too long
-//! drops all user data and answers no echoes, for their addresses may be others' by now.
+//! Before each batch, the thread checks whether this node may still forward. A node that has been isolated from its
+//! cluster for too long drops all user data and answers no echo requests, because the addresses may have been
+//! reassigned.
 //!
-//! After a stall of the thread, the packets that have queued up are cleared first ([`backlog`]).
+//! After a stall, the thread first clears the packets that have queued up ([`backlog`]).
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! From node to node: packets for subscribers of sequenced sessions, which their owner alone numbers and sends.
+//! Relays downstream packets of sequenced sessions to the owner node, which is the only node that assigns their
+//! sequence numbers.
 //!
-//! A packet is passed once. What came in from another node is sent or dropped, never passed again, so nothing can loop
-//! however much two nodes disagree on who owns what.
+//! A packet is relayed at most once. A packet from another node is sent or dropped but never relayed again, so no loop
+//! can form when nodes disagree about ownership.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! How large a packet the kernel's route to a LAC takes.
+//! Asks the kernel for the path MTU to a LAC.
 //!
-//! A connected UDP socket is asked for it: the kernel looks the route up by the rules that it sends by, and answers with the MTU of
-//! the route or of its interface, or with less where a router on the way has told it so. Nothing is sent.
+//! The query uses a connected UDP socket, so the kernel looks up the route as it would for sending. It returns the MTU
+//! of the route or its interface, or a lower one that path MTU discovery has found. No packet is sent.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};

@@ -1,4 +1,4 @@
-//! poll(2) over descriptors that stay the same, without an allocation per call.
+//! A poll(2) wrapper for a fixed set of file descriptors, which does not allocate per call.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};

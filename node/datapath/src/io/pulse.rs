@@ -1,7 +1,7 @@
 //! Progress of the threads that a node needs.
 //!
-//! Each such thread holds a [`Pulse`] and calls [`Pulse::beat`] in every round of its loop. The health monitor and the heartbeat thread read
-//! the pulses. Dropping a pulse signs its thread off, unless the thread panics.
+//! Each such thread holds a [`Pulse`] and calls [`Pulse::beat`] in every round of its loop. The health monitor and the
+//! heartbeat thread read the pulses. Dropping a pulse signs its thread off, unless the thread panics.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

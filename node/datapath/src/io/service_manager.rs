@@ -1,4 +1,5 @@
-//! What the service manager hears of this process: systemd, or whoever else has set `NOTIFY_SOCKET` (sd_notify(3)). Without one nothing is said.
+//! Sends readiness, status and watchdog notifications to systemd, or to any service manager that sets `NOTIFY_SOCKET`
+//! (sd_notify(3)). Without that variable, nothing is sent.
 
 use std::process::Command;
 use std::time::Duration;

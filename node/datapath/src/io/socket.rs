@@ -1,7 +1,8 @@
-//! The UDP sockets (RFC 2661 §8.1): one SO_REUSEPORT group a listening address, one socket a shard.
+//! The L2TP UDP sockets (RFC 2661 §8.1): one `SO_REUSEPORT` group per listen address, with one socket per shard.
 //!
-//! Whoever sets SO_REUSEPORT joins a group in silence, a second daemon too. So a plain bind without it comes first: it
-//! fails if anybody has the port. Sockets that the process before has left are taken as they are, so the port is never closed.
+//! A second daemon that sets `SO_REUSEPORT` would silently join the group. A plain bind without the option therefore
+//! comes first, and fails if the port is in use. Sockets that are inherited from the previous process are used as they
+//! are, so the port never closes.
 
 use std::cell::Cell;
 use std::fs::File;

@@ -1,9 +1,9 @@
-//! Tells a stall of a thread from an idle wait. A stall is SIGSTOP, a suspended host, a host that gives the thread no CPU,
-//! or work that took all that time.
+//! Detects that a thread has stalled, as opposed to waiting idle. The cause can be SIGSTOP, a suspended host, CPU
+//! starvation, or work that took too long.
 //!
-//! A node that stalls may be taken for dead, and what waits in its queues meanwhile was sent to an owner that may be one
-//! no longer. The thread says when it goes to wait and, as often as it likes, that it runs; what passes in between beyond
-//! the wait it asked for is a stall. No clock is read here.
+//! The cluster may declare a stalled node dead, so the packets in its queues may be for tunnels that it no longer owns.
+//! The thread reports when it starts to wait and, as often as it likes, that it is running. Any time between two
+//! reports beyond the requested wait is a stall. This module reads no clock.
 
 use std::time::Duration;
 

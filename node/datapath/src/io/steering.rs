@@ -1,8 +1,9 @@
-//! Which socket of a SO_REUSEPORT group takes a datagram: classic BPF on the tunnel id (RFC 2661 §3.1).
+//! The classic BPF program that steers each datagram to a socket of the `SO_REUSEPORT` group by its tunnel ID
+//! (RFC 2661 §3.1).
 //!
-//! `(group + index) % shards`, as [`holdfast_protocol::TunnelId::shard`] computes it. A message with tunnel id 0, an
-//! SCCRQ, goes by its source port. The kernel runs the program with the UDP payload at offset 0; a datagram too short
-//! for a load ends it with 0, and shard 0 drops the runt.
+//! The program computes `(group + index) % shards`, like [`holdfast_protocol::TunnelId::shard`]. A message with tunnel
+//! ID 0, which is an SCCRQ, is steered by its source port. The kernel runs the program with the UDP payload at offset
+//! 0. If a datagram is too short for a load, the program returns 0, and shard 0 drops the runt.
 
 use libc::{BPF_NET_OFF, sock_filter};
 

@@ -1,6 +1,7 @@
-//! Whether something starts this process again when it ends.
+//! Detects whether a supervisor will restart this process when it exits.
 //!
-//! Seen by what service managers and containers leave in the environment, and by who started us. `HOLDFAST_SUPERVISED` says so where neither tells.
+//! The evidence is the environment variables that service managers and container platforms set, and the ancestors of
+//! the process. Where neither shows the supervisor, the operator can set `HOLDFAST_SUPERVISED`.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Copies of the packets of subscribers whom an operator traces with their data.
+//! Packet capture for traces: carries copies of the traced subscribers' data packets out of the packet threads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

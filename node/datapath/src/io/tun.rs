@@ -1,9 +1,10 @@
-//! The TUN device: one queue a shard, an address of our own, the routes of the subscribers' pool.
+//! The TUN interface, with one queue per shard, the gateway address, and the routes of the address pools.
 //!
-//! The device is not persistent: when the process dies the kernel removes it, its address and its routes with it, unless a
-//! [keeper](crate::keeper) has one of its queues. It is configured by ioctl(2), which answers at once, but for further addresses, which take netlink.
+//! The interface is not persistent. When the process dies, the kernel removes it with its addresses and routes, unless
+//! the keeper (`holdfast::keeper`) holds one of its queues. It is configured with ioctl(2), which returns at once; only
+//! additional addresses need netlink.
 //!
-//! It also carries the anycast addresses that LACs dial, so the kernel takes these away with a dead process as well.
+//! The interface also carries the anycast addresses, so these vanish with a dead process too.
 
 mod offload;
 mod queue;

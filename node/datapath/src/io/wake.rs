@@ -1,4 +1,4 @@
-//! Wakes a packet thread out of poll(2): an eventfd that is written once however many messages wait.
+//! Wakes a packet thread from poll(2) through an eventfd, which is written only once however many messages are waiting.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicBool, Ordering};

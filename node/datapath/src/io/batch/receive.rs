@@ -1,4 +1,4 @@
-//! What arrives: recvmmsg(2) with UDP_GRO, so that one message may hold many datagrams of one size.
+//! Receives batches with recvmmsg(2) and `UDP_GRO`, so one message may hold many datagrams of equal size.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};

@@ -1,4 +1,4 @@
-//! Datagrams of one size, one behind another.
+//! Iterates over the equally sized datagrams that one received message holds.
 
 use std::ops::Range;
 

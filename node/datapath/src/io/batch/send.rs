@@ -1,21 +1,22 @@
-//! What leaves: sendmmsg(2), many datagrams of one size to one LAC as one message (UDP_SEGMENT, udp(7)).
+//! Sends batches with sendmmsg(2). Datagrams of equal size for one LAC leave as one message (UDP GSO: `UDP_SEGMENT` in
+//! udp(7)).
 //!
 //! ```text
-//!   buffer: | h packet | h packet | h packet |         large packet         |   room to read   |  | headers | headers ..
+//!   buffer: | h packet | h packet | h packet |         large packet         |   room to read   | | headers | headers..
 //!            <------- one range ------------>    payload    payload   ..                             h + IP, TCP
 //! ```
 //!
-//! A packet is read from the TUN right behind its predecessor, with room for its L2TP and PPP header (h) in front of it,
-//! into which they are written. So a burst of packets is one range, which the kernel copies at once; a list of as many
-//! ranges would cost it some 15 ns for each, and a buffer a packet more cache lines besides. The payload of a large packet is
-//! sent from where it was read: each of its packets is a header, written into an area of its own, and a range of the payload.
-//! Nothing is copied in user space. Packets that go another way (numbered, in fragments, by the control side) have a slot
-//! behind the last one.
+//! Each packet is read from the TUN queue directly behind the previous one, with headroom (h) into which its L2TP and
+//! PPP headers are written. A burst of packets is therefore one contiguous range, which the kernel copies at once.
+//! Separate ranges would cost about 15 ns each, and one buffer per packet would also touch more cache lines. The
+//! payload of a large (GSO) packet is sent from where it was read: each segment consists of a header, written to a
+//! separate area, and a range of the payload. Nothing is copied in user space. Packets that need other handling
+//! (sequenced, fragmented, or from the control plane) use a slot behind the last packet.
 //!
-//! The buffer is small enough to stay in a core's cache: what the kernel has just written there is read again at once.
+//! The buffer is small enough to stay in a core's cache, because the kernel reads again what it has just written there.
 //!
-//! Not every way out takes a burst: a device without checksum offload (older kernels), IPsec, an MTU below the
-//! datagrams' size. What is refused is sent one by one, so that each datagram fares as it would by itself.
+//! A burst can be rejected by an interface without checksum offload (on older kernels), by IPsec, or by an MTU below
+//! the datagram size. Its datagrams are then sent one by one, so that each has the same outcome as without batching.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -1,4 +1,5 @@
-//! What has to wait until somebody is ready for it, in order. Then it waits no more.
+//! A bounded queue that holds table updates, in order, until the fast path is ready for them. After that, updates pass
+//! straight through.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 

@@ -1,4 +1,5 @@
-//! To whom the kernel is to forward: who has a tunnel, and whom subscribers' packets come from.
+//! Collects from the forwarding table the addresses whose routes show which NICs the fast path needs: the LACs that
+//! have tunnels, and a sample subscriber of each address family.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

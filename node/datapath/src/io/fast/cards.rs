@@ -1,4 +1,5 @@
-//! Between which network cards the kernel is to forward. Pure: routes and interfaces in, cards out.
+//! Selects the NICs between which the fast path forwards, from the host's routes and interfaces. This module does no
+//! I/O.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The addresses that the configuration names. Their routes tell which NICs need the XDP program before the first call arrives.
+//! The addresses that the configuration names. Their routes tell which NICs need the XDP program before the first call
+//! arrives.
 
 use std::net::IpAddr;
 

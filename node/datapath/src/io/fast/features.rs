@@ -1,5 +1,7 @@
-//! What the driver of an interface can do with programs, as Linux tells from 6.3 on. Some drivers take a program and drop all that it redirects
-//! to them without a word, and so does the end of a pair whose other end does not poll.
+//! Reads the XDP feature flags of an interface's driver, which Linux 6.3 and later report.
+//!
+//! Some drivers accept an XDP program but silently drop all frames that are redirected to them. So does a veth whose
+//! peer does not use NAPI polling.
 
 use std::io;
 

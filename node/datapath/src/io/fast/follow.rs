@@ -1,7 +1,9 @@
-//! Polls the host's interfaces, routes and neighbours, attaches the XDP program to the NICs that need it, and opens those that pass the test.
+//! Polls the host's interfaces, routes and neighbours, attaches the XDP program to the NICs that need it, and opens
+//! those that pass the test.
 //!
-//! Attaching is separate from opening. Attaching can reset the link, so the caller decides when it is allowed, and a NIC keeps the program
-//! from then on. Opening and closing only change a map. The program looks up routes itself, so a poll may be a few seconds late.
+//! Attaching is separate from opening. Attaching can reset the link, so the caller decides when it is allowed, and a
+//! NIC keeps the program from then on. Opening and closing only change a map. The program looks up routes itself, so a
+//! poll may be a few seconds late.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,5 +1,5 @@
-//! What holds a program to a card: a link of bpf(2), which lives as long as any process has its descriptor. aya does not give that away, so
-//! the three calls are made here.
+//! The BPF link that attaches the XDP program to a NIC. The link lasts as long as any process holds its file
+//! descriptor. aya does not expose that descriptor, so this module makes the three bpf(2) calls itself.
 
 use std::fs::File;
 use std::io;

@@ -1,4 +1,4 @@
-//! The program and the maps of the fast path (`node/bpf`), as the kernel has them.
+//! Loads the fast path's XDP program (`node/bpf`) into the kernel, and reads and writes its BPF maps.
 
 use std::fs::File;
 use std::net::SocketAddr;

@@ -1,8 +1,10 @@
-//! The fast path: packets of plain sessions go from interface to interface in the kernel, and this process sees them no more.
+//! The fast path: an XDP program forwards the packets of ordinary sessions between NICs inside the kernel, bypassing
+//! this process.
 //!
-//! Whoever tells the packet threads of a change of the table tells the kernel's maps first, in the same call ([`crate::dataplane::fast`]). So a
-//! packet that arrives later finds the change made, whichever way it goes. A thread holds the lease under which the kernel forwards: it runs out
-//! some time after this process hangs or is gone. Who has the [`Hook`]s then keeps the program at work ([`crate::keeper`]).
+//! Each forwarding table update goes to the BPF maps first and then to the packet threads, in the same call
+//! ([`crate::dataplane::fast`]). A packet that arrives later therefore sees the change on either path. A thread renews
+//! the lease under which the XDP program forwards, and the lease expires some time after this process hangs or exits.
+//! Until then, the keeper holds the [`Hook`]s so that the program stays attached (`holdfast::keeper`).
 //!
 //! ```text
 //!   table updates --> dataplane::fast::Plan --> kernel: maps of sessions <-- upkeep: lease, counters

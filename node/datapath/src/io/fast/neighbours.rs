@@ -1,7 +1,8 @@
 //! Keeps next hops resolved, and gives the XDP program their last known MAC addresses.
 //!
-//! The kernel resolves and refreshes a neighbour only when it has a packet for it, and it never sees fast-path packets. While the daemon runs,
-//! each poll makes the kernel do so. While the daemon is down, the copy in the map `last_known` replaces entries that are flushed or expire.
+//! The kernel resolves and refreshes a neighbour only when it has a packet for it, and it never sees fast-path packets.
+//! While the daemon runs, each poll makes the kernel do so. While the daemon is down, the copy in the map `last_known`
+//! replaces entries that are flushed or expire.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! What this host does to packets that it forwards, and would not to those that the fast path takes.
+//! Detects host settings that the fast path would bypass: firewall and NAT rules for forwarded packets, routing rules
+//! by user ID, and IPsec policies.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! The cards between which the kernel forwards: where the program is attached, and by what frames may leave.
+//! Attaches the XDP program to NICs, and maintains the BPF maps of the interfaces through which frames may leave.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,7 +1,9 @@
-//! Tests whether a NIC transmits redirected frames: sends ordinary ARP requests (RFC 826) to next hops through XDP, and counts the replies.
+//! Tests whether a NIC transmits redirected frames: sends ordinary ARP requests (RFC 826) to next hops through XDP, and
+//! counts the replies.
 //!
-//! A reply does not show whether it answers our request or one of the kernel's. But the kernel sends one request per second at most, and
-//! stops at the first reply. So the test sends a burst of requests, and only a burst of replies from the same neighbour counts.
+//! A reply does not show whether it answers our request or one of the kernel's. But the kernel sends one request per
+//! second at most, and stops at the first reply. So the test sends a burst of requests, and only a burst of replies
+//! from the same neighbour counts.
 
 use std::io;
 use std::net::Ipv4Addr;

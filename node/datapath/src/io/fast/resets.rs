@@ -1,5 +1,5 @@
-//! Link resets. Most drivers take the link down for seconds when an XDP program is attached or detached, so the node decides when that may
-//! happen, and then waits for the carrier.
+//! Link resets. Most drivers take the link down for seconds when an XDP program is attached or detached, so the node
+//! decides when that may happen, and then waits for the carrier.
 
 use std::collections::BTreeSet;
 use std::os::fd::AsRawFd;

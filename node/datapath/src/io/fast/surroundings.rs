@@ -1,4 +1,5 @@
-//! A snapshot of the host's network: its links, addresses and neighbours, and the routes to the LACs, the routers and the internet.
+//! A snapshot of the host's network: its links, addresses and neighbours, and the routes to the LACs, the routers and
+//! the internet.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,5 @@
-//! What is to be done for the fast path from time to time: renew its lease, take back slots, and see who has sent.
+//! Periodic maintenance of the fast path: renews its lease, reclaims unused slots, and notes which sessions have sent
+//! packets.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, Weak};

@@ -1,8 +1,9 @@
 //! Listening under an abstract name, and finding the listener, on a host where any user can bind any name.
 //!
-//! A listener takes the plain name if it is free, because earlier releases know no other. Otherwise it appends a random suffix, which no other
-//! user can bind in advance. A client tries the plain name, then every suffixed name in the kernel's socket list. The name proves nothing: the
-//! client checks the listener's user before it sends or reads a byte.
+//! A listener takes the plain name if it is free, because earlier releases know no other. Otherwise it appends a random
+//! suffix, which no other user can bind in advance. A client tries the plain name, then every suffixed name in the
+//! kernel's socket list. The name proves nothing: the client checks the listener's user before it sends or reads a
+//! byte.
 
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Questions that many messages answer.
+//! Netlink dump requests, whose reply consists of many messages.
 
 use std::io::{self, Read, Write};
 

@@ -1,4 +1,4 @@
-//! Who filters or translates the packets that this host forwards: rules of nf_tables, and the older iptables.
+//! Detects nftables and legacy iptables rules that filter or translate the packets that this host forwards.
 
 use std::fmt;
 use std::fs;

@@ -1,5 +1,6 @@
-//! What this host takes itself: the kernel's local table, with its addresses, its networks' broadcasts, groups, and whole networks that
-//! somebody made its own. And the routes that a process of ours has made.
+//! Reads the destinations that this host delivers locally, from the kernel's local routing table: its addresses,
+//! broadcast addresses, multicast groups and local routes for whole networks. It also lists the routes that a Holdfast
+//! process has created.
 
 use std::io;
 use std::os::fd::AsRawFd;

@@ -1,4 +1,4 @@
-//! Whether this host has IPsec policies, which may want packets encrypted that it forwards.
+//! Checks whether this host has IPsec policies, which may require forwarded packets to be encrypted.
 
 use std::io;
 

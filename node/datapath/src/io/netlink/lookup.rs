@@ -1,7 +1,7 @@
-//! Which route the kernel would take: RTM_GETROUTE with RTM_F_FIB_MATCH, by the rules of policy routing for the source address, and for the
-//! interface where the packet comes from.
+//! Route lookups with `RTM_GETROUTE` and `RTM_F_FIB_MATCH`. A lookup follows the policy routing rules for the source
+//! address and the input interface.
 //!
-//! Asked so, the kernel answers with the entry of its table, thus with the length of the prefix, and nothing is sent.
+//! With that flag, the kernel returns the matching table entry, including its prefix length. No packet is sent.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

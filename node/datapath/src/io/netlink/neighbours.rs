@@ -1,4 +1,5 @@
-//! The kernel's neighbours: their Ethernet addresses, and how sure it is of them (RFC 4861 §7.3.2, which Linux follows for ARP too).
+//! The kernel's neighbour table: MAC addresses and their reachability states (RFC 4861 §7.3.2, which Linux also follows
+//! for ARP).
 
 use std::io;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! The rules by which the kernel picks a routing table: ip-rule(8).
+//! Checks whether the policy routing rules (ip-rule(8)) depend on the input interface or on the user ID.
 
 use std::io;
 

@@ -1,7 +1,8 @@
-//! Has the kernel's connection tracking pass over the packets of subscribers and LACs, by a table of nf_tables.
+//! Exempts the packets of subscribers and LACs from connection tracking, with an nftables table of `notrack` rules.
 //!
-//! Ways there and back may lead over different nodes, and each sees half of a connection then. Kubernetes, and many a firewall, drop what such a half
-//! makes "invalid". The table goes with the socket that made it, so with the process (`NFT_TABLE_F_OWNER`, Linux 5.12).
+//! Routing can be asymmetric, so a node may see only one direction of a connection. Conntrack marks such packets as
+//! invalid, and Kubernetes and many firewalls then drop them. The table belongs to the socket that created it, so it
+//! vanishes with the process (`NFT_TABLE_F_OWNER`, Linux 5.12).
 
 use std::io::{self, Read, Write};
 

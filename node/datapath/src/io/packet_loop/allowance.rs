@@ -1,4 +1,4 @@
-//! So many in a second and no more.
+//! A fixed-window rate limiter that allows a number of events per second.
 
 use std::time::Duration;
 

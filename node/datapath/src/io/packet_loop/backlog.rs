@@ -1,8 +1,9 @@
 //! After a stall or a restart, the packets that have queued up are cleared before anything else is handled.
 //!
-//! Old user data is better lost than late. Control traffic is kept unless the stall was long ([`Keep`]): a node that stalls repeatedly would
-//! otherwise drop every retransmission too, and the LAC would give up the tunnel. Table updates are never dropped. Nor are messages of the
-//! control side that wait to be sent: repeated control messages are harmless, and PPP frames carry a deadline.
+//! Old user data is better lost than late. Control traffic is kept unless the stall was long ([`Keep`]): a node that
+//! stalls repeatedly would otherwise drop every retransmission too, and the LAC would give up the tunnel. Table updates
+//! are never dropped. Nor are messages of the control side that wait to be sent: repeated control messages are
+//! harmless, and PPP frames carry a deadline.
 //!
 //! The batch that the thread was working on when it stalled is handled as usual.
 

@@ -1,7 +1,8 @@
-//! Datagrams that came to another shard's socket than their tunnel's: a large message of many tunnels comes whole to one.
+//! Passes datagrams to the shard of their tunnel when they arrive on another shard's socket. This happens because a GRO
+//! message with datagrams of many tunnels goes to one socket as a whole.
 //!
-//! They are handed over in messages as they came, many datagrams of one size: one allocation and at most one wake-up for
-//! all.
+//! The datagrams are passed in messages like those in which they arrived, many of equal size, so they share one
+//! allocation and at most one wake-up.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! What the node itself answers in a session, whoever owns that: LCP echoes, pings and Neighbour Solicitations.
+//! Answers LCP Echo-Requests, pings and Neighbour Solicitations in the packet thread, whichever node owns the session.
 
 use super::Worker;
 use super::egress::{CONTROL_TOS, destination};

@@ -1,4 +1,4 @@
-//! The way out of a shard: messages of the control side and packets for subscribers.
+//! A shard's output towards the LACs: control plane messages, and packets for subscribers.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Who is told by ICMP what became of a packet, from which address, and how often (RFC 1812 §4.3.2, RFC 4443 §2.4).
+//! Generates ICMP errors: chooses the recipient and the source address, and limits the rate (RFC 1812 §4.3.2,
+//! RFC 4443 §2.4).
 //!
-//! Senders in the core, and subscribers who call one another, are told by way of the TUN device; a subscriber whose own packet is
-//! refused on its way in hears it in his session.
+//! Errors for senders in the core, and for subscribers who send to each other, go through the TUN interface. If a
+//! subscriber's own packet is rejected on arrival, the error goes back through the subscriber's session.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,5 @@
-//! The filters of sessions ([`crate::dataplane::filter`]).
+//! Applies a session's filters to its upstream packets, and counts and answers the denied ones
+//! ([`crate::dataplane::filter`]).
 
 use super::Worker;
 use crate::dataplane::DropReason;

@@ -1,8 +1,8 @@
-//! The way from the core: what the kernel routes to subscribers, and what other nodes pass on.
+//! Downstream input: the packets that the kernel routes to the TUN interface, and those that other nodes relay.
 //!
-//! A packet that leaves as it is, and every part of a large one, is sent from where it was read ([`crate::io::batch`]). What
-//! has a number, is too large for its session or goes to another node is moved to a slot first, packet by packet, and
-//! judged there by itself.
+//! An ordinary packet, and each segment of a large one, is sent from where it was read ([`crate::io::batch`]). A packet
+//! that needs a sequence number, exceeds the session's MTU or goes to another node is first moved to a slot and then
+//! handled individually.
 
 use nix::errno::Errno;
 

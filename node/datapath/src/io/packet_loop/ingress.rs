@@ -1,4 +1,5 @@
-//! The way in: what LACs send, and where it goes.
+//! Upstream input: receives datagrams from LACs, and dispatches them to the TUN queue, the control plane or another
+//! shard.
 
 use std::net::SocketAddr;
 use std::ops::Range;

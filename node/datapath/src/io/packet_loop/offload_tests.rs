@@ -1,4 +1,4 @@
-//! A shard with offload and one without bring the same packets across, octet by octet, and count the same.
+//! Tests that a shard forwards the same bytes and counts the same traffic with and without offloads.
 
 use std::net::UdpSocket;
 use std::ops::Range;

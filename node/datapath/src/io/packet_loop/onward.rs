@@ -1,7 +1,9 @@
-//! Sessions that are passed on to another LNS: their frames go from tunnel to tunnel as they are, and neither the TUN nor PPP sees them.
+//! Tunnel switching on the slow path: PPP frames go unchanged from one tunnel to the other, and reach neither the TUN
+//! interface nor the local PPP code.
 //!
-//! A LAC that demands numbers has them from the node that owns its tunnel, as for subscribers who are served here: other nodes pass it the
-//! frame as a data message under our own ids. Its first octet tells it from an IP packet.
+//! If a LAC requires sequence numbers, the owner of its tunnel assigns them, as for locally terminated sessions. Other
+//! nodes relay the frame to the owner as a data message with the local tunnel and session IDs. Its first byte
+//! distinguishes it from an IP packet.
 
 use holdfast_protocol::SessionIds;
 

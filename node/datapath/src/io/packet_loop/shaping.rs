@@ -1,4 +1,5 @@
-//! Packets for subscribers that wait for their session's rate ([`crate::dataplane::rate`]).
+//! Downstream traffic shaping: queues packets until the session's rate limit lets them leave
+//! ([`crate::dataplane::rate`]).
 
 use std::time::Duration;
 

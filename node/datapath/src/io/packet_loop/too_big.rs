@@ -1,5 +1,6 @@
-//! Datagrams that the kernel does not take because the interface they are to leave by has a smaller MTU than was known: the way to their
-//! LAC has just changed. It is looked up anew, and their packets are judged by what it takes now, so that their senders hear of it.
+//! Handles datagrams that the kernel rejects as too large, which means that the path MTU to their LAC has just
+//! decreased. The MTU is looked up again and the packets are checked against it, so that their senders learn of the
+//! change.
 
 use super::Worker;
 use crate::dataplane::downlink::{self, HEADROOM};

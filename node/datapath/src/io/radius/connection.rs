@@ -1,4 +1,4 @@
-//! One socket to one server, whatever its transport.
+//! One connection to a RADIUS server, over UDP or TLS.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! The sockets of the RADIUS client: one thread for all servers of a node.
+//! The I/O of the RADIUS client: one thread with the sockets for all servers of a node.
 //!
 //! ```text
-//!   actors --orders (bounded)--> the thread: Client (pure) --Send--> udp sockets, TLS streams ....> servers
+//!   actors --requests (bounded)--> thread: Client (no I/O) --Send--> UDP sockets, TLS streams ....> servers
 //!      ^                             ^                                   |
 //!      '--- Answer ------------------'<-------- Arrival (bounded) -------'
 //! ```

@@ -1,7 +1,7 @@
-//! Whether a RADIUS server's certificate is for the server that was meant.
+//! Verifies that a RADIUS server's certificate matches the configured server name.
 //!
-//! Names stand in the subject's alternative names. The scripts that come with FreeRADIUS write none, so a certificate without any is taken by
-//! its common name (RFC 6125 §6.4.4).
+//! The name is normally a subject alternative name. The certificate scripts of FreeRADIUS write none, so a certificate
+//! without any is matched by its common name (RFC 6125 §6.4.4).
 
 use std::net::SocketAddr;
 use std::sync::Arc;

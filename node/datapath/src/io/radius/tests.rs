@@ -1,3 +1,5 @@
+//! Tests of the RADIUS client's thread with real UDP and TLS sockets.
+
 use std::net::UdpSocket;
 use std::sync::mpsc::{Receiver, channel};
 

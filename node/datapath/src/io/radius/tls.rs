@@ -1,4 +1,5 @@
-//! RADIUS over TLS (RFC 6614): packets behind each other on a stream. A stream that breaks is made anew for the next packet.
+//! RADIUS over TLS (RadSec, RFC 6614): packets follow each other on one stream. If the connection breaks, the next
+//! packet opens a new one.
 
 use std::io;
 use std::net::SocketAddr;

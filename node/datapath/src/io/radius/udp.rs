@@ -1,4 +1,5 @@
-//! RADIUS over UDP. The sockets are not connected: a connected one would go on sending from the address of an uplink that is gone.
+//! RADIUS over UDP. The sockets are not connected, because a connected socket would keep using the source address of a
+//! failed uplink.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! What the kernel does for the packets of a device (TUNSETOFFLOAD), asked for once when it is made.
+//! Negotiates checksum and segmentation offloads for the TUN interface (`TUNSETOFFLOAD`), once when it is created.
 
 use std::io;
 

@@ -1,4 +1,5 @@
-//! One queue of the TUN device: packets with the header of [`VnetHeader`] before each, where the kernel has it.
+//! One queue of the TUN interface. If the kernel supports it, each packet is preceded by a virtio-net header
+//! ([`VnetHeader`]).
 
 use std::io::IoSlice;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

@@ -1,7 +1,8 @@
-//! Many writes to a TUN queue by one system call: io_uring(7), which containers and hosts often forbid.
+//! Writes many packets to a TUN queue with one system call, through io_uring(7). Containers and hosts often forbid
+//! io_uring, so it is optional.
 //!
-//! Nothing waits here: the queue does not block, so each write has ended when the call returns, in the order in which they
-//! were given. The ring does not hold the descriptor, so the device goes with the process as it does without.
+//! The queue is non-blocking, so all writes have completed, in order, when the call returns. The ring does not hold the
+//! file descriptor, so the interface still vanishes with the process.
 
 use std::io;
 use std::ops::Range;

@@ -1,18 +1,18 @@
-//! Which datagrams leave as one message, pure.
+//! Groups outgoing datagrams into UDP GSO messages, without I/O.
 //!
-//! Datagrams to one destination that are of one size form a *burst*: the kernel carries it through its stack as one packet and
-//! cuts it behind (UDP_SEGMENT). A shorter datagram may be the last of its burst; a longer one begins the next. Whose
-//! sessions and tunnels they belong to does not matter.
+//! Datagrams of equal size for one destination form a *burst*, which the kernel carries through its stack as one packet
+//! and segments at the end (`UDP_SEGMENT`). A shorter datagram may end a burst, and a longer one starts the next. The
+//! datagrams may belong to different sessions and tunnels.
 //!
-//! Packets for several LACs come mixed, so several bursts are open at a time: a small table, indexed by a hash of the
-//! destination, holds them, a few in each place (one alone would have two LACs of ten take turns in closing each other's
-//! bursts). Where more destinations share a place the oldest burst gets no more. Bursts leave in the order in
-//! which they began, so that the order within a destination is kept. Where the order must be kept over several destinations
-//! (one session's packets differ in TOS, and its LAC drops a number that is older than the last), a datagram is added to
-//! the youngest burst or begins one.
+//! Packets for several LACs arrive interleaved, so several bursts are open at a time. They are kept in a small
+//! set-associative table, indexed by a hash of the destination. (With one entry per set, two LACs out of ten would keep
+//! closing each other's bursts.) When a set is full, its oldest burst is closed. Bursts leave in the order in which
+//! they began, which preserves the order for each destination. Sometimes the order must hold across destinations: one
+//! session's packets can differ in TOS, and its LAC drops packets with an old sequence number. Such a datagram joins
+//! the newest burst or starts a new one.
 //!
-//! A datagram is one or two ranges of the buffer. Ranges that follow one another without a gap become one, so that packets
-//! that were read one behind the other cost the kernel one copy for all.
+//! A datagram consists of one or two ranges of the buffer. Adjacent ranges are merged, so packets that were read back
+//! to back cost the kernel a single copy.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;

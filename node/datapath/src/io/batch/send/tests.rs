@@ -1,3 +1,5 @@
+//! Tests of batched sending over real sockets, including the fallback when the kernel rejects a burst.
+
 use std::net::UdpSocket;
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Packets that go through real interfaces.
+//! Tests that send packets through real interfaces and check that they arrive.
 
 use std::os::fd::{FromRawFd, OwnedFd};
 use std::sync::Arc;

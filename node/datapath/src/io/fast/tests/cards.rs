@@ -1,5 +1,5 @@
-//! The fast path finds its cards, tries them, and follows what becomes of them: between an LNS and a LAC and a router in a network namespace of
-//! their own.
+//! Tests that the fast path finds its NICs, probes them and follows their changes. The LAC and the router are in a
+//! separate network namespace.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;

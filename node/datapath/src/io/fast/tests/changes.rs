@@ -1,4 +1,4 @@
-//! Sessions that change while another processor has their packets in hand.
+//! Tests of sessions that change while another CPU is processing their packets.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Rates and filters.
+//! Tests of rate limits and filters on the fast path.
 
 use std::sync::Arc;
 use std::time::Duration;

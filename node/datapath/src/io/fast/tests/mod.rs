@@ -1,7 +1,8 @@
-//! For what the fast path understands it writes the octets of the slow one, and what it does not understand it leaves as it is.
+//! Tests that the fast path produces the same bytes as the slow path for the packets that it handles, and leaves all
+//! other packets unchanged.
 //!
-//! The kernel runs the program on each packet in a network namespace of this thread, with a LAC beyond one interface and the core beyond the
-//! other. Needs CAP_BPF and CAP_NET_ADMIN.
+//! The kernel runs the XDP program on each packet in the test thread's own network namespace, with a LAC behind one
+//! interface and the core behind the other. The tests need `CAP_BPF` and `CAP_NET_ADMIN`.
 
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;

@@ -1,4 +1,4 @@
-//! Sessions that another LNS serves.
+//! Tests of tunnel switching on the fast path.
 
 use super::*;
 use crate::dataplane::downlink::DATA_LEAD;

@@ -1,4 +1,4 @@
-//! When packets may leave, and where to: the lease, routes that the program recalls, and a TUN that is gone.
+//! Tests of when and where the fast path forwards: the lease, the route cache, and a missing TUN interface.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

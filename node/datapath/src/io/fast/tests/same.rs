@@ -1,4 +1,5 @@
-//! Random packets, with and without what a LAC may put before them.
+//! Compares the fast path with the slow path on random packets, with and without the optional header fields that a LAC
+//! may send.
 
 use std::cell::RefCell;
 
