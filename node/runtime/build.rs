@@ -1,4 +1,4 @@
-//! Compiles the frames between nodes with protox, so that no protoc is needed.
+//! Compiles the protobuf messages that members exchange. It uses protox, so the build does not need `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");

@@ -1,4 +1,4 @@
-//! The other members' streams to us: let in or refused, and read.
+//! Inbound connections from other members: accepts or rejects each one, and reads its frames.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

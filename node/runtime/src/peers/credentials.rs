@@ -1,4 +1,4 @@
-//! The files behind `[cluster] ca`, `certificate` and `key`: read, and judged as the other members will judge them.
+//! Loads the files that `[cluster] ca`, `certificate` and `key` name, and validates them as the other members will.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,12 +1,13 @@
-//! Datagrams, sealed with a key that the sender's TLS stream gave (RFC 8446 §7.5, RFC 5705).
+//! Encrypts and authenticates UDP datagrams with a key exported from the sender's TLS connection (RFC 8446 §7.5,
+//! RFC 5705).
 //!
 //! ```text
 //!   0                 8                 16
-//!   | key id          | sequence number | AES-256-GCM of the octets, and 16 octets of tag |
+//!   | key ID          | sequence number | AES-256-GCM ciphertext, and a 16-byte tag |
 //! ```
 //!
-//! The key is another one for each stream and direction, so a sequence number is a nonce that never comes twice. What does
-//! not open is dropped without an answer.
+//! Each connection and direction has its own key, so the sequence number is a nonce that never repeats. A datagram that
+//! fails authentication is silently dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

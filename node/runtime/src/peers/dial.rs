@@ -1,4 +1,4 @@
-//! Our stream to another member: dialled again and again, and written to.
+//! The outbound connection to another member: connects, reconnects after a failure, and writes the queued frames.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

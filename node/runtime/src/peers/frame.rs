@@ -1,4 +1,4 @@
-//! A frame as octets: four of length, then a `PeerFrame` of proto/peers.proto.
+//! The wire format between members: a four-byte length, followed by a `PeerFrame` of `proto/peers.proto`.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,4 +1,5 @@
-//! What the rest of the node holds: sending without waiting, and who is there.
+//! The handle through which the rest of the node sends to other members without blocking, and sees which members are
+//! connected.
 
 use std::collections::BTreeMap;
 use std::io;

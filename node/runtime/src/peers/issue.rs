@@ -1,4 +1,4 @@
-//! A CA for one cluster, and a certificate for each of its nodes (RFC 5280).
+//! Creates a cluster's certificate authority (CA) and issues its node certificates (RFC 5280).
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Every bound and interval of the peers' connections, with its unit and what happens at it.
+//! The limits and timeouts of the connections between members, each with its unit and the effect of reaching it.
 
 use std::time::Duration;
 

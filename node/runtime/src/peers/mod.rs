@@ -1,18 +1,19 @@
-//! The connections between the members of a cluster: one place for all of them.
+//! The transport between the members of a cluster: mutual TLS, and encrypted UDP datagrams.
 //!
 //! ```text
-//!   PeersHandle::send ---> queue of the member ---> dial: TLS stream to it   (we write)
-//!   PeersHandle::send_datagram ---> sealed, UDP ------------------------->
-//!   PeerEvents <--------- accept: TLS stream from it   (we read)
-//!   PeerEvents <--------- datagram: opened, UDP <------------------------
+//!   PeersHandle::send ---> the member's queue ---> dial: outbound TLS connection   (this node writes)
+//!   PeersHandle::send_datagram ---> encrypted, UDP ---------------------------->
+//!   PeerEvents <--------- accept: inbound TLS connection                           (this node reads)
+//!   PeerEvents <--------- datagram: decrypted, UDP <----------------------------
 //! ```
 //!
-//! Each member dials each other one; a stream carries frames in the direction in which it was dialled, so that two
-//! never race for one connection. Both sides show a certificate of the cluster's CA that names cluster and node. A
-//! datagram is sealed with a key that the sender's stream gave (RFC 5705), and so comes from that process or from nobody.
+//! Each member connects to every other member. A connection carries frames only in the direction in which it was
+//! opened, so two members never race to set up the same connection. Both sides present a certificate from the cluster's
+//! CA that names the cluster and the node. A datagram is encrypted with a key exported from the sender's connection
+//! (RFC 5705), so only that process can have sent it.
 //!
-//! All of it runs on one thread of its own, `peers`, so that neither packet threads nor actors delay it. It deliberately
-//! knows nothing of what the frames mean, and judges nobody's health: `cluster::liveness` does.
+//! The transport runs on its own thread, `peers`, so that neither packet threads nor actors delay it. It does not
+//! interpret the frames, and it leaves failure detection to `cluster::liveness`.
 
 mod accept;
 pub mod credentials;

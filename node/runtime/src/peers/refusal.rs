@@ -1,4 +1,4 @@
-//! Why the other end of a stream is not taken for a member, for people and for the counters.
+//! The reasons for rejecting a cluster connection, with their messages, their counters and rate-limited logging.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

@@ -1,7 +1,9 @@
-//! Certificates that no member takes any more, though the CA has signed them: their keys were stolen.
+//! The certificate revocation list: certificates that the CA has signed but no member accepts, because their keys are
+//! compromised.
 //!
-//! An operator revokes one at any member. It tells the others at once, and each new one when they connect; each keeps the list in its data
-//! folder. A certificate on it is refused, and the streams that stand by it end.
+//! An operator revokes a certificate on any member. That member informs the connected members at once and the others
+//! when they connect, and each stores the list in its data directory. A listed certificate is rejected, and connections
+//! that use it are closed.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! One stream: the socket's options, frames read from it, and the words exchanged first.
+//! One TLS connection between members: its socket options, the reading of frames, and the initial Hello exchange.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! The thread on which all of it runs, and what it is made of.
+//! The `peers` thread: opens the cluster sockets, runs the transport's tasks, and restarts a task that panics.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};

@@ -1,8 +1,8 @@
-//! TLS 1.3 (RFC 8446), both sides authenticated: who a certificate says its owner is, and whether to believe it.
+//! Mutual TLS 1.3 (RFC 8446) between members: reads the identity from a certificate and verifies it.
 //!
-//! A certificate names its node by a URI among its subject alternative names (RFC 5280 §4.2.1.6),
-//! `holdfast://CLUSTER/node/ID`. Names of hosts mean nothing here: an address may move to another host. Sessions are
-//! not resumed, so that each stream shows its certificate anew.
+//! A certificate names its node in a URI subject alternative name (RFC 5280 §4.2.1.6), `holdfast://CLUSTER/node/ID`.
+//! Host names are ignored, because an address may move to another host. Session resumption is disabled, so that every
+//! connection presents its certificate.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Where a member is: as configured, or where its name leads now.
+//! Finds a member's address: the configured IP address, or the current result of resolving its DNS name.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;

@@ -1,6 +1,7 @@
-//! The files in which traffic counters are kept, and the sums that may be shown once they are written.
+//! The file format of the traffic counters, and the sums that may be reported once the file is written.
 //!
-//! The file of a node's own counters has a line with the version, then a line a session: its accounting id and four totals.
+//! The file with a node's own counters has a version line, and then one line per session with its accounting ID and
+//! four totals.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;

@@ -1,6 +1,8 @@
-//! How much was forwarded for each session, summed over processes and nodes. Pure: the simulation counts with the same code.
+//! Per-session traffic counters, summed over processes and nodes. This module does no I/O, so the simulation uses the
+//! same code.
 //!
-//! Each node counts what it forwards itself. `reports` has what the other members have told, `figures` what is written to disk.
+//! Each node counts the packets that it forwards. `reports` holds the counters that other members have reported, and
+//! `figures` the counters that are written to disk.
 
 pub mod figures;
 pub mod reports;

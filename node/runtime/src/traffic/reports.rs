@@ -1,10 +1,12 @@
-//! Traffic that other members have counted. Any node may forward for any session, so a session's counters are the sum over all nodes.
+//! The traffic counters that other members report. Any node may forward for any session, so a session's counters are
+//! the sum over all nodes.
 //!
-//! Each node tells the others totals since the session began, never differences: a report that is lost, doubled or late does no harm. Of each figure
-//! the highest is kept, so a sum never goes back.
+//! Each node reports totals since the start of the session, never deltas, so a lost, duplicated or late report does no
+//! harm. The highest value of each counter is kept, so a sum never decreases.
 //!
-//! A report may be about a session that this node's table does not have yet. It is kept until the sessions are next looked through, every five
-//! seconds, and is then forgotten and counted.
+//! A report may name a session that this node's table does not have yet. Such a report is kept until the next sweep of
+//! the sessions, which runs every five seconds. If the session is still unknown then, the report is dropped and
+//! counted.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! What was forwarded for one session.
+//! The packet and byte totals of one session.
 
 /// Octets and packets of one session since it began, over all processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Members among themselves.
+//! Tests of the traffic between legitimate members.
 
 use holdfast_cluster::NodeId;
 use tokio::net::TcpListener;

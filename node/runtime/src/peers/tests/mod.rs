@@ -1,4 +1,4 @@
-//! Real sockets on loopback: members that talk, and all who are kept out.
+//! Tests of the cluster transport over real loopback sockets, with members and with peers that must be rejected.
 
 mod members;
 mod strangers;

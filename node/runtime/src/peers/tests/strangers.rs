@@ -1,4 +1,4 @@
-//! Who is no member, and members that misbehave: refused and counted, and the others go on.
+//! Tests that non-members and misbehaving members are rejected and counted, without disturbing the other members.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};

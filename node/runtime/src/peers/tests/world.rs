@@ -1,4 +1,4 @@
-//! Members on loopback addresses of their own, and an impostor with any certificate.
+//! The test fixture: members on separate loopback addresses, and an impostor that can present any certificate.
 
 use std::fs;
 use std::io;
