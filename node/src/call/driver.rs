@@ -1,4 +1,4 @@
-//! What the call has of the world: a socket, the clock and the signals that end it.
+//! The I/O of a test call: drives the state machine with a UDP socket, the clock, and the signals that end the call.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};

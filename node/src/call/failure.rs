@@ -1,6 +1,6 @@
-//! Why a call has failed, in words: which step, what the other side said, and what to look at.
+//! Describes why a test call failed: the step, the peer's response, and what to check.
 //!
-//! What comes from outside is shown by way of [`Escaped`] alone.
+//! Text from the peer is printed only through [`Escaped`].
 
 use std::fmt::{self, Write};
 use std::net::Ipv4Addr;

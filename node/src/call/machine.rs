@@ -1,4 +1,5 @@
-//! The call itself, pure: datagrams, timers and the wish to stop in; datagrams, finished steps and the outcome out.
+//! The state machine of a test call, without I/O. Its inputs are datagrams, timeouts and a request to hang up; its
+//! outputs are datagrams, completed steps and the result.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, Ipv6Addr};

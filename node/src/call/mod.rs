@@ -1,14 +1,14 @@
-//! One test call into an LNS, as a LAC with a subscriber's router behind it would make it: tunnel, session, PPP, pings, and a
-//! proper end (RFC 2661 §5, RFC 1661 §3.2).
+//! A test client that places one call to an LNS, acting as a LAC with one CPE behind it. It sets up a tunnel, a session
+//! and PPP, sends pings, and hangs up cleanly (RFC 2661 §5, RFC 1661 §3.2).
 //!
 //! ```text
-//! driver.rs: socket, clock, signals --datagrams, now--> Call --> protocol::Connection    the tunnel
-//!        ^                                               |  `--> ppp::Client             the subscriber
-//!        +-------------poll_output-----------------------+  `--> Pings                   what goes through
+//!   driver.rs: socket, clock, signals --datagrams, now--> Call --> protocol::Connection    the tunnel
+//!        ^                                                 |  `--> ppp::Client             the subscriber
+//!        +-------------poll_output-------------------------+  `--> Pings                   the test traffic
 //! ```
 //!
-//! [`Call`] is pure. It is bounded in time by its plan, and in size whatever the far end sends. It is no load generator, and it
-//! takes no packets of the host: nothing is routed through the session but its own echoes.
+//! [`Call`] does no I/O. Its plan limits its duration, and its memory is bounded whatever the peer sends. It is not a
+//! load generator, and it routes none of the host's packets: only its own pings go through the session.
 
 mod driver;
 mod failure;

@@ -1,4 +1,4 @@
-//! Echoes through the session: one target after the other, three echoes each.
+//! Pings through the test call's session: one target after another, with three echo requests each.
 
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;

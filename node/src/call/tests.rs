@@ -1,4 +1,4 @@
-//! The call against an LNS made of the same parts as the real one, on virtual time.
+//! Tests of the test call against an LNS that is built from the daemon's own parts, in virtual time.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};

@@ -1,4 +1,4 @@
-//! `holdfast anycast`: what the BGP speaker beside the node needs to know, and the watch beside it.
+//! `holdfast anycast`: generates BIRD's configuration, and runs the watch process.
 
 use std::path::Path;
 

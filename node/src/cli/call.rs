@@ -1,4 +1,4 @@
-//! `holdfast call`: what one test call takes on the command line, and how its steps are shown.
+//! `holdfast call`: the arguments of a test call, and the output for its steps.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,4 +1,5 @@
-//! `holdfast cluster certificate`: another certificate of the cluster's CA, for a new member or in the place of an old one.
+//! `holdfast cluster certificate`: issues a certificate from the cluster's CA, for a new member or to replace an old
+//! certificate.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;

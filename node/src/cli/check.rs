@@ -1,4 +1,4 @@
-//! `holdfast check`: every mistake of a configuration file, or what it amounts to.
+//! `holdfast check`: reports every error in a configuration file, or prints a summary of a valid one.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};

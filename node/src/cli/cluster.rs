@@ -1,4 +1,5 @@
-//! `holdfast cluster init`: certificates for the members of a new cluster, and the sections of each one's file.
+//! The subcommands of `holdfast cluster`, and `cluster init`, which writes the certificates and configuration sections
+//! for the members of a new cluster.
 
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, OpenOptions};

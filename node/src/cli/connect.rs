@@ -1,4 +1,4 @@
-//! Finds the node's socket.
+//! Finds a node's control socket and connects to it.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,8 @@
-//! `holdfast disconnect --lac`: ends the sessions of one LAC at a pace that those who take them over can bear, and then its tunnels.
+//! `holdfast disconnect --lac`: ends the sessions of one LAC, and then its tunnels. The rate is limited, so that the
+//! reconnecting subscribers do not overload the LNS that takes them over.
 //!
-//! It lists and orders by the same requests as the other commands, one session after the other, so it works at any node, and whoever interrupts it
-//! leaves nothing half done.
+//! The command lists and disconnects one session at a time, with the same requests as the other commands. It therefore
+//! works on any node, and interrupting it leaves nothing half done.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Figures as people read them.
+//! Formats durations, sizes, rates and counts for people to read.
 
 /// `45s`, `3m 20s`, `2h 05m`, `3d 04h`: two units, so that a column stays narrow.
 pub fn duration(seconds: u64) -> String {

@@ -1,4 +1,4 @@
-//! `holdfast import`: a configuration made from that of another LNS.
+//! `holdfast import`: converts the configuration of another LNS.
 
 use std::collections::BTreeMap;
 use std::fs;

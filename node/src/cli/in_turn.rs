@@ -1,4 +1,5 @@
-//! `holdfast shutdown --in-turn`: waits until the cluster can do without the node. The packaged unit stops it so, whoever asks for that.
+//! `holdfast shutdown --in-turn`: waits until the cluster can spare this node. The packaged systemd unit stops the node
+//! this way, whatever triggers the stop.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};

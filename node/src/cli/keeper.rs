@@ -1,4 +1,4 @@
-//! `holdfast keeper`: see [`crate::keeper`].
+//! `holdfast keeper`: runs or controls the keeper process; see [`crate::keeper`].
 
 use std::io;
 

@@ -1,6 +1,6 @@
-//! The command line: what each subcommand takes, and which code the process ends with.
+//! The command line: the arguments of each subcommand, and the exit codes.
 //!
-//! Code 0 is success, 1 a failure, 2 a mistake in the command line or in the configuration.
+//! Exit code 0 means success, 1 a failure, and 2 an error in the command line or the configuration.
 
 mod anycast;
 mod call;

@@ -1,4 +1,5 @@
-//! Files beside a service's configuration are for the user that runs it, who is seldom the one that writes them.
+//! File ownership for generated files. Root usually writes the files next to the configuration, but the service's user
+//! must be able to read them.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};

@@ -1,5 +1,5 @@
-//! Passwords for a command: from a file, from the environment, or asked for at a terminal. Never from the command line, which every
-//! user of the host can read.
+//! Reads a password from a file, the environment or a terminal prompt. Passwords are never taken from the command line,
+//! which every user of the host can read.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};

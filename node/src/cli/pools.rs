@@ -1,4 +1,4 @@
-//! `holdfast pools`: how full the pools are, as a list.
+//! `holdfast pools`: lists the utilisation of the address and prefix pools.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! The subcommands that ask a running node: lists, and orders with a short answer.
+//! The simple subcommands that send a request to a running node: `tunnels`, `sites`, `disconnect`, `reload` and
+//! `shutdown`.
 
 use std::time::Duration;
 

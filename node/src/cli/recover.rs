@@ -1,4 +1,4 @@
-//! `holdfast cluster recover`: a stopped node goes on as a cluster of its own when the quorum is gone for good.
+//! `holdfast cluster recover`: turns a stopped node into a cluster of one after the quorum is permanently lost.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

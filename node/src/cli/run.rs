@@ -1,4 +1,4 @@
-//! `holdfast run`: finds the configuration, sets up logging, hands over to the server.
+//! `holdfast run`: loads the configuration, sets up logging and starts the daemon.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;

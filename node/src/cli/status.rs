@@ -1,4 +1,4 @@
-//! `holdfast status`: the node on one screen, or every counter and limit.
+//! `holdfast status`: a one-screen summary of the node, or all its counters and limits.
 
 use super::output::{self, Output};
 use super::query::{ask, unexpected};

@@ -1,4 +1,5 @@
-//! What support staff read first: the subscriber's state, since when, and where the fault lies. Pure.
+//! The summary at the top of `holdfast why`: the subscriber's state, how long it has lasted, and where the fault lies.
+//! This module does no I/O.
 
 use time::{OffsetDateTime, UtcOffset};
 

@@ -1,4 +1,4 @@
-//! Tables on a terminal: columns as wide as the first rows need, the rest streamed.
+//! Prints text tables. The first rows determine the column widths, and the remaining rows are streamed.
 
 use unicode_width::UnicodeWidthStr;
 

@@ -1,4 +1,4 @@
-//! `holdfast trace`: shows the negotiation of somebody as it happens, and writes it to a file for Wireshark.
+//! `holdfast trace`: shows a subscriber's negotiation live, and can write it to a pcap file for Wireshark.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};

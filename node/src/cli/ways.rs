@@ -1,4 +1,5 @@
-//! What the way to the LACs leaves for subscribers, as far as it can be told before any LAC has called.
+//! Checks whether the path MTU to the LACs leaves room for `[ppp] mtu`, as far as that is known before any LAC has
+//! connected.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

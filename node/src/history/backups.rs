@@ -1,5 +1,5 @@
-//! The copies of the session table that `cluster recover --force` leaves in the data directory. They are the operator's last resort, so `forget`
-//! does not delete them; it reports those that name the user.
+//! The copies of the session table that `cluster recover --force` leaves in the data directory. They are the operator's
+//! last resort, so `forget` does not delete them; it reports those that name the user.
 
 use std::fs::{self, File};
 use std::io::{self, Read};

@@ -1,11 +1,11 @@
-//! Erases ended sessions from the session table's files: after `forget`, and once a day.
+//! Erases ended sessions from the session table's files, after `forget` and once a day.
 //!
-//! The Raft log names a subscriber until it is compacted. The table itself names one for a while after the session has ended: as the last user
-//! of an address that is on hold, and in accounting records that are not delivered yet. So one *round* compacts up to three times: at once,
-//! when the hold has ended, and when those records are gone.
+//! The Raft log names a subscriber until it is compacted. The table itself names a subscriber for a while after the
+//! session has ended: as the last user of an address in hold-down, and in undelivered accounting records. One *round*
+//! therefore compacts up to three times: at once, when the hold-down has ended, and when those records are gone.
 //!
-//! A file holds the time at which the next round is due, so that a restart does not lose it. It names nobody: a node that restarts during the
-//! round for a `forget` erases the last users of all free addresses instead.
+//! A file holds the time of the next round, so that a restart does not lose it. The file contains no user names, so a
+//! node that restarts during the round for a `forget` erases the last users of all free addresses instead.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -1,7 +1,8 @@
-//! The history's files: a folder of numbered ones, of which the last is appended to.
+//! Stores the call history in a directory of numbered files, and appends to the last one.
 //!
-//! A file is its [`MARK`], then records: their length in 2 octets and their CRC-32C in 4, both little-endian, and their octets. A crash leaves at most a
-//! torn last record, which is cut off at the next start. Nothing is synced: a power cut costs what the kernel had not written.
+//! A file consists of [`MARK`] and then records. Each record has a 2-byte length and a 4-byte CRC-32C, both
+//! little-endian, followed by its data. A crash leaves at most a torn last record, which the next start truncates. The
+//! files are not synced, so a power failure loses what the kernel has not written yet.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};

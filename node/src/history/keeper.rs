@@ -1,4 +1,5 @@
-//! The thread that notes what has become of calls: a line in the log, by the node that served, and a record on the disk of each.
+//! The thread that writes the call history, and the handle for searching it. Every node stores a record of each ended
+//! call, and the node that served the call also logs it.
 
 use std::collections::HashMap;
 use std::io;

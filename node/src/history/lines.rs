@@ -1,4 +1,4 @@
-//! One line in the log for each call that is over, with all there is to say.
+//! Writes one log line with all details for each ended call.
 
 use holdfast_protocol::SessionIds;
 

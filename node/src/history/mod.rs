@@ -1,12 +1,14 @@
-//! What became of each call, for support: kept on this node's disk, and found again by name, number, address or LAC.
+//! The history of ended calls, for subscriber support. It is stored on this node's disk, and can be searched by user
+//! name, calling number, address or LAC.
 //!
 //! ```text
 //!   table's thread, actors --Event--> HistoryWriter (a thread) --Record--> log line, Disk
-//!   "holdfast why" --> search over the Disk, and the sessions that are there
+//!   "holdfast why" --> searches the Disk and the current sessions
 //! ```
 //!
-//! Every node hears of every session's end through the table, so each has the whole history since it last joined or lost its disk. What never became a
-//! session, such as a LAC that no section allows, is told to the other members.
+//! Every node learns of every session's end through the session table, so each has the whole history since it joined or
+//! last lost its disk. Attempts that never became a session, such as those of a LAC that no profile allows, are sent to
+//! the other members separately.
 
 mod backups;
 mod compaction;

@@ -1,4 +1,4 @@
-//! One call that is over, or that never began.
+//! The history record of one call that has ended or was rejected.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -1,6 +1,7 @@
-//! Figures in the text format that Prometheus reads (version 0.0.4).
+//! Writes metrics in the Prometheus text format (version 0.0.4).
 //!
-//! Written here and not by a crate, since those want to own the counters: ours are read by the operator's commands too.
+//! The Prometheus client crates are not used because they own the counters, and the operator's commands read Holdfast's
+//! counters too.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};

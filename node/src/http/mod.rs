@@ -1,13 +1,14 @@
-//! Health and metrics over HTTP, for Prometheus, Kubernetes and load balancers.
+//! The HTTP server for health checks and metrics, which Prometheus, Kubernetes and load balancers use.
 //!
-//! | path | status | text |
+//! | Path | Status | Body |
 //! |---|---|---|
-//! | `/live` | 200, or 503 if this process should be started anew | why not |
-//! | `/ready` | 200 if a subscriber who dials here would be served, else 503 | why not, a line each |
-//! | `/metrics` | 200 | all figures, for Prometheus |
+//! | `/live` | 200, or 503 if this process should be restarted | The reason for a 503 |
+//! | `/ready` | 200 if this node would serve a new subscriber, otherwise 503 | The reasons for a 503, one per line |
+//! | `/metrics` | 200 | All metrics, for Prometheus |
 //!
-//! What is to be said comes from whoever serves; here are the connections, which are bounded in number and time. Nothing can be changed by HTTP.
-//! No client can keep a health probe out: `slots` makes room for every new connection, and requests are served in turn.
+//! The caller supplies the content through [`Pages`]. This module handles the connections, and limits their number and
+//! duration. All endpoints are read-only. No client can lock out a health probe: `slots` makes room for every new
+//! connection, and requests are served in turn.
 
 pub mod exposition;
 mod slots;

@@ -1,4 +1,5 @@
-//! The connection limit. A new connection is never refused, since it may be a health probe: an old one is closed to make room.
+//! The connection limit. A new connection is never refused, since it may be a health probe: an old one is closed to
+//! make room.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;

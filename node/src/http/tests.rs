@@ -1,4 +1,4 @@
-//! The server by a plain connection, as a program sees it.
+//! Tests of the HTTP server over plain TCP connections.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -1,4 +1,5 @@
-//! The certificate that `[http]` shows. It is read again while the node runs, since such certificates last for weeks only.
+//! The TLS certificate of the HTTP server. It is reloaded while the node runs, because such certificates are often
+//! valid for only a few weeks.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

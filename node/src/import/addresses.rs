@@ -1,4 +1,4 @@
-//! Addresses as other programs list them, as prefixes.
+//! Converts the address ranges of other LNSs to prefixes.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,5 +1,5 @@
-//! A configuration of ours in the making. Each value knows the line of the old file that it came from, so that one which is refused can be
-//! listed there.
+//! The Holdfast configuration that an import is building. Each value records its line in the old file, so that a
+//! rejected value can be reported with that line.
 
 use toml_edit::Value;
 

@@ -1,4 +1,4 @@
-//! Has the configuration's own check judge a draft, and takes out what it refuses.
+//! Runs the normal configuration validation on a draft, and removes the values that it rejects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,9 +1,10 @@
-//! Other LNSs' configurations, turned into one of ours: `holdfast import`.
+//! Converts the configuration of another LNS to a Holdfast configuration, for `holdfast import`.
 //!
-//! Pure: the files come in as octets, by a closure that finds those which the first one names. One reader a format ([`l2tpns`], [`accel_ppp`])
-//! fills a [`draft::Draft`], whose values know the line that they came from. The configuration's own check then judges the draft, and what it
-//! refuses is taken out and listed ([`mend`]), so no range or rule is written down here a second time. What is written is therefore free of
-//! mistakes, or the result says which value is still to be filled in.
+//! This module does no I/O: it gets the first file as bytes, and a closure that finds the files that it refers to. One
+//! reader per format ([`l2tpns`], [`accel_ppp`]) fills a [`draft::Draft`], whose values record their source lines. The
+//! normal configuration validation then checks the draft, and rejected values are removed and listed ([`mend`]), so no
+//! range or rule is duplicated here. The output is therefore valid, or the result names the values that the operator
+//! must still fill in.
 
 pub mod accel_ppp;
 mod addresses;

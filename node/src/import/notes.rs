@@ -1,4 +1,4 @@
-//! What changes with the new file, and what was not carried over, line by line.
+//! The import's notes, by source line: what behaves differently with the new file, and what was not converted.
 
 use super::source::Origin;
 

@@ -1,4 +1,4 @@
-//! The old configuration's files as lines, whatever editor and character set they went through.
+//! Reads the old configuration's files into lines, whatever their line endings and character encoding.
 
 use std::fmt;
 

@@ -1,6 +1,7 @@
-//! Files as providers have them, compared with what is to become of them, and whatever else somebody may hand in.
+//! Compares the import of realistic configuration files with the expected output, and tests malformed input.
 //!
-//! After a change of what is written, look at the difference and take it over: `HOLDFAST_TEST_WRITE=1 cargo test -p holdfast import`.
+//! After a change to the output, review the difference and update the expected files with
+//! `HOLDFAST_TEST_WRITE=1 cargo test -p holdfast import`.
 
 mod accel_ppp;
 mod l2tpns;

@@ -1,4 +1,4 @@
-//! A draft as a commented file.
+//! Writes a draft as a commented TOML file.
 
 use std::fmt::Write;
 

@@ -1,4 +1,5 @@
-//! A process that starts asks the keeper what the one before has left, and goes on with it or ends it.
+//! A starting daemon's side of the handover: asks the keeper what the previous daemon left, and either adopts it or
+//! ends its forwarding.
 
 use std::fs::File;
 use std::io;

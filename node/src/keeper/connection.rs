@@ -1,11 +1,11 @@
-//! What daemon and keeper say to each other: descriptors, one a message, and then a word without one. A daemon stays connected, which is how the
-//! keeper knows that it lives.
+//! The protocol between the daemon and the keeper. A request or reply consists of file descriptors, one per message,
+//! and then a keyword in a message without one. The daemon stays connected, which tells the keeper that it is alive.
 //!
-//! | daemon | keeper |
+//! | Request | Reply |
 //! |---|---|
-//! | `show` | all that it has, and `attended` if somebody else is connected, else `done` |
-//! | descriptors and `keep`: these instead of those before | `done`, or `taken` if it has those of another data folder |
-//! | `end`: forwarding is over | `done` |
+//! | `show` | All descriptors, then `attended` if another process is connected, otherwise `done` |
+//! | Descriptors, then `keep`: replace the held ones | `done`, or `taken` if it holds those of another data directory |
+//! | `end`: stop forwarding | `done` |
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};

@@ -1,5 +1,5 @@
-//! The daemon's side: gives the keeper everything that forwarding needs while any NIC is open, and otherwise the hooks whose closing would
-//! reset a link.
+//! The running daemon's side of the handover. While the fast path forwards on any NIC, the daemon gives the keeper all
+//! file descriptors that forwarding needs. Otherwise it gives only the XDP hooks whose closing would reset a link.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

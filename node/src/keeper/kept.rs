@@ -1,5 +1,7 @@
-//! What a keeper has: descriptors, each with a label whose first word is its kind. Keeper and daemon may be of different releases, so kinds never
-//! change their meaning, and what is not understood is kept all the same.
+//! The file descriptors that the keeper holds. Each has a label whose first word is its kind.
+//!
+//! The keeper and the daemon may be of different releases, so a kind never changes its meaning, and descriptors of
+//! unknown kinds are kept too.
 
 use std::collections::HashMap;
 use std::fs::File;

@@ -1,15 +1,19 @@
-//! Forwarding without a daemon. The kernel takes a program off a card, removes a TUN and closes a port when their last descriptor is closed. So
-//! a small process, the keeper, has a copy of each, until the next daemon comes or the kernel's lease has run out. It sees no packet.
-//! Hooks whose closing would reset a link stay with the keeper even after that.
+//! Keeps the fast path forwarding while no daemon runs.
+//!
+//! The kernel detaches an XDP program, removes a TUN interface and closes a port when the last file descriptor for it
+//! is closed. A small process, the keeper, therefore holds a copy of each descriptor until the next daemon starts or
+//! the fast path's lease expires. Hooks whose closing would reset a link stay with the keeper even after that. The
+//! keeper handles no packets.
 //!
 //! ```text
 //!   daemon: deposit --hooks, sockets, TUN, counters--> keeper: process --the same--> next daemon: claim
-//!                                                        | nobody came
+//!                                                        | no daemon starts in time
 //!                                                        v
-//!                                       writes the counters to the data folder, and lets go
+//!                               writes the counters to the data directory, and closes the descriptors
 //! ```
 //!
-//! `kept` names the descriptors, `connection` carries them, `network_setup` says whether they fit a configuration. docs/design/keeper.md has the reasons.
+//! `kept` labels the descriptors, `connection` transfers them, and `network_setup` checks whether they fit a
+//! configuration. `docs/design/keeper.md` explains the design.
 
 mod claim;
 mod connection;

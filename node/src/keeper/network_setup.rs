@@ -1,4 +1,5 @@
-//! How a process had set up its sockets and its TUN, and so whether another one can go on with them.
+//! Records how a daemon set up its sockets and TUN interface, so that the next daemon can tell whether it can adopt
+//! them.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 

@@ -1,4 +1,4 @@
-//! The keeper itself: one thread, no configuration, no privileges.
+//! The keeper process. It has one thread, and needs no configuration and no privileges.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};

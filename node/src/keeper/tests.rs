@@ -1,4 +1,5 @@
-//! A keeper in a thread. Files in memory stand for the kernel's maps, and the end of a pipe shows whether it still has what it was given.
+//! Tests of a keeper that runs in a thread. In-memory files stand in for the BPF maps, and a pipe shows whether the
+//! keeper still holds its descriptors.
 
 use std::fs::{self, File};
 use std::io::{PipeReader, PipeWriter, pipe};

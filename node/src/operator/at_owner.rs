@@ -1,4 +1,5 @@
-//! Has a session's owner carry out an order, whichever node that is.
+//! Executes a request to change or end a session on the node that owns it, and tells from the session's row whether it
+//! has taken effect.
 
 use std::sync::Arc;
 

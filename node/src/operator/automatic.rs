@@ -1,4 +1,5 @@
-//! Has members come and go as the configuration says, with `[cluster] automatic`: gives the orders that an operator would give.
+//! With `[cluster] automatic`, adds and removes members to match the configuration, by issuing the commands that an
+//! operator would.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Answers the operator's socket.
+//! Handles the requests that arrive on the control socket.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

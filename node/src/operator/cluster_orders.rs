@@ -1,4 +1,5 @@
-//! `holdfast cluster drain`, `undrain` and `rebalance`: plans which groups go to which node, and has them go.
+//! Executes cluster commands. For `holdfast cluster drain`, `undrain` and `rebalance`, it plans which tunnel groups go
+//! to which node, and moves them.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! CoA and Disconnect requests of RADIUS servers (RFC 5176), for any session at any node.
+//! Handles CoA and Disconnect requests from RADIUS servers (RFC 5176), for any session on any node.
 //!
-//! Every node has all rows, so it finds out here which session is meant. The session's owner carries the order out. This node waits until its own
-//! copy of the table shows that, and answers then. If the owner dies meanwhile, the order goes to the next one.
+//! Every node has all rows, so the receiving node identifies the session itself, and the session's owner executes the
+//! request. The receiving node replies once its own copy of the table shows the change. If the owner dies meanwhile,
+//! the request goes to the next owner.
 
 use std::cell::RefCell;
 use std::net::{IpAddr, SocketAddr};

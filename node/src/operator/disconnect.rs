@@ -1,7 +1,8 @@
-//! Ends a session or a tunnel by an operator's order, given at any node.
+//! Ends a session or a tunnel at an operator's request, which any node accepts.
 //!
-//! The owner does not answer: the order is repeated, to the next owner if there is one, until this node's copy of the table shows the end. So it does
-//! not matter if the owner dies meanwhile, or has no actor for the session yet.
+//! The owner sends no reply. Instead the request is repeated, to the new owner after a failover, until this node's copy
+//! of the table shows the end. The command therefore also works if the owner dies meanwhile, or has no actor for the
+//! session yet.
 
 use std::time::Duration;
 

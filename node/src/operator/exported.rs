@@ -1,6 +1,7 @@
-//! All figures of this node for Prometheus: for each LAC, pool, server and packet thread, never for each subscriber.
+//! Collects this node's Prometheus metrics. There are series per LAC, pool, server and packet thread, but never per
+//! subscriber.
 //!
-//! Sessions and tunnels are those that this node owns, so that a sum over the nodes counts each once.
+//! A node reports only the sessions and tunnels that it owns, so a sum over all nodes counts each once.
 
 use std::collections::BTreeMap;
 

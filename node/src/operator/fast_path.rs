@@ -1,4 +1,5 @@
-//! What there is to say of the fast path.
+//! Builds the fast path's part of `holdfast status`: its state, its share of the packets, and the main reasons for
+//! using the slow path.
 
 use std::cmp::Reverse;
 

@@ -1,9 +1,9 @@
-//! Moves groups of tunnels to other nodes on purpose: for `drain`, `undrain`, `rebalance` and `remove`, and when a node stops while its cluster
-//! goes on.
+//! Planned handover of tunnel groups to other nodes: for `drain`, `undrain`, `rebalance` and `remove`, and when one
+//! node of a cluster shuts down.
 //!
-//! The present owner does it. It holds new calls back, lets PPP that is being negotiated finish, and has the table name the next owner
-//! ([`crate::lns::handover`] says when). The node that was given the order asks the owner, watches the table, and moves the groups itself if the
-//! owner is dead or too slow.
+//! The current owner performs the handover. It delays new calls, lets PPP negotiations finish, and commits the next
+//! owner to the table ([`crate::lns::handover`] decides when). The node that received the command asks the owner and
+//! watches the table, and moves the groups itself if the owner is dead or too slow.
 
 pub mod comeback;
 

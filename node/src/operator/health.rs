@@ -1,4 +1,4 @@
-//! What programs that watch this node are told by HTTP.
+//! Supplies the content of the HTTP endpoints for liveness, readiness and metrics.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

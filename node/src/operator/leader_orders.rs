@@ -1,4 +1,5 @@
-//! Orders that only the leader can carry out, given at any node. A node that does not lead asks the leader and passes its answer on.
+//! Commands that only the leader can execute. Any node accepts them: a follower forwards the command to the leader and
+//! relays the reply.
 
 use std::sync::Arc;
 use std::time::Duration;

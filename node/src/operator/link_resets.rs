@@ -3,7 +3,7 @@
 //! | Situation | The program is attached |
 //! |---|---|
 //! | The node starts | Before the node votes, serves or announces routes. |
-//! | Another member can take over | In this member's turn, after it has handed over its groups and withdrawn its routes. |
+//! | Another member can take over | In this member's turn, after it hands over its groups and withdraws its routes. |
 //! | No other node can take over | When no subscriber is online, or after `holdfast reload`. |
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! `holdfast cluster add` and `remove`: the leader changes who belongs to the Raft group, one node at a time.
+//! `holdfast cluster add` and `remove`: the leader changes the Raft membership, one node at a time.
 //!
-//! A new node receives the whole table before it gets a vote, so that no commit has to wait for it meanwhile. A node that is removed owns nothing by
-//! then. An interrupted order can be given again, and goes on from where things are.
+//! A new node receives the whole table before it becomes a voter, so that no commit waits for it. A node hands over all
+//! its tunnel groups before it is removed. An interrupted command can be repeated, and resumes where it stopped.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

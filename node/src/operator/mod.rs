@@ -1,9 +1,14 @@
-//! What may be asked and ordered of a running node, by its operator or by a RADIUS server.
+//! Handlers for the queries and commands that a running node receives from operators and RADIUS servers.
 //!
-//! `backend` answers the operator's socket, with `counters`, `cluster_status` and `reload`; `health` and `exported` are what HTTP shows,
-//! and `service_manager` passes the first of them on. Orders may be given at any node: `disconnect` and `coa` have
-//! the session's owner act (`at_owner`), `leader_orders` asks the leader, who changes the `membership`, and `handover` moves groups of tunnels; `turns` has members
-//! restarted one at a time, `link_resets` attaches the XDP program in such a turn, `automatic` has them come and go as the configuration says, and `role` has them serve or only vote.
+//! * `backend` serves the control socket, with `counters`, `cluster_status` and `reload`. `why` and `trace` serve the
+//!   support commands.
+//! * `health` and `exported` supply the HTTP endpoints, and `service_manager` reports the health to systemd.
+//! * Any node accepts a command. `disconnect` and `coa` pass it to the session's owner (`at_owner`), and
+//!   `leader_orders` passes it to the leader. `membership` adds and removes members, and `handover` moves tunnel
+//!   groups.
+//! * `turns` lets members restart one at a time, and `link_resets` attaches the XDP program in such a turn.
+//! * `automatic` makes the membership follow the configuration, and `role` switches a node between serving and being a
+//!   witness.
 
 mod at_owner;
 pub mod automatic;

@@ -1,4 +1,5 @@
-//! What this node observes about sessions, for its own operator and for the other members' (see [`crate::members::inquiries`]).
+//! What this node observes about sessions, for its own operator and for the other members' (see
+//! [`crate::members::inquiries`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

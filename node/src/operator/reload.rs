@@ -1,4 +1,5 @@
-//! Reads the configuration again: takes over what can change while the node runs, and says what changed and what waits for a restart.
+//! Reloads the configuration: applies the settings that can change at run time, and reports what changed and what needs
+//! a restart.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What the configuration makes of this node while it runs: one that becomes a witness hands its tunnels over, and one that is none any more takes its
-//! share.
+//! Follows changes of this node's configured role. A node that becomes a witness hands over its tunnels, and a node
+//! that stops being a witness takes its share.
 
 use std::sync::Arc;
 use std::time::Duration;

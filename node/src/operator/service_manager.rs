@@ -1,4 +1,4 @@
-//! Tells the service manager how the node is, and that it gets on.
+//! Periodically sends the node's status and watchdog keepalives to the service manager.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! All that is told of a session that is there.
+//! Builds the report on one current session, for the control socket.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Lines of our own, for the operator: at any node, since the table has them all.
+//! Reports the site-to-site tunnels for `holdfast sites`. Any node can answer, because the session table has them all.
 
 use holdfast_cluster::records::SessionRow;
 

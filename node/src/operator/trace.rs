@@ -1,4 +1,4 @@
-//! `holdfast trace`: the negotiation of somebody as it happens, at whichever node.
+//! The daemon's side of `holdfast trace`: streams a subscriber's negotiation live, whichever node handles it.
 
 use std::convert::Infallible;
 use std::fmt::Write;

@@ -1,4 +1,5 @@
-//! A member that is restarted in its turn: it asks the leader before it stops, and has its share of the tunnels again when it is back.
+//! Coordinates rolling restarts. A member asks the leader for its turn before it stops, and gets its share of the
+//! tunnels back when it returns.
 
 use std::fs;
 use std::path::Path;

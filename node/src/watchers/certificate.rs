@@ -1,4 +1,4 @@
-//! Says in the log, once a day, that this node's certificate is about to end.
+//! Logs a daily warning when this node's certificate is about to expire.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Checks how much space is left on the volume of the data folder, and warns before the log needs its reserve.
+//! Checks the free space on the data directory's volume, and warns before the Raft log needs its reserve.
 //!
-//! This is a warning only. While segments can be allocated the node serves as well as any other, and nodes that share a volume would all step aside at
-//! once. A member steps aside when a segment could not be allocated (`cluster/src/liveness/aside.rs`).
+//! Low space causes only a warning. The node serves normally as long as it can allocate log segments, and nodes that
+//! share a volume would otherwise all give up their groups at once. A member gives up its groups only when an
+//! allocation fails (`cluster/src/liveness/aside.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

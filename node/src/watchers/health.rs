@@ -1,6 +1,8 @@
-//! The health monitor: turns the pulses of the node's threads into its [`Health`], and tells the announcer how the node stands.
+//! The health monitor: derives the node's [`Health`] from the pulses of its threads, and tells the announcer whether
+//! the node is ready.
 //!
-//! It has a thread of its own, which touches neither the disk nor the session table, so that it still runs when those hang.
+//! The monitor has its own thread, which touches neither the disk nor the session table, so that it still runs when
+//! those hang.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Tasks that check something again and again while the node runs, and tell the log, the other members or the packet threads what has changed.
+//! Periodic checks of threads, routes, files, disk space and certificates. They report changes to the log, the other
+//! members or the packet threads.
 
 pub mod certificate;
 pub mod disk_space;

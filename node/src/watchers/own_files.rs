@@ -1,6 +1,6 @@
-//! Looks whether the configuration, or a file that it names, has changed, where `[node] reload_on_change` says so.
+//! With `[node] reload_on_change`, polls the configuration file and the files that it names for changes.
 //!
-//! A container platform puts new versions in place under a running process and tells nobody.
+//! Container platforms replace such files under a running process without notifying it.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Follows the kernel's routes: once a second the packet threads are told the largest packet on the way to each LAC.
+//! Polls the path MTU to each LAC once per second, and passes it to the packet threads.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;

@@ -1,11 +1,12 @@
-//! Keeps the packet threads told what no subscriber reaches ([`crate::dataplane::protect`]): it follows this host's addresses, those of the
-//! other members, the routers, the LACs and `[protect]`.
+//! Keeps the packet threads' list of protected addresses up to date, which subscribers must not reach
+//! ([`crate::dataplane::protect`]). The list covers this host, the other members, the routers, the LACs and
+//! `[protect]`.
 //!
 //! ```text
 //!   kernel: local table, next hops --+
 //!   BIRD and [anycast]: routers -----+--> Wanted --> the packet threads
 //!   table: LACs with tunnels --------+
-//!   what the other members say ------+    this host's and its routers' --> the other members
+//!   reports of the other members ----+    addresses of this host and its routers --> the other members
 //! ```
 
 use std::collections::BTreeSet;

@@ -1,6 +1,8 @@
-//! Members tell a removed node once a second that it is no member any more, and it tells its operator and ends the lease of its fast path.
+//! Notifies a removed node, once per second, that it is no longer a member. The removed node then warns its operator
+//! and ends the lease of its fast path.
 //!
-//! They have to, since the leader stops sending to a node that it removed, often before that node has heard of its removal.
+//! The notification is needed because the leader stops replicating to a removed node, often before that node has learnt
+//! of its removal.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
-//! Whether this node can serve, and why not. Everybody who has to know asks here: the announcer, the operator's commands, probes from outside.
+//! Decides whether this node can serve subscribers, and if not, why. The announcer, the operator's commands and the
+//! health probes all use this result.
 //!
-//! [`Sources::facts`] gathers the facts, the rest is pure.
+//! [`Sources::facts`] gathers the inputs; the decision itself does no I/O.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,8 +1,8 @@
-//! Warns of sections of the configuration that come too early: a member with an older program does not know them, and would drop what they
-//! bring whenever it writes a session's row.
+//! Warns about configuration sections that need a newer table version. A member that runs an older release does not
+//! support them, and would drop their settings whenever it writes a session's row.
 //!
-//! The table's version tells, as it rises once every member's program knows the next one. It is a warning and no refusal, because a session keeps what it was
-//! granted while a newer program owns it.
+//! The table version shows this, because it rises only when every member supports the next version. The sections cause
+//! a warning and not an error, because a session keeps its settings while a newer release owns it.
 
 use std::time::Duration;
 

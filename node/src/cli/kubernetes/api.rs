@@ -1,4 +1,4 @@
-//! The Kubernetes that this pod runs in.
+//! A minimal client for the Kubernetes API, which authenticates with the pod's service account.
 
 use std::fs;
 use std::path::Path;

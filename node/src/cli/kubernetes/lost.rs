@@ -1,6 +1,8 @@
-//! `holdfast cluster lost`: frees the members of Kubernetes nodes that are gone for good, so that they begin anew elsewhere. The chart runs it as a Job.
+//! `holdfast cluster lost`: deletes the pods and volume claims of members on permanently lost Kubernetes nodes, so that
+//! those members restart elsewhere. The chart runs it as a Job.
 //!
-//! A pod on a node that does not answer is never replaced, and one whose volume is a disk of that node can run nowhere else.
+//! Kubernetes never replaces a pod on an unresponsive node, and a pod whose volume is a local disk of that node cannot
+//! run anywhere else.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the chart's Jobs do in a pod, by way of Kubernetes.
+//! The commands that the Helm chart's Jobs run in a pod, through the Kubernetes API.
 
 mod api;
 mod lost;

@@ -1,4 +1,5 @@
-//! `holdfast cluster secrets`: a cluster's certificates as Secrets of Kubernetes, made once. The chart runs it as a Job.
+//! `holdfast cluster secrets`: creates a cluster's certificates as Kubernetes Secrets, unless they exist. The chart
+//! runs it as a Job.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A session's dropped packets in words.
+//! Explains a session's drop counters for support staff.
 
 use crate::api::DropCount;
 use crate::cli::human;

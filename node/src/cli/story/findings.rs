@@ -1,4 +1,4 @@
-//! What is wrong with a session that is there. Pure.
+//! Diagnoses the problems of a session that is online or connecting. This module does no I/O.
 
 use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
 use crate::api::{Diagnosis, DropCount, ReportedKind, SessionInfo};

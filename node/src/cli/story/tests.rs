@@ -1,3 +1,5 @@
+//! Tests of the summary that `holdfast why` prints.
+
 use super::*;
 use crate::api::{Diagnosis, DropCount, Problem};
 

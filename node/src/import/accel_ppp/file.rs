@@ -1,5 +1,5 @@
-//! accel-ppp's way to write a file: sections of options, `#` at the beginning of a line, `$include`, `${option}` for a value that stands above, and
-//! options in braces that belong to the one before them.
+//! Parses accel-ppp's configuration syntax: sections of options, comment lines that start with `#`, `$include`,
+//! `${option}` references to earlier values, and sub-options in braces.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! `accel-ppp.conf`, with the files that it includes and its `chap-secrets`.
+//! Imports `accel-ppp.conf`, with its included files and its `chap-secrets`.
 //!
-//! Of accel-ppp's access methods only L2TP has a counterpart. `modules` says what was in use at all, `settings` has tunnels and PPP, `login` the
-//! rules for logins, `radius` the servers, `shaper` the rate limits, `pools` the addresses, `secrets` the local users. `elsewhere` has the notes on
-//! all other options.
+//! Of accel-ppp's access methods, only L2TP has a counterpart. `modules` determines which sections were in use.
+//! `settings` converts the tunnel and PPP options, `login` the login rules, `radius` the servers, `shaper` the rate
+//! limits, `pools` the addresses and `secrets` the local users. `elsewhere` has the notes on all other options.
 
 mod elsewhere;
 mod file;

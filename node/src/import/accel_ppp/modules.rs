@@ -1,4 +1,5 @@
-//! `[modules]`: accel-ppp ignores the section of a module that is not loaded, and offers authentication methods in the order of their modules.
+//! `[modules]`: accel-ppp ignores the section of a module that is not loaded, and offers authentication methods in the
+//! order of their modules.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! `[ip-pool]` and `[ipv6-pool]`. Pools of one name become one.
+//! Converts accel-ppp's `[ip-pool]` and `[ipv6-pool]`. Pools with the same name are merged.
 
 use std::net::Ipv4Addr;
 

@@ -1,4 +1,4 @@
-//! `[radius]`
+//! Converts accel-ppp's `[radius]` section: the servers, accounting and CoA.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,6 +1,8 @@
-//! `chap-secrets`: `NAME SERVER PASSWORD ADDRESS [DOWN/UP]`, a user a line, as pppd has it, with a rate behind it.
+//! Converts `chap-secrets` to local users. Each line is `NAME SERVER PASSWORD ADDRESS [DOWN/UP]`: pppd's format,
+//! followed by an optional rate limit.
 //!
-//! Any field but the name may be a piece of a password whose blanks nobody put in quotes, so no note shows one.
+//! Any field except the name may be part of an unquoted password that contains spaces, so the notes never show those
+//! fields.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,4 +1,4 @@
-//! `[l2tp]`, `[ppp]`, `[dns]`, `[ipv6-dns]`, `[client-ip-range]`.
+//! Converts accel-ppp's `[l2tp]`, `[ppp]`, `[dns]`, `[ipv6-dns]` and `[client-ip-range]` sections.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -1,4 +1,5 @@
-//! `[shaper]` and `session-timeout`: which RADIUS attributes carry rate limits, in which unit, and the limits of subscribers who have none.
+//! `[shaper]` and `session-timeout`: which RADIUS attributes carry rate limits, in which unit, and the limits of
+//! subscribers who have none.
 
 use super::file::Setting;
 use super::{Reader, leading_number};

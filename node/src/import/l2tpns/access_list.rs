@@ -1,7 +1,7 @@
-//! Named access lists as filters.
+//! Converts l2tpns's named access lists to filters.
 //!
-//! RADIUS names them `NAME.in` for what a subscriber sends and `NAME.out` for what he receives, so each list becomes two filters of these
-//! names. What a list does not permit is denied.
+//! RADIUS refers to a list as `NAME.in` for upstream traffic and `NAME.out` for downstream traffic, so each list
+//! becomes two filters with these names. Traffic that a list does not permit is denied.
 
 use std::net::Ipv4Addr;
 

@@ -1,4 +1,5 @@
-//! Tunnel switching: `setforward`, and the tunnel attributes of RADIUS replies. l2tpns follows both unless `disable_lac_func` is set.
+//! Tunnel switching: `setforward`, and the tunnel attributes of RADIUS replies. l2tpns follows both unless
+//! `disable_lac_func` is set.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 

@@ -1,4 +1,5 @@
-//! What l2tpns does with a login unless told otherwise: it ends the user's earlier session, takes an address from its holder, and switches tunnels.
+//! Converts l2tpns's login behaviour. By default, l2tpns ends the user's earlier session, takes an address from the
+//! session that holds it, and switches tunnels.
 
 use super::forward::Forward;
 use super::settings::Variables;

@@ -1,7 +1,8 @@
-//! `startup-config` of l2tpns, with `ip_pool` and `users` beside it.
+//! Imports l2tpns's `startup-config`, and the `ip_pool` and `users` files next to it.
 //!
-//! The file is a list of commands for l2tpns's command line. `settings` and `login` turn the variables into our keys, `forward` has tunnel
-//! switching and `access_list` the filters. `elsewhere` has the notes on everything else.
+//! `startup-config` is a list of commands for l2tpns's CLI. `settings` and `login` convert the variables to Holdfast's
+//! keys, `forward` converts tunnel switching, and `access_list` the filters. `elsewhere` has the notes on everything
+//! else.
 
 mod access_list;
 mod elsewhere;

@@ -1,4 +1,5 @@
-//! `ip_pool`: a prefix or an address a line, or `ADDRESS:PREFIX` for the server that listens there.
+//! Parses l2tpns's `ip_pool` file. Each line is a prefix, an address, or `ADDRESS:PREFIX` for the server that listens
+//! on that address.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -1,4 +1,5 @@
-//! l2tpns's variables as keys of ours, topic by topic. What no topic takes is listed with its reason.
+//! Converts l2tpns's variables to Holdfast's keys, topic by topic. Each remaining variable is listed with the reason
+//! why it was not converted.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};

@@ -1,5 +1,5 @@
-//! A line as l2tpns's command line takes it apart (libcli): quotes hold blanks together, nothing escapes them, and `#` ends the line
-//! even between them.
+//! Splits a line into words as l2tpns's CLI (libcli) does: quotes group words, there are no escapes, and `#` starts a
+//! comment even inside quotes.
 
 /// The words of a line, without a comment.
 pub fn words(line: &str) -> Vec<String> {

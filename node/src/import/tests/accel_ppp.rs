@@ -1,4 +1,5 @@
-//! The service that accel-ppp gave, by its options and by its defaults, is kept or named at the top.
+//! Tests that accel-ppp's behaviour, from its options and its defaults, is either preserved or named in a warning at
+//! the top of the new file.
 
 use std::time::Duration;
 

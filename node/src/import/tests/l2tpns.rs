@@ -1,4 +1,5 @@
-//! The service that l2tpns gave, by its variables and by its defaults, is kept or named at the top.
+//! Tests that l2tpns's behaviour, from its variables and its defaults, is either preserved or named in a warning at the
+//! top of the new file.
 
 use super::*;
 use crate::config::{AddressConflict, Duplicate};

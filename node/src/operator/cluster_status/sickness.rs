@@ -1,4 +1,5 @@
-//! The warnings of `holdfast cluster status` about members that stall, and about timers that do not fit the round-trip times.
+//! The warnings of `holdfast cluster status` about members that stall, and about timers that do not fit the round-trip
+//! times.
 
 use holdfast_cluster::Timers;
 use holdfast_cluster::limits::TIMERS_FROM;

@@ -1,8 +1,10 @@
-//! What a look at routes and routers means for each way. Pure.
+//! Decides from the routes and the routers' states whether the LACs and the core are reachable. This module does no
+//! I/O.
 //!
-//! The routers are the better witness: a route by a router that is down is none, and the default route proves nothing while one of them is
-//! down. Where the operator has said on which side each router is (`[anycast] lac_neighbours`, `core_neighbours`), their word counts: a
-//! way is there while one of its routers is up and the kernel has a route.
+//! The routers' states take precedence: a route through a router that is down does not count, and the default route
+//! proves nothing while any router is down. If the operator has assigned the routers to sides
+//! (`[anycast] lac_neighbours`, `core_neighbours`), a side is reachable while one of its routers is up and the kernel
+//! has a route.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! Asks the kernel and BIRD, in a thread that may wait: the kernel can take its time while somebody else changes many routes.
+//! Queries the kernel's routes and BIRD's neighbours. It runs on a thread that may block, because the kernel can be
+//! slow while another process changes many routes.
 
 use std::io;
 use std::net::IpAddr;

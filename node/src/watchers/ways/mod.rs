@@ -1,9 +1,10 @@
-//! Checks five times a second whether this node has a way to the LACs and one to the core, and tells the other members.
+//! Checks five times per second whether this node can reach the LACs and the core, and reports the result to the other
+//! members.
 //!
 //! ```text
 //!   kernel: routes, by netlink --+
-//!   BIRD: routers that are up ---+--> judge --> holdfast_cluster::ways::Lookout, one for each way --> the other members
-//!                                                                                                +--> Outlook --> serving
+//!   BIRD: routers that are up ---+--> judge --> holdfast_cluster::ways::Lookout, one per side --> the other members
+//!                                                                                            +--> Outlook --> serving
 //! ```
 
 mod judge;
