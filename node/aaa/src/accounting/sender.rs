@@ -1,21 +1,23 @@
-//! What is sent to the accounting servers, and when: delivery of each Start and Stop at least once.
+//! Decides which accounting requests are sent when, and delivers each Start and Stop at least once.
 //!
 //! ```text
 //!            owe()                     its turn                  answered()             acknowledged()
-//!   outbox ────────> waits ──────────────────> ready ──> under way ──────────> delivered ─────────────> gone
-//!                    for the Start of the      ^               │
-//!                    same session, for an      └───────────────┘
-//!                    interim under way,           unanswered()
-//!                    for its traffic
+//!   outbox ────────> waiting ────────────────> ready ──> in flight ──────────> delivered ─────────────> removed
+//!                    for the session's Start,  ^               │
+//!                    for an Interim-Update in  └───────────────┘
+//!                    flight, or for its final     unanswered()
+//!                    counters
 //! ```
 //!
-//! Of one session one request is under way at a time, in the order of its records. The client beneath repeats a request and tries all
-//! servers of a group; when it has given up, the group counts as silent: one record a time is tried, ever more seldom, until one is
-//! answered. Interims are not worth that: while the group is silent they are dropped, and so is one that is not sent when the next is due.
+//! Each session has one request in flight at a time, in the order of its records. The RADIUS client retransmits a
+//! request and tries all servers of a group. When the client gives up, the group counts as unresponsive: one record at
+//! a time is retried, with exponential backoff, until one is answered. Interim-Updates are not retried. They are
+//! dropped while the group is unresponsive, and so is one that is still unsent when the next is due.
 //!
-//! A group is silent only if it has answered nothing since the request was sent; a record that is left out by itself is [`left_out`]'s.
+//! A group counts as unresponsive only if it has answered nothing since the request was sent. [`left_out`] handles a
+//! single record that gets no reply while others do.
 //!
-//! Nothing here is lost with the process: whatever is not acknowledged is in the table, and the next owner begins with that.
+//! A crash loses no Start or Stop: every unacknowledged record is in the session table, where the next owner finds it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -141,9 +143,9 @@ impl Record {
     }
 }
 
-/// What is to be told of one session.
+/// The pending requests of one session.
 #[derive(Debug, Default)]
-struct Line {
+struct SessionQueue {
     records: BTreeSet<u64>,
     interim: Option<u64>,
 }
@@ -171,7 +173,7 @@ struct Silence {
 #[derive(Debug, Default)]
 pub struct Sender {
     records: BTreeMap<u64, Record>,
-    lines: BTreeMap<String, Line>,
+    queues: BTreeMap<String, SessionQueue>,
     groups: BTreeMap<Arc<str>, ServerGroup>,
     interims: BTreeMap<u64, (Arc<str>, Arc<Interim>)>,
     /// By request under way, its group and when it was sent.
@@ -218,9 +220,9 @@ impl Sender {
             rests: false,
         };
         self.records.insert(sequence, record);
-        let line = self.lines.entry(name.clone()).or_default();
-        line.records.insert(sequence);
-        if let Some(number) = line
+        let queue = self.queues.entry(name.clone()).or_default();
+        queue.records.insert(sequence);
+        if let Some(number) = queue
             .interim
             .filter(|number| !self.under_way.contains_key(&Key::Interim(*number)))
         {
@@ -253,8 +255,8 @@ impl Sender {
         let name = interim.session.acct_session_id.clone();
         let (group, state) = self.group(group);
         let has_room = state.interims.len() < INTERIMS_MAX && state.silent.is_none() && state.on.is_none();
-        let line = self.lines.entry(name.clone()).or_default();
-        match line.interim {
+        let queue = self.queues.entry(name.clone()).or_default();
+        match queue.interim {
             // Not even the last one is answered.
             Some(number) if self.under_way.contains_key(&Key::Interim(number)) => {
                 self.tally.interims_dropped += 1;
@@ -263,14 +265,14 @@ impl Sender {
                 self.tally.interims_dropped += 1;
                 self.interims.insert(number, (group, Arc::new(interim)));
             }
-            None if !has_room || !line.records.is_empty() => {
+            None if !has_room || !queue.records.is_empty() => {
                 self.tally.interims_dropped += 1;
                 self.forget_line(&name);
             }
             None => {
                 self.next_number += 1;
                 let number = self.next_number;
-                line.interim = Some(number);
+                queue.interim = Some(number);
                 self.interims.insert(number, (group.clone(), Arc::new(interim)));
                 self.groups.entry(group).or_default().interims.insert(number);
             }
@@ -550,8 +552,10 @@ impl Sender {
 
     /// Has the first record of a session sent if nothing is in its way.
     fn refresh(&mut self, name: &str) {
-        let Some(line) = self.lines.get(name) else { return };
-        let Some(&head) = line.records.first().filter(|_| line.interim.is_none()) else {
+        let Some(queue) = self.queues.get(name) else {
+            return;
+        };
+        let Some(&head) = queue.records.first().filter(|_| queue.interim.is_none()) else {
             return self.forget_line(name);
         };
         let record = self
@@ -568,9 +572,9 @@ impl Sender {
     }
 
     fn forget_line(&mut self, name: &str) {
-        let is_idle = |line: &Line| line.records.is_empty() && line.interim.is_none();
-        if self.lines.get(name).is_some_and(is_idle) {
-            self.lines.remove(name);
+        let is_idle = |queue: &SessionQueue| queue.records.is_empty() && queue.interim.is_none();
+        if self.queues.get(name).is_some_and(is_idle) {
+            self.queues.remove(name);
         }
     }
 
@@ -593,8 +597,8 @@ impl Sender {
             }
         }
         let name = &record.owed.session.acct_session_id;
-        if let Some(line) = self.lines.get_mut(name) {
-            line.records.remove(&sequence);
+        if let Some(queue) = self.queues.get_mut(name) {
+            queue.records.remove(&sequence);
         }
         self.refresh(name);
     }
@@ -615,8 +619,8 @@ impl Sender {
             return;
         };
         let name = &interim.session.acct_session_id;
-        if let Some(line) = self.lines.get_mut(name) {
-            line.interim = None;
+        if let Some(queue) = self.queues.get_mut(name) {
+            queue.interim = None;
         }
         self.refresh(name);
     }

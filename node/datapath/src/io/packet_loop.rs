@@ -1,16 +1,18 @@
-//! A packet thread: its sockets, its TUN queue, its forwarding table.
+//! The event loop of a packet thread (the slow path), with its sockets, its TUN queue and its forwarding table.
 //!
-//! One round: wait, take table updates, send what the control side gave, then one bounded batch from each source. No
-//! allocation and no lock per packet of user data; what goes to the control side or to another shard is copied. What a
-//! batch brings for the TUN is written at its end, so nothing waits for a packet that may not come.
+//! Each iteration waits, applies table updates, sends the control plane's messages, and then handles one bounded batch
+//! from each source. User data needs no allocation and no lock per packet; only packets for the control plane or for
+//! another shard are copied. Packets for the TUN queue are written at the end of their batch, so none waits for a later
+//! packet.
 //!
-//! Updates are taken again after each receive and before the batch is looked at: so whatever was announced before a
-//! datagram arrived is known when it is judged.
+//! Updates are applied again between receiving a batch and processing it, so every update that was sent before a
+//! datagram arrived applies to that datagram.
 //!
-//! Before each batch the thread looks whether this node may still forward: a node that was cut off from its cluster for too long
-//! drops all user data and answers no echoes, for their addresses may be others' by now.
+//! Before each batch, the thread checks whether this node may still forward. A node that has been isolated from its
+//! cluster for too long drops all user data and answers no echo requests, because the addresses may have been
+//! reassigned.
 //!
-//! After a stall of the thread, the packets that have queued up are cleared first ([`backlog`]).
+//! After a stall, the thread first clears the packets that have queued up ([`backlog`]).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,16 +41,16 @@ use super::{MAX_DATAGRAM, clock};
 use crate::dataplane::offload::Coalescer;
 use crate::dataplane::rate::Shaper;
 use crate::dataplane::uplink::Policy;
-use crate::dataplane::{DropReason, ShardCounters, Table, TableUpdate};
+use crate::dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 
 mod allowance;
 mod backlog;
+mod cross_shard;
 mod echoes;
 mod egress;
 mod errors;
 mod filtering;
 mod from_core;
-mod handover;
 mod ingress;
 #[cfg(test)]
 mod offload_tests;
@@ -120,7 +122,7 @@ struct Ready {
 
 struct Worker {
     shard: Shard,
-    table: Table,
+    table: ForwardingTable,
     send: SendBatch,
     /// Packets of the batch that is being received, on their way to the TUN.
     coalescer: Coalescer,
@@ -163,7 +165,7 @@ impl Worker {
 
     fn new(shard: Shard) -> Self {
         let listen: Vec<SocketAddr> = shard.sockets.iter().map(|socket| socket.address).collect();
-        let table = Table::new(&listen);
+        let table = ForwardingTable::new(&listen);
         let now = clock::since_boot();
         let offload = shard.tun.as_ref().map(TunQueue::offload).unwrap_or_default();
         let send = SendBatch::new(&shard.sockets);

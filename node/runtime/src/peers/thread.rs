@@ -1,4 +1,4 @@
-//! The thread on which all of it runs, and what it is made of.
+//! The `peers` thread: opens the cluster sockets, runs the transport's tasks, and restarts a task that panics.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -74,7 +74,7 @@ pub(super) fn start(
             // Nothing is ever sent: it ends when the other end is dropped.
             stop.await.unwrap_or_default();
         });
-        // Dropping the runtime ends all tasks, and each takes its line away.
+        // Dropping the runtime ends all tasks, and each removes its connection.
     };
     std::thread::Builder::new()
         .name("peers".to_owned())

@@ -1,8 +1,9 @@
-//! What l2tpns does with a login unless told otherwise: it ends the user's earlier session, takes an address from its holder, and switches tunnels.
+//! Converts l2tpns's login behaviour. By default, l2tpns ends the user's earlier session, takes an address from the
+//! session that holds it, and switches tunnels.
 
 use super::forward::Forward;
 use super::settings::Variables;
-use crate::import::draft::{Item, Table};
+use crate::import::draft::{DraftTable, Item};
 use crate::import::source::Origin;
 
 /// The default of `throttle_speed`, in kbit/s.
@@ -87,7 +88,7 @@ impl Variables<'_> {
             None if has_plugin => (THROTTLE_SPEED, None),
             None => return,
         };
-        let mut policy = Table::new("policy", None);
+        let mut policy = DraftTable::new("policy", None);
         policy.remark = Some("For subscribers whose RADIUS reply has Cisco-AVPair throttle=yes.".to_owned());
         policy.set("name", Item::own("throttled"));
         for key in ["rate_up", "rate_down"].into_iter().filter(|_| speed > 0) {

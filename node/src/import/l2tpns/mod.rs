@@ -1,7 +1,8 @@
-//! `startup-config` of l2tpns, with `ip_pool` and `users` beside it.
+//! Imports l2tpns's `startup-config`, and the `ip_pool` and `users` files next to it.
 //!
-//! The file is a list of commands for l2tpns's command line. `settings` and `login` turn the variables into our keys, `forward` has tunnel
-//! switching and `access_list` the filters. `elsewhere` has the notes on everything else.
+//! `startup-config` is a list of commands for l2tpns's CLI. `settings` and `login` convert the variables to Holdfast's
+//! keys, `forward` converts tunnel switching, and `access_list` the filters. `elsewhere` has the notes on everything
+//! else.
 
 mod access_list;
 mod elsewhere;
@@ -14,7 +15,7 @@ mod words;
 use std::collections::BTreeMap;
 
 use super::draft::{Draft, Item};
-use super::source::{Files, Line, Origin, SourceError};
+use super::source::{Files, Origin, SourceError, SourceLine};
 use access_list::AccessList;
 use forward::Forward;
 
@@ -99,7 +100,7 @@ fn listed(addresses: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Takes one command; whether l2tpns knows it.
-fn command(line: &Line, words: &[&str], commands: &mut Commands, draft: &mut Draft) -> bool {
+fn command(line: &SourceLine, words: &[&str], commands: &mut Commands, draft: &mut Draft) -> bool {
     let origin = |what: &str| line.origin(what);
     match words {
         [] => return false,
@@ -180,7 +181,7 @@ impl Commands {
     }
 
     /// A later command for the same mask replaces the earlier one.
-    fn forward(&mut self, line: &Line, words: &[&str], draft: &mut Draft) {
+    fn forward(&mut self, line: &SourceLine, words: &[&str], draft: &mut Draft) {
         let Some(new) = Forward::read(line, words, draft) else {
             return;
         };
@@ -198,7 +199,7 @@ impl Commands {
 }
 
 /// Who may use l2tpns's command line.
-fn accounts(lines: &[Line], draft: &mut Draft) {
+fn accounts(lines: &[SourceLine], draft: &mut Draft) {
     let used = lines
         .iter()
         .filter(|line| !line.text.is_empty() && !line.text.starts_with('#'));

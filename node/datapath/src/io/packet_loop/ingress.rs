@@ -1,4 +1,5 @@
-//! The way in: what LACs send, and where it goes.
+//! Upstream input: receives datagrams from LACs, and dispatches them to the TUN queue, the control plane or another
+//! shard.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -6,7 +7,7 @@ use std::ops::Range;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::Worker;
-use super::handover::Origin;
+use super::cross_shard::Origin;
 use crate::dataplane::DropReason;
 use crate::dataplane::ecn::{self, ECN};
 use crate::dataplane::uplink::{self, Uplink};

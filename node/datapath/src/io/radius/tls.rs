@@ -1,4 +1,5 @@
-//! RADIUS over TLS (RFC 6614): packets behind each other on a stream. A stream that breaks is made anew for the next packet.
+//! RADIUS over TLS (RadSec, RFC 6614): packets follow each other on one stream. If the connection breaks, the next
+//! packet opens a new one.
 
 use std::io;
 use std::net::SocketAddr;
@@ -72,7 +73,7 @@ pub(super) async fn carry(
     name: ServerName<'static>,
     mut packets: mpsc::Receiver<Arc<[u8]>>,
     (endpoint, socket): (EndpointId, u16),
-    line: u64,
+    connection: u64,
     arrivals: mpsc::Sender<Arrival>,
 ) {
     let connected = tokio::time::timeout(SETUP_TIMEOUT, connect(address, config, name)).await;
@@ -88,7 +89,7 @@ pub(super) async fn carry(
     let ended = Arrival::Ended {
         endpoint,
         socket,
-        line,
+        connection,
         why,
     };
     // Without a client there is nobody to be told.
