@@ -64,6 +64,8 @@ use std::time::Duration;
 
 use prost::Message;
 
+use holdfast_planted_bugs::{Bug, is_planted};
+
 use crate::ids::NodeId;
 
 pub use crate::legacy::WayToLacs;
@@ -250,6 +252,16 @@ impl Liveness {
     /// What this node knows of its ways: the others hear of it with what they are told anyway.
     pub fn set_ways(&mut self, ways: Ways) {
         self.ways = ways;
+        if is_planted(Bug::LostWayUnsaid) {
+            self.ways = Ways::default();
+        }
+        for way in [&mut self.ways.lacs, &mut self.ways.core] {
+            if is_planted(Bug::DoubtUnsaid)
+                && matches!(way, crate::ways::Way::InDoubt | crate::ways::Way::Returning)
+            {
+                *way = crate::ways::Way::There;
+            }
+        }
     }
 
     /// A datagram of a member came.

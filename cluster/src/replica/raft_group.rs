@@ -15,6 +15,8 @@ use prost::Message as _;
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{Config, INVALID_ID, ProgressState, RawNode, ReadState, StateRole};
 
+use holdfast_planted_bugs::{Bug, is_planted};
+
 use super::consensus::{Committed, Consensus, Leadership, Transport};
 use super::lineage::{Lineage, is_fresh};
 use super::members::{self, MemberChange, Members, MembersError, Progress, TransferError};
@@ -138,7 +140,7 @@ impl RaftGroup {
         if let Some(hard_state) = ready.hs() {
             log.set_hard_state(hard_state)?;
         }
-        if ready.must_sync() {
+        if ready.must_sync() && !is_planted(Bug::FsyncSkipped) {
             log.sync()?;
         }
         self.send(ready.take_persisted_messages());

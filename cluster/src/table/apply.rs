@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 use prost::Message;
 
@@ -246,7 +247,7 @@ impl Table {
             return Ok(());
         };
         let owner = self.ownership(id.group()).owner;
-        match origin == owner.get() {
+        match origin == owner.get() || is_planted(Bug::EpochUnchecked) {
             true => Ok(()),
             false => Err(Refusal::NotOwner { origin, owner }),
         }
@@ -265,7 +266,7 @@ impl Table {
     /// The life is the one that may change the row.
     pub(super) fn check_life(&self, row: &TunnelRow, life: Life) -> Result<(), Refusal> {
         let current = self.current_life(row);
-        match life == current {
+        match life == current || is_planted(Bug::EpochUnchecked) {
             true => Ok(()),
             false => Err(Refusal::Deposed { life, current }),
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
 use super::debts::Debts;
@@ -135,7 +136,7 @@ impl Outbox {
         let Some(owed) = self.records.get_mut(&last.sequence) else {
             return;
         };
-        if owed.kind == AccountingKind::Stop && owed.traffic.is_none() {
+        if owed.kind == AccountingKind::Stop && (owed.traffic.is_none() || is_planted(Bug::StopsDiffer)) {
             Arc::make_mut(owed).traffic = last.traffic;
         }
     }

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;
 
@@ -248,7 +249,9 @@ impl Prefixes {
         displaced: Option<Displaced>,
     ) -> Result<Option<Displaced>, PrefixError> {
         self.expire_reservations(now);
-        if let Some(obstacle) = self.obstacle(now, prefix, claim, displaced) {
+        if let Some(obstacle) = self.obstacle(now, prefix, claim, displaced)
+            && !is_planted(Bug::PrefixConflictUnchecked)
+        {
             return Err(obstacle);
         }
         let holder = self.held.get(&prefix);

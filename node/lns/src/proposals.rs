@@ -8,6 +8,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use holdfast_planted_bugs::{Bug, is_planted};
+
 /// How long an unanswered proposal waits before it is sent again. Doubles with each try up to [`RESUBMIT_CAP`], so that a
 /// slow disk is not buried under repetitions.
 pub const RESUBMIT_AFTER: Duration = Duration::from_millis(100);
@@ -117,6 +119,7 @@ impl<C, A> Proposals<C, A> {
             self.wait = (self.wait * 2).min(RESUBMIT_CAP);
             self.resubmit_at = Some(now + self.wait);
         }
+        let due = due && !is_planted(Bug::NoResubmission);
         self.in_flight.iter().take(if due { usize::MAX } else { 0 })
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::{Extent, Ways};
+use holdfast_planted_bugs::{Bug, is_planted};
 use tokio::time::MissedTickBehavior;
 
 use super::ways::{Outlook, SpeakerSays};
@@ -163,6 +164,7 @@ impl Facts {
             () if self.ends || self.is_isolated || self.is_removed => Standing::Withdrawn,
             // A witness does not look after its ways.
             () if self.is_lonely || self.is_witness => Standing::LastResort,
+            () if is_planted(Bug::AnnouncedRegardless) => Standing::Ready,
             () if self.others.is_some_and(|others| ways.now() < others) => Standing::LastResort,
             // With a hung thread, the node's table or its knowledge of the others may be out of date.
             () if self.health == Health::Hung => Standing::LastResort,

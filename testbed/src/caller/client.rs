@@ -10,6 +10,7 @@ use holdfast_ppp::packet::{ConfigOption, Packet, encode_options, parse_options};
 const LCP: u16 = 0xc021;
 const PAP: u16 = 0xc023;
 const IPCP: u16 = 0x8021;
+const IPV6CP: u16 = 0x8057;
 
 const REQUEST: u8 = 1;
 const ACK: u8 = 2;
@@ -74,6 +75,8 @@ pub struct Client {
     magic: u32,
     lcp: Layer,
     ipcp: Layer,
+    /// Whether it negotiates IPV6CP too. That has no timer here, and does not count for [`Self::is_up`].
+    pub wants_ipv6: bool,
     wants_pap: bool,
     authenticated: bool,
     options: Vec<ConfigOption>,
@@ -105,6 +108,7 @@ impl Client {
             magic,
             lcp: Layer::default(),
             ipcp: Layer::default(),
+            wants_ipv6: false,
             wants_pap: false,
             authenticated: false,
             options: vec![ConfigOption::new(3, [0; 4])],
@@ -227,6 +231,9 @@ impl Client {
                 self.enter_network(now)
             }
             IPCP if self.authenticated => self.handle_ipcp(now, &packet),
+            IPV6CP if self.authenticated && self.wants_ipv6 && packet.code == REQUEST => {
+                self.answer(IPV6CP, ACK, packet.id, packet.data);
+            }
             _ => {}
         }
     }
@@ -292,6 +299,10 @@ impl Client {
         if !self.authenticated {
             self.authenticated = true;
             self.ask_ipcp(now);
+            if self.wants_ipv6 {
+                let interface_id = [&[1, 10, 2, 0, 0, 0][..], &self.magic.to_be_bytes()].concat();
+                self.answer(IPV6CP, REQUEST, self.ipcp.id, &interface_id);
+            }
         }
     }
 

@@ -34,6 +34,8 @@ pub struct Lac {
     pub calls: BTreeMap<SessionId, Call>,
     /// Whether it demands numbered data.
     pub sequencing: bool,
+    /// The calling number of its next ICRQs; `None`: another one for each call.
+    pub calling_number: Option<Vec<u8>>,
     /// What its next ICRQs say about the access line.
     pub vendor_avps: Vec<holdfast_protocol::avp::VendorAvp>,
 }
@@ -45,6 +47,7 @@ impl Lac {
             connection: Connection::initiate(settings, now, local),
             calls: BTreeMap::new(),
             sequencing: false,
+            calling_number: None,
             vendor_avps: Vec::new(),
         }
     }
@@ -56,7 +59,11 @@ impl Lac {
             call_serial: serial,
             bearer_type: None,
             physical_channel: None,
-            calling_number: Some(format!("030{serial}").into_bytes()),
+            calling_number: Some(
+                self.calling_number
+                    .clone()
+                    .unwrap_or_else(|| format!("030{serial}").into_bytes()),
+            ),
             called_number: None,
             sub_address: None,
             vendor_avps: self.vendor_avps.clone(),

@@ -1,7 +1,7 @@
 //! No session that is established is lost unless its LAC gave up, or its subscriber or LAC wanted that; and a LAC gives up only
 //! while something is wrong.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use holdfast_cluster::Effect;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 
 use super::Invariant;
-use crate::sim::{Fact, Loss, World, far};
+use crate::sim::{CallNumber, Fact, Loss, World, far};
 
 /// How long a LAC sends a message again before it gives up: 1, 2, 4, 8, 8 and 8 s.
 const CYCLE: Duration = Duration::from_secs(31);
@@ -24,6 +24,8 @@ const ROUND_TRIP: Duration = Duration::from_secs(1);
 pub(super) struct Kept {
     /// When a node last gave a tunnel of a LAC up while it might, or a far end a link: the other side finds out later.
     given_up: BTreeMap<usize, Duration>,
+    /// Calls that a RADIUS server wants ended.
+    disconnected: BTreeSet<CallNumber>,
 }
 
 impl Invariant for Kept {
@@ -46,7 +48,12 @@ impl Invariant for Kept {
                 self.given_up.insert(far_end(*line), world.now());
                 Ok(())
             }
+            Fact::DisconnectOrdered { serial } => {
+                self.disconnected.insert(*serial);
+                Ok(())
+            }
             Fact::ClientDown { lac, serial, loss } => match loss {
+                Loss::Terminated | Loss::Cleared(_) if self.disconnected.contains(serial) => Ok(()),
                 Loss::Wanted => Ok(()),
                 Loss::GaveUp if may_give_up(world) || knew(lac) => Ok(()),
                 // The end of the call that carries him is the end of his own.

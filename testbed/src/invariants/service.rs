@@ -6,7 +6,7 @@ use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::NodeId;
 
 use super::Violation;
-use crate::sim::World;
+use crate::sim::{Machine, World};
 
 /// A LAC that began to dial when the trouble ended has all its calls up.
 ///
@@ -93,4 +93,26 @@ pub fn rows_are_clients(world: &World) -> Result<(), Violation> {
         }
     }
     Ok(())
+}
+
+/// Every CoA and Disconnect request has been carried out, or its session is gone.
+///
+/// # Errors
+/// The node that still waits.
+pub fn orders(world: &World) -> Result<(), Violation> {
+    let waits = |machine: &&Machine| {
+        machine
+            .process()
+            .is_some_and(|process| process.pending_orders() > 0)
+    };
+    match world.machines().find(waits) {
+        None => Ok(()),
+        Some(machine) => Err(Violation {
+            invariant: "orders",
+            what: format!(
+                "two minutes after the trouble node {} still waits for an order to be carried out",
+                machine.id()
+            ),
+        }),
+    }
 }

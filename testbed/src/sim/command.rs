@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::bugs::Bug;
+use super::Bug;
 use super::run::{Run, run};
 use super::setup::Setup;
 

@@ -133,6 +133,8 @@ pub enum Fact {
         /// Borne by no other Accept.
         class: Vec<u8>,
     },
+    /// A node has received a Disconnect-Request for this call.
+    DisconnectOrdered { serial: CallNumber },
     /// The accounting server has received a record.
     Accounted {
         sequence: u64,

@@ -420,7 +420,9 @@ impl Lac {
         let serial = self.next_serial;
         let local = SessionId::new(serial as u16 | 1 << 15).expect("not zero");
         let user = (self.number as u32) << 8 | subscriber as u32;
-        let client = Client::new(&user.to_string(), 0x5000_0000 | serial);
+        let mut client = Client::new(&user.to_string(), 0x5000_0000 | serial);
+        client.wants_ipv6 = subscriber % 3 != 0;
+        self.line.calling_number = Some(format!("030{user}").into_bytes());
         if !self.line.place_call(now, local, serial, client) {
             self.subscribers[subscriber] = Subscriber::Waiting {
                 until: now + Duration::from_secs(1),

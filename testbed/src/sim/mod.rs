@@ -1,13 +1,12 @@
-//! The simulation: many nodes, LACs with subscribers and the router between them in one world with virtual time, in which
-//! everything goes wrong that a seed can think of, and nothing that is random comes from anywhere else.
+//! A deterministic simulation of nodes, LACs with subscribers, and the router between them, in virtual time and with faults that a seed
+//! chooses.
 //!
-//! What runs are the pure cores of the daemon (`protocol`, `ppp`, `cluster`, `node::lns`); sockets, threads and disks are made of
-//! paper here. After every step the properties in [`crate::invariants`] are checked. A failure names its seed, and the seed
-//! repeats it.
+//! Each node runs the daemon's own engines ([`runtime`]) over a simulated network and disk. The properties in [`crate::invariants`] are
+//! checked after every step. A failure names its seed, and the seed reproduces it.
 
 mod agenda;
-mod bugs;
 mod command;
+mod configuration;
 mod dice;
 mod facts;
 pub mod far;
@@ -16,17 +15,20 @@ mod lac;
 mod links;
 mod network;
 mod node;
+mod panics;
 mod run;
+pub mod runtime;
 mod setup;
 #[cfg(test)]
 mod tests;
 mod world;
 
-pub use bugs::Bug;
 pub use command::Options;
+pub use configuration::is_of_radius;
 pub use facts::{CallNumber, Fact, Loss};
+pub use holdfast_planted_bugs::Bug;
 pub use links::Side;
-pub use node::is_of_radius;
+pub use node::Machine;
 pub use run::{Failure, Run, run};
 pub use setup::Setup;
 pub use world::{Cycle, Sickness, World};

@@ -1,9 +1,13 @@
 //! One seed, from the first SCCRQ to the last check.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast::metrics::Metrics;
+
 use super::facts::Fact;
+use super::panics;
 use super::setup::Setup;
 use super::world::World;
 use crate::invariants::{Invariants, Violation};
@@ -26,6 +30,8 @@ pub struct Run {
     pub orders: u64,
     /// Over all that was sent.
     pub digest: u64,
+    /// The sum over all nodes.
+    pub metrics: Arc<Metrics>,
     pub failure: Option<Failure>,
 }
 
@@ -44,18 +50,7 @@ pub fn run(setup: &Setup) -> Run {
     let mut world = World::new(setup.clone());
     // A panic of a core is a finding like others. The world is only looked at after it.
     let outcome = catch_unwind(AssertUnwindSafe(|| play(&mut world, setup)));
-    let violation = match outcome {
-        Ok(Ok(())) => None,
-        Ok(Err(violation)) => Some(violation),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            Some(Violation {
-                invariant: "no-panic",
-                what: text.unwrap_or_default(),
-            })
-        }
-    };
+    let violation = outcome.unwrap_or_else(|_| panics::check()).err();
     let failure = violation.map(|Violation { invariant, what }| Failure {
         invariant,
         at: world.now(),
@@ -75,6 +70,7 @@ pub fn run(setup: &Setup) -> Run {
         steps: world.steps(),
         orders: world.orders_done(),
         digest: world.digest(),
+        metrics: world.metrics.clone(),
         failure,
     }
 }
@@ -97,6 +93,7 @@ fn play(world: &mut World, setup: &Setup) -> Result<(), Violation> {
             {
                 print_facts(world.now(), &facts);
             }
+            panics::check()?;
             invariants.check(world, &facts)?;
         }
         Ok(())
@@ -113,5 +110,6 @@ fn play(world: &mut World, setup: &Setup) -> Result<(), Violation> {
     crate::invariants::service::everybody(world)?;
     crate::invariants::service::lines(world)?;
     crate::invariants::service::rows_are_clients(world)?;
+    crate::invariants::service::orders(world)?;
     invariants.finish(world)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use ipnet::Ipv4Net;
 
-use super::bugs::Bug;
+use super::Bug;
 use super::dice::Dice;
 
 /// What the network does to a datagram, per mille, and how long it takes.
@@ -38,6 +38,10 @@ pub struct Setup {
     pub sick: bool,
     /// Whether the routers of the core offer a default route, which leads to no LAC.
     pub default_route: bool,
+    /// Of each node.
+    pub shards: usize,
+    /// Whether actors panic and RADIUS servers send orders.
+    pub meddled: bool,
     pub lacs: usize,
     pub subscribers: usize,
     /// Lines that the cluster dials itself.
@@ -106,6 +110,8 @@ impl Setup {
             // The invariant for lost routes has deadlines that assume the default timers.
             sick: !wayward && bug.is_none(),
             default_route: dice_of_ways.happens(500),
+            shards: 1 + Dice::new(seed, 11).index(2),
+            meddled: true,
             lacs,
             subscribers,
             lines: Dice::new(seed, 8).index(3),
@@ -133,7 +139,10 @@ impl Setup {
             isolation_limit: Duration::from_secs(if tight { 60 } else { ISOLATION_LIMIT_S }),
             crowded,
             radius: Dice::new(seed, 6).happens(500)
-                || matches!(bug, Some(Bug::AcceptRemembered | Bug::RejectIgnored)),
+                || matches!(
+                    bug,
+                    Some(Bug::AcceptRemembered | Bug::RejectIgnored | Bug::PrefixConflictUnchecked)
+                ),
             bug,
             trace: None,
         }

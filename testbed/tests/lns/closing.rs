@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast::lns::terminate_cause;
+use holdfast::metrics::Counter;
 use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::CloseReason;
 use holdfast_protocol::avp::ResultCode;
@@ -27,7 +28,7 @@ fn s_27_a_tombstone_acknowledges_for_31_seconds_also_after_a_restart() {
     world.impairment = DEAF;
     world.run_for(seconds(1));
     assert_eq!(world.state(tunnel), TunnelState::Closed);
-    assert_eq!(world.table.session_count(), 0);
+    assert_eq!(world.table().session_count(), 0);
     // Nor does it hear what is repeated after the restart.
     world.restart(InFlight::Lost);
     world.impairment = Impairment::default();
@@ -38,10 +39,10 @@ fn s_27_a_tombstone_acknowledges_for_31_seconds_also_after_a_restart() {
         "the repeated StopCCN is acknowledged"
     );
     world.run_for(seconds(24));
-    assert_eq!(world.table.tunnel_count(), 1, "31 s are not over");
+    assert_eq!(world.table().tunnel_count(), 1, "31 s are not over");
     world.run_for(seconds(15));
-    assert_eq!(world.table.tunnel_count(), 0);
-    assert!(world.tunnels.is_empty());
+    assert_eq!(world.table().tunnel_count(), 0);
+    assert!(world.tunnels().is_empty());
 }
 
 #[test]
@@ -53,11 +54,11 @@ fn a_tombstone_asked_for_too_early_is_asked_for_again() {
     // Table time stands still, as with a leader that stalls.
     world.stop_table_time();
     world.run_for(seconds(60));
-    assert!(world.table.tunnel(tunnel).is_some());
-    assert!(world.tunnels.contains_key(&tunnel), "the core goes on asking");
+    assert!(world.table().tunnel(tunnel).is_some());
+    assert!(world.tunnels().contains(&tunnel), "the core goes on asking");
     world.start_table_time();
     world.run_for(seconds(40));
-    assert_eq!(world.table.tunnel_count(), 0);
+    assert_eq!(world.table().tunnel_count(), 0);
 }
 
 #[test]
@@ -66,12 +67,13 @@ fn s_40_a_dead_lac_is_given_up_with_its_sessions() {
     world.impairment = DEAF;
     // The silence is noticed within 60 s, the retransmissions take 31 s; echoes may end the session sooner.
     world.run_for(seconds(100));
-    assert!(matches!(world.closed[..], [(_, CloseReason::NoAnswer)]));
-    assert_eq!(world.table.session_count(), 0);
-    assert!(world.sessions.is_empty());
+    let closed = [Counter::TunnelsClosed, Counter::TunnelsNoAnswer];
+    assert_eq!(closed.map(|counter| world.metrics.get(counter)), [1, 1]);
+    assert_eq!(world.table().session_count(), 0);
+    assert!(world.sessions().is_empty());
     world.run_for(seconds(60));
-    assert_eq!(world.table.tunnel_count(), 0);
-    assert!(world.rebirths.is_empty());
+    assert_eq!(world.table().tunnel_count(), 0);
+    assert_eq!(world.rebirths(), 0);
 }
 
 #[test]
@@ -89,7 +91,7 @@ fn our_stopccn_is_repeated_over_a_restart_until_it_is_acknowledged() {
     world.run_for(seconds(2));
     assert!(matches!(world.lacs[0].closed, Some(CloseReason::Peer(_))));
     world.run_for(seconds(60));
-    assert_eq!(world.table.tunnel_count(), 0);
+    assert_eq!(world.table().tunnel_count(), 0);
 }
 
 #[test]
@@ -98,7 +100,7 @@ fn an_abandoned_tunnel_says_nothing_more_also_after_a_restart() {
     let tunnel = world.tunnel();
     // A message of ours waits for its acknowledgement when the tunnel is abandoned.
     world.impairment = DEAF;
-    let session = *world.sessions.keys().next().expect("a session");
+    let session = *world.sessions().first().expect("a session");
     world.at_tunnel(tunnel, |core, now| {
         let result = holdfast_protocol::message::Cdn::new(ResultCode::new(3));
         core.disconnect(now, session.1, result, terminate_cause::ADMIN_RESET);
@@ -110,5 +112,8 @@ fn an_abandoned_tunnel_says_nothing_more_also_after_a_restart() {
     world.restart(InFlight::Lost);
     world.run_for(seconds(60));
     assert_eq!(world.said.len(), said, "not a word");
-    assert_eq!((world.table.tunnel_count(), world.table.session_count()), (0, 0));
+    assert_eq!(
+        (world.table().tunnel_count(), world.table().session_count()),
+        (0, 0)
+    );
 }

@@ -28,11 +28,11 @@ fn dial_in(crash: Option<Crash>) -> World {
 fn a_subscriber_comes_online() {
     let mut world = dial_in(None);
     world.run_for(seconds(200));
-    assert!(world.rebirths.is_empty());
+    assert_eq!(world.rebirths(), 0);
     let client = &world.lacs[0].first().client;
     assert!(client.is_up() && client.downs == 0);
     assert_eq!(client.address().octets(), [10, 16, 1, 1]);
-    assert_eq!((world.table.session_count(), world.authentications), (1, 1));
+    assert_eq!((world.table().session_count(), world.authentications), (1, 1));
 }
 
 #[test]
@@ -78,18 +78,18 @@ fn survives(crash: Crash) {
         client.lcp_requests, asked,
         "{crash:?}: renegotiated after {up_at:?}"
     );
-    assert_eq!(world.table.session_count(), 1, "{crash:?}");
-    let tunnel = world.table.tunnel(world.tunnel()).expect("a tunnel");
+    assert_eq!(world.table().session_count(), 1, "{crash:?}");
+    let tunnel = world.table().tunnel(world.tunnel()).expect("a tunnel");
     assert!(
         tunnel.sessions().all(|(_, row)| row.is_open()),
         "{crash:?}: the row is not open"
     );
-    assert!(world.rebirths.is_empty(), "{crash:?}: {:?}", world.rebirths);
+    assert_eq!(world.rebirths(), 0, "{crash:?}");
 }
 
 #[test]
 fn a_crash_after_any_input_of_a_hang_up_leaves_nothing_behind() {
-    for after in 0..20 {
+    for after in 0..40 {
         for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
             for says_it in [false, true] {
                 let mut world = dial_in(None);
@@ -102,8 +102,8 @@ fn a_crash_after_any_input_of_a_hang_up_leaves_nothing_behind() {
                 world.at_client(0, 1, |client, now| client.hang_up(now));
                 world.run_for(seconds(60));
                 let crash = (after, in_flight, says_it);
-                assert_eq!(world.table.session_count(), 0, "{crash:?}: the session stays");
-                assert!(world.sessions.is_empty(), "{crash:?}");
+                assert_eq!(world.table().session_count(), 0, "{crash:?}: the session stays");
+                assert!(world.sessions().is_empty(), "{crash:?}");
                 assert!(world.lacs[0].first().over, "{crash:?}: the LAC keeps the call");
                 assert!(world.lacs[0].closed.is_none(), "{crash:?}: the tunnel is lost");
             }
@@ -115,7 +115,7 @@ fn a_crash_after_any_input_of_a_hang_up_leaves_nothing_behind() {
 #[test]
 fn a_crash_after_any_input_of_an_end_of_ours_does_not_undo_it() {
     let (mut ended, mut undecided) = (0, 0);
-    for after in 0..20 {
+    for after in 0..40 {
         for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
             for says_it in [false, true] {
                 let mut world = dial_in(None);
@@ -137,7 +137,7 @@ fn a_crash_after_any_input_of_an_end_of_ours_does_not_undo_it() {
 
 /// Whether the table ever had the end.
 fn ends_as_decided(world: &mut World, crash: Crash) -> bool {
-    let (tunnel, session) = *world.sessions.keys().next().expect("a session");
+    let (tunnel, session) = *world.sessions().first().expect("a session");
     world.crash = Some(crash);
     world.at_session(tunnel, session, |core, now| {
         core.close(now, Cause::SessionTimeout)
@@ -145,15 +145,15 @@ fn ends_as_decided(world: &mut World, crash: Crash) -> bool {
     let mut decided = false;
     for _ in 0..1000 {
         world.run_for(Duration::from_millis(1));
-        let row = world.table.session(tunnel, session);
+        let row = world.table().session(tunnel, session);
         decided |= row.is_none_or(|row| !row.is_open());
     }
     world.run_for(seconds(60));
     let call = world.lacs[0].first();
-    let state = (world.table.session_count(), call.client.is_up(), call.over);
+    let state = (world.table().session_count(), call.client.is_up(), call.over);
     if decided {
         assert_eq!(state, (0, false, true), "{crash:?}");
-        let cause = world.table.outbox().last().map(|owed| owed.terminate_cause);
+        let cause = world.table().outbox().last().map(|owed| owed.terminate_cause);
         assert_eq!(cause, Some(terminate_cause::SESSION_TIMEOUT), "{crash:?}");
     } else {
         assert_eq!(state, (1, true, false), "{crash:?}");
@@ -163,7 +163,7 @@ fn ends_as_decided(world: &mut World, crash: Crash) -> bool {
 
 #[test]
 fn a_crash_after_any_input_of_a_tunnels_end_leaves_nothing_behind() {
-    for after in 0..12 {
+    for after in 0..24 {
         for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
             let mut world = dial_in(None);
             world.run_for(seconds(2));
@@ -175,9 +175,9 @@ fn a_crash_after_any_input_of_a_tunnels_end_leaves_nothing_behind() {
             let result = ResultCode::new(6);
             world.at_lac(0, |lac, now| lac.line.connection.close(now, result));
             world.run_for(seconds(120));
-            let rows = (world.table.tunnel_count(), world.table.session_count());
+            let rows = (world.table().tunnel_count(), world.table().session_count());
             assert_eq!(rows, (0, 0), "{after} {in_flight:?}");
-            assert!(world.tunnels.is_empty() && world.sessions.is_empty());
+            assert!(world.tunnels().is_empty() && world.sessions().is_empty());
         }
     }
 }
@@ -221,7 +221,7 @@ fn a_server_that_keeps_crashing_loses_no_session_that_is_up() {
         }
         assert!(closed <= 1, "seed {seed}: {closed} tunnels given up");
         assert_eq!(up, (10 - closed) * 10, "seed {seed}");
-        assert_eq!(world.table.session_count(), up, "seed {seed}");
-        assert!(world.rebirths.is_empty(), "seed {seed}: {:?}", world.rebirths);
+        assert_eq!(world.table().session_count(), up, "seed {seed}");
+        assert_eq!(world.rebirths(), 0, "seed {seed}");
     }
 }

@@ -43,7 +43,7 @@ fn a_dial_in_stops_at_each_verdict_and_goes_on_with_it() {
         rounds += 1;
         assert!(rounds < 40);
     }
-    assert!(world.rebirths.is_empty());
+    assert_eq!(world.rebirths(), 0);
     // SCCRP, SCCCN with the ICRQ behind it, ICCN, open.
     assert!(verdicts >= 4, "{verdicts}");
     assert_eq!(world.lacs[0].first().client.ups, 1);
@@ -79,7 +79,7 @@ fn what_leaves_open_is_answered_after_it_is_accepted() {
     world.release(held);
     world.run_for(seconds(10));
     assert!(world.lacs[0].first().over, "the call is cleared");
-    assert_eq!(world.table.session_count(), 0);
+    assert_eq!(world.table().session_count(), 0);
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn s_41_a_hello_is_acknowledged_after_acceptance() {
 fn a_vanished_proposal_is_sent_again_after_100_ms_and_counts_once() {
     let mut world = online();
     let tunnel = world.tunnel();
-    let revision = world.table.tunnel(tunnel).expect("a tunnel").row().revision;
+    let revision = world.table().tunnel(tunnel).expect("a tunnel").row().revision;
     world.way = Way::Cut;
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(Duration::from_millis(50));
@@ -113,9 +113,9 @@ fn a_vanished_proposal_is_sent_again_after_100_ms_and_counts_once() {
     let held = world.held();
     world.release(held);
     world.run_for(MOMENT);
-    let row = world.table.tunnel(tunnel).expect("a tunnel").row();
+    let row = world.table().tunnel(tunnel).expect("a tunnel").row();
     assert_eq!(row.revision, revision + 1, "accepted once");
-    assert!(world.rebirths.is_empty());
+    assert_eq!(world.rebirths(), 0);
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn a_refused_change_leads_to_a_rebirth_and_the_tunnel_goes_on() {
     world.usurp(tunnel);
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(seconds(2));
-    assert_eq!(world.rebirths.len(), 1);
+    assert_eq!(world.rebirths(), 1);
     let client = &world.lacs[0].first().client;
     assert_eq!((client.ups, client.downs), (1, 0));
     world.at_lac(0, |lac, now| lac.line.connection.close(now, ResultCode::new(6)));

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use holdfast::lns::tunnel::Occurrence;
+use holdfast::lns::handover::Phase;
+use holdfast::metrics::Counter;
 use holdfast_protocol::SessionId;
 use holdfast_testbed::caller::Client;
 
@@ -13,12 +14,17 @@ use crate::world::{InFlight, World};
 const MOMENT: Duration = Duration::from_millis(100);
 
 fn under_way(world: &World) -> bool {
-    world.tunnels[&world.tunnel()].has_under_way()
+    world
+        .lns
+        .shared
+        .gate
+        .departures
+        .has_under_way(world.tunnel().group())
 }
 
-fn hold(world: &mut World, holds: bool) {
-    let tunnel = world.tunnel();
-    world.at_tunnel(tunnel, |core, _| core.hold_calls(holds));
+fn hold(world: &mut World, holds_calls: bool) {
+    let departures = &world.lns.shared.gate.departures;
+    departures.set_phase(world.tunnel().group(), Phase::Finishing { holds_calls });
 }
 
 fn client(world: &World, call: u16) -> &Client {
@@ -39,16 +45,12 @@ fn a_call_that_is_kept_waiting_is_answered_after_a_second_at_most() {
     world.run_for(Duration::from_millis(900));
     assert!(!is_answered(&world, 2));
     assert!(!under_way(&world), "nothing has begun: the group may go");
-    assert_eq!(world.table.session_count(), 2, "the call is in the table");
-    world.run_for(Duration::from_millis(200));
-    assert!(is_answered(&world, 2) && under_way(&world));
+    assert_eq!(world.table().session_count(), 2, "the call is in the table");
+    world.run_until(Duration::from_millis(200), |world| is_answered(world, 2));
+    assert!(under_way(&world));
     world.run_for(seconds(5));
     assert!(client(&world, 2).is_up() && !under_way(&world));
-    let held = world
-        .counted
-        .iter()
-        .filter(|count| **count == Occurrence::CallHeld);
-    assert_eq!(held.count(), 1);
+    assert_eq!(world.metrics.get(Counter::CallsHeld), 1);
 }
 
 #[test]
@@ -64,7 +66,7 @@ fn a_call_that_is_kept_waiting_is_answered_by_the_next_owner_at_once() {
     world.run_for(seconds(5));
     assert!(client(&world, 2).is_up());
     assert_eq!((client(&world, 1).ups, client(&world, 1).downs), (1, 0));
-    assert!(world.rebirths.is_empty(), "{:?}", world.rebirths);
+    assert_eq!(world.rebirths(), 0);
 }
 
 #[test]
@@ -76,7 +78,7 @@ fn what_comes_behind_a_call_that_is_kept_waiting_does_not_wait() {
     let first = SessionId::new(1).expect("not zero");
     world.at_lac(0, |lac, now| lac.hang_up(now, first));
     world.run_for(MOMENT);
-    assert_eq!(world.table.session_count(), 1, "the one that waits");
+    assert_eq!(world.table().session_count(), 1, "the one that waits");
 }
 
 #[test]

@@ -58,15 +58,15 @@ fn ten_thousand_sessions(seed: u64) {
         );
     }
     assert!(up >= 9_900, "{up} of 10000 came up");
-    assert_eq!(world.table.session_count(), up);
+    assert_eq!(world.table().session_count(), up);
     let distinct: std::collections::BTreeSet<_> =
         all_calls(&world).map(|(_, call)| call.client.address()).collect();
     assert!(distinct.len() >= up, "each has an address of its own");
 
     hang_up_all(&mut world);
     world.run_for(seconds(120));
-    assert_eq!(world.table.session_count(), 0);
-    assert!(world.rebirths.is_empty(), "{:?}", world.rebirths);
+    assert_eq!(world.table().session_count(), 0);
+    assert_eq!(world.rebirths(), 0);
 
     for lac in 0..usize::from(TUNNELS) {
         world.at_lac(lac, |lac, now| {
@@ -75,8 +75,8 @@ fn ten_thousand_sessions(seed: u64) {
         });
     }
     world.run_for(seconds(120));
-    assert_eq!(world.table.tunnel_count(), 0, "no tombstone is left");
-    assert!(world.tunnels.is_empty() && world.sessions.is_empty());
+    assert_eq!(world.table().tunnel_count(), 0, "no tombstone is left");
+    assert!(world.tunnels().is_empty() && world.sessions().is_empty());
 }
 
 /// Half of the subscribers hang up; the lines of the others are cut at the LAC.

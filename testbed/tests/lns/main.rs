@@ -1,5 +1,4 @@
-//! The LNS's pure composition from end to end on virtual time: `lns::Tunnel` and `lns::Session` over a real session table,
-//! with LACs and subscribers on the other side of a network that may lose, double and reorder.
+//! The daemon's engines from end to end, in virtual time, with LACs and subscribers behind a network that may lose, duplicate and reorder.
 
 mod calls;
 mod closing;

@@ -77,7 +77,7 @@ fn whatever_some_are_given_and_do_the_others_negotiate_as_often_as_without_them(
         );
         let (among_others, world) = dial_in(seed, true);
         assert_eq!(among_others, alone, "seed {seed}");
-        assert!(world.rebirths.is_empty(), "seed {seed}: {:?}", world.rebirths);
+        assert_eq!(world.rebirths(), 0, "seed {seed}");
         refused += world.refused.len();
     }
     assert!(refused > 100, "the table had to refuse {refused} times");
@@ -117,7 +117,10 @@ fn an_address_goes_from_one_user_to_the_next_at_once_where_all_know_that_it_is_f
     assert_eq!((client.address().octets(), client.ups), (FIRST, 1));
     assert_eq!(client.lcp_requests, once);
     assert!(world.refused.is_empty(), "{:?}", world.refused);
-    let owed = world.table.outbox().map(|owed| (owed.kind, owed.session.user()));
+    let owed = world
+        .table()
+        .outbox()
+        .map(|owed| (owed.kind, owed.session.user()));
     let (first, second) = (user(1).to_string(), user(2).to_string());
     let expected = [
         (AccountingKind::Start, &first),
@@ -135,10 +138,10 @@ fn an_address_goes_from_one_user_to_the_next_at_once_where_all_know_that_it_is_f
 #[test]
 fn an_address_that_rests_is_refused_by_name() {
     let world = successor(|grant| grant.address = Some(FIRST.into()));
-    let refused = world.refused.first().expect("for 30 s");
-    assert_eq!(refused.user, user(2).to_string().as_bytes());
-    assert!(matches!(refused.refusal, Refusal::Address { .. }), "{refused:?}");
-    assert!(world.rebirths.is_empty());
+    let (name, refusal) = world.refused.first().expect("for 30 s");
+    assert_eq!(name, user(2).to_string().as_bytes());
+    assert!(matches!(refusal, Refusal::Address { .. }), "{refusal:?}");
+    assert_eq!(world.rebirths(), 0);
 }
 
 #[test]

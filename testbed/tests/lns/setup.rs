@@ -24,7 +24,10 @@ fn s_10_an_sccrq_that_waits_for_the_table_and_is_repeated_makes_one_tunnel() {
     world.way = Way::Open;
     world.release(1);
     world.run_for(seconds(20));
-    assert_eq!((world.table.tunnel_count(), world.table.session_count()), (1, 1));
+    assert_eq!(
+        (world.table().tunnel_count(), world.table().session_count()),
+        (1, 1)
+    );
     assert!(world.lacs[0].first().client.is_up());
 }
 
@@ -35,10 +38,10 @@ fn s_10_an_sccrq_repeated_because_the_sccrp_was_lost_makes_one_tunnel() {
     // The SCCRQ is on its way; nothing that leaves from now on arrives.
     world.impairment = DEAF;
     world.run_for(Duration::from_millis(2500));
-    assert_eq!(world.table.tunnel_count(), 1);
+    assert_eq!(world.table().tunnel_count(), 1);
     world.impairment = Impairment::default();
     world.run_for(seconds(20));
-    assert_eq!(world.table.tunnel_count(), 1);
+    assert_eq!(world.table().tunnel_count(), 1);
     assert!(world.lacs[0].first().client.is_up());
 }
 
@@ -50,12 +53,12 @@ fn s_11_a_late_duplicate_of_the_sccrq_changes_nothing_and_a_second_one_nothing_o
     let tunnel = world.tunnel();
     world.repeat_sccrq(0);
     world.run_for(seconds(1));
-    assert_eq!(world.table.tunnel_count(), 1);
+    assert_eq!(world.table().tunnel_count(), 1);
     world.repeat_sccrq(0);
     world.run_for(seconds(1));
-    assert_eq!(world.table.tunnel_count(), 2, "taken for a restarted LAC");
+    assert_eq!(world.table().tunnel_count(), 2, "taken for a restarted LAC");
     world.run_for(seconds(80));
-    assert_eq!(world.table.tunnel_count(), 1, "which never came");
+    assert_eq!(world.table().tunnel_count(), 1, "which never came");
     assert_eq!(world.state(tunnel), TunnelState::Established);
     let client = &world.lacs[0].first().client;
     assert_eq!((client.ups, client.downs), (1, 0));
@@ -82,7 +85,12 @@ fn restarted_lac(crash: bool) {
         let established = |(_, tunnel): (_, &holdfast_cluster::table::Tunnel)| {
             tunnel.row().state() == TunnelState::Established
         };
-        world.table.tunnels().filter(|found| established(*found)).count() == 2
+        world
+            .table()
+            .tunnels()
+            .filter(|found| established(*found))
+            .count()
+            == 2
     };
     world.run_until(seconds(10), up);
     if crash {
@@ -96,9 +104,12 @@ fn restarted_lac(crash: bool) {
     assert_eq!((client.ups, client.downs), (1, 0));
     assert!(world.said.len() > before);
     world.run_for(seconds(60));
-    assert!(world.table.tunnel(old).is_none(), "the old tunnel is gone");
-    assert_eq!((world.table.tunnel_count(), world.table.session_count()), (1, 1));
-    assert!(world.rebirths.is_empty(), "{:?}", world.rebirths);
+    assert!(world.table().tunnel(old).is_none(), "the old tunnel is gone");
+    assert_eq!(
+        (world.table().tunnel_count(), world.table().session_count()),
+        (1, 1)
+    );
+    assert_eq!(world.rebirths(), 0);
 }
 
 #[test]
@@ -112,7 +123,7 @@ fn s_11_an_old_tunnel_stays_until_the_new_one_is_established() {
     world.impairment = DEAF;
     world.run_for(seconds(15));
     assert_eq!(world.state(old), TunnelState::Established);
-    assert_eq!(world.table.session_count(), 1);
+    assert_eq!(world.table().session_count(), 1);
 }
 
 #[test]
@@ -122,7 +133,7 @@ fn s_12_s_13_a_lac_may_have_many_tunnels_and_two_lacs_the_same_id() {
     let second = world.add_lac_at(first, 0x1002);
     let third = world.add_lac_elsewhere(0x1001);
     world.run_for(seconds(20));
-    assert_eq!(world.table.tunnel_count(), 3);
+    assert_eq!(world.table().tunnel_count(), 3);
     for lac in [first, second, third] {
         assert!(world.lacs[lac].established && world.lacs[lac].closed.is_none());
     }
@@ -139,7 +150,7 @@ fn s_25_a_half_open_tunnel_lives_ten_seconds() {
     world.run_for(seconds(6));
     assert_ne!(world.state(tunnel), TunnelState::HalfOpen);
     world.run_for(seconds(80));
-    assert_eq!(world.table.tunnel_count(), 0);
+    assert_eq!(world.table().tunnel_count(), 0);
 }
 
 #[test]
@@ -154,5 +165,5 @@ fn s_26_a_lac_that_gives_up_before_it_knows_our_id_ends_the_half_open_tunnel() {
     world.run_for(seconds(1));
     assert_eq!(world.state(tunnel), TunnelState::Closed);
     world.run_for(seconds(60));
-    assert_eq!(world.table.tunnel_count(), 0);
+    assert_eq!(world.table().tunnel_count(), 0);
 }

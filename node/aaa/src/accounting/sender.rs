@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use holdfast_cluster::records::{AccountingKind, SessionRow, Traffic, TunnelRow};
 use holdfast_cluster::table::Owed;
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
 use self::left_out::LeftOut;
@@ -215,7 +216,7 @@ impl Sender {
         let record = Record {
             owed: owed.clone(),
             group,
-            traffic: owed.traffic,
+            traffic: owed.traffic.filter(|_| !is_planted(Bug::StopsDiffer)),
             left_out: None,
             rests: false,
         };
@@ -302,6 +303,9 @@ impl Sender {
 
     /// No server of the group has confirmed it, as often as it was sent.
     pub fn unanswered(&mut self, now: Duration, key: Key) {
+        if is_planted(Bug::AccountingSettledUnseen) {
+            return self.answered(now, key);
+        }
         self.tally.unanswered += 1;
         let Some((group, sent_at)) = self.landed(key) else {
             return;

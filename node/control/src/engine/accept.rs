@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelState, Why};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::{AuthMethod, LinkConfig};
 use holdfast_protocol::{Group, Refusal, Settings, Tie, TunnelId, resolve_tie};
 
@@ -450,7 +451,10 @@ pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> 
         receive_window: config.l2tp.window,
         secret: lac.and_then(|lac| lac.secret.as_ref()).map(protocol_secret),
         challenge: challenge.filter(|_| lac.is_some_and(|lac| lac.require_challenge)),
-        hello_interval: config.l2tp.hello_interval,
+        hello_interval: match is_planted(Bug::NeverAsks) {
+            true => Duration::ZERO,
+            false => config.l2tp.hello_interval,
+        },
         first_retransmit: config.l2tp.first_retransmit,
         retransmit_cap: config.l2tp.retransmit_cap,
         max_retransmits: config.l2tp.max_retransmits,

@@ -3,6 +3,7 @@
 use std::sync::Weak;
 
 use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_planted_bugs::{Bug, first_value, is_planted};
 use holdfast_ppp::{AuthRequest, Credential};
 use holdfast_protocol::SessionIds;
 use tracing::span::EnteredSpan;
@@ -16,6 +17,7 @@ use crate::aaa::radius::request::{Content, NasIdentity, SessionFacts, Unaskable}
 use crate::aaa::radius::service::Context;
 use crate::config::LocalUse;
 use crate::io::radius::{Answer, NoAnswer};
+use crate::lns::profile::{Assignment, Profile};
 use crate::lns::reason;
 use crate::lns::session::{Denial, Grant};
 use crate::messages::{Answered, SessionOrder, ShardInput};
@@ -124,7 +126,8 @@ fn on_reply(
     octets: &[u8],
     span: impl Fn() -> EnteredSpan,
 ) -> Result<Grant, Denial> {
-    let packet = Packet::parse(octets).expect("the client has parsed it");
+    let cached = is_planted(Bug::AcceptRemembered).then(|| first_value(&request.name, octets));
+    let packet = Packet::parse(cached.as_deref().unwrap_or(octets)).expect("the client has parsed it");
     let user = names::text(&request.name);
     let (config, policies) = (shared.config.load(), shared.subscribers.policies.load());
     let asked = Asked {
@@ -150,6 +153,13 @@ fn on_reply(
     match reading.decision {
         Decision::Accept(profile) if !profile.next.is_empty() => Ok(Grant::elsewhere(*profile)),
         Decision::Accept(profile) => subscriber::grant(shared, ids, &request.name, *profile, span),
+        Decision::Refuse(_) if is_planted(Bug::RejectIgnored) => {
+            let profile = Profile {
+                ipv4: Some(Assignment::Pool(None)),
+                ..Profile::default()
+            };
+            subscriber::grant(shared, ids, &request.name, profile, span)
+        }
         Decision::Refuse(refusal) => Err(refused(shared, refusal)),
         Decision::Unusable(why) => {
             shared.metrics.count(Counter::RadiusUnusable);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, Why};
+use holdfast_planted_bugs::{Bug, is_planted};
 
 use super::SharedState;
 use crate::members::remote_orders::{Outcome, RemoteOrder};
@@ -15,7 +16,7 @@ pub fn send(shared: &SharedState, order: &RemoteOrder) {
         return;
     };
     match &shared.cluster {
-        Some(cluster) if !published.owns(tunnel) => {
+        Some(cluster) if !published.owns(tunnel) && !is_planted(Bug::OrderNotForwarded) => {
             cluster.send(published.owner(tunnel.group()), Frame::Order(order.encode()));
         }
         _ => carry_out(shared, order),

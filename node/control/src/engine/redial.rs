@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::records::SessionRow;
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{SessionIds, TunnelId};
 
 use super::{SharedState, orders};
@@ -70,7 +71,8 @@ impl Settling {
         row: &SessionRow,
         name: &[u8],
     ) -> Option<Self> {
-        let (earlier, row) = earlier(shared, ids, row, name)?;
+        let (earlier, row) =
+            earlier(shared, ids, row, name).filter(|_| !is_planted(Bug::RedialNotSettled))?;
         let asked_at = shared.now().monotonic;
         shared.table.published().signs.expect(earlier);
         orders::send(shared, &RemoteOrder::probe(earlier, &row));

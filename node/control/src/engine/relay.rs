@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use holdfast_cluster::hold::HoldQueue;
 use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_cluster::{Epoch, NodeId};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 
 use super::ShardContext;
@@ -136,6 +137,8 @@ pub fn taken_in(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<I
                 relayed: true,
             },
         );
+    } else if is_planted(Bug::RelayedTwice) {
+        away(shard, tunnel, packet);
     } else {
         // The sender will hear of the new owner as we did.
         metrics.count(Counter::RelaysDropped);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::records::SessionRow;
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Cause;
 use holdfast_protocol::message::Proxy;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
@@ -152,7 +153,7 @@ pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: V
         sequencing: call.row.sequencing_required,
         shared: call.shared,
     };
-    let fresh_until = shared.cluster.as_ref().map(|cluster| cluster.fresh_until());
+    let fresh_until = lease_end(shard);
     // A node gets a new lease as soon as it has applied the loss of its groups, which may be before this actor is stopped.
     if shared.table.published().owns(tunnel) {
         shard.emit(Output::Frame {
@@ -161,6 +162,16 @@ pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: V
             fresh_until,
         });
     }
+}
+
+/// `None` on a standalone node, which needs no lease.
+fn lease_end(shard: &ShardContext) -> Option<Duration> {
+    let cluster = shard
+        .shared
+        .cluster
+        .as_ref()
+        .filter(|_| !is_planted(Bug::StaleOwnerSpeaks))?;
+    Some(cluster.fresh_until())
 }
 
 impl SessionEngine {
@@ -348,8 +359,7 @@ impl SessionEngine {
 
     /// Whether this node's lease has expired, so that frames would be dropped. An echo that was never sent must not count as unanswered.
     fn is_mute(&self) -> bool {
-        let members = self.shard.shared.cluster.as_ref();
-        members.is_some_and(|members| members.fresh_until() < self.shard.now().monotonic)
+        lease_end(&self.shard).is_some_and(|end| end < self.shard.now().monotonic)
     }
 
     /// `None` unless PPP runs in this actor.
@@ -401,6 +411,17 @@ impl SessionEngine {
     }
 
     fn request(&self, request: SessionRequest) {
+        if let SessionRequest::Put { serial, row, .. } = &request {
+            if is_planted(Bug::LeavingOpenNotCommitted) && !row.is_open() {
+                return self
+                    .shard
+                    .tell_session(self.ids(), SessionOrder::Accepted(*serial));
+            }
+            if is_planted(Bug::ConfigureAckEarly) && row.is_open() {
+                self.shard
+                    .tell_session(self.ids(), SessionOrder::Accepted(*serial));
+            }
+        }
         self.tell_tunnel(TunnelInput::Request(self.id, request));
     }
 

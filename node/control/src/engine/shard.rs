@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::commands::Reclaim;
 use holdfast_cluster::records::{Reason, TunnelState};
 use holdfast_cluster::{Initiator, Refusal, Table};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, SessionId, TunnelId};
 
 use super::stale::StalePackets;
@@ -238,6 +239,8 @@ impl ShardEngine {
         let published = self.context.shared.table.published();
         if published.own_groups().any(|own| own == group) {
             self.context.taken.borrow_mut().insert(group, self.context.now());
+        } else if is_planted(Bug::EpochUnchecked) {
+            return;
         } else {
             self.pass_early_on(group);
         }

@@ -6,6 +6,7 @@
 use std::net::Ipv4Addr;
 
 use holdfast_cluster::records::{Prefix, Why};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::AuthRequest;
 use holdfast_protocol::Group;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
@@ -186,8 +187,12 @@ fn assign(
 
 /// For which session something is picked.
 pub fn seat<'a>(shared: &SharedState, key: SessionIds, is_own: &'a dyn Fn(Group) -> bool) -> Seat<'a> {
+    let (group, is_own): (_, &dyn Fn(Group) -> bool) = match is_planted(Bug::SliceShared) {
+        true => (Group::new(0), &|_| true),
+        false => (key.0.group(), is_own),
+    };
     Seat {
-        group: key.0.group(),
+        group,
         is_own,
         horizon: horizon(shared),
     }

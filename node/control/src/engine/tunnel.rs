@@ -13,6 +13,7 @@ use std::sync::Arc;
 use holdfast_cluster::commands::{ChangeTunnel, RemoveTunnel};
 use holdfast_cluster::records::{Caller, Reason, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
@@ -187,11 +188,6 @@ impl TunnelEngine {
         }
     }
 
-    /// The tunnel's state machine; `None` while the tunnel waits to be restored.
-    pub fn core(&self) -> Option<&Tunnel> {
-        self.core.as_deref()
-    }
-
     /// Lets the core work, and carries out its commands. A panic drops the core.
     pub fn run(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
         let Some(mut core) = self.core.take() else { return };
@@ -292,7 +288,10 @@ impl TunnelEngine {
         });
     }
 
-    fn propose(&self, change: ChangeTunnel) {
+    fn propose(&self, mut change: ChangeTunnel) {
+        if is_planted(Bug::NrNotReplicated) {
+            change.received = None;
+        }
         let (life, revision) = (Life::new(change.life), change.revision);
         let reply = ReplyTo::Change {
             tunnel: self.id,
@@ -300,6 +299,17 @@ impl TunnelEngine {
             revision,
         };
         self.shard.shared.table.propose(reply, change);
+        if is_planted(Bug::OutputBeforeAcceptance) {
+            let refusal = None;
+            self.shard.tell_tunnel(
+                self.id,
+                TunnelInput::Verdict {
+                    life,
+                    revision,
+                    refusal,
+                },
+            );
+        }
     }
 
     fn propose_removal(&self) {

@@ -13,10 +13,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_cluster::commands::ExtendedCommand;
+use holdfast_cluster::commands::extended_command::Kind;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{Effect, Epoch, NodeId, Verdict};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 
 use super::forwarding::Forwarding;
@@ -139,7 +141,14 @@ impl TableEngine {
     }
 
     /// Proposes a command. Its verdict goes to `reply`.
-    pub fn propose(&mut self, reply: ReplyTo, command: ExtendedCommand) {
+    pub fn propose(&mut self, reply: ReplyTo, mut command: ExtendedCommand) {
+        if is_planted(Bug::RevisionUnchecked)
+            && let (ReplyTo::Change { tunnel, .. }, Some(Kind::ChangeTunnel(change))) =
+                (&reply, &mut command.kind)
+            && let Some(found) = self.replica.table().tunnel(*tunnel)
+        {
+            change.revision = found.row().revision + 1;
+        }
         let token = self.next_token;
         self.next_token += 1;
         match self.replica.propose_extended(token, command) {
@@ -421,6 +430,7 @@ impl TableEngine {
         }
         let refusal = match verdict {
             Verdict::Accepted { .. } => None,
+            Verdict::Refused(_) if is_planted(Bug::RefusalIgnored) => None,
             Verdict::Refused(refusal) => Some(refusal.clone()),
         };
         let (tunnel, input) = match reply {

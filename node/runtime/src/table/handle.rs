@@ -7,6 +7,7 @@ use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
 use holdfast_cluster::commands::{Command, Take};
 use holdfast_cluster::replica::Replica;
 use holdfast_cluster::{Life, NodeId, Table, Verdict};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 use tokio::sync::oneshot;
 
@@ -193,6 +194,11 @@ pub struct TableEnd {
 }
 
 impl TableEnd {
+    /// Whether a request waits.
+    pub fn has_requests(&self) -> bool {
+        !self.requests.is_empty()
+    }
+
     /// The next request, or [`Request::Stop`] once all handles are gone.
     pub fn poll_request(&self) -> Option<Request> {
         match self.requests.try_recv() {
@@ -229,6 +235,9 @@ pub fn take_command(table: &Table, node: NodeId, in_cluster: bool) -> Take {
     Take {
         groups: owned.map(|group| u32::from(group.get())).collect(),
         node: node.get(),
-        incarnation: table.next_incarnation(node),
+        incarnation: match is_planted(Bug::IncarnationKept) {
+            true => table.incarnation(node).unwrap_or(1),
+            false => table.next_incarnation(node),
+        },
     }
 }

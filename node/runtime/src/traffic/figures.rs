@@ -6,6 +6,8 @@
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
+use holdfast_planted_bugs::{Bug, is_planted};
+
 use super::{Reports, Totals};
 
 /// Its name in the data folder.
@@ -104,6 +106,7 @@ pub fn parse(text: &str) -> Option<HashMap<String, Totals>> {
         return None;
     }
     lines
+        .filter(|_| !is_planted(Bug::CountersForgotten))
         .map(|line| {
             let mut words = line.split(' ');
             Some((words.next()?.to_owned(), read_totals(&mut words)?))

@@ -14,10 +14,7 @@ use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
 use holdfast_cluster::records::{AccountingKind, Traffic};
 use holdfast_cluster::table::{Owed, Ownership};
 
-use super::process::{Out, Process};
-use super::table::Reply;
-use super::wire::Wire;
-use crate::sim::bugs::Bug;
+use super::process::Process;
 use crate::sim::dice::Dice;
 use crate::sim::facts::Fact;
 
@@ -90,7 +87,7 @@ impl Process {
     fn read_outbox(&mut self) {
         if self.books.groups != self.groups {
             self.books.groups.clone_from(&self.groups);
-            let (groups, id, registered) = (self.groups.clone(), self.id, self.registered);
+            let (groups, id, registered) = (self.groups.clone(), self.id, self.runtime.has_groups());
             let books = &mut self.books;
             books
                 .sender
@@ -99,10 +96,10 @@ impl Process {
             books.closing.forget(|sequence| !sender.wants_traffic(sequence));
             books.cursor = 0;
         }
-        if !self.registered {
+        if !self.runtime.has_groups() {
             return;
         }
-        let table = self.replica.table();
+        let table = self.runtime.table.replica().table();
         let records: Vec<_> = table.outbox_from(self.books.cursor).cloned().collect();
         let next = table.next_owed();
         for owed in records {
@@ -139,28 +136,14 @@ impl Process {
             .map(|name| (name.as_str(), self.counters.own(name)))
             .collect();
         let frames = reports::encode_closing(Duration::ZERO, said.into_iter(), closed_before);
-        for to in self.others() {
-            self.out.extend(frames.iter().map(|frame| Out::Wire {
-                to,
-                after: Duration::ZERO,
-                wire: Wire::Counters(frame.clone()),
-            }));
-        }
-    }
-
-    fn others(&self) -> Vec<u64> {
-        let alive = self.liveness.alive().into_keys();
-        alive
-            .filter(|node| *node != self.node())
-            .map(NodeId::get)
-            .collect()
+        self.send_reports(&frames);
     }
 
     fn finalize_stops(&mut self) {
         let members: Vec<u64> = self
             .others()
             .iter()
-            .map(|node| self.counters.closed_before(*node))
+            .map(|node| self.counters.closed_before(node.get()))
             .collect();
         let known = self.books.closing.take_final(self.now, &members);
         let records: Vec<_> = known
@@ -174,7 +157,7 @@ impl Process {
         if records.is_empty() {
             return;
         }
-        let by_log = self.replica.table().version() >= TRAFFIC_FINAL_FROM && !self.has(Bug::StopsDiffer);
+        let by_log = self.runtime.table.replica().table().version() >= TRAFFIC_FINAL_FROM;
         for FinalTraffic { sequence, traffic } in &records {
             match by_log {
                 true => self.books.told.push((self.ticks + VERDICT_TICKS, *sequence)),
@@ -182,7 +165,7 @@ impl Process {
             }
         }
         if by_log {
-            self.propose(Reply::Nobody, Finalize { records });
+            self.propose(Finalize { records });
         }
     }
 
@@ -198,7 +181,7 @@ impl Process {
 
     /// The table says what it has accepted.
     fn hear_of_proposals(&mut self) {
-        let table = self.replica.table();
+        let table = self.runtime.table.replica().table();
         let (ticks, now) = (self.ticks, self.now);
         let Books {
             sender,
@@ -251,8 +234,7 @@ impl Process {
                     octets: traffic.map(|traffic| traffic.input_octets),
                 });
             }
-            let seems_received = (is_received && is_answered) || self.has(Bug::AccountingSettledUnseen);
-            match seems_received {
+            match is_received && is_answered {
                 true => self.books.sender.answered(self.now, flight.key),
                 false => self.books.sender.unanswered(self.now, flight.key),
             }
@@ -274,7 +256,7 @@ impl Process {
                     self.books
                         .asked
                         .push((self.ticks + VERDICT_TICKS, sequences.clone()));
-                    self.propose(Reply::Nobody, Acknowledge { sequences });
+                    self.propose(Acknowledge { sequences });
                 }
             }
         }

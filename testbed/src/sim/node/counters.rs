@@ -10,9 +10,8 @@ use holdfast::traffic::reports::{self, Reports};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AccountingKind;
 
-use super::process::{Out, Process};
+use super::process::Process;
 use super::wire::Wire;
-use crate::sim::bugs::Bug;
 use crate::sim::facts::Fact;
 
 /// Ticks between two packets of some session.
@@ -30,16 +29,16 @@ pub(super) struct Counters {
     files: Files,
     inherited: HashMap<String, Totals>,
     counted: BTreeMap<String, Totals>,
-    reports: Reports,
+    pub(super) reports: Arc<Reports>,
 }
 
 impl Counters {
     /// Reads what the process before left.
-    pub(super) fn read(files: Files, bug: Option<Bug>) -> Self {
+    pub(super) fn read(files: Files) -> Self {
         let (own, others) = files.0.lock().expect("one thread").clone();
-        let reports = Reports::default();
+        let reports = Arc::new(Reports::default());
         let mut inherited = HashMap::new();
-        if bug != Some(Bug::CountersForgotten) && !own.is_empty() {
+        if !own.is_empty() {
             inherited = figures::parse(&own).expect("our own format");
             assert!(reports.restore(&others), "our own format");
         }
@@ -98,7 +97,7 @@ impl Process {
     }
 
     fn session_ids(&self) -> Vec<String> {
-        let tunnels = self.replica.table().tunnels();
+        let tunnels = self.replica().table().tunnels();
         tunnels
             .flat_map(|(_, found)| found.sessions())
             .map(|(_, row)| row.acct_session_id.clone())
@@ -108,7 +107,7 @@ impl Process {
     /// Those of the table, and those that are gone while their Stops lack their traffic.
     fn accountable_ids(&self) -> Vec<String> {
         let open_stops = self
-            .replica
+            .replica()
             .table()
             .outbox()
             .filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none());
@@ -140,13 +139,14 @@ impl Process {
                 octets,
             });
         }
-        let me = self.node();
-        for to in self.liveness.alive().into_keys().filter(|to| *to != me) {
-            self.out.extend(frames.iter().map(|frame| Out::Wire {
-                to: to.get(),
-                after: Duration::ZERO,
-                wire: Wire::Counters(frame.clone()),
-            }));
+        self.send_reports(&frames);
+    }
+
+    pub(super) fn send_reports(&mut self, frames: &[Vec<u8>]) {
+        for to in self.others() {
+            frames
+                .iter()
+                .for_each(|frame| self.send(to, Wire::Counters(frame.clone())));
         }
     }
 }

@@ -7,7 +7,6 @@ use holdfast_cluster::liveness::{Health, Monitor};
 use holdfast_cluster::ways::Extent;
 
 use super::process::Process;
-use super::table::Reply;
 
 /// The table's thread counts as hung after waiting this long for its disk.
 const HUNG: Duration = Duration::from_secs(1);
@@ -43,12 +42,14 @@ impl Process {
 
     /// The leader moves the timers towards what the members need.
     pub(super) fn tune(&mut self) {
-        self.replica
+        self.runtime
+            .table
+            .replica_mut()
             .set_needed_timeout(self.liveness.needed_timeout(self.now));
-        if self.replica.table().version() >= TIMERS_FROM
+        if self.replica().table().version() >= TIMERS_FROM
             && let Some(step) = self.liveness.next_timers(self.now)
         {
-            self.propose(Reply::Nobody, step);
+            self.propose(step);
         }
     }
 

@@ -2,16 +2,17 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast::config::Config;
+use holdfast::metrics::Metrics;
 use holdfast_cluster::log::SimulatedDisk;
 
 use super::counters::Files;
-use super::process::{Out, Process};
-use super::table::Results;
+use super::process::{Installation, Out, Process};
 use super::ways::Routes;
 use super::wire::Wire;
-use crate::sim::bugs::Bug;
 use crate::sim::dice::Dice;
 use crate::sim::setup::Setup;
 
@@ -35,7 +36,7 @@ pub enum Death {
 pub enum Arrival {
     Datagram { from: SocketAddr, octets: Vec<u8> },
     Wire { from: u64, wire: Wire },
-    Results { boot: u64, results: Results },
+    Resume { boot: u64 },
     Tick { boot: u64 },
 }
 
@@ -43,8 +44,7 @@ pub enum Arrival {
 #[derive(Debug)]
 pub struct Machine {
     id: u64,
-    disk: SimulatedDisk,
-    files: Files,
+    installed: Installation,
     process: Option<Process>,
     boots: u64,
     /// Stopped since then, and what has arrived.
@@ -70,17 +70,18 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(id: u64, setup: &Setup) -> Self {
+    pub fn new(id: u64, setup: &Setup, config: Arc<Config>, metrics: Arc<Metrics>) -> Self {
         let mut dice = Dice::new(setup.seed, 0x1000 + id);
         let disk = SimulatedDisk::new(setup.snapshot_entries);
-        if setup.bug == Some(Bug::FsyncSkipped) {
-            disk.lie();
-        }
         disk.set_sync_time(dice.between(Duration::from_micros(50), Duration::from_micros(1500)));
         Self {
             id,
-            disk,
-            files: Files::default(),
+            installed: Installation {
+                config,
+                metrics,
+                disk,
+                files: Files::default(),
+            },
             process: None,
             boots: 0,
             stopped: None,
@@ -105,7 +106,7 @@ impl Machine {
     }
 
     pub fn disk(&self) -> &SimulatedDisk {
-        &self.disk
+        &self.installed.disk
     }
 
     /// The process, if there is one and it is not stopped.
@@ -183,14 +184,13 @@ impl Machine {
         self.boots += 1;
         (self.started, self.steady_since) = (now, now);
         let dice = Dice::new(self.dice.seed(), self.boots);
-        self.disk.begin_turn(now);
+        self.installed.disk.begin_turn(now);
         let clock = self.clock(now);
         self.process = Some(Process::start(
             clock,
             (self.id, self.boots),
             setup,
-            &self.disk,
-            self.files.clone(),
+            &self.installed,
             dice,
         ));
         self.boots
@@ -202,7 +202,7 @@ impl Machine {
         self.backlog.clear();
         if death == Death::PowerLoss {
             let dice = &mut self.dice;
-            self.disk.lose_power(now, |most| dice.index(most + 1));
+            self.installed.disk.lose_power(now, |most| dice.index(most + 1));
         }
     }
 
@@ -228,7 +228,7 @@ impl Machine {
                     _ => stopped >= SETUP_LIFE,
                 },
                 Arrival::Wire { wire, .. } => stopped > STALE && !wire.is_stream(),
-                Arrival::Results { .. } | Arrival::Tick { .. } => false,
+                Arrival::Resume { .. } | Arrival::Tick { .. } => false,
             };
             if !thrown_away {
                 out.extend(self.handle(now, arrival));
@@ -256,7 +256,7 @@ impl Machine {
         let Some(process) = &mut self.process else {
             return Vec::new();
         };
-        if let Arrival::Results { boot, .. } | Arrival::Tick { boot } = arrival
+        if let Arrival::Resume { boot } | Arrival::Tick { boot } = arrival
             && boot != process.boot()
         {
             return Vec::new();
@@ -280,7 +280,7 @@ impl Machine {
         match arrival {
             Arrival::Datagram { from, octets } => process.on_datagram(from, octets),
             Arrival::Wire { from, wire } => process.on_wire(from, wire),
-            Arrival::Results { results, .. } => process.on_results(results),
+            Arrival::Resume { .. } => process.on_resume(),
             Arrival::Tick { .. } => process.on_tick(self.routes),
         }
         process.take_out()

@@ -1,25 +1,19 @@
-//! A node of the simulation: the pure cores, composed as the daemon's shells compose them, over a simulated disk.
+//! A node of the simulation: the daemon's engines ([`super::runtime`]), and stand-ins for the threads around them.
 
 mod accounting;
-mod addresses;
-mod births;
-mod control;
+mod cluster;
 mod counters;
 mod health;
-mod judges;
-mod lines;
 mod machine;
-mod onward;
+mod meddling;
 mod orders;
-mod ownership;
 mod process;
-mod shells;
+mod radius;
 mod table;
 mod ways;
 mod wire;
 
 pub use machine::{Arrival, Death, Machine};
 pub use process::{Out, Process};
-pub use shells::is_of_radius;
 pub use ways::Routes;
 pub use wire::Wire;

@@ -12,7 +12,7 @@ use holdfast_cluster::{NodeId, liveness};
 use holdfast_protocol::Group;
 
 use super::process::Process;
-use super::table::{Input, Reply};
+use super::table::Input;
 
 /// As the failure detector knows them.
 pub(super) fn voting(group: &Members) -> liveness::Members {
@@ -28,14 +28,14 @@ impl Process {
     /// The next step towards a new voter: a learner first, and a vote once it has the table. To be asked of the leader; `true` when
     /// it is done.
     pub fn add_member(&mut self, node: u64) -> bool {
-        let group = self.replica.members();
+        let group = self.replica().members();
         if group.voters.contains(&NodeId::new(node)) && !group.is_joint() {
             return true;
         }
         if !group.contains(NodeId::new(node)) {
             self.inbox
                 .push_back(Input::Members(MemberChange::Learner(NodeId::new(node))));
-        } else if self.replica.has_caught_up(NodeId::new(node)) {
+        } else if self.replica().has_caught_up(NodeId::new(node)) {
             self.inbox
                 .push_back(Input::Members(MemberChange::Voter(NodeId::new(node))));
         }
@@ -45,7 +45,7 @@ impl Process {
 
     /// The next step towards a group without a member: its groups go, then the lead, then the member. As above.
     pub fn remove_member(&mut self, node: u64) -> bool {
-        let group = self.replica.members();
+        let group = self.replica().members();
         if !group.contains(NodeId::new(node)) {
             return true;
         }
@@ -72,7 +72,7 @@ impl Process {
 
     /// Drains one node, gives one its share back, or does so for all.
     pub fn move_groups(&mut self, from: Option<u64>, to: Option<u64>) {
-        let group = self.replica.members();
+        let group = self.replica().members();
         let can_own = |node: &NodeId| group.voters.contains(node) && !self.witnesses.contains(node);
         let mut owners: Vec<NodeId> = self.liveness.alive().into_keys().filter(can_own).collect();
         owners.retain(|node| from != Some(node.get()));
@@ -87,7 +87,7 @@ impl Process {
             }
         }
         for (to, groups) in moves {
-            self.propose(Reply::Nobody, Move { groups, to });
+            self.propose(Move { groups, to });
         }
         self.drain();
     }
@@ -100,7 +100,7 @@ impl Process {
 
     /// A witness leads only while nobody else can.
     pub(super) fn lead_as_witness(&mut self) {
-        if !self.witnesses.contains(&self.node()) || !self.replica.leadership().is_self {
+        if !self.witnesses.contains(&self.node()) || !self.replica().leadership().is_self {
             self.led_ticks = 0;
             return;
         }

@@ -1,49 +1,35 @@
-//! One process of a node: what the actors and threads of the daemon do with the pure cores, on one thread.
-//!
-//! ```text
-//!  datagram ──> owner? ──yes──> work queue ──> Tunnel, Session cores ──proposals──> inbox of the table
-//!                  └─no──> relay or hold                ^                                 │
-//!                                                       └───── verdicts, effects <── Replica
-//! ```
-//!
-//! The order of steps is the shells': what a core wants is carried out in order, one core's wish waits in the queue like a message
-//! in a mailbox, and effects reach everybody before the verdicts that follow them.
+//! One process of a node. It feeds the daemon's engines, and turns what they do into packets for the world and facts for the invariants.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::lns::Now;
-use holdfast::lns::repeats::{Known, PeerKey};
-use holdfast::lns::session::Session;
-use holdfast::lns::timers::TimerTable;
-use holdfast::lns::tunnel::Tunnel;
+use holdfast::config::Config;
+use holdfast::members::remote_orders::RemoteOrder;
+use holdfast::metrics::Metrics;
+use holdfast::table::ReplyTo;
 use holdfast_cluster::commands::ExtendedCommand;
-use holdfast_cluster::hold::HoldQueue;
-use holdfast_cluster::liveness::{self, Liveness, View};
+use holdfast_cluster::liveness::Liveness;
 use holdfast_cluster::log::SimulatedDisk;
-use holdfast_cluster::replica::Transport;
+use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::table::Ownership;
-use holdfast_cluster::{Life, NodeId, Replica, ReplicaConfig};
-use holdfast_ppp::{AuthMethod, LinkConfig};
-use holdfast_protocol::{Group, SessionId, SessionIds, Settings, TunnelId};
+use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
+use holdfast_protocol::{Group, SessionIds};
 
 use super::accounting::Books;
-use super::addresses::Addresses;
+use super::cluster::{Cluster, Relayable};
 use super::counters::{Counters, Files};
 use super::health::Pulse;
-use super::judges::Judges;
-use super::lines::{self, Lines};
-use super::onward::Switch;
 use super::orders::voting;
-use super::shells::Work;
-use super::table::{Input, Reply, Results};
+use super::radius::Radius;
+use super::table::{Input, Outbox};
 use super::ways::{Routes, Watch};
-use super::wire::{Relay, Wire};
-use crate::sim::bugs::Bug;
+use super::wire::Wire;
+use crate::sim::Bug;
 use crate::sim::dice::Dice;
 use crate::sim::facts::{About, Fact};
+use crate::sim::runtime::{Event, Runtime, Start};
 use crate::sim::setup::Setup;
 
 /// What a process wants of the world.
@@ -57,8 +43,8 @@ pub enum Out {
     },
     /// A message for another node, after a while.
     Wire { to: u64, after: Duration, wire: Wire },
-    /// What the table's turn brought is to be handed in after a while.
-    Results { after: Duration, results: Results },
+    /// The table's thread continues after a while.
+    Resume { after: Duration },
     /// For the invariants.
     Fact(Fact),
 }
@@ -66,40 +52,28 @@ pub enum Out {
 /// What a node tells the routers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// It has nobody to decide with, or can do less than others: packets are to come to it only if no other node takes them.
+    /// Packets are to come to this node only if no other node takes them.
     LastResort,
     Ready,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Timer {
-    Tunnel(TunnelId),
-    Session(TunnelId, SessionId),
-}
-
-/// Raft messages of one turn, with the time within the turn at which they leave.
-type Outbox = Arc<Mutex<Vec<(u64, Vec<u8>, Duration)>>>;
-
+/// What outlives the processes of a node.
 #[derive(Debug)]
-struct Port {
-    outbox: Outbox,
-    disk: SimulatedDisk,
-}
-
-impl Transport for Port {
-    fn send(&mut self, to: NodeId, message: Vec<u8>) {
-        let at = self.disk.taken();
-        self.outbox
-            .lock()
-            .expect("one thread")
-            .push((to.get(), message, at));
-    }
+pub(super) struct Installation {
+    pub(super) config: Arc<Config>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) disk: SimulatedDisk,
+    pub(super) files: Files,
 }
 
 /// See the module.
 #[derive(Debug)]
 pub struct Process {
     pub(super) id: u64,
+    pub(super) boot: u64,
+    pub(super) runtime: Runtime,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) liveness: Liveness,
     /// Members that own nothing.
     pub(super) witnesses: BTreeSet<NodeId>,
     /// Ticks for which this node, a witness, has led.
@@ -108,173 +82,90 @@ pub struct Process {
     pub(super) lonely: bool,
     pub(super) watch: Watch,
     pub(super) pulse: Pulse,
-    pub(super) boot: u64,
-    pub(super) bug: Option<Bug>,
-    pub(super) replica: Replica,
-    pub(super) disk: SimulatedDisk,
     pub(super) outbox: Outbox,
     pub(super) inbox: VecDeque<Input>,
     /// The table's thread waits for its disk.
     pub(super) busy: bool,
     /// By the simulation's clock.
     pub(super) disk_stalled_until: Duration,
-    pub(super) replies: HashMap<u64, Reply>,
-    pub(super) next_token: u64,
-    /// The incarnation under which this process acts, from its Take on.
-    pub(super) incarnation: Option<u64>,
-    /// When the table was asked for it, and whether it has accepted.
-    pub(super) asked_at: Option<Duration>,
-    pub(super) registered: bool,
-    /// As the effects have told.
     pub(super) groups: Vec<Ownership>,
-    pub(super) table_ms: u64,
-    /// The last log entry whose effects were handed out. The table's thread says nothing between applying and handing out.
-    pub(super) told: u64,
-    pub(super) tunnels: BTreeMap<TunnelId, Tunnel>,
-    /// The life of each tunnel's latest core, whether it lives or not.
-    pub(super) lives: BTreeMap<TunnelId, Life>,
-    /// The life in which each tunnel's latest core was born; it may have taken others since.
-    pub(super) born_in: BTreeMap<TunnelId, Life>,
-    pub(super) sessions: BTreeMap<SessionIds, Session>,
-    /// Tunnels to be born, in order.
-    pub(super) unborn: VecDeque<TunnelId>,
-    /// Sessions that start PPP anew, a while after their tunnel was taken over.
-    pub(super) delayed: VecDeque<(Duration, Work)>,
-    pub(super) taken_over_at: BTreeMap<Group, Duration>,
-    /// When refused or vanished births are asked for again.
-    pub(super) reborn_at: BTreeMap<TunnelId, Duration>,
-    pub(super) peers: BTreeMap<PeerKey, Known>,
-    pub(super) addresses: Addresses,
-    /// See [`Setup::crowded`].
-    pub(super) crowded: bool,
     pub(super) counters: Counters,
     pub(super) books: Books,
-    pub(super) judges: Judges,
-    /// See [`Setup::radius`].
-    pub(super) radius: bool,
-    pub(super) timers: TimerTable<Timer>,
-    pub(super) work: VecDeque<Work>,
-    pub(super) liveness: Liveness,
-    pub(super) hold: HoldQueue<Relay>,
-    pub(super) settings: Settings,
-    pub(super) link: Arc<LinkConfig>,
-    /// The same where we have dialled.
-    pub(super) line_link: Arc<LinkConfig>,
-    pub(super) lines: Lines,
-    pub(super) switch: Switch,
+    pub(super) radius: Radius,
+    /// CoA and Disconnect requests that this process has received and not answered yet.
+    pub(super) orders: Vec<RemoteOrder>,
+    pub(super) relayable: Relayable,
     pub(super) dice: Dice,
     /// This node's clock.
     pub(super) now: Duration,
     /// Its wall clock.
     pub(super) unix: Duration,
-    /// The simulation's.
+    /// The simulation's clock.
     pub(super) world: Duration,
     pub(super) ticks: u64,
-    pub(super) proposed: BTreeSet<(TunnelId, u64, u64)>,
     pub(super) out: Vec<Out>,
 }
 
 impl Process {
-    /// As the cluster calls it.
-    pub(super) fn node(&self) -> NodeId {
-        NodeId::new(self.id)
-    }
-
-    /// Starts on what the disk holds. Long, since it names every field.
+    /// Starts with what the disk holds. The function is long because it names every field.
     pub(super) fn start(
         now: Duration,
         (id, boot): (u64, u64),
         setup: &Setup,
-        disk: &SimulatedDisk,
-        files: Files,
-        dice: Dice,
+        installed: &Installation,
+        mut dice: Dice,
     ) -> Self {
-        let outbox = Outbox::default();
-        let port = Port {
-            outbox: outbox.clone(),
-            disk: disk.clone(),
-        };
+        let (node, outbox) = (NodeId::new(id), Outbox::new(installed.disk.clone()));
         let config = ReplicaConfig {
-            node_id: NodeId::new(id),
+            node_id: node,
             members: NodeId::each(setup.first_members(id)),
             boot,
         };
-        let (mut replica, _) = Replica::open_with(config, disk.open(), port)
+        let (mut replica, _) = Replica::open_with(config, installed.disk.open(), outbox.clone())
             .expect("what was synced is what raft was promised to find");
         if setup.bug == Some(Bug::BlockLeasedTwice) {
             replica.leave_addresses_unchecked();
         }
-        let addresses = Addresses::new(setup, replica.table(), now);
-        let echo_interval = if setup.echoes { 20 } else { 0 };
-        let link = LinkConfig {
-            auth: vec![AuthMethod::Pap],
-            echo_interval: Duration::from_secs(echo_interval),
-            ..LinkConfig::default()
-        };
-        let group = voting(&replica.members());
-        let mut liveness = Liveness::new(NodeId::new(id), boot, group, now);
+        let mut liveness = Liveness::new(node, boot, voting(&replica.members()), now);
         liveness.set_isolation_limit(setup.isolation_limit);
+        let counters = Counters::read(installed.files.clone());
+        let cluster = Arc::new(Cluster::new(setup.isolation_limit, counters.reports.clone()));
+        let runtime = Runtime::new(Start {
+            node,
+            now,
+            config: installed.config.clone(),
+            replica,
+            cluster: Some(cluster.clone()),
+            metrics: installed.metrics.clone(),
+            seed: dice.seed(),
+        });
+        let own_dice = |part: u64| Dice::new(setup.seed, part | id << 32 | boot);
         let mut process = Self {
+            id,
+            boot,
+            runtime,
+            cluster,
+            liveness,
             witnesses: NodeId::each(setup.witness),
             led_ticks: 0,
             lonely: false,
             watch: Watch::default(),
             pulse: Pulse::default(),
-            unix: Duration::ZERO,
-            id,
-            boot,
-            bug: setup.bug,
-            replica,
-            disk: disk.clone(),
             outbox,
             inbox: VecDeque::new(),
             busy: false,
             disk_stalled_until: Duration::ZERO,
-            replies: HashMap::new(),
-            next_token: 0,
-            incarnation: None,
-            asked_at: None,
-            registered: false,
             groups: Vec::new(),
-            table_ms: 0,
-            told: 0,
-            tunnels: BTreeMap::new(),
-            lives: BTreeMap::new(),
-            born_in: BTreeMap::new(),
-            sessions: BTreeMap::new(),
-            unborn: VecDeque::new(),
-            delayed: VecDeque::new(),
-            taken_over_at: BTreeMap::new(),
-            reborn_at: BTreeMap::new(),
-            peers: BTreeMap::new(),
-            addresses,
-            crowded: setup.crowded,
-            counters: Counters::read(files, setup.bug),
-            judges: Judges::new(
-                now,
-                Dice::new(setup.seed, 1 << 60 | id << 32 | boot),
-                setup.troubled,
-            ),
-            radius: setup.radius,
-            books: Books::new(Dice::new(setup.seed, id << 32 | boot), setup.troubled),
-            timers: TimerTable::default(),
-            work: VecDeque::new(),
-            liveness,
-            hold: HoldQueue::default(),
-            settings: Settings {
-                // Zero: never.
-                hello_interval: Duration::from_secs(if setup.bug == Some(Bug::NeverAsks) { 0 } else { 20 }),
-                ..Settings::default()
-            },
-            line_link: lines::link_config(&link),
-            lines: vec![Default::default(); setup.lines],
-            switch: Switch::new(setup),
-            link: Arc::new(link),
+            counters,
+            books: Books::new(own_dice(0), setup.troubled),
+            radius: Radius::new(now, &installed.config, own_dice(1 << 60), setup.troubled),
+            orders: Vec::new(),
+            relayable: Relayable::default(),
             dice,
             now,
+            unix: Duration::ZERO,
             world: Duration::ZERO,
             ticks: 0,
-            proposed: BTreeSet::new(),
             out: Vec::new(),
         };
         process.read_table();
@@ -282,7 +173,7 @@ impl Process {
     }
 
     pub fn replica(&self) -> &Replica {
-        &self.replica
+        self.runtime.table.replica()
     }
 
     /// Which process of its node this is.
@@ -294,131 +185,130 @@ impl Process {
         std::mem::take(&mut self.out)
     }
 
-    pub(super) fn has(&self, bug: Bug) -> bool {
-        self.bug == Some(bug)
+    /// Sets the simulation's clock and this node's two. To be called before every input.
+    pub fn set_time(&mut self, world: Duration, now: Duration, unix: Duration) {
+        (self.world, self.now, self.unix) = (world, now, unix);
+        self.runtime.set_time(now, unix);
     }
 
-    pub(super) fn clocks(&self) -> Now {
-        Now {
-            monotonic: self.now,
-            table_ms: self.table_ms,
-            elapsed_ms: 0,
+    /// Ten milliseconds have passed, or more.
+    pub fn on_tick(&mut self, routes: Routes) {
+        self.ticks += 1;
+        self.inbox.push_back(Input::Tick);
+        self.look_at_ways(routes);
+        if self.check_health() {
+            self.detect_failures();
+            self.runtime.take_groups();
+            self.tune();
+            self.lead_as_witness();
+            self.account();
+            self.carry_traffic();
         }
+        self.poll_radius();
+        self.repeat_orders();
+        self.runtime.handle_timeout();
+        self.drain();
     }
 
-    /// Whether this process may act for a group: it has taken its place in the table, and its node owns the group. It may own it
-    /// by an Assign that was judged before its Take and named its predecessor, who is dead.
+    /// A datagram from a LAC.
+    pub fn on_datagram(&mut self, from: SocketAddr, octets: Vec<u8>) {
+        self.relayable.note_datagram(&octets);
+        self.runtime.handle_datagram(from, octets);
+        self.drain();
+    }
+
+    pub(super) fn node(&self) -> NodeId {
+        NodeId::new(self.id)
+    }
+
+    /// Whether this process acts for a group.
     pub(super) fn owns(&self, group: Group) -> bool {
-        self.registered && self.groups[group.index()].owner == self.node()
+        self.runtime.has_groups() && self.groups[group.index()].owner == self.node()
     }
 
     pub(super) fn fact(&mut self, fact: Fact) {
         self.out.push(Out::Fact(fact));
     }
 
-    pub(super) fn propose(&mut self, reply: Reply, command: impl Into<ExtendedCommand>) {
-        self.inbox
-            .push_back(Input::Propose(reply, Box::new(command.into())));
+    /// Proposes a command whose verdict nobody needs.
+    pub(super) fn propose(&mut self, command: impl Into<ExtendedCommand>) {
+        self.runtime.table.propose(ReplyTo::Nobody, command.into());
     }
 
-    /// What time it is, by the simulation's clock and by this node's two. To be told before every input.
-    pub fn set_time(&mut self, world: Duration, now: Duration, unix: Duration) {
-        (self.world, self.now, self.unix) = (world, now, unix);
-    }
-
-    /// Ten milliseconds have passed, or more.
-    pub fn on_tick(&mut self, routes: Routes) {
-        let now = self.now;
-        self.ticks += 1;
-        self.inbox.push_back(Input::Tick);
-        self.look_at_ways(routes);
-        if self.check_health() {
-            self.watch_others();
-        }
-        while self.delayed.front().is_some_and(|(at, _)| *at <= now) {
-            let (_, work) = self.delayed.pop_front().expect("there is a first one");
-            self.work.push_back(work);
-        }
-        self.hold.expire(now);
-        self.wait_for_judges();
-        self.bear_some();
-        self.look_at_lines();
-        while let Some(timer) = self.timers.pop_due(now) {
-            self.work.push_back(match timer {
-                Timer::Tunnel(tunnel) => Work::TunnelWake(tunnel),
-                Timer::Session(tunnel, session) => Work::SessionWake(tunnel, session),
-            });
-        }
-        self.drain();
-    }
-
-    /// A message of another node.
-    pub fn on_wire(&mut self, from: u64, wire: Wire) {
-        match wire {
-            Wire::Raft(octets) => self.inbox.push_back(Input::Message(octets)),
-            Wire::Probe(probe) | Wire::StreamProbe(probe) => {
-                // What makes no sense is dropped.
-                let _ = self.liveness.handle_message(self.now, NodeId::new(from), &probe);
-                self.send_probes();
-            }
-            Wire::Relay(relay) => self.on_relay(relay),
-            Wire::Counters(report) => self.counters.take_report(from, &report),
-        }
-        self.drain();
-    }
-
-    fn send_probes(&mut self) {
-        while let Some(output) = self.liveness.poll_output() {
-            match output {
-                liveness::Output::Send { to, octets } => {
-                    let copies = [Wire::Probe(octets.clone()), Wire::StreamProbe(octets)];
-                    self.out.extend(copies.map(|wire| Out::Wire {
-                        to: to.get(),
-                        after: Duration::ZERO,
-                        wire,
-                    }));
-                }
-                liveness::Output::Lonely(lonely) => self.lonely = lonely,
-                liveness::Output::Down(_) | liveness::Output::Back(_) => {}
-            }
-        }
-    }
-
-    fn watch_others(&mut self) {
-        let leadership = self.replica.leadership();
-        let view = View {
-            leader: leadership.leader.unwrap_or(NodeId::NONE),
-            term: leadership.term,
-            applied: self.told,
-            last: self.replica.last_index(),
-            incarnation: self.incarnation.filter(|_| self.registered).unwrap_or(0),
-        };
-        self.liveness.set_view(self.now, view);
-        self.liveness.set_timers(self.now, self.replica.table().timers());
-        self.liveness.handle_timeout(self.now);
-        self.send_probes();
-        self.register();
-        self.give_away_groups();
-        self.tune();
-        self.lead_as_witness();
-        self.account();
-        self.carry_traffic();
-    }
-
-    /// Whether this node is sure enough of being the owner to say what needs no commit.
-    pub(super) fn is_fresh(&self) -> bool {
-        self.liveness.fresh_until().is_none_or(|until| self.now < until)
-    }
-
-    /// All that waits is done, and then the table has its turn.
+    /// Runs the engines and the table's thread until both have to wait.
     pub(super) fn drain(&mut self) {
         loop {
-            while let Some(work) = self.work.pop_front() {
-                self.carry_out(work);
-            }
-            if !self.turn() {
+            while self.runtime.step() {}
+            let events = self.runtime.take_events();
+            let may_have_answers = !events.is_empty();
+            events.into_iter().for_each(|event| self.on_event(event));
+            self.send_frames();
+            if !self.round() && !may_have_answers {
                 return;
             }
         }
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Control { tunnel, to, octets } => {
+                let tunnel = tunnel.expect("the configuration admits every LAC");
+                let (node, about) = (self.id, About::Tunnel(tunnel));
+                self.fact(Fact::Control {
+                    node,
+                    tunnel,
+                    to,
+                    octets: octets.clone(),
+                });
+                self.out.push(Out::Datagram { to, octets, about });
+            }
+            Event::Frame {
+                ids,
+                to,
+                frame,
+                message,
+                known,
+            } => {
+                if let Some(about) = self.note_frame(ids, frame, known) {
+                    self.out.push(Out::Datagram {
+                        to,
+                        octets: message,
+                        about,
+                    });
+                }
+            }
+            Event::AskRadius(_, ask, taker) => self.ask_radius(*ask, taker),
+            Event::Begun((tunnel, session)) => self.fact(Fact::Begun { tunnel, session }),
+            Event::Refused {
+                ids: (tunnel, session),
+                ..
+            } => self.fact(Fact::Refused { tunnel, session }),
+            Event::Granted((tunnel, session), address) => self.fact(Fact::Granted {
+                tunnel,
+                session,
+                address,
+            }),
+        }
+    }
+
+    fn note_frame(
+        &mut self,
+        (tunnel, session): SessionIds,
+        octets: Vec<u8>,
+        known: Option<Arc<SessionRow>>,
+    ) -> Option<About> {
+        let row = self.runtime.shared.directory.session(tunnel, session)?.row;
+        let (node, about) = (self.id, About::Call(row.call_serial));
+        if let Some(known) = known {
+            self.fact(Fact::Frame {
+                node,
+                tunnel,
+                session,
+                row,
+                known,
+                octets,
+            });
+        }
+        Some(about)
     }
 }

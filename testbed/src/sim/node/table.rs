@@ -1,27 +1,28 @@
-//! The table's thread: proposals in, effects and verdicts out, in order.
+//! The rounds of the table's thread, in virtual time: write the log, wait for the disk, and then apply what is committed.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use holdfast::lns::repeats::{Known, PeerKey};
-use holdfast_cluster::commands::ExtendedCommand;
-use holdfast_cluster::records::{TunnelRow, TunnelState};
-use holdfast_cluster::replica::{MemberChange, Output, ReplicaError};
-use holdfast_cluster::{Effect, Initiator, Life, NodeId, Verdict};
-use holdfast_protocol::TunnelId;
+use holdfast::table::engine::Step;
+use holdfast_cluster::log::SimulatedDisk;
+use holdfast_cluster::replica::{MemberChange, Output, ReplicaError, Transport};
+use holdfast_cluster::{Effect, NodeId};
+use holdfast_protocol::Group;
 
 use super::orders::voting;
 use super::process::{Out, Process};
-use super::shells::Work;
 use super::wire::Wire;
-use crate::sim::bugs::Bug;
 use crate::sim::facts::Fact;
 
-/// What waits for the table's thread.
+/// How often, per mille, a round runs out of time after handing out an effect, and the pause until the next round.
+const CUT_SHORT: u64 = 20;
+const PAUSE: Duration = Duration::from_micros(300);
+
+/// What waits for the table's thread, besides the engines' requests.
 #[derive(Debug)]
 pub(super) enum Input {
-    Propose(Reply, Box<ExtendedCommand>),
-    /// Of another member.
+    /// From another member.
     Message(Vec<u8>),
     Members(MemberChange),
     PassLead {
@@ -30,237 +31,161 @@ pub(super) enum Input {
     Tick,
 }
 
-/// Where a verdict goes.
+/// Collects Raft's messages, each with the time within the round at which it leaves.
 #[derive(Clone, Debug)]
-pub(super) enum Reply {
-    Change {
-        tunnel: TunnelId,
-        life: Life,
-        revision: u64,
-    },
-    Birth {
-        tunnel: TunnelId,
-        key: Option<PeerKey>,
-    },
-    Removal(TunnelId),
-    Registration,
-    /// An Assign of the groups of this node.
-    Assignment(u64),
-    Nobody,
+pub(super) struct Outbox {
+    messages: Arc<Mutex<Vec<Out>>>,
+    disk: SimulatedDisk,
 }
 
-/// What a turn of the table brought. It is seen once the disk has done its part.
-#[derive(Debug)]
-pub struct Results(Vec<Output>);
+impl Outbox {
+    pub(super) fn new(disk: SimulatedDisk) -> Self {
+        Self {
+            messages: Arc::default(),
+            disk,
+        }
+    }
+}
+
+impl Transport for Outbox {
+    fn send(&mut self, to: NodeId, message: Vec<u8>) {
+        let (to, after, wire) = (to.get(), self.disk.taken(), Wire::Raft(message));
+        self.messages
+            .lock()
+            .expect("one thread")
+            .push(Out::Wire { to, after, wire });
+    }
+}
 
 impl Process {
-    /// Lets the table work off what waits. `false` if there is nothing, or if it has to wait for its disk.
-    pub(super) fn turn(&mut self) -> bool {
-        if self.busy || self.inbox.is_empty() {
+    /// Runs a round. Returns `false` if there is nothing to do, or if the thread has to wait.
+    pub(super) fn round(&mut self) -> bool {
+        let has_work = !self.inbox.is_empty() || self.runtime.has_requests() || !self.runtime.table.is_idle();
+        if self.busy || !has_work {
             return false;
         }
         if self.world < self.disk_stalled_until {
-            self.busy = true;
-            let (after, results) = (self.disk_stalled_until - self.world, Results(Vec::new()));
-            self.out.push(Out::Results { after, results });
-            return false;
+            return self.pause(self.disk_stalled_until - self.world);
         }
-        self.disk.begin_turn(self.world);
-        let results = match self.advance() {
-            Ok(results) => results,
-            Err(error) => {
-                self.fact(Fact::Died {
-                    node: self.id,
-                    why: error.to_string(),
-                });
-                return false;
-            }
-        };
-        let messages = std::mem::take(&mut *self.outbox.lock().expect("one thread"));
+        self.outbox.disk.begin_turn(self.world);
+        if let Err(error) = self.exchange() {
+            return self.die(&error);
+        }
         self.out
-            .extend(messages.into_iter().map(|(to, message, after)| Out::Wire {
-                to,
-                after,
-                wire: Wire::Raft(message),
-            }));
-        let after = self.disk.taken();
-        if after == Duration::ZERO {
-            self.hand_out(results);
-            return true;
+            .append(&mut self.outbox.messages.lock().expect("one thread"));
+        match self.outbox.disk.taken() {
+            Duration::ZERO => self.apply(),
+            taken => self.pause(taken),
         }
-        self.busy = true;
-        self.out.push(Out::Results { after, results });
-        false
     }
 
-    /// The disk has done its part.
-    pub fn on_results(&mut self, results: Results) {
+    /// The table's thread has waited long enough.
+    pub fn on_resume(&mut self) {
         self.busy = false;
-        self.hand_out(results);
+        self.apply();
         self.drain();
     }
 
-    fn advance(&mut self) -> Result<Results, ReplicaError> {
+    /// Reads everything from the table that its effects would have told: at the start, and after a snapshot has replaced it.
+    pub(super) fn read_table(&mut self) {
+        self.read_groups();
+        for (tunnel, found) in self.runtime.table.replica().table().tunnels() {
+            let changed = found.sessions().map(|(session, row)| Effect::SessionChanged {
+                tunnel,
+                session,
+                row: row.clone(),
+                before_open: row.is_open(),
+                after_open: row.is_open(),
+            });
+            self.out.extend(changed.map(|effect| {
+                Out::Fact(Fact::Effect {
+                    node: self.id,
+                    effect,
+                })
+            }));
+        }
+    }
+
+    fn read_groups(&mut self) {
+        self.groups = Group::all()
+            .map(|group| self.replica().table().ownership(group))
+            .collect();
+    }
+
+    fn pause(&mut self, after: Duration) -> bool {
+        self.busy = true;
+        self.out.push(Out::Resume { after });
+        false
+    }
+
+    fn die(&mut self, error: &ReplicaError) -> bool {
+        let why = error.to_string();
+        self.fact(Fact::Died { node: self.id, why });
+        false
+    }
+
+    fn exchange(&mut self) -> Result<(), ReplicaError> {
+        self.runtime.table.replica_mut().serve_snapshots()?;
+        while let Some(request) = self.runtime.poll_request() {
+            self.runtime.table.handle_input(request);
+        }
+        let replica = self.runtime.table.replica_mut();
         while let Some(input) = self.inbox.pop_front() {
             match input {
-                Input::Propose(reply, command) => {
-                    let token = self.next_token;
-                    self.next_token += 1;
-                    match self.replica.propose_extended(token, *command) {
-                        Ok(()) => drop(self.replies.insert(token, reply)),
-                        Err(_) => self.never_judged(&reply),
-                    }
-                }
-                Input::Message(message) => self.replica.receive(&message)?,
-                // Asked again until it is so.
-                Input::Members(change) => drop(self.replica.propose_members(&[change])),
-                Input::PassLead { at_once: true } => {
-                    self.replica.pass_leadership_at_once(&self.witnesses);
-                }
-                Input::PassLead { at_once: false } => {
-                    self.replica.pass_leadership_on(&BTreeSet::new());
-                }
-                Input::Tick => self.replica.tick(self.now, self.unix)?,
+                Input::Message(message) => replica.receive(&message)?,
+                // The operator repeats the order until it is carried out.
+                Input::Members(change) => drop(replica.propose_members(&[change])),
+                Input::PassLead { at_once: true } => drop(replica.pass_leadership_at_once(&self.witnesses)),
+                Input::PassLead { at_once: false } => drop(replica.pass_leadership_on(&BTreeSet::new())),
+                Input::Tick => replica.tick(self.now, self.unix)?,
             }
         }
-        let mut outputs = Vec::new();
-        loop {
-            self.replica.advance()?;
-            outputs.extend(std::iter::from_fn(|| self.replica.poll_output()));
-            if !self.replica.has_work() {
-                return Ok(Results(outputs));
-            }
-        }
+        replica.exchange()
     }
 
-    fn hand_out(&mut self, Results(outputs): Results) {
-        for output in outputs {
-            match output {
-                Output::Effect(effect) => self.on_effect(effect),
-                Output::Verdict { token, verdict } => {
-                    if let Some(reply) = self.replies.remove(&token) {
-                        self.on_verdict(reply, verdict);
+    fn apply(&mut self) -> bool {
+        let is_done = loop {
+            match self.runtime.table.step(self.now) {
+                Ok(Step::Output(output)) => {
+                    self.observe(output);
+                    if self.dice.happens(CUT_SHORT) {
+                        break self.pause(PAUSE);
                     }
                 }
-                Output::Unanswered { token } => {
-                    if let Some(reply) = self.replies.remove(&token) {
-                        self.never_judged(&reply);
-                    }
-                }
-                Output::Members(members) => {
-                    self.liveness.set_members(self.now, voting(&members));
-                    self.fact(Fact::Members {
-                        applied: self.replica.table().applied(),
-                        members,
-                    });
-                }
-                Output::SnapshotTaken { .. } | Output::SnapshotFailed { .. } => {}
+                Ok(Step::Progress) => {}
+                Ok(Step::Idle) => break true,
+                Err(error) => break self.die(&error),
             }
-        }
-        self.table_ms = self.replica.table().now_ms();
-        self.told = self.replica.table().applied();
+        };
+        self.runtime.table.publish();
         self.fact(Fact::Turn { node: self.id });
+        is_done
     }
 
-    fn on_effect(&mut self, effect: Effect) {
-        let applied = self.replica.table().applied();
-        self.addresses.follow(self.now, applied, &effect);
-        self.tell_other_end(&effect);
-        match &effect {
-            Effect::GroupTaken { group, owner, epoch } => self.on_group_taken(*group, owner.get(), *epoch),
-            Effect::TunnelChanged { tunnel, row } => self.note_peer(*tunnel, row),
-            Effect::TunnelRemoved { tunnel, .. } => {
-                self.drop_tunnel(*tunnel);
-                self.lives.remove(tunnel);
-                self.born_in.remove(tunnel);
-            }
-            Effect::SessionReplaced { tunnel, session, .. } => {
-                self.work.push_back(Work::Replaced(*tunnel, *session));
-            }
-            Effect::TableReplaced => self.read_table(),
-            Effect::SessionRemoved { tunnel, session, .. } => self.addresses.let_go((*tunnel, *session)),
-            Effect::SessionChanged { .. } | Effect::AccountingOwed { .. } | Effect::AccountingLost { .. } => {
-            }
-        }
-        self.fact(Fact::Effect {
-            node: self.id,
-            effect,
-        });
-    }
-
-    /// Who answers to a LAC's address, port and tunnel id.
-    pub(super) fn note_peer(&mut self, tunnel: TunnelId, row: &TunnelRow) {
-        if row.initiator() == Initiator::Local {
-            return;
-        }
-        let peer = row.peer.as_ref().and_then(|peer| peer.to_std());
-        let peer_tunnel = u16::try_from(row.peer_tunnel_id).ok().and_then(TunnelId::new);
-        let (Some(peer), Some(peer_tunnel)) = (peer, peer_tunnel) else {
-            return;
-        };
-        match row.state() {
-            TunnelState::HalfOpen | TunnelState::Established => {
-                let known = Known::of_row(tunnel, row);
-                let known_before = self.peers.entry((peer, peer_tunnel)).or_insert(known);
-                known_before.note(known);
-                let known = *known_before;
-                let stale = self.tunnels.keys().filter(|tunnel| known.has_replaced(**tunnel));
-                self.work.extend(stale.map(|tunnel| Work::Abandon(*tunnel)));
-            }
-            TunnelState::Closing | TunnelState::Closed => {
-                self.peers.retain(|_, known| known.tunnel != tunnel);
-            }
-        }
-    }
-
-    fn on_verdict(&mut self, reply: Reply, verdict: Verdict) {
-        let refusal = match verdict {
-            Verdict::Accepted { .. } => None,
-            Verdict::Refused(_) if self.has(Bug::RefusalIgnored) => None,
-            Verdict::Refused(refusal) => Some(refusal),
-        };
-        match reply {
-            Reply::Change {
-                tunnel,
-                life,
-                revision,
-            } => self.work.push_back(Work::Verdict {
-                tunnel,
-                life,
-                revision,
-                refusal,
-            }),
-            Reply::Removal(tunnel) => self.work.push_back(Work::Removed(tunnel, refusal)),
-            Reply::Birth { tunnel, key } => {
-                if let (Some(key), Some(_)) = (&key, &refusal) {
-                    self.withdraw(key);
+    fn observe(&mut self, output: Output) {
+        match output {
+            Output::Effect(effect) => {
+                match effect {
+                    Effect::GroupTaken { group, .. } => {
+                        self.groups[group.index()] = self.replica().table().ownership(group)
+                    }
+                    Effect::TableReplaced => self.read_table(),
+                    _ => {}
                 }
-                if refusal.is_none() {
-                    self.work.push_back(Work::Birth(tunnel));
-                }
+                self.fact(Fact::Effect {
+                    node: self.id,
+                    effect,
+                });
             }
-            Reply::Registration => self.on_registered(refusal.is_none()),
-            Reply::Assignment(from) => self.on_assigned(from),
-            Reply::Nobody => {}
+            Output::Members(members) => {
+                self.liveness.set_members(self.now, voting(&members));
+                let applied = self.replica().table().applied();
+                self.fact(Fact::Members { applied, members });
+            }
+            Output::Verdict { .. }
+            | Output::Unanswered { .. }
+            | Output::SnapshotTaken { .. }
+            | Output::SnapshotFailed { .. } => {}
         }
-    }
-
-    fn never_judged(&mut self, reply: &Reply) {
-        match reply {
-            Reply::Birth { key: Some(key), .. } => self.withdraw(key),
-            Reply::Assignment(from) => self.on_assigned(*from),
-            _ => {}
-        }
-    }
-
-    fn on_assigned(&mut self, from: u64) {
-        let applied = self.replica.table().applied();
-        self.liveness.handle_verdict(NodeId::new(from), applied);
-    }
-
-    /// A claim came to nothing.
-    fn withdraw(&mut self, key: &PeerKey) {
-        let earlier = self.peers.remove(key).and_then(Known::withdrawn);
-        self.peers.extend(earlier.map(|earlier| (*key, earlier)));
     }
 }

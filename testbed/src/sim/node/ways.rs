@@ -8,10 +8,9 @@ use holdfast::anycast;
 use holdfast::watchers::serving::Facts;
 use holdfast_cluster::limits::WAY_LOOK_INTERVAL_MS;
 use holdfast_cluster::records::TunnelState;
-use holdfast_cluster::ways::{Extent, Found, Lookout, Sample, Way, Ways};
+use holdfast_cluster::ways::{Extent, Found, Lookout, Sample, Ways};
 
 use super::process::{Process, Standing};
-use crate::sim::bugs::Bug;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(WAY_LOOK_INTERVAL_MS);
 /// As in the daemon: after so many looks the table is asked anew who the LACs are.
@@ -72,7 +71,13 @@ impl Process {
         let has_none = self.watch.sample.is_empty();
         if has_none || self.watch.looks.is_multiple_of(LOOKS_PER_SAMPLE) {
             let keep = !self.watch.lacs.way().is_sure();
-            let rows = self.replica.table().tunnels().map(|(_, tunnel)| tunnel.row());
+            let rows = self
+                .runtime
+                .table
+                .replica()
+                .table()
+                .tunnels()
+                .map(|(_, tunnel)| tunnel.row());
             let established = rows.filter(|row| row.state() == TunnelState::Established);
             let lacs = established.filter_map(|row| Some((row.peer.as_ref()?.to_std()?.ip(), OWN)));
             self.watch.sample.renew(lacs, keep);
@@ -96,27 +101,12 @@ impl Process {
             core: self.watch.core.way(),
         };
         self.watch.ways = Some(ways);
-        self.liveness.set_ways(self.said(ways));
+        self.liveness.set_ways(ways);
     }
 
     /// For how long it had no LACs to look for after it began; `None`: it has none yet.
     pub fn blind_for(&self) -> Option<Duration> {
         self.watch.blind
-    }
-
-    fn said(&self, ways: Ways) -> Ways {
-        let without_doubt = |way| match way {
-            Way::InDoubt | Way::Returning => Way::There,
-            Way::Unknown | Way::Unsaid | Way::There | Way::Lost => way,
-        };
-        match self.bug {
-            Some(Bug::LostWayUnsaid) => Ways::default(),
-            Some(Bug::DoubtUnsaid) => Ways {
-                lacs: without_doubt(ways.lacs),
-                core: without_doubt(ways.core),
-            },
-            _ => ways,
-        }
     }
 
     /// Whether another has a way to the core, or misses it: then there is one.
@@ -135,7 +125,7 @@ impl Process {
 
     /// What the routers are told: `None` until it has caught up.
     pub fn standing(&self) -> Option<Standing> {
-        if !self.registered || self.witnesses.contains(&self.node()) {
+        if !self.runtime.has_groups() || self.witnesses.contains(&self.node()) {
             return None;
         }
         // Nobody can do more than all.
@@ -143,7 +133,7 @@ impl Process {
         let facts = Facts {
             is_lonely: self.lonely,
             ways: self.watch.ways,
-            others: match is_whole || self.has(Bug::AnnouncedRegardless) {
+            others: match is_whole {
                 true => None,
                 false => self.best_of_others(),
             },

@@ -14,12 +14,17 @@ mod ways;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast::config::Config;
+use holdfast::metrics::Metrics;
 use holdfast_cluster::replica::Members;
 use holdfast_cluster::{NodeId, Table};
+use holdfast_planted_bugs::{Bug, plant};
 
 use crate::sim::agenda::Agenda;
+use crate::sim::configuration;
 use crate::sim::dice::Dice;
 use crate::sim::facts::{About, Fact};
 use crate::sim::far::Far;
@@ -87,12 +92,17 @@ enum Happening {
     Links,
     Trouble,
     Sickness(sickness::Step),
+    /// An actor panics, or a RADIUS server sends an order.
+    Meddling(Dice),
 }
 
 /// See the module.
 #[derive(Debug)]
 pub struct World {
     setup: Setup,
+    config: Arc<Config>,
+    /// All nodes count here.
+    pub metrics: Arc<Metrics>,
     now: Duration,
     agenda: Agenda<Happening>,
     machines: BTreeMap<u64, Machine>,
@@ -127,11 +137,19 @@ pub struct World {
 impl World {
     pub fn new(setup: Setup) -> Self {
         let seed = setup.seed;
+        super::panics::watch();
+        plant(
+            setup
+                .bug
+                .into_iter()
+                .chain(setup.crowded.then_some(Bug::SliceShared)),
+        );
+        let (config, metrics) = (Arc::new(configuration::of(&setup)), Arc::<Metrics>::default());
         let mut world = Self {
             now: Duration::ZERO,
             agenda: Agenda::default(),
             machines: (1..=setup.nodes)
-                .map(|id| (id, Machine::new(id, &setup)))
+                .map(|id| (id, Machine::new(id, &setup, config.clone(), metrics.clone())))
                 .collect(),
             gone: BTreeMap::new(),
             lacs: Vec::new(),
@@ -155,6 +173,8 @@ impl World {
             facts: Vec::new(),
             steps: 0,
             trail: Vec::new(),
+            config,
+            metrics,
             setup,
         };
         for node in 1..=world.setup.nodes {
@@ -167,6 +187,11 @@ impl World {
             world.setup.fault_every * 2 + Duration::from_secs(5),
         );
         world.agenda.at(first, Happening::Trouble);
+        if world.setup.meddled {
+            world
+                .agenda
+                .at(2 * FIRST_LACS, Happening::Meddling(Dice::new(seed, 12)));
+        }
         if world.setup.sick {
             let draw = sickness::Step::Draw(Dice::new(seed, 10));
             world.agenda.at(2 * FIRST_LACS, Happening::Sickness(draw));
@@ -394,6 +419,7 @@ impl World {
             }
             Happening::Trouble => {}
             Happening::Sickness(step) => self.take_step(step),
+            Happening::Meddling(dice) => self.meddle(dice),
         }
     }
 
@@ -441,8 +467,8 @@ impl World {
                     let departure = Happening::Departure { node, boot, to, wire };
                     self.agenda.at(self.now + after, departure);
                 }
-                Out::Results { after, results } => {
-                    let arrival = Arrival::Results { boot, results };
+                Out::Resume { after } => {
+                    let arrival = Arrival::Resume { boot };
                     self.agenda
                         .at(self.now + after, Happening::AtNode { node, arrival });
                 }

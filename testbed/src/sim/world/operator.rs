@@ -5,6 +5,7 @@ use std::time::Duration;
 use holdfast_cluster::replica::Members;
 
 use super::{Happening, World};
+use crate::sim::dice::Dice;
 use crate::sim::node::{Death, Machine, Process};
 
 /// Between two looks at how far an order is.
@@ -76,7 +77,8 @@ impl World {
     pub(super) fn give_orders(&mut self, orders: &[Order]) {
         for order in orders {
             if let Order::Add(node) = order {
-                self.machines.insert(*node, Machine::new(*node, &self.setup));
+                let machine = Machine::new(*node, &self.setup, self.config.clone(), self.metrics.clone());
+                self.machines.insert(*node, machine);
                 self.start(*node);
             }
         }
@@ -119,6 +121,23 @@ impl World {
             Request::Rebalance => process.move_groups(None, None),
             Request::PassLead => process.pass_lead(),
         });
+    }
+
+    /// This is no disturbance: the invariants expect that no other subscriber notices it.
+    pub(super) fn meddle(&mut self, mut dice: Dice) {
+        if !self.troubled {
+            return;
+        }
+        let nodes: Vec<u64> = self.machines.keys().copied().collect();
+        let node = dice.pick(&nodes).expect("there are nodes");
+        if let Some(what) = self
+            .at_process(node, |process| process.meddle(&mut dice))
+            .flatten()
+        {
+            self.note(&format!("node {node}: {what}"));
+        }
+        let next = self.now + dice.millis(0, 8_000);
+        self.agenda.at(next, Happening::Meddling(dice));
     }
 
     /// A machine is switched off for good.

@@ -15,14 +15,24 @@ pub const CARELESS_FROM: u16 = 100;
 const TOO_LARGE: usize = 20_000;
 
 impl World {
-    /// What the server has on record for a subscriber, by his number.
-    pub(super) fn look_up(&mut self, key: SessionIds, number: u32, grant: &mut Grant) {
-        if let Some(record) = self.records.get(&number) {
-            record(grant);
+    /// What the subscriber with this number is granted, if that is more than `address`.
+    pub(super) fn look_up(&mut self, key: SessionIds, number: u32, address: Ipv4Addr) -> Option<Grant> {
+        let mut grant = Grant {
+            address: Some(address),
+            local: Ipv4Addr::new(192, 0, 2, 1),
+            ..Grant::elsewhere(Default::default())
+        };
+        match self.records.get(&number) {
+            Some(record) => record(&mut grant),
+            None if self.is_careless && number & 0xff >= u32::from(CARELESS_FROM) => {
+                self.spoil(key, &mut grant)
+            }
+            None => return None,
         }
-        if !self.is_careless || number & 0xff < u32::from(CARELESS_FROM) {
-            return;
-        }
+        Some(grant)
+    }
+
+    fn spoil(&mut self, key: SessionIds, grant: &mut Grant) {
         let shared = Ipv4Addr::new(10, 255, 0, 1);
         let prefix = |text: &str| Some(text.parse().expect("a prefix"));
         match self.entropy.next_u64() % 9 {
@@ -50,7 +60,7 @@ impl World {
         let addresses: Vec<Ipv4Addr> = up.collect();
         let at = self.entropy.next_u64() as usize % addresses.len().max(1);
         let address = *addresses.get(at)?;
-        let (tunnel, session) = self.table.holder(address.into())?;
+        let (tunnel, session) = self.table().holder(address.into())?;
         Some((address, SessionKey::new(tunnel, session)))
     }
 }

@@ -17,7 +17,7 @@ impl World {
             panic!("the LNS sent no control message");
         };
         let row = self
-            .table
+            .table()
             .tunnel(tunnel)
             .expect("a tunnel that speaks is in the table")
             .row();
@@ -42,7 +42,7 @@ impl World {
     /// The subscriber is not told that the link is open before the row is, and nothing that ends or renegotiates it is said
     /// while the row is.
     pub(super) fn check_frame(&self, tunnel: TunnelId, session: SessionId, octets: &[u8]) {
-        let row = self.table.session(tunnel, session);
+        let row = self.table().session(tunnel, session);
         let open = row.is_some_and(|row| row.is_open());
         let frame = Frame::parse(octets).expect("the LNS sends frames");
         let code = frame.information[0];

@@ -1,16 +1,15 @@
-//! A whole LNS without its actors, and LACs with subscribers, on virtual time.
+//! A standalone LNS with the daemon's engines, and LACs with subscribers, in virtual time.
 //!
 //! ```text
-//!  Client <-> Lac (Connection) <-- lossy network --> Tunnel + Session cores --proposals--> Table
-//!                                                          ^------------- verdicts -----------'
+//!  Client <-> Lac (Connection) <-- lossy network --> shard, tunnels, sessions --proposals--> table
+//!                                                         ^------------ verdicts ------------'
 //! ```
 //!
-//! The shells' work is done by hand here: carrying out commands, timers, the way of a proposal. Any of it can be held up or cut off.
+//! A test can hold up or cut off the proposals, and crash the process after any input.
 
 mod careless;
 mod invariants;
 mod process;
-mod shells;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -18,27 +17,42 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast::config::{Config, least};
+use holdfast::io::Inbound;
 use holdfast::lns::Now;
-use holdfast::lns::acceptor::{self, First, LacProfile};
 use holdfast::lns::entropy::Entropy;
-use holdfast::lns::repeats::{Known, PeerKey, Repeat};
-use holdfast::lns::session::{self, Grant, Session};
-use holdfast::lns::terminate_cause;
+use holdfast::lns::session::{Grant, Session};
 use holdfast::lns::timers::TimerTable;
-use holdfast::lns::tunnel::{self, Birth, SessionRequest, Tunnel};
-use holdfast_cluster::commands::{Command, CommandBatch, CreateTunnel, Reclaim, RemoveTunnel, Take, Tick};
-use holdfast_cluster::records::{SessionRow, TunnelState};
-use holdfast_cluster::{Effect, Refusal, Table, Verdict};
-use holdfast_ppp::{AuthMethod, LinkConfig};
-use holdfast_protocol::avp::ResultCode;
+use holdfast::lns::tunnel::Tunnel;
+use holdfast::metrics::{Counter, Metrics};
+use holdfast::table::handle::Request;
+use holdfast_cluster::commands::Reclaim;
+use holdfast_cluster::log::SimulatedDisk;
+use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::{Refusal, Table};
 use holdfast_protocol::header::{self, ControlHeader, Packet};
-use holdfast_protocol::message::{Cdn, Message};
-use holdfast_protocol::{CloseReason, Connection, SessionId, SessionIds, Settings, TunnelId};
+use holdfast_protocol::message::Message;
+use holdfast_protocol::{Connection, SessionId, SessionIds, Settings, TunnelId};
+use holdfast_testbed::caller::data_message;
+use holdfast_testbed::sim::runtime::Runtime;
 
 pub use careless::CARELESS_FROM;
 
 use holdfast_testbed::caller::ScriptedLac as Lac;
 
+const CONFIGURATION: &str = r#"
+    [node]
+    listen = ["192.0.2.1:1701"]
+    shards = 1
+    [ppp]
+    auth = ["pap"]
+    [[radius]]
+    address = "192.0.2.10"
+    secret = "known to both the client and the server"
+"#;
+
+/// Between two ticks of the table. Deadlines of tunnels and sessions are met exactly.
+const TICK: Duration = Duration::from_millis(100);
 /// From a proposal to its verdict.
 const COMMIT: Duration = Duration::from_millis(3);
 /// One way over the network.
@@ -84,49 +98,21 @@ pub struct Crash {
     pub in_flight: InFlight,
 }
 
-#[derive(Clone, Debug)]
-enum Reply {
-    /// With the life and the revision.
-    Change(TunnelId, u64, u64),
-    Birth(TunnelId, Option<PeerKey>),
-    Removal(TunnelId),
-}
-
-#[derive(Clone, Debug)]
 struct Proposal {
-    reply: Reply,
-    command: Command,
+    request: Request,
     process: u64,
 }
 
-#[derive(Clone, Debug)]
 enum Arrival {
-    AtLns {
-        lac: usize,
-        datagram: Vec<u8>,
-    },
-    AtLac {
-        lac: usize,
-        datagram: Vec<u8>,
-    },
-    FrameAtLns {
-        tunnel: TunnelId,
-        session: SessionId,
-        frame: Vec<u8>,
-    },
-    FrameAtLac {
-        lac: usize,
-        session: SessionId,
-        frame: Vec<u8>,
-    },
+    AtLns { lac: usize, datagram: Vec<u8> },
+    AtLac { lac: usize, datagram: Vec<u8> },
     AtTable(Box<Proposal>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Timer {
     Tick,
-    Tunnel(TunnelId),
-    Session(TunnelId, SessionId),
+    Lns,
     Lac(usize),
     Client(usize, SessionId),
 }
@@ -134,16 +120,13 @@ enum Timer {
 /// See the module.
 pub struct World {
     pub now: Duration,
-    pub table: Table,
-    pub tunnels: BTreeMap<TunnelId, Tunnel>,
-    pub sessions: BTreeMap<SessionIds, Session>,
+    pub lns: Runtime,
+    /// The sum over all processes.
+    pub metrics: Arc<Metrics>,
     pub lacs: Vec<Lac>,
     pub way: Way,
     pub crash: Option<Crash>,
     pub impairment: Impairment,
-    pub settings: Settings,
-    pub link: Arc<LinkConfig>,
-    pub max_sessions: usize,
     /// Whether LACs want data numbered.
     pub sequencing: bool,
     /// Inputs that the LNS has taken.
@@ -152,11 +135,8 @@ pub struct World {
     pub said: Vec<Vec<u8>>,
     /// Changes proposed, resubmissions included.
     pub proposed: usize,
-    pub rebirths: Vec<String>,
-    /// Sessions that the table has refused something.
-    pub refused: Vec<tunnel::RefusedSession>,
-    pub closed: Vec<(TunnelId, CloseReason)>,
-    pub counted: Vec<tunnel::Occurrence>,
+    /// What the table has rejected, and for which user.
+    pub refused: Vec<(Vec<u8>, Refusal)>,
     pub authentications: usize,
     /// What is granted to a subscriber otherwise than to all.
     pub records: BTreeMap<u32, fn(&mut Grant)>,
@@ -169,39 +149,33 @@ pub struct World {
     order: BinaryHeap<Reverse<(Duration, u64)>>,
     next_arrival: u64,
     timers: TimerTable<Timer>,
-    peers: BTreeMap<PeerKey, Known>,
     entropy: Entropy,
-    index: u64,
+    disk: SimulatedDisk,
     process: u64,
-    next_life: u32,
+    table_time_runs: bool,
 }
 
 impl World {
     pub fn new(seed: u64) -> Self {
-        let link = LinkConfig {
-            auth: vec![AuthMethod::Pap],
-            ..LinkConfig::default()
-        };
+        let config = least::with(CONFIGURATION);
+        let (now, disk, metrics) = (
+            Duration::from_secs(1000),
+            SimulatedDisk::new(usize::MAX),
+            Arc::default(),
+        );
         let mut world = Self {
-            now: Duration::from_secs(1000),
-            table: Table::new(),
-            tunnels: BTreeMap::new(),
-            sessions: BTreeMap::new(),
+            now,
+            lns: process::open(now, &disk, &config, &metrics, seed),
+            metrics,
             lacs: Vec::new(),
             way: Way::Open,
             crash: None,
             impairment: Impairment::default(),
-            settings: Settings::default(),
-            link: Arc::new(link),
-            max_sessions: 65_535,
             sequencing: false,
             steps: 0,
             said: Vec::new(),
             proposed: 0,
-            rebirths: Vec::new(),
             refused: Vec::new(),
-            closed: Vec::new(),
-            counted: Vec::new(),
             authentications: 0,
             records: BTreeMap::new(),
             is_careless: false,
@@ -211,11 +185,10 @@ impl World {
             order: BinaryHeap::new(),
             next_arrival: 0,
             timers: TimerTable::default(),
-            peers: BTreeMap::new(),
             entropy: Entropy::new(seed),
-            index: 0,
+            disk,
             process: 0,
-            next_life: 0,
+            table_time_runs: true,
         };
         world.start_process();
         world.timers.set(Timer::Tick, Some(world.now));
@@ -224,18 +197,38 @@ impl World {
 
     /// An echo is not retransmitted: over a network that loses one in ten, some idle session in a thousand misses three in a row.
     pub fn send_no_echoes(&mut self) {
-        self.link = Arc::new(LinkConfig {
-            echo_interval: Duration::ZERO,
-            ..LinkConfig::clone(&self.link)
-        });
+        self.configure(|config| config.ppp.echo_interval = Duration::ZERO);
     }
 
-    pub fn clocks(&self) -> Now {
-        Now {
-            monotonic: self.now,
-            table_ms: self.table.now_ms(),
-            elapsed_ms: self.table.elapsed_ms(),
-        }
+    /// Changes the configuration, before the first LAC dials.
+    pub fn configure(&mut self, change: impl FnOnce(&mut Config)) {
+        let mut config = Config::clone(&self.lns.shared.config.load());
+        change(&mut config);
+        self.lns.shared.config.store(Arc::new(config));
+    }
+
+    pub fn table(&self) -> &Table {
+        self.lns.table.replica().table()
+    }
+
+    /// The tunnels that have an actor.
+    pub fn tunnels(&self) -> Vec<TunnelId> {
+        self.lns.tunnels().collect()
+    }
+
+    /// The sessions that have an actor.
+    pub fn sessions(&self) -> Vec<SessionIds> {
+        self.lns.sessions().collect()
+    }
+
+    /// How often a tunnel was restored because the table had rejected its change, or because it had panicked.
+    pub fn rebirths(&self) -> u64 {
+        let counters = [
+            Counter::TunnelRebirths,
+            Counter::TunnelActorRestarts,
+            Counter::SessionActorRestarts,
+        ];
+        counters.map(|counter| self.metrics.get(counter)).iter().sum()
     }
 
     /// A LAC that opens a tunnel under `tunnel`, with `calls` calls to place once it is up.
@@ -271,11 +264,11 @@ impl World {
     }
 
     pub fn stop_table_time(&mut self) {
-        self.timers.set(Timer::Tick, None);
+        self.table_time_runs = false;
     }
 
     pub fn start_table_time(&mut self) {
-        self.timers.set(Timer::Tick, Some(self.now));
+        self.table_time_runs = true;
     }
 
     /// The LAC forgets everything and opens a tunnel anew, under the same id and from the same port.
@@ -352,47 +345,55 @@ impl World {
 
     /// Another actor takes the tunnel's row.
     pub fn usurp(&mut self, tunnel: TunnelId) {
-        let row = self.table.tunnel(tunnel).expect("in the table").row();
-        let reclaim = Reclaim {
-            tunnel_id: row.tunnel_id,
-            life: self.table.current_life(row).next().get(),
-        };
-        self.next_life += 1;
-        assert!(self.apply(reclaim).is_accepted());
+        let life = self
+            .lns
+            .shared
+            .new_life(tunnel)
+            .expect("the node owns all groups");
+        let (tunnel_id, reply) = (tunnel.get().into(), holdfast::table::ReplyTo::Nobody);
+        self.lns.table.propose(
+            reply,
+            Reclaim {
+                tunnel_id,
+                life: life.get(),
+            }
+            .into(),
+        );
+        self.tick_table();
+        assert_eq!(
+            self.table().tunnel(tunnel).expect("in the table").row().life,
+            life.get()
+        );
     }
 
-    /// Something the shell of a tunnel is told from outside.
+    /// Calls the state machine of a tunnel.
     pub fn at_tunnel(&mut self, tunnel: TunnelId, act: impl FnOnce(&mut Tunnel, Now)) {
-        let now = self.clocks();
-        if let Some(core) = self.tunnels.get_mut(&tunnel) {
-            act(core, now);
-        }
-        self.settle_tunnel(tunnel);
+        self.lns.at_tunnel(tunnel, |engine| engine.run(act));
+        self.input_done();
+        self.settle();
     }
 
-    /// Something the shell of a session is told from outside.
+    /// Calls the state machine of a session.
     pub fn at_session(&mut self, tunnel: TunnelId, session: SessionId, act: impl FnOnce(&mut Session, Now)) {
-        let now = self.clocks();
-        if let Some(core) = self.sessions.get_mut(&(tunnel, session)) {
-            act(core, now);
-        }
-        self.settle_session(tunnel, session);
+        self.lns.at_session((tunnel, session), |engine| engine.run(act));
+        self.input_done();
+        self.settle();
     }
 
     /// The only tunnel of the LNS.
     pub fn tunnel(&self) -> TunnelId {
-        let (id, _) = self.table.tunnels().next().expect("a tunnel in the table");
+        let (id, _) = self.table().tunnels().next().expect("a tunnel in the table");
         id
     }
 
     pub fn state(&self, tunnel: TunnelId) -> TunnelState {
-        self.table.tunnel(tunnel).expect("in the table").row().state()
+        self.table().tunnel(tunnel).expect("in the table").row().state()
     }
 
     pub fn run_for(&mut self, duration: Duration) {
         let end = self.now + duration;
         while self.step_until(end) {}
-        self.now = end;
+        self.set_time(end);
     }
 
     /// Runs until `done`; panics if that takes longer than `limit`.
@@ -405,12 +406,13 @@ impl World {
 
     /// The next thing to happen, if it happens before `end`.
     fn step_until(&mut self, end: Duration) -> bool {
+        self.timers.set(Timer::Lns, self.lns.poll_timeout());
         let arrival = self.order.peek().map(|Reverse((at, _))| *at);
         let timer = self.timers.poll_timeout();
         let Some(next) = arrival.into_iter().chain(timer).min().filter(|next| *next <= end) else {
             return false;
         };
-        self.now = self.now.max(next);
+        self.set_time(self.now.max(next));
         if arrival == Some(next) {
             let Some(Reverse((_, number))) = self.order.pop() else {
                 return true;
@@ -421,56 +423,56 @@ impl World {
         } else if let Some(timer) = self.timers.pop_due(self.now) {
             self.on_timer(timer);
         }
+        self.settle();
         true
+    }
+
+    fn set_time(&mut self, now: Duration) {
+        self.now = now;
+        self.lns.set_time(now, now);
     }
 
     fn on_arrival(&mut self, arrival: Arrival) {
         match arrival {
-            Arrival::AtTable(proposal) => self.judge(*proposal),
-            Arrival::AtLns { lac, datagram } => self.on_datagram(lac, &datagram),
-            Arrival::FrameAtLns {
-                tunnel,
-                session,
-                frame,
-            } => {
-                if self.sessions.contains_key(&(tunnel, session)) {
-                    self.at_session(tunnel, session, |core, now| core.handle_input(now, &frame));
+            Arrival::AtTable(proposal) => self.at_table(*proposal),
+            Arrival::AtLns { lac, datagram } => match header::decode(&datagram) {
+                // The LAC does not number its own data messages, so the classifier would drop them.
+                Ok(Packet::Data(packet)) if self.sequencing => self.lns.handle_packet(Inbound::Ppp {
+                    tunnel: packet.tunnel.expect("not zero"),
+                    session: packet.session.expect("not zero"),
+                    frame: packet.payload.to_vec(),
+                }),
+                _ => self.lns.handle_datagram(self.lacs[lac].address, datagram),
+            },
+            Arrival::AtLac { lac, datagram } => match header::decode(&datagram) {
+                Ok(Packet::Data(packet)) => {
+                    let session = packet.session.expect("not zero");
+                    if self.lacs[lac]
+                        .line
+                        .calls
+                        .get(&session)
+                        .is_some_and(|call| !call.over)
+                    {
+                        self.at_client(lac, session.get(), |client, now| {
+                            client.handle_input(now, packet.payload)
+                        });
+                    }
                 }
-            }
-            Arrival::AtLac { lac, datagram } => {
-                self.at_lac(lac, |lac, now| lac.handle_input(now, &datagram));
-            }
-            Arrival::FrameAtLac { lac, session, frame } => {
-                if let Some(call) = self.lacs[lac]
-                    .line
-                    .calls
-                    .get_mut(&session)
-                    .filter(|call| !call.over)
-                {
-                    call.client.handle_input(self.now, &frame);
-                    self.settle_client(lac, session);
-                }
-            }
+                _ => self.at_lac(lac, |lac, now| lac.handle_input(now, &datagram)),
+            },
         }
     }
 
     fn on_timer(&mut self, timer: Timer) {
         match timer {
             Timer::Tick => {
-                self.timers
-                    .set(Timer::Tick, Some(self.now + Duration::from_secs(1)));
-                let now_ms = self.table.now_ms() + 1000;
-                let unix_s = now_ms / 1000;
-                self.apply(Tick {
-                    now_ms,
-                    unix_s,
-                    ..Tick::default()
-                });
+                self.timers.set(Timer::Tick, Some(self.now + TICK));
+                if self.table_time_runs {
+                    self.tick_table();
+                }
+                self.lns.handle_timeout();
             }
-            Timer::Tunnel(tunnel) => self.at_tunnel(tunnel, |core, now| core.handle_timeout(now)),
-            Timer::Session(tunnel, session) => {
-                self.at_session(tunnel, session, |core, now| core.handle_timeout(now));
-            }
+            Timer::Lns => self.lns.handle_timeout(),
             Timer::Lac(lac) => self.at_lac(lac, |lac, now| lac.line.connection.handle_timeout(now)),
             Timer::Client(lac, session) => {
                 self.at_client(lac, session.get(), |client, now| client.handle_timeout(now));
@@ -484,7 +486,7 @@ impl World {
         self.order.push(Reverse((self.now + after, self.next_arrival)));
     }
 
-    fn send(&mut self, arrival: Arrival) {
+    fn send(&mut self, arrival: impl Fn() -> Arrival) {
         let Impairment {
             loss,
             duplication,
@@ -496,16 +498,19 @@ impl World {
             return;
         }
         if twice {
-            self.schedule(TRIP * 3, arrival.clone());
+            self.schedule(TRIP * 3, arrival());
         }
-        self.schedule(if late { TRIP * 2 } else { TRIP }, arrival);
+        self.schedule(if late { TRIP * 2 } else { TRIP }, arrival());
     }
 
     fn settle_lac(&mut self, lac: usize) {
         let now = self.now;
         let started = self.lacs[lac].settle(now);
         while let Some(datagram) = self.lacs[lac].line.connection.poll_transmit(now) {
-            self.send(Arrival::AtLns { lac, datagram });
+            self.send(|| Arrival::AtLns {
+                lac,
+                datagram: datagram.clone(),
+            });
         }
         self.timers
             .set(Timer::Lac(lac), self.lacs[lac].line.connection.poll_timeout());
@@ -523,10 +528,9 @@ impl World {
         self.timers.set(Timer::Client(lac, session), deadline);
         if let (Some(tunnel), Some(session), false) = (tunnel, peer, over) {
             for frame in frames {
-                self.send(Arrival::FrameAtLns {
-                    tunnel,
-                    session,
-                    frame,
+                self.send(|| Arrival::AtLns {
+                    lac,
+                    datagram: data_message(tunnel, session, &frame),
                 });
             }
         }

@@ -1,29 +1,58 @@
-//! The session table, the way to it, and the death and rebirth of the process.
+//! The LNS: feeds the daemon's engines, carries proposals to the table, and crashes and restarts.
 
-use holdfast_cluster::{Life, NodeId};
+use holdfast::aaa::radius::dictionary::attribute;
+use holdfast::aaa::radius::{Builder, Code};
+use holdfast::io::radius::{Answer, Taker};
+use holdfast::table::ReplyTo;
+use holdfast::table::engine::Step;
+use holdfast_cluster::replica::Transport;
+use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
+use holdfast_testbed::sim::runtime::{Event, Start};
 
 use super::*;
 
-impl World {
-    pub(super) fn propose(&mut self, reply: Reply, command: impl Into<Command>) {
-        let proposal = Proposal {
-            reply,
-            command: command.into(),
-            process: self.process,
-        };
-        match self.way {
-            Way::Open => self.schedule(COMMIT, Arrival::AtTable(Box::new(proposal))),
-            Way::Held => self.held.push(proposal),
-            Way::Cut => {}
-        }
-    }
+/// Raft ticks within which a new process leads, has the newest table version and has taken its groups.
+const START_TICKS: u32 = 300;
 
-    /// Lets held proposals go on, the oldest `count` of them.
+/// A standalone node sends no Raft messages.
+#[derive(Debug)]
+struct Alone;
+
+impl Transport for Alone {
+    fn send(&mut self, to: NodeId, _: Vec<u8>) {
+        panic!("there is no node {to}");
+    }
+}
+
+/// A process that has read the disk.
+pub(super) fn open(
+    now: Duration,
+    disk: &SimulatedDisk,
+    config: &Config,
+    metrics: &Arc<Metrics>,
+    seed: u64,
+) -> Runtime {
+    let node = NodeId::new(1);
+    let (replica, _) =
+        Replica::open_with(ReplicaConfig::single(node, seed), disk.open(), Alone).expect("the log opens");
+    Runtime::new(Start {
+        node,
+        now,
+        config: Arc::new(config.clone()),
+        replica,
+        cluster: None,
+        metrics: metrics.clone(),
+        seed,
+    })
+}
+
+impl World {
+    /// Lets the oldest `count` held proposals go on.
     pub fn release(&mut self, count: usize) {
-        let count = count.min(self.held.len());
-        let released: Vec<_> = self.held.drain(..count).collect();
+        let released: Vec<_> = self.held.drain(..count.min(self.held.len())).collect();
         for proposal in released {
-            self.judge(proposal);
+            self.at_table(proposal);
+            self.settle();
         }
     }
 
@@ -31,179 +60,180 @@ impl World {
         self.held.len()
     }
 
-    pub(super) fn apply(&mut self, command: impl Into<Command>) -> Verdict {
-        self.index += 1;
-        let batch = CommandBatch {
-            commands: vec![command.into()],
-            ..CommandBatch::default()
-        };
-        let mut effects = Vec::new();
-        let verdicts = self.table.apply(self.index, batch, &mut effects);
-        for effect in effects {
-            self.on_effect(&effect);
-        }
-        verdicts.into_iter().next().expect("one verdict a command")
-    }
-
-    pub(super) fn on_effect(&mut self, effect: &Effect) {
-        match effect {
-            Effect::TunnelChanged { tunnel, row } => {
-                let peer = row.peer.as_ref().and_then(|peer| peer.to_std()).expect("a peer");
-                let peer_tunnel = u16::try_from(row.peer_tunnel_id).ok().and_then(TunnelId::new);
-                let key = (peer, peer_tunnel.expect("the LAC's id"));
-                match row.state() {
-                    TunnelState::HalfOpen | TunnelState::Established => {
-                        let known = Known::of_row(*tunnel, row);
-                        self.peers.entry(key).or_insert(known).note(known);
-                    }
-                    TunnelState::Closing | TunnelState::Closed => {
-                        self.peers.retain(|_, known| known.tunnel != *tunnel);
-                    }
-                }
-            }
-            Effect::SessionReplaced { tunnel, session, .. } => {
-                let result = ResultCode::new(3);
-                self.at_tunnel(*tunnel, |core, now| {
-                    core.disconnect(now, *session, Cdn::new(result), terminate_cause::ADMIN_RESET);
-                });
-            }
-            _ => {}
-        }
-    }
-
-    pub(super) fn judge(&mut self, proposal: Proposal) {
-        let verdict = self.apply(proposal.command);
-        if proposal.process != self.process {
-            return;
-        }
-        let refusal = match verdict {
-            Verdict::Accepted { .. } => None,
-            Verdict::Refused(refusal) => Some(refusal),
-        };
-        match proposal.reply {
-            Reply::Change(tunnel, life, revision) => {
-                if self
-                    .tunnels
-                    .get(&tunnel)
-                    .is_some_and(|core| core.life() == Life::new(life))
-                {
-                    self.tell_verdict(tunnel, revision, refusal);
-                }
-            }
-            Reply::Removal(tunnel) => {
-                let refusal = refusal.map(|refusal| refusal.to_string());
-                self.at_tunnel(tunnel, |core, now| core.handle_removal(now, refusal));
-            }
-            Reply::Birth(tunnel, key) => {
-                if let (Some(key), Some(_)) = (key, &refusal) {
-                    let earlier = self.peers.remove(&key).and_then(Known::withdrawn);
-                    self.peers.extend(earlier.map(|earlier| (key, earlier)));
-                }
-                if refusal.is_none() {
-                    self.bear(tunnel);
-                }
-            }
-        }
-    }
-
-    pub fn tell_verdict(&mut self, tunnel: TunnelId, revision: u64, refusal: Option<Refusal>) {
-        self.at_tunnel(tunnel, |core, now| core.handle_verdict(now, revision, refusal));
-    }
-
-    pub(super) fn bear(&mut self, id: TunnelId) {
-        let Some(found) = self.table.tunnel(id) else {
-            return;
-        };
-        let row = found.row().clone();
-        let sessions: Vec<Arc<SessionRow>> = found.sessions().map(|(_, row)| row.clone()).collect();
-        let life = self.table.current_life(&row);
-        let lives = |core: &Tunnel| core.life().epoch() == life.epoch();
-        if self.tunnels.get(&id).is_some_and(lives) {
-            return self.at_tunnel(id, |core, now| core.take_life(now, life, &row, &sessions));
-        }
-        let birth = Birth {
-            life,
-            row: &row,
-            sessions: &sessions,
-            seed: self.entropy.next_u64().into(),
-            accounting_prefix: self.process,
-            max_sessions: self.max_sessions,
-        };
-        let core = Tunnel::born(self.clocks(), self.settings.clone(), &birth);
-        self.tunnels.insert(id, core);
-        let superseded = self.peers.values().any(|known| known.has_replaced(id));
-        self.at_tunnel(id, |core, now| {
-            if superseded {
-                core.abandon(now);
-            }
-        });
-    }
-
-    pub(super) fn dies_silently(&self) -> bool {
-        self.crash
-            .is_some_and(|crash| self.steps == crash.after && !crash.says_it)
-    }
-
-    /// An input has been handled: the moment at which the process may die.
-    pub(super) fn step_done(&mut self) {
-        let dies = self.crash.take_if(|crash| crash.after == self.steps);
-        self.steps += 1;
-        if let Some(crash) = dies {
-            self.restart(crash.in_flight);
-        }
-    }
-
     /// The process dies and another one takes its place.
     pub fn restart(&mut self, in_flight: InFlight) {
-        for tunnel in std::mem::take(&mut self.tunnels).into_keys() {
-            self.timers.set(Timer::Tunnel(tunnel), None);
-        }
-        for (tunnel, session) in std::mem::take(&mut self.sessions).into_keys() {
-            self.timers.set(Timer::Session(tunnel, session), None);
-        }
-        self.peers.clear();
-        let waiting: Vec<_> = self
-            .arrivals
-            .iter()
-            .filter(|(_, arrival)| matches!(arrival, Arrival::AtTable(_)))
-            .map(|(number, _)| *number)
-            .collect();
-        self.process += 1;
-        if !matches!(in_flight, InFlight::Late) {
-            for number in waiting {
-                let Some(Arrival::AtTable(proposal)) = self.arrivals.remove(&number) else {
-                    continue;
-                };
-                if matches!(in_flight, InFlight::Judged) {
-                    self.judge(*proposal);
-                }
+        let is_taken = |_: &u64, arrival: &mut Arrival| {
+            matches!(arrival, Arrival::AtTable(_)) && !matches!(in_flight, InFlight::Late)
+        };
+        let on_their_way: Vec<_> = self.arrivals.extract_if(.., is_taken).collect();
+        for (_, arrival) in on_their_way {
+            if let (Arrival::AtTable(proposal), InFlight::Judged) = (arrival, in_flight) {
+                self.at_table(*proposal);
             }
         }
-        self.process -= 1;
+        self.process += 1;
+        let config = self.lns.shared.config.load_full();
+        self.lns = open(
+            self.now,
+            &self.disk,
+            &config,
+            &self.metrics,
+            self.entropy.next_u64(),
+        );
         self.start_process();
     }
 
     pub(super) fn start_process(&mut self) {
-        self.process += 1;
-        let take = Take {
-            groups: (0..256).collect(),
-            node: 1,
-            incarnation: self.table.next_incarnation(NodeId::new(1)),
-        };
-        assert!(self.apply(take).is_accepted());
-        let rows: Vec<_> = self
-            .table
-            .tunnels()
-            .map(|(id, tunnel)| (id, tunnel.row().clone()))
-            .collect();
-        for (tunnel, row) in &rows {
-            self.on_effect(&Effect::TunnelChanged {
-                tunnel: *tunnel,
-                row: row.clone(),
-            });
+        for _ in 0..START_TICKS {
+            self.tick_table();
+            self.lns.take_groups();
         }
-        for (tunnel, _) in rows {
-            self.bear(tunnel);
+        assert!(self.lns.has_groups());
+        while let Some(restore) = self.lns.poll_request() {
+            self.lns.table.handle_input(restore);
+        }
+        self.commit();
+        self.settle();
+    }
+
+    pub(super) fn tick_table(&mut self) {
+        let ticked = self.lns.table.replica_mut().tick(self.now, self.now);
+        ticked.expect("the disk works");
+        self.commit();
+    }
+
+    /// A request reaches the table. The verdict on one of a dead process goes to nobody.
+    pub(super) fn at_table(&mut self, Proposal { request, process }: Proposal) {
+        match request {
+            request if process == self.process => self.lns.table.handle_input(request),
+            Request::Propose(_, command) => self
+                .lns
+                .table
+                .handle_input(Request::Propose(ReplyTo::Nobody, command)),
+            _ => {}
+        }
+        self.commit();
+    }
+
+    fn commit(&mut self) {
+        let table = &mut self.lns.table;
+        self.disk.begin_turn(self.now);
+        loop {
+            table.replica_mut().exchange().expect("the disk works");
+            while !matches!(table.step(self.now).expect("the entry is valid"), Step::Idle) {}
+            table.publish();
+            if table.is_idle() {
+                return;
+            }
+        }
+    }
+
+    /// Lets the engines handle all that waits.
+    pub(super) fn settle(&mut self) {
+        self.carry_out();
+        while self.lns.step() {
+            self.input_done();
+        }
+    }
+
+    /// An engine has handled an input. The process may die now, before or after the outputs leave.
+    pub(super) fn input_done(&mut self) {
+        let crash = self.crash.take_if(|crash| crash.after == self.steps);
+        self.steps += 1;
+        if crash.is_none_or(|crash| crash.says_it) {
+            self.carry_out();
+        }
+        if let Some(crash) = crash {
+            self.restart(crash.in_flight);
+        }
+    }
+
+    fn carry_out(&mut self) {
+        // An answer from RADIUS may bring further events.
+        while let events = self.lns.take_events()
+            && !events.is_empty()
+        {
+            events.into_iter().for_each(|event| self.on_event(event));
+        }
+        while let Some(request) = self.lns.poll_request() {
+            self.proposed += usize::from(matches!(request, Request::Propose(ReplyTo::Change { .. }, _)));
+            let way = if matches!(request, Request::Propose(..)) {
+                self.way
+            } else {
+                Way::Open
+            };
+            let proposal = Proposal {
+                request,
+                process: self.process,
+            };
+            match way {
+                Way::Open => self.schedule(COMMIT, Arrival::AtTable(Box::new(proposal))),
+                Way::Held => self.held.push(proposal),
+                Way::Cut => {}
+            }
+        }
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Control { tunnel, to, octets } => {
+                tunnel.inspect(|tunnel| self.check_control(*tunnel, &octets));
+                self.said.push(octets.clone());
+                self.send_to_lac(to, octets);
+            }
+            Event::Frame {
+                ids,
+                to,
+                frame,
+                message,
+                known,
+            } => {
+                known.inspect(|_| self.check_frame(ids.0, ids.1, &frame));
+                self.said.push(frame);
+                self.send_to_lac(to, message);
+            }
+            Event::AskRadius(ids, _, taker) => {
+                self.authentications += 1;
+                if !self.radius_silent {
+                    self.answer(ids, taker);
+                }
+            }
+            Event::Refused { user, refusal, .. } => self.refused.push((user, refusal)),
+            Event::Begun(_) | Event::Granted(..) => {}
+        }
+    }
+
+    /// RADIUS accepts everybody, with an address made of the name. What no reply could make the engine grant is given to it directly.
+    fn answer(&mut self, ids: SessionIds, taker: Taker) {
+        let mut number = 0;
+        self.lns.at_session(ids, |session| {
+            let name = String::from_utf8_lossy(session.core().expect("it has just asked").name());
+            number = name.parse().expect("subscribers are numbers here");
+        });
+        let address = Ipv4Addr::from(0x0a00_0000 + number);
+        if let Some(grant) = self.look_up(ids, number, address) {
+            return self.lns.at_session(ids, |session| session.decide(Ok(grant)));
+        }
+        let mut accept = Builder::new(Code::ACCESS_ACCEPT, 0);
+        accept.octets(attribute::FRAMED_IP_ADDRESS, &address.octets());
+        taker(Answer::Reply {
+            group: "default".into(),
+            server: "radius".into(),
+            octets: accept.finish_reply(b"", &[0; 16]).expect("it is short"),
+        });
+    }
+
+    fn send_to_lac(&mut self, to: SocketAddr, datagram: Vec<u8>) {
+        let tunnel = match header::decode(&datagram).expect("the LNS sends L2TP") {
+            Packet::Control(packet) => packet.header.tunnel,
+            Packet::Data(packet) => packet.tunnel,
+        };
+        let is_meant = |lac: &Lac| lac.address == to && Some(lac.line.connection.local()) == tunnel;
+        if let Some(lac) = self.lacs.iter().position(is_meant) {
+            self.send(|| Arrival::AtLac {
+                lac,
+                datagram: datagram.clone(),
+            });
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Refusal;
 use holdfast_cluster::records::SessionRow;
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::message::Proxy;
 
 use super::SessionEngine;
@@ -25,7 +26,10 @@ const REFUSALS_MAX: u32 = 3;
 impl SessionEngine {
     pub(super) fn on_restarted(&mut self) {
         (self.core, self.login, self.passed_on) = (None, None, None);
-        self.ask_for_row();
+        match is_planted(Bug::PanicNotRecovered) {
+            true => self.wake_at(None),
+            false => self.ask_for_row(),
+        }
     }
 
     /// The tunnel has the row read once all earlier requests of this session are decided. A session that keeps panicking is cleared instead.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, SessionState};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::Settings;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
@@ -41,7 +42,7 @@ impl TunnelEngine {
         self.life = Some(image.life);
         // Within one epoch, only this actor has acted for the tunnel, so a core that still runs can continue.
         let is_current = |core: &Tunnel| core.life().epoch() == image.life.epoch();
-        match self.core().is_some_and(is_current) {
+        match self.core.as_deref().is_some_and(is_current) {
             true => self.run(|core, now| core.take_life(now, image.life, &image.row, &image.sessions)),
             false => self.restore(image),
         }
@@ -53,7 +54,11 @@ impl TunnelEngine {
     }
 
     fn restore(&mut self, image: &Image) {
-        let row = &image.row;
+        let mut row = image.row.clone();
+        if is_planted(Bug::UnacknowledgedForgotten) {
+            Arc::make_mut(&mut row).unacknowledged.clear();
+        }
+        let row = &row;
         let (Some(peer), local) = (
             row.peer.as_ref().and_then(|a| a.to_std()),
             row.local.as_ref().and_then(|a| a.to_std()),

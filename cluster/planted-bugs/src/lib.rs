@@ -1,17 +1,22 @@
-//! Mistakes that can be planted, to prove that the simulation finds them.
+//! Bugs that the simulation can switch on in Holdfast's own code, to prove that it finds them.
 //!
-//! Each is put where the shells of a node or its disk do their work: the cores themselves run as they are.
+//! Each bug is an `if` on [`is_planted`] where the mistake would be made. Without the feature `enabled`, that function is the constant
+//! `false`. With it, a bug is active only on a thread that has called `plant`, which the daemon never does.
 
-/// A planted mistake.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+/// A planted bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "enabled", derive(clap::ValueEnum))]
 pub enum Bug {
     /// Packets that must wait for a commit are sent when the change is proposed
     OutputBeforeAcceptance,
     /// A rejected change is treated as accepted
     RefusalIgnored,
-    /// The disk reports a sync that it did not perform
+    /// The Raft log is not synced before its entries are acknowledged
     FsyncSkipped,
-    /// A former owner keeps running and proposes changes with its successor's generation
+    /// A former owner keeps running and the session table accepts its changes
     EpochUnchecked,
     /// A change is accepted regardless of its revision
     RevisionUnchecked,
@@ -51,6 +56,16 @@ pub enum Bug {
     DoubtUnsaid,
     /// A node without a route to the core announces its routes as if it had one
     AnnouncedRegardless,
+    /// A static IPv6 prefix is assigned although it overlaps the prefix of another subscriber
+    PrefixConflictUnchecked,
+    /// A subscriber that redials is authenticated without a probe of its stale session
+    RedialNotSettled,
+    /// A session that has panicked is not restored from its row
+    PanicNotRecovered,
+    /// An order from RADIUS is not sent to the node that owns the session
+    OrderNotForwarded,
+    /// All nodes allocate addresses from the same slice, which is harmless because the session table checks them
+    SliceShared,
 }
 
 impl Bug {
@@ -61,4 +76,32 @@ impl Bug {
             Self::LostWayUnsaid | Self::DoubtUnsaid | Self::AnnouncedRegardless
         )
     }
+}
+
+/// Whether this thread runs with the bug.
+#[inline]
+pub fn is_planted(bug: Bug) -> bool {
+    cfg!(feature = "enabled") && PLANTED.get() & 1 << bug as u32 != 0
+}
+
+/// From now on, this thread runs with these bugs and no others.
+#[cfg(feature = "enabled")]
+pub fn plant(bugs: impl IntoIterator<Item = Bug>) {
+    PLANTED.set(bugs.into_iter().fold(0, |bits, bug| bits | 1 << bug as u32));
+    REMEMBERED.take();
+}
+
+/// For a bug that caches what it must not: the first value that this thread has passed for `key`.
+pub fn first_value(key: &[u8], value: &[u8]) -> Vec<u8> {
+    REMEMBERED.with_borrow_mut(|known| {
+        known
+            .entry(key.to_vec())
+            .or_insert_with(|| value.to_vec())
+            .clone()
+    })
+}
+
+std::thread_local! {
+    static PLANTED: Cell<u64> = const { Cell::new(0) };
+    static REMEMBERED: RefCell<BTreeMap<Vec<u8>, Vec<u8>>> = RefCell::default();
 }

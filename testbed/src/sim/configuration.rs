@@ -1,0 +1,78 @@
+//! The configuration file that all nodes of a run share.
+
+use std::fmt::Write;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use holdfast::config::Config;
+
+use super::setup::Setup;
+use super::{far, lac};
+
+/// The secret of both RADIUS servers.
+pub const RADIUS_SECRET: &str = "known to both the client and the server";
+
+/// Whether RADIUS authenticates the subscriber, in a run that has RADIUS servers.
+pub fn is_of_radius(user: &[u8]) -> bool {
+    user.last().is_some_and(|last| last % 2 == 1)
+}
+
+pub fn of(setup: &Setup) -> Config {
+    let prefixes: Vec<String> = setup.pool.iter().map(ToString::to_string).collect();
+    let mut text = format!(
+        r#"
+        node = {{ listen = ["192.0.2.1:1701"], shards = {shards} }}
+        l2tp = {{ hello_interval = "20s" }}
+        ppp = {{ auth = ["pap"], echo_interval = "{echoes}s" }}
+        pool = [{{ name = "pool", prefixes = {prefixes:?}, link_prefixes = ["2001:db8:100::/48"], delegated_prefixes = ["2001:db8:200::/40"] }}]
+        lac = [{{ name = "first", addresses = ["{first}/32"] }}, {{ name = "others", host_name = "*" }}]
+        "#,
+        shards = setup.shards,
+        echoes = if setup.echoes { 20 } else { 0 },
+        first = lac::address(0).ip(),
+    );
+    let mut section = |name: &str, keys: &str| writeln!(text, "{name}\n{keys}").expect("a string takes it");
+    if setup.radius {
+        section("[aaa]", "local = 'first'\npatience = '8s'");
+        for address in ["192.0.2.10", "192.0.2.11"] {
+            let timers = "timeout = '500ms'\ntries = 2\ndead_time = '10s'";
+            section(
+                "[[radius]]",
+                &format!("address = '{address}'\nsecret = '{RADIUS_SECRET}'\n{timers}"),
+            );
+        }
+    }
+    if setup.onward {
+        let next = far::address(setup.lines);
+        section(
+            "[[forward]]",
+            &format!("name = 'onward'\nlacs = ['first']\nendpoints = ['{next}']"),
+        );
+    }
+    for line in 0..setup.lines {
+        let (far, login) = (far::address(line), "user = 'we'\npassword = 'line'");
+        section(
+            "[[site]]",
+            &format!("name = 'line{line}'\nendpoints = ['{far}']\n{login}\nipv6 = false\nkeepalive = '10m'"),
+        );
+    }
+    // One more LAC dials when the faults are over.
+    for lac in 0..=setup.lacs as u32 {
+        for user in (0..setup.subscribers as u32).map(|subscriber| lac << 8 | subscriber) {
+            if !(setup.radius && is_of_radius(user.to_string().as_bytes())) {
+                section("[[user]]", &local_user(user));
+            }
+        }
+    }
+    Config::parse(Path::new("simulation.toml"), &text, []).unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// The first subscriber of each LAC has a static address, and the third may have only one session. A stale session must make way for both.
+fn local_user(number: u32) -> String {
+    let own = match number & 0xff {
+        0 => format!("address = '{}'", Ipv4Addr::from(0x0a00_0001 + number)),
+        2 => "max_sessions = 1".to_owned(),
+        _ => String::new(),
+    };
+    format!("name = '{number}'\npassword = 'pw'\n{own}")
+}

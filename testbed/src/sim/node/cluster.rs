@@ -1,0 +1,249 @@
+//! A process among the other members: the failure detector, and the frames that the engines exchange.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use holdfast::engine::orders;
+use holdfast::members::remote_orders::{RemoteOrder, StillThere};
+use holdfast::members::{ClusterView, relayed};
+use holdfast::peers::{Frame, Relay};
+use holdfast::table::ReplyTo;
+use holdfast::traffic::{Reports, Totals};
+use holdfast_cluster::commands::Assign;
+use holdfast_cluster::liveness::{self, View};
+use holdfast_cluster::{NodeId, Timers};
+use holdfast_protocol::header::{self, Packet};
+
+use super::process::{Out, Process};
+use super::wire::Wire;
+use crate::sim::facts::Fact;
+
+/// The cluster as the engines see it.
+#[derive(Debug)]
+pub(super) struct Cluster {
+    isolation_limit: Duration,
+    reports: Arc<Reports>,
+    known: Mutex<Known>,
+}
+
+/// What the failure detector has published at its last tick, and the frames that wait to be sent.
+#[derive(Debug, Default)]
+struct Known {
+    others: BTreeSet<NodeId>,
+    fresh_until: Duration,
+    timers: Timers,
+    horizon: u64,
+    frames: Vec<(NodeId, Frame)>,
+}
+
+impl Cluster {
+    pub(super) fn new(isolation_limit: Duration, reports: Arc<Reports>) -> Self {
+        Self {
+            isolation_limit,
+            reports,
+            known: Mutex::default(),
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().expect("one thread")
+    }
+}
+
+impl ClusterView for Cluster {
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.known().others.contains(&node)
+    }
+
+    fn fresh_until(&self) -> Duration {
+        self.known().fresh_until
+    }
+
+    fn timers(&self) -> Timers {
+        self.known().timers
+    }
+
+    fn horizon(&self) -> u64 {
+        self.known().horizon
+    }
+
+    fn isolation_limit(&self) -> Duration {
+        self.isolation_limit
+    }
+
+    fn addresses(&self) -> Vec<IpAddr> {
+        Vec::new()
+    }
+
+    fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals {
+        self.reports.of(acct_session_id)
+    }
+
+    fn send(&self, to: NodeId, frame: Frame) -> bool {
+        self.known().frames.push((to, frame));
+        true
+    }
+
+    fn order_all(&self, order: &[u8]) {
+        let Known { others, frames, .. } = &mut *self.known();
+        frames.extend(others.iter().map(|to| (*to, Frame::Order(order.to_vec()))));
+    }
+}
+
+/// How often this process may still relay each message: once for each copy that came from a LAC, or that was relayed to it as the owner.
+#[derive(Debug, Default)]
+pub(super) struct Relayable(HashMap<Vec<u8>, u32>);
+
+impl Relayable {
+    pub(super) fn note_datagram(&mut self, octets: &[u8]) {
+        match header::decode(octets) {
+            Ok(Packet::Data(packet)) => self.note(packet.payload),
+            Ok(Packet::Control(_)) | Err(_) => self.note(octets),
+        }
+    }
+
+    fn note(&mut self, message: &[u8]) {
+        *self.0.entry(message.to_vec()).or_default() += 1;
+    }
+
+    fn take(&mut self, message: &[u8]) -> bool {
+        self.0
+            .get_mut(message)
+            .filter(|left| **left > 0)
+            .map(|left| *left -= 1)
+            .is_some()
+    }
+}
+
+impl Process {
+    /// A message from another node.
+    pub fn on_wire(&mut self, from: u64, wire: Wire) {
+        match wire {
+            Wire::Raft(octets) => self.inbox.push_back(super::table::Input::Message(octets)),
+            Wire::Probe(probe) | Wire::StreamProbe(probe) => {
+                // A malformed probe is dropped.
+                let _ = self.liveness.handle_message(self.now, NodeId::new(from), &probe);
+                return self.send_probes();
+            }
+            Wire::Relay(relay) => self.on_relay(relay),
+            Wire::Order(order) => match (RemoteOrder::decode(&order), StillThere::decode(&order)) {
+                (Some(order), _) => orders::carry_out(&self.runtime.shared, &order),
+                (None, Some(StillThere(ids))) => self.runtime.shared.table.published().signs.note(ids),
+                (None, None) => panic!("an unknown order: {order:?}"),
+            },
+            Wire::Counters(report) => self.counters.take_report(from, &report),
+        }
+        self.drain();
+    }
+
+    fn on_relay(&mut self, relay: Relay) {
+        let message = relay.octets.clone();
+        let packet = relayed::from_relay(relay).expect("a node has encoded it");
+        let published = self.runtime.shared.table.published();
+        // An SCCRQ that turns out to be a retransmission goes on to the owner of its tunnel.
+        if relayed::tunnel_of(&packet)
+            .is_none_or(|tunnel| published.owns(tunnel) || !self.runtime.has_groups())
+        {
+            self.relayable.note(&message);
+        }
+        self.runtime.handle_packet(packet);
+    }
+
+    /// Sends what the engines have queued for other members.
+    pub(super) fn send_frames(&mut self) {
+        let frames = std::mem::take(&mut self.cluster.known().frames);
+        for (to, frame) in frames {
+            let wire = match frame {
+                Frame::Order(order) => Wire::Order(order),
+                Frame::Relay(relay) => {
+                    let before = u32::from(!self.relayable.take(&relay.octets));
+                    self.fact(Fact::Relayed {
+                        node: self.id,
+                        before,
+                    });
+                    Wire::Relay(relay)
+                }
+                other => panic!("the engines send no {other:?}"),
+            };
+            self.send(to, wire);
+        }
+    }
+
+    pub(super) fn send(&mut self, to: NodeId, wire: Wire) {
+        let (to, after) = (to.get(), Duration::ZERO);
+        self.out.push(Out::Wire { to, after, wire });
+    }
+
+    /// The other members that answer.
+    pub(super) fn others(&self) -> Vec<NodeId> {
+        self.cluster.known().others.iter().copied().collect()
+    }
+
+    /// One tick of the failure detector.
+    pub(super) fn detect_failures(&mut self) {
+        for (from, applied) in self.runtime.table.take_decided_assigns() {
+            self.liveness.handle_verdict(from, applied);
+        }
+        let (leadership, timers) = (self.replica().leadership(), self.replica().table().timers());
+        let view = View {
+            leader: leadership.leader.unwrap_or(NodeId::NONE),
+            term: leadership.term,
+            applied: self.runtime.table.handed_out(),
+            last: self.replica().last_index(),
+            incarnation: self.runtime.shared.table.published().incarnation(),
+        };
+        self.liveness.set_view(self.now, view);
+        self.liveness.set_timers(self.now, timers);
+        self.liveness.handle_timeout(self.now);
+        self.send_probes();
+        let mut known = self.cluster.known();
+        known.others = self
+            .liveness
+            .alive()
+            .into_keys()
+            .filter(|node| *node != self.node())
+            .collect();
+        known.fresh_until = self.liveness.fresh_until().unwrap_or(Duration::MAX);
+        (known.timers, known.horizon) = (timers, self.liveness.horizon());
+        drop(known);
+        self.give_away_groups();
+    }
+
+    fn send_probes(&mut self) {
+        while let Some(output) = self.liveness.poll_output() {
+            match output {
+                liveness::Output::Send { to, octets } => {
+                    self.send(to, Wire::Probe(octets.clone()));
+                    self.send(to, Wire::StreamProbe(octets));
+                }
+                liveness::Output::Lonely(lonely) => self.lonely = lonely,
+                liveness::Output::Down(_) | liveness::Output::Back(_) => {}
+            }
+        }
+    }
+
+    /// The leader reassigns the groups of nodes that are down or step aside, and those without an owner.
+    fn give_away_groups(&mut self) {
+        let due = self.liveness.reassign(self.now, &self.groups, &self.witnesses);
+        let term = self.replica().leadership().term;
+        for reassign in due {
+            let (from, heirs) = (reassign.from, reassign.alive.into_iter().map(NodeId::get));
+            if reassign.steps_aside && !self.liveness.health()[&from].is_sick() {
+                self.fact(Fact::StepsAside {
+                    node: self.id,
+                    from: from.get(),
+                    heirs: heirs.clone().collect(),
+                });
+            }
+            let assign = Assign {
+                from: from.get(),
+                incarnation: reassign.incarnation,
+                alive: heirs.collect(),
+                term,
+            };
+            self.runtime.table.propose(ReplyTo::Assign(from), assign.into());
+        }
+    }
+}

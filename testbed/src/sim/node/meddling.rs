@@ -1,0 +1,86 @@
+//! Interferes with the sessions of a process: panics in actors, and CoA and Disconnect requests.
+
+use holdfast::engine::orders;
+use holdfast::lns::change::Change;
+use holdfast::lns::kind::SessionKind;
+use holdfast::members::remote_orders::{Outcome, RemoteOrder};
+use holdfast::messages::{SessionOrder, ShardInput, TunnelOrder};
+use holdfast::metrics::Counter;
+
+use super::process::Process;
+use crate::sim::dice::Dice;
+use crate::sim::facts::Fact;
+
+/// Ticks after which an order that is not done is sent again.
+const REPEAT_TICKS: u64 = 25;
+
+impl Process {
+    /// Does one thing that the dice choose. Returns a description, or `None` if there was no session to do it to.
+    pub fn meddle(&mut self, dice: &mut Dice) -> Option<String> {
+        let shared = self.runtime.shared.clone();
+        let own: Vec<_> = self.runtime.sessions().collect();
+        let what = match dice.below(10) {
+            0..3 => {
+                let ids = dice.pick(&own)?;
+                shared.order_session(ids, SessionOrder::InjectPanic);
+                format!("session {}/{} panics", ids.0, ids.1)
+            }
+            3..5 => {
+                let (tunnel, _) = dice.pick(&own)?;
+                shared.order_tunnel(tunnel, TunnelOrder::InjectPanic);
+                format!("tunnel {tunnel} panics")
+            }
+            5 => {
+                let (tunnel, _) = dice.pick(&own)?;
+                shared.shard_of(tunnel).send(ShardInput::InjectPanic);
+                format!("the shard of tunnel {tunnel} panics")
+            }
+            kind => self.receive_order(dice, kind == 6)?,
+        };
+        self.drain();
+        Some(what)
+    }
+
+    /// The number of CoA and Disconnect requests that this process has not answered.
+    pub fn pending_orders(&self) -> usize {
+        self.orders.len()
+    }
+
+    /// A request for a session of any node.
+    fn receive_order(&mut self, dice: &mut Dice, disconnects: bool) -> Option<String> {
+        let directory = &self.runtime.shared.directory;
+        let mut online = directory.select(usize::MAX, |_, row| {
+            row.is_open() && matches!(SessionKind::of(row), SessionKind::Terminated)
+        });
+        online.sort_by_key(|(ids, _)| *ids);
+        let (ids, row) = online.get(dice.index(online.len()))?;
+        let change = Change {
+            rate_down: (!disconnects).then(|| 1_000_000 + dice.below(1_000_000)),
+            ..Change::default()
+        };
+        let order = RemoteOrder::new(*ids, row, change, disconnects);
+        if disconnects {
+            self.fact(Fact::DisconnectOrdered {
+                serial: row.call_serial,
+            });
+        }
+        let what = format!("{order:?}");
+        orders::send(&self.runtime.shared, &order);
+        self.orders.push(order);
+        Some(what)
+    }
+
+    /// Answers the requests that are done, and repeats the others.
+    pub(super) fn repeat_orders(&mut self) {
+        let (shared, is_due) = (&self.runtime.shared, self.ticks.is_multiple_of(REPEAT_TICKS));
+        self.orders.retain(|order| {
+            let outcome = orders::outcome(shared, order);
+            match outcome {
+                Some(Outcome::Done) => shared.metrics.count(Counter::CoaDone),
+                None if is_due => orders::send(shared, order),
+                Some(Outcome::Gone | Outcome::Outdated) | None => {}
+            }
+            outcome.is_none()
+        });
+    }
+}

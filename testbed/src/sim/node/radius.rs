@@ -1,0 +1,225 @@
+//! The daemon's RADIUS client, with two simulated servers and the network to them.
+//!
+//! The first server is dead at times. Both lose requests and answers, and answer late or twice. Each Accept has a Class and a
+//! Chargeable-User-Identity that no other has.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast::aaa::radius::client::{Ask, Client, EndpointId, Output, Settings};
+use holdfast::aaa::radius::dictionary::attribute;
+use holdfast::aaa::radius::{Builder, Code, verify_request};
+use holdfast::config::Config;
+use holdfast::io::radius::{Answer, NoAnswer, Taker};
+
+use super::process::Process;
+use crate::sim::configuration::RADIUS_SECRET as SECRET;
+use crate::sim::dice::Dice;
+use crate::sim::facts::Fact;
+
+/// While all goes wrong: how many of a thousand packets are lost either way, come twice, and how many requests are refused.
+const LOST: u64 = 100;
+const DOUBLED: u64 = 100;
+const REFUSED: u64 = 50;
+/// How long an answer is under way.
+const FAST: (u64, u64) = (1, 30);
+const SLOW: (u64, u64) = (300, 3_000);
+const SLOW_ONES: u64 = 200;
+const FIRST_SERVER: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 2, 10);
+/// The first server is dead for this part of each of these spans.
+const SPAN: Duration = Duration::from_secs(30);
+const DEAD: Duration = Duration::from_secs(10);
+
+/// A packet of a server.
+#[derive(Debug)]
+struct Flight {
+    lands_at: Duration,
+    endpoint: EndpointId,
+    socket: u16,
+    octets: Vec<u8>,
+}
+
+/// What one process knows of RADIUS.
+pub(super) struct Radius {
+    client: Client,
+    /// By the client's token.
+    takers: BTreeMap<u64, Taker>,
+    flights: Vec<Flight>,
+    /// From then on the servers are well.
+    well_from: Duration,
+    /// No two Accepts of a run are alike.
+    accepts: u64,
+    dice: Dice,
+}
+
+impl std::fmt::Debug for Radius {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.client.fmt(f)
+    }
+}
+
+impl Radius {
+    pub(super) fn new(now: Duration, config: &Config, mut dice: Dice, well_from: Duration) -> Self {
+        let mut client = Client::default();
+        client.configure(now, Settings::of(config));
+        Self {
+            client,
+            takers: BTreeMap::new(),
+            flights: Vec::new(),
+            well_from,
+            accepts: dice.seed(),
+            dice,
+        }
+    }
+
+    fn answer(&mut self, token: u64, answer: Answer) {
+        if let Some(taker) = self.takers.remove(&token) {
+            taker(answer);
+        }
+    }
+}
+
+impl Process {
+    pub(super) fn ask_radius(&mut self, ask: Ask, taker: Taker) {
+        let Radius {
+            client, takers, dice, ..
+        } = &mut self.radius;
+        takers.insert(ask.token, taker);
+        let asked = client.ask(self.now, &mut || random(dice), ask);
+        asked.expect("the servers are there, and few are asked");
+        self.drain_client();
+    }
+
+    /// Time passes for the client, and what the servers have sent arrives.
+    pub(super) fn poll_radius(&mut self) {
+        let now = self.now;
+        let radius = &mut self.radius;
+        let landed: Vec<Flight> = radius
+            .flights
+            .extract_if(.., |flight| flight.lands_at <= now)
+            .collect();
+        for flight in landed {
+            radius
+                .client
+                .handle_reply(now, flight.endpoint, flight.socket, &flight.octets);
+        }
+        if radius.client.poll_timeout().is_some_and(|at| at <= now) {
+            let dice = &mut radius.dice;
+            radius.client.handle_timeout(now, &mut || random(dice));
+        }
+        self.drain_client();
+    }
+
+    fn drain_client(&mut self) {
+        while let Some(output) = self.radius.client.poll_output() {
+            match output {
+                Output::Send {
+                    endpoint,
+                    socket,
+                    octets,
+                } => self.send_to_server(endpoint, socket, &octets),
+                Output::Answered {
+                    token,
+                    group,
+                    server,
+                    reply: octets,
+                } => self.radius.answer(
+                    token,
+                    Answer::Reply {
+                        group,
+                        server,
+                        octets,
+                    },
+                ),
+                Output::Unanswered { token, .. } => {
+                    self.radius.answer(token, Answer::None(NoAnswer::Silence))
+                }
+                Output::Changed { .. }
+                | Output::Dropped { .. }
+                | Output::Unwanted { .. }
+                | Output::Redial { .. }
+                | Output::NoRoom
+                | Output::Close(_) => {}
+            }
+        }
+    }
+
+    /// The server's work, and what the network makes of it.
+    fn send_to_server(&mut self, endpoint: EndpointId, socket: u16, octets: &Arc<[u8]>) {
+        let troubled = self.world < self.radius.well_from;
+        let into_span = Duration::from_micros((self.world.as_micros() % SPAN.as_micros()) as u64);
+        let first = self
+            .radius
+            .client
+            .endpoint(endpoint)
+            .is_some_and(|server| server.address.ip() == FIRST_SERVER);
+        let dice = &mut self.radius.dice;
+        let lost = (0..2).any(|_| dice.happens(LOST));
+        if troubled && (lost || (first && into_span < DEAD)) {
+            return;
+        }
+        let refused = troubled && dice.happens(REFUSED);
+        let (least, most) = if troubled && dice.happens(SLOW_ONES) {
+            SLOW
+        } else {
+            FAST
+        };
+        let times = 1 + usize::from(troubled && dice.happens(DOUBLED));
+        let arrivals: Vec<Duration> = (0..times).map(|_| self.now + dice.millis(least, most)).collect();
+        let Some(reply) = self.serve(octets, refused) else {
+            return;
+        };
+        let flights = arrivals.into_iter().map(|lands_at| Flight {
+            lands_at,
+            endpoint,
+            socket,
+            octets: reply.clone(),
+        });
+        self.radius.flights.extend(flights);
+    }
+
+    fn serve(&mut self, octets: &[u8], refused: bool) -> Option<Vec<u8>> {
+        let request = verify_request(octets, SECRET.as_bytes()).expect("the client signs what it sends");
+        let user = request.first(attribute::USER_NAME)?.value.to_vec();
+        let mut reply = Builder::new(
+            if refused {
+                Code::ACCESS_REJECT
+            } else {
+                Code::ACCESS_ACCEPT
+            },
+            request.id(),
+        );
+        reply.message_authenticator();
+        if !refused {
+            self.radius.accepts = self.radius.accepts.wrapping_add(1);
+            let class = self.radius.accepts.to_be_bytes();
+            reply
+                .octets(attribute::CLASS, &class)
+                .octets(attribute::CHARGEABLE_USER_IDENTITY, &class);
+            if let Some(prefix) = static_prefix(&user) {
+                reply.octets(attribute::DELEGATED_IPV6_PREFIX, &prefix);
+            }
+            self.fact(Fact::Accepted {
+                user,
+                class: class.to_vec(),
+            });
+        }
+        reply
+            .finish_reply(SECRET.as_bytes(), &request.authenticator())
+            .ok()
+    }
+}
+
+/// The records of each LAC's second subscriber overlap: all have the same /48, or a /56 in it. All but one must do without IPv6.
+fn static_prefix(user: &[u8]) -> Option<Vec<u8>> {
+    let number: u32 = std::str::from_utf8(user).ok()?.parse().ok()?;
+    let length = if number & 0x100 == 0 { 48 } else { 56 };
+    let network = std::net::Ipv6Addr::new(0x2001, 0xdb8, 0xff00, 0, 0, 0, 0, 0);
+    (number & 0xff == 1).then(|| [&[0, length][..], &network.octets()].concat())
+}
+
+fn random(dice: &mut Dice) -> [u8; 16] {
+    let halves = [dice.seed(), dice.seed()].map(u64::to_be_bytes);
+    *halves.as_flattened().first_chunk().expect("sixteen")
+}

@@ -1,0 +1,290 @@
+//! Stands in for actix on one shard: mailboxes, delayed mail and supervision.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use holdfast::engine::supervision::contain;
+use holdfast::engine::{
+    Mail, Output, Restore, SessionEngine, SessionInput, ShardContext, ShardEngine, SharedState, TunnelEngine,
+    TunnelInput, handle_lookup, restore_tunnels,
+};
+use holdfast::io::Inbound;
+use holdfast::lns::entropy::Entropy;
+use holdfast::messages::{SessionOrder, ShardInput};
+use holdfast::metrics::Counter;
+use holdfast_protocol::{SessionIds, TunnelId};
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::Event;
+use crate::caller::data_message;
+
+/// As in actix, an actor that was stopped lives until it has handled the mail that it has.
+#[derive(Clone, Debug)]
+enum Actor {
+    Tunnel(TunnelId, Rc<RefCell<TunnelEngine>>),
+    Session(SessionIds, Rc<RefCell<SessionEngine>>),
+}
+
+impl Actor {
+    fn is(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Tunnel(_, one), Self::Tunnel(_, other)) => Rc::ptr_eq(one, other),
+            (Self::Session(_, one), Self::Session(_, other)) => Rc::ptr_eq(one, other),
+            _ => false,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Shard {
+    context: Rc<ShardContext>,
+    engine: ShardEngine,
+    /// Set once the table has restored the shard's tunnels.
+    runs: Arc<AtomicBool>,
+    inputs: UnboundedReceiver<ShardInput>,
+    pub(super) packets: VecDeque<Inbound>,
+    pub(super) tunnels: BTreeMap<TunnelId, Rc<RefCell<TunnelEngine>>>,
+    pub(super) sessions: BTreeMap<SessionIds, Rc<RefCell<SessionEngine>>>,
+    mail: VecDeque<(Actor, Mail)>,
+    /// By time, and then in the order of scheduling.
+    later: BTreeMap<(Duration, u64), (Actor, Mail)>,
+    scheduled: u64,
+    entropy: Entropy,
+}
+
+impl Shard {
+    pub(super) fn new(
+        shared: Arc<SharedState>,
+        index: usize,
+        inputs: UnboundedReceiver<ShardInput>,
+        mut entropy: Entropy,
+    ) -> Self {
+        let context = Rc::new(ShardContext::new(shared, index, entropy.seed()));
+        Self {
+            engine: ShardEngine::new(context.clone()),
+            context,
+            runs: Arc::default(),
+            inputs,
+            packets: VecDeque::new(),
+            tunnels: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            mail: VecDeque::new(),
+            later: BTreeMap::new(),
+            scheduled: 0,
+            entropy,
+        }
+    }
+
+    /// Starts a new engine without actors. The inbox stays.
+    pub(super) fn restore(&mut self, why: Restore) {
+        let (shared, index) = (self.context.shared.clone(), self.context.index);
+        self.context = Rc::new(ShardContext::new(shared.clone(), index, self.entropy.seed()));
+        self.engine = ShardEngine::new(self.context.clone());
+        (self.tunnels, self.sessions, self.mail, self.later, self.runs) = Default::default();
+        let (restore, runs) = (restore_tunnels(&shared, index, why), self.runs.clone());
+        shared.table.query(move |table| {
+            restore(table);
+            runs.store(true, Relaxed);
+        });
+    }
+
+    pub(super) fn handle_timeout(&mut self, events: &mut Vec<Event>) {
+        if !self.runs.load(Relaxed) {
+            return;
+        }
+        let now = self.context.shared.clock.since_boot();
+        while let Some(due) = self.later.first_entry().filter(|first| first.key().0 <= now) {
+            self.mail.push_back(due.remove());
+        }
+        self.engine.handle_timeout();
+        self.carry_out(None, events);
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
+        let later = self.later.first_key_value().map(|((at, _), _)| *at);
+        later.into_iter().chain(self.context.poll_timeout()).min()
+    }
+
+    /// In the daemon too, the shard's actor empties its inbox before the other actors run.
+    pub(super) fn step(&mut self, events: &mut Vec<Event>) -> bool {
+        if !self.runs.load(Relaxed) {
+            return false;
+        }
+        if let Ok(input) = self.inputs.try_recv() {
+            if contain(|| self.engine.handle_input(input)).is_none() {
+                self.context.shared.metrics.count(Counter::ArbiterRestarts);
+                self.restore(Restore::AfterCrash);
+            }
+        } else if let Some(packet) = self.packets.pop_front() {
+            self.engine.handle_packet(packet, self.packets.len());
+        } else if let Some((actor, mail)) = self.mail.pop_front() {
+            self.deliver(&actor, mail, events);
+        } else {
+            return false;
+        }
+        self.carry_out(None, events);
+        true
+    }
+
+    pub(super) fn at_tunnel(
+        &mut self,
+        id: TunnelId,
+        act: impl FnOnce(&mut TunnelEngine),
+        events: &mut Vec<Event>,
+    ) {
+        if let Some(engine) = self.tunnels.get(&id).cloned() {
+            act(&mut engine.borrow_mut());
+            self.carry_out(Some(&Actor::Tunnel(id, engine)), events);
+        }
+    }
+
+    pub(super) fn at_session(
+        &mut self,
+        ids: SessionIds,
+        act: impl FnOnce(&mut SessionEngine),
+        events: &mut Vec<Event>,
+    ) {
+        if let Some(engine) = self.sessions.get(&ids).cloned() {
+            act(&mut engine.borrow_mut());
+            self.carry_out(Some(&Actor::Session(ids, engine)), events);
+        }
+    }
+
+    fn deliver(&mut self, actor: &Actor, mail: Mail, events: &mut Vec<Event>) {
+        match (actor, mail) {
+            (Actor::Tunnel(_, engine), Mail::Tunnel(_, input)) => engine.borrow_mut().handle_input(input),
+            (Actor::Session(_, engine), Mail::Session(ids, input)) => {
+                self.observe(ids, &mut engine.borrow_mut(), input, events)
+            }
+            (_, mail) => panic!("an actor has scheduled mail for another one: {mail:?}"),
+        }
+        self.carry_out(Some(actor), events);
+    }
+
+    /// Delivers an input to a session, and reports what it has changed.
+    fn observe(
+        &self,
+        ids: SessionIds,
+        engine: &mut SessionEngine,
+        input: SessionInput,
+        events: &mut Vec<Event>,
+    ) {
+        let directory = &self.context.shared.directory;
+        let restores = match &input {
+            SessionInput::Restore { .. } => true,
+            SessionInput::Recover(_) => engine.core().is_none(),
+            SessionInput::Order(SessionOrder::Refused(refused)) => {
+                let (user, refusal) = (refused.user.clone(), refused.refusal.clone());
+                events.push(Event::Refused { ids, user, refusal });
+                refused.row.is_some()
+            }
+            _ => false,
+        };
+        let before = directory.address_of(ids);
+        engine.handle_input(input);
+        events.extend((restores && engine.core().is_some()).then_some(Event::Begun(ids)));
+        let reserved = directory
+            .address_of(ids)
+            .filter(|address| Some(*address) != before);
+        events.extend(reserved.map(|address| Event::Granted(ids, address)));
+    }
+
+    fn addressee(&self, mail: &Mail) -> Option<Actor> {
+        Some(match mail {
+            Mail::Tunnel(id, _) => Actor::Tunnel(*id, self.tunnels.get(id)?.clone()),
+            Mail::Session(ids, _) => Actor::Session(*ids, self.sessions.get(ids)?.clone()),
+        })
+    }
+
+    fn post(&mut self, mail: Mail) {
+        self.mail.extend(self.addressee(&mail).map(|actor| (actor, mail)));
+    }
+
+    /// Drains the outputs of `actor`, or of the shard's own engine.
+    fn carry_out(&mut self, actor: Option<&Actor>, events: &mut Vec<Event>) {
+        let own = || {
+            actor
+                .expect("only tunnels and sessions restart or schedule mail")
+                .clone()
+        };
+        while let Some(output) = self.context.poll_output() {
+            let (context, clock) = (self.context.clone(), &self.context.shared.clock);
+            match output {
+                Output::StartTunnel(id) => {
+                    _ = self
+                        .tunnels
+                        .insert(id, Rc::new(TunnelEngine::new(context, id).into()))
+                }
+                Output::StopTunnel(id) => _ = self.tunnels.remove(&id),
+                Output::StartSession(ids) => {
+                    _ = self
+                        .sessions
+                        .insert(ids, Rc::new(SessionEngine::new(context, ids).into()))
+                }
+                Output::StopSession(ids) => _ = self.sessions.remove(&ids),
+                Output::Deliver(mail) | Output::Offer(mail) => self.post(mail),
+                Output::Later(delay, mail) => {
+                    self.scheduled += 1;
+                    self.later
+                        .insert((clock.since_boot() + delay, self.scheduled), (own(), mail));
+                }
+                Output::Restart => self.restart(own()),
+                Output::Control {
+                    tunnel,
+                    peer: to,
+                    datagram: octets,
+                    ..
+                } => events.push(Event::Control { tunnel, to, octets }),
+                Output::Frame {
+                    fresh_until: Some(end),
+                    ..
+                } if end < clock.since_boot() => {}
+                Output::Frame { route, frame, .. } => events.push(frame_event(actor, &route, frame)),
+                Output::AskRadius(ask, taker) => match own() {
+                    Actor::Session(ids, _) => events.push(Event::AskRadius(ids, ask, taker)),
+                    Actor::Tunnel(..) => panic!("only sessions authenticate"),
+                },
+                Output::InspectRadius(ids, login) => {
+                    self.post(Mail::Session(ids, SessionInput::RadiusPending(login, None)))
+                }
+                Output::Resolve(host) => {
+                    handle_lookup(&context.shared, &host, Err("there is no DNS server".into()))
+                }
+            }
+        }
+    }
+
+    /// A supervisor drops the actor's timers. It restarts only an actor that has not been stopped.
+    fn restart(&mut self, actor: Actor) {
+        self.later.retain(|_, (other, _)| !other.is(&actor));
+        let mail = match actor {
+            Actor::Tunnel(id, _) => Mail::Tunnel(id, TunnelInput::Restarted),
+            Actor::Session(ids, _) => Mail::Session(ids, SessionInput::Restarted),
+        };
+        match self.addressee(&mail).is_some_and(|current| current.is(&actor)) {
+            true => self.mail.push_front((actor, mail)),
+            false => self.mail.retain(|(other, _)| !other.is(&actor)),
+        }
+    }
+}
+
+fn frame_event(sender: Option<&Actor>, route: &holdfast::io::PppRoute, frame: Vec<u8>) -> Event {
+    let ids = (route.tunnel, route.session);
+    let known = match sender {
+        Some(Actor::Session(own, engine)) if *own == ids => {
+            engine.borrow().core().map(|core| core.row().clone())
+        }
+        Some(_) | None => None,
+    };
+    Event::Frame {
+        ids,
+        to: route.peer,
+        message: data_message(route.peer_tunnel, route.peer_session, &frame),
+        frame,
+        known,
+    }
+}

@@ -1,0 +1,115 @@
+//! Stands in for the packet threads: the daemon's forwarding table and classifier, without sockets.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use holdfast::dataplane::uplink::{self, Policy, Uplink};
+use holdfast::dataplane::{ForwardingTable, TableUpdate, lcp_echo};
+use holdfast::engine::SharedState;
+use holdfast::io::Inbound;
+use holdfast::io::inbound::is_terminate_request;
+use holdfast::table::directory::TunnelFacts;
+use holdfast::table::packet_path::PacketPath;
+use holdfast_ppp::frame;
+use holdfast_ppp::iana::protocol;
+
+use super::Event;
+use crate::caller::data_message;
+
+/// One packet thread serves all shards.
+const POLICY: Policy = Policy {
+    shard: 0,
+    shards: 1,
+    own_address: std::net::Ipv4Addr::UNSPECIFIED,
+    has_tun: true,
+};
+
+#[derive(Clone, Debug)]
+pub(super) struct Packets(pub(super) Arc<Mutex<ForwardingTable>>);
+
+impl PacketPath for Packets {
+    fn shards(&self) -> usize {
+        POLICY.shards
+    }
+
+    fn update(&self, update: TableUpdate) {
+        self.0.lock().expect("one thread").apply(update);
+    }
+
+    fn path_mtu(&mut self, _: &TunnelFacts) -> Option<u16> {
+        None
+    }
+}
+
+impl Packets {
+    /// Answers an LCP echo or switches a frame. Returns what is for the control side.
+    pub(super) fn classify(
+        &self,
+        shared: &SharedState,
+        from: SocketAddr,
+        mut octets: Vec<u8>,
+        events: &mut Vec<Event>,
+    ) -> Option<Inbound> {
+        let table = &mut *self.0.lock().expect("one thread");
+        let now_ms = shared.clock.since_boot().as_millis() as u64;
+        let ppp = |tunnel, session, frame: &[u8]| Inbound::Ppp {
+            tunnel,
+            session,
+            frame: frame.to_vec(),
+        };
+        match uplink::classify(table, &POLICY, from, &mut octets, now_ms) {
+            Uplink::Control { tunnel, end } => Some(Inbound::Control {
+                from,
+                to: shared.config.load().node.listen[0],
+                tunnel,
+                datagram: octets[..end].to_vec(),
+            }),
+            Uplink::Ppp {
+                tunnel,
+                session,
+                frame,
+            } => Some(ppp(tunnel, session, &octets[frame])),
+            Uplink::Early {
+                tunnel,
+                session,
+                frame,
+            } => shared
+                .cluster
+                .is_some()
+                .then(|| ppp(tunnel, session, &octets[frame])),
+            Uplink::LcpEcho { session, packet } => {
+                lcp_echo::answer(&mut octets[packet.clone()], table.session(session).magics);
+                events.push(send(
+                    table,
+                    session,
+                    frame::encode(protocol::LCP, &octets[packet]),
+                ));
+                None
+            }
+            Uplink::Onward { session, to, frame } => {
+                let (entry, frame) = (table.session(session), &octets[frame]);
+                let to = table.find_session(to.0.get(), to.1.get());
+                events.extend(to.map(|to| send(table, to, frame.to_vec())));
+                is_terminate_request(frame).then(|| ppp(table.tunnel_of(entry).id, entry.id, frame))
+            }
+            // The simulated subscribers send no IP packets.
+            Uplink::Packet { .. }
+            | Uplink::Echo { .. }
+            | Uplink::ForeignSource { .. }
+            | Uplink::Foreign { .. }
+            | Uplink::Drop(_) => None,
+        }
+    }
+}
+
+fn send(table: &ForwardingTable, session: u32, frame: Vec<u8>) -> Event {
+    let session = table.session(session);
+    let tunnel = table.tunnel_of(session);
+    Event::Frame {
+        ids: (tunnel.id, session.id),
+        to: tunnel.peer,
+        message: data_message(tunnel.peer_tunnel, session.peer_session, &frame),
+        frame,
+        known: None,
+    }
+}
