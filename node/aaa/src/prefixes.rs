@@ -249,9 +249,10 @@ impl Prefixes {
         displaced: Option<Displaced>,
     ) -> Result<Option<Displaced>, PrefixError> {
         self.expire_reservations(now);
-        if let Some(obstacle) = self.obstacle(now, prefix, claim, displaced)
-            && !is_planted(Bug::PrefixConflictUnchecked)
-        {
+        if is_planted(Bug::PrefixConflictUnchecked) {
+            return Ok(displaced);
+        }
+        if let Some(obstacle) = self.obstacle(now, prefix, claim, displaced) {
             return Err(obstacle);
         }
         let holder = self.held.get(&prefix);

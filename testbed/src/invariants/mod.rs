@@ -14,6 +14,7 @@ mod opened;
 mod payload;
 mod raft;
 mod receive_state;
+mod redial;
 mod relayed;
 pub mod service;
 mod subscriber;
@@ -52,6 +53,7 @@ pub struct Invariants {
     payload: payload::Payload,
     receive_state: receive_state::ReceiveState,
     unique: unique::Unique,
+    redial: redial::Redial,
     relayed: relayed::Relayed,
     subscriber: subscriber::Subscriber,
     addresses: addresses::Addresses,
@@ -79,6 +81,7 @@ impl Invariants {
             one(&mut self.payload, world, fact)?;
             one(&mut self.receive_state, world, fact)?;
             one(&mut self.unique, world, fact)?;
+            one(&mut self.redial, world, fact)?;
             one(&mut self.relayed, world, fact)?;
             one(&mut self.subscriber, world, fact)?;
             one(&mut self.addresses, world, fact)?;

@@ -116,3 +116,20 @@ pub fn orders(world: &World) -> Result<(), Violation> {
         }),
     }
 }
+
+/// Every open session that is terminated here has a state machine at its owner.
+///
+/// # Errors
+/// A session that has none.
+pub fn engines(world: &World) -> Result<(), Violation> {
+    let mut processes = world.machines().filter_map(Machine::process);
+    match processes.find_map(|process| process.unattended_session()) {
+        None => Ok(()),
+        Some((tunnel, session)) => Err(Violation {
+            invariant: "engines",
+            what: format!(
+                "two minutes after the trouble session {tunnel}/{session} is open and nothing runs its PPP"
+            ),
+        }),
+    }
+}

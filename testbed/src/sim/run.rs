@@ -111,5 +111,6 @@ fn play(world: &mut World, setup: &Setup) -> Result<(), Violation> {
     crate::invariants::service::lines(world)?;
     crate::invariants::service::rows_are_clients(world)?;
     crate::invariants::service::orders(world)?;
+    crate::invariants::service::engines(world)?;
     invariants.finish(world)
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast::metrics::Counter;
+
 use super::*;
 
 /// Virtual minutes with faults; enough for every planted mistake to matter within its number of seeds.
@@ -30,9 +32,26 @@ fn a_seed_repeats_itself_to_the_last_octet() {
 
 #[test]
 fn nothing_is_found_in_what_is_right() {
-    for seed in 1..=5 {
-        let run = run_seed(seed, None);
-        assert!(run.failure.is_none(), "seed {seed}: {:?}", run.failure);
+    let runs: Vec<Run> = (1..=5).map(|seed| run_seed(seed, None)).collect();
+    for run in &runs {
+        assert!(run.failure.is_none(), "seed {}: {:?}", run.seed, run.failure);
+    }
+    // Clean runs prove something only about the code that they reach.
+    for reached in [
+        Counter::RedialsSettled,
+        Counter::RedialsHeld,
+        Counter::CoaDone,
+        Counter::PrefixExhausted,
+        Counter::RouterAdvertisements,
+        Counter::PppEarly,
+        Counter::RelaysReplayed,
+        Counter::SessionsPassedOn,
+        Counter::SitesDialled,
+        Counter::SessionActorRestarts,
+        Counter::TunnelActorRestarts,
+        Counter::ArbiterRestarts,
+    ] {
+        assert!(runs.iter().any(|run| run.metrics.get(reached) > 0), "{reached:?}");
     }
 }
 
@@ -90,6 +109,7 @@ fn endure(sickness: Sickness, lasts: Duration) -> (World, bool) {
     let mut world = World::new(Setup {
         fault_every: Duration::from_secs(1_000_000),
         sick: false,
+        meddled: false,
         tight: false,
         pool: vec!["100.64.0.0/20".parse().expect("a prefix")],
         inside: setup::Weather {
@@ -304,6 +324,22 @@ fn a_half_dead_node_that_announces_itself_is_found_in_five_seeds() {
     assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "ways");
 }
 
+/// The subscriber's address is refused together with the prefix, so the subscriber never comes online.
+#[test]
+fn a_prefix_of_another_subscriber_is_found_in_three_seeds() {
+    assert_eq!(found_by(Bug::PrefixConflictUnchecked, 3), "service");
+}
+
+#[test]
+fn a_session_that_stays_dead_after_a_panic_is_found_in_five_seeds() {
+    assert_eq!(found_by(Bug::PanicNotRecovered, 5), "engines");
+}
+
+#[test]
+fn an_order_that_never_reaches_the_owner_is_found_in_one_seed() {
+    assert_eq!(found_by(Bug::OrderNotForwarded, 1), "orders");
+}
+
 mod long {
     use super::*;
 
@@ -317,6 +353,12 @@ mod long {
     #[ignore = "slow: run by test --long"]
     fn what_is_relayed_twice_is_found_in_forty_seeds() {
         assert_eq!(found_by(Bug::RelayedTwice, 40), "relayed");
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_stale_session_that_keeps_its_subscriber_out_is_found_in_forty_seeds() {
+        assert_eq!(found_by(Bug::RedialNotSettled, 40), "redial");
     }
 
     #[test]

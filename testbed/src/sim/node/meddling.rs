@@ -1,11 +1,15 @@
 //! Interferes with the sessions of a process: panics in actors, and CoA and Disconnect requests.
 
+use std::sync::Arc;
+
 use holdfast::engine::orders;
 use holdfast::lns::change::Change;
 use holdfast::lns::kind::SessionKind;
 use holdfast::members::remote_orders::{Outcome, RemoteOrder};
 use holdfast::messages::{SessionOrder, ShardInput, TunnelOrder};
 use holdfast::metrics::Counter;
+use holdfast_cluster::records::SessionRow;
+use holdfast_protocol::SessionIds;
 
 use super::process::Process;
 use crate::sim::dice::Dice;
@@ -46,13 +50,24 @@ impl Process {
         self.orders.len()
     }
 
+    /// An open session of this node whose engine has no state machine.
+    pub fn unattended_session(&self) -> Option<SessionIds> {
+        let mut online = self.online().into_iter().map(|(ids, _)| ids);
+        online.find(|ids| self.owns(ids.0.group()) && !self.runtime.has_core(*ids))
+    }
+
+    /// The open sessions that the cluster terminates, in order.
+    fn online(&self) -> Vec<(SessionIds, Arc<SessionRow>)> {
+        let is_online =
+            |_, row: &SessionRow| row.is_open() && matches!(SessionKind::of(row), SessionKind::Terminated);
+        let mut online = self.runtime.shared.directory.select(usize::MAX, is_online);
+        online.sort_by_key(|(ids, _)| *ids);
+        online
+    }
+
     /// A request for a session of any node.
     fn receive_order(&mut self, dice: &mut Dice, disconnects: bool) -> Option<String> {
-        let directory = &self.runtime.shared.directory;
-        let mut online = directory.select(usize::MAX, |_, row| {
-            row.is_open() && matches!(SessionKind::of(row), SessionKind::Terminated)
-        });
-        online.sort_by_key(|(ids, _)| *ids);
+        let online = self.online();
         let (ids, row) = online.get(dice.index(online.len()))?;
         let change = Change {
             rate_down: (!disconnects).then(|| 1_000_000 + dice.below(1_000_000)),

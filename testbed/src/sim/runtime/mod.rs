@@ -270,6 +270,12 @@ impl Runtime {
             .flat_map(|shard| shard.sessions.keys().copied())
     }
 
+    /// Whether a state machine runs the session's PPP.
+    pub fn has_core(&self, ids: SessionIds) -> bool {
+        let engine = self.shards[ids.0.shard(self.shards.len())].sessions.get(&ids);
+        engine.is_some_and(|engine| engine.borrow().core().is_some())
+    }
+
     /// Calls a tunnel's engine directly.
     pub fn at_tunnel(&mut self, id: TunnelId, act: impl FnOnce(&mut TunnelEngine)) {
         let shard = id.shard(self.shards.len());

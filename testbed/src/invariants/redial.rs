@@ -1,0 +1,36 @@
+//! A stale session does not keep its own subscriber out. Each subscriber has one call at a time, so only a stale session can fill the limit.
+
+use std::time::Duration;
+
+use holdfast::metrics::Counter;
+
+use super::Invariant;
+use crate::sim::{Fact, World};
+
+/// A probe is sent once per call, and a panic can lose it. This many refusals without a fault in between are no accident.
+const REFUSALS_MAX: u64 = 3;
+/// How long after a fault a call may still be refused because of it.
+const AFTERMATH: Duration = Duration::from_secs(6);
+
+#[derive(Debug, Default)]
+pub(super) struct Redial {
+    /// The count of refusals when the current calm began.
+    before: u64,
+}
+
+impl Invariant for Redial {
+    const NAME: &'static str = "redial";
+
+    fn check(&mut self, world: &World, _: &Fact) -> Result<(), String> {
+        let refused = world.metrics.get(Counter::AuthSessionLimit);
+        if refused > self.before && !world.was_calm(world.now().saturating_sub(AFTERMATH), world.now()) {
+            self.before = refused;
+        }
+        match refused - self.before {
+            REFUSALS_MAX.. => {
+                Err("subscribers are repeatedly refused because of their own stale sessions".into())
+            }
+            _ => Ok(()),
+        }
+    }
+}
