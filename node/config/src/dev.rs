@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use super::{Config, LoadError, Mistake, Place, Secret};
+use super::{Config, LoadError, Location, Mistake, Secret};
 
 const TEXT: &str = include_str!("dev.toml");
 /// Would make demo/demo a door to the world.
@@ -65,7 +65,7 @@ impl Config {
         let environment: BTreeMap<String, String> = environment.into_iter().collect();
         if environment.contains_key(LISTEN) {
             let text = "has no effect with --dev; use --listen or --port".to_owned();
-            let place = Place::Environment(LISTEN.to_owned());
+            let place = Location::Environment(LISTEN.to_owned());
             return Err(LoadError::Mistakes(vec![Mistake {
                 place,
                 key: "node.listen".to_owned(),

@@ -63,7 +63,7 @@ pub use http::HttpConfig;
 pub use load::environment;
 pub use login::{DefaultPools, Duplicate, LoginConfig};
 pub use member_address::MemberAddress;
-pub use mistake::{LoadError, Mistake, Place};
+pub use mistake::{LoadError, Location, Mistake};
 pub use model::{
     AddressConflict, AnycastConfig, ApiConfig, AuthMethod, ClusterConfig, Config, L2tpConfig, LacConfig,
     LogConfig, MemberConfig, NodeConfig, PoolConfig, PppConfig, TunConfig, TunMode, UserConfig,

@@ -8,7 +8,7 @@ use config::{ConfigError, Environment, File, FileFormat, Map, Source, Value};
 
 use super::check::{self, JudgeFiles};
 use super::lines::Lines;
-use super::mistake::{LoadError, Mistake, Place};
+use super::mistake::{LoadError, Location, Mistake};
 use super::model::Config;
 use super::parts::{self, LISTS, SECTIONS};
 use super::read::{Reader, Section};
@@ -109,7 +109,7 @@ impl Config {
 
 /// A mistake that is not about a key.
 fn of_file(file: &Path, line: Option<usize>, text: String) -> LoadError {
-    let place = Place::File {
+    let place = Location::File {
         path: file.to_owned(),
         line,
     };
@@ -238,7 +238,7 @@ fn overrides(
         };
         mistakes.push(Mistake {
             key: key_of(&variable),
-            place: Place::Environment(variable),
+            place: Location::Environment(variable),
             text,
         });
     }

@@ -22,7 +22,7 @@ pub enum LoadError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mistake {
     /// Where to mend it.
-    pub place: Place,
+    pub place: Location,
     /// Such as `ppp.mru` or `user[2].password`, lists counted from 0; empty when the file is no TOML at all.
     pub key: String,
     /// What is wrong and, where it helps, what would be right. Never a secret.
@@ -31,7 +31,7 @@ pub struct Mistake {
 
 /// Where a mistake was made.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum Location {
     /// In the file; a missing section has no line.
     File {
         /// As given by the operator.
@@ -43,7 +43,7 @@ pub enum Place {
     Environment(String),
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File {

@@ -16,7 +16,7 @@ use config::{Map, Value, ValueKind};
 use super::Secret;
 use super::duration;
 use super::lines::{Lines, join};
-use super::mistake::{Mistake, Place};
+use super::mistake::{Location, Mistake};
 use super::secret_file::SecretFiles;
 
 /// Said of a key that has to be there.
@@ -107,11 +107,11 @@ impl Reader {
         mistakes
     }
 
-    fn place(&self, lines: &Lines, key: &str) -> Place {
+    fn place(&self, lines: &Lines, key: &str) -> Location {
         let whole = key.split('[').next().unwrap_or(key);
         match self.variables.get(key).or_else(|| self.variables.get(whole)) {
-            Some(variable) => Place::Environment(variable.clone()),
-            None => Place::File {
+            Some(variable) => Location::Environment(variable.clone()),
+            None => Location::File {
                 path: self.file.clone(),
                 line: lines.line(key),
             },

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{CliError, human, output, owner, ways};
 use crate::api::listener::group_id;
 use crate::config::{
-    Config, LoadError, Mistake, Place, PoolConfig, Transport, environment, is_host, stray_variables,
+    Config, LoadError, Location, Mistake, PoolConfig, Transport, environment, is_host, stray_variables,
 };
 use crate::io::radius::tls;
 use crate::peers::credentials;
@@ -135,7 +135,7 @@ fn summary(file: &Path, config: &Config) -> String {
 fn mistake_json(mistake: &Mistake) -> serde_json::Value {
     let Mistake { place, key, text } = mistake;
     match place {
-        Place::File { path, line } => json!({ "file": path, "line": line, "key": key, "text": text }),
-        Place::Environment(variable) => json!({ "variable": variable, "key": key, "text": text }),
+        Location::File { path, line } => json!({ "file": path, "line": line, "key": key, "text": text }),
+        Location::Environment(variable) => json!({ "variable": variable, "key": key, "text": text }),
     }
 }
