@@ -2,36 +2,27 @@
 
 use std::time::Duration;
 
-use super::duration;
+use super::duration::{self, HOUR, MINUTE};
+use super::keys::{default_from_keys, duration, section};
 use super::read::Section;
 
-/// `[accounting]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AccountingConfig {
-    /// Between two Interim-Updates of sessions whose server did not say; zero sends none.
-    pub interim_interval: Duration,
-}
-
-impl Default for AccountingConfig {
-    fn default() -> Self {
-        Self {
-            interim_interval: Duration::from_secs(600),
-        }
+section! {
+    /// `[accounting]`
+    pub struct AccountingConfig {
+        /// Interval between Interim-Updates, 1m to 24h, for sessions without an Acct-Interim-Interval from
+        /// RADIUS. `"0s"` disables Interim-Updates for these sessions.
+        interim_interval: Duration = duration(Duration::ZERO..=24 * HOUR).described_as_text().example("5m")
+            .default("10m"),
     }
 }
 
-/// The shortest (RFC 2869 §5.16), and the longest.
-const INTERIM_MIN: Duration = Duration::from_secs(60);
-const INTERIM_MAX: Duration = Duration::from_secs(24 * 3600);
+default_from_keys!(AccountingConfig);
 
-/// Reads it.
-pub(super) fn accounting(mut s: Section<'_>) -> AccountingConfig {
-    let default = AccountingConfig::default();
-    let interim_interval = s.duration(
-        "interim_interval",
-        default.interim_interval,
-        Duration::ZERO..=INTERIM_MAX,
-    );
+/// The shortest interval between Interim-Updates (RFC 2869 §5.16).
+const INTERIM_MIN: Duration = MINUTE;
+
+pub(super) fn accounting_rules(config: &mut AccountingConfig, s: &Section<'_>) {
+    let interim_interval = config.interim_interval;
     if !interim_interval.is_zero() && interim_interval < INTERIM_MIN {
         let [given, least] = [interim_interval, INTERIM_MIN].map(duration::format);
         s.mistake(
@@ -39,6 +30,4 @@ pub(super) fn accounting(mut s: Section<'_>) -> AccountingConfig {
             format!("{given} is too short; use at least {least}, or \"0s\" to disable Interim-Updates"),
         );
     }
-    s.finish();
-    AccountingConfig { interim_interval }
 }

@@ -2,36 +2,13 @@
 
 use ipnet::IpNet;
 
-use super::model::{AddressConflict, Config, UserConfig};
 use super::read::{Raw, Reader, Scalar};
+use super::{Config, UserConfig};
 use crate::lns::profile::Route;
 use crate::networks::{Own, ROUTES_MAX, nobodys};
 
 /// Of a route that says none (RFC 2865 §5.22).
 const METRIC: u32 = 1;
-
-impl AddressConflict {
-    /// As written in the file.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::ReplaceSameUser => "replace-same-user",
-            Self::Replace => "replace",
-            Self::Refuse => "refuse",
-        }
-    }
-}
-
-impl Scalar for AddressConflict {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        let text = raw.text()?;
-        [Self::ReplaceSameUser, Self::Replace, Self::Refuse]
-            .into_iter()
-            .find(|policy| policy.name() == text)
-            .ok_or_else(|| {
-                format!("must be \"replace-same-user\", \"replace\" or \"refuse\", not \"{text}\"")
-            })
-    }
-}
 
 /// `"192.0.2.0/28"`, or with a metric `"192.0.2.0/28 5"`.
 impl Scalar for Route {
@@ -116,6 +93,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+    use crate::AddressConflict;
 
     fn parse(text: &str) -> Result<Config, String> {
         Config::parse(Path::new("h.toml"), text, []).map_err(|error| error.to_string())

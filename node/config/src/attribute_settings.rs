@@ -1,31 +1,38 @@
 //! `[aaa] ignore_attributes` and `[[rate_attribute]]`: the operator's exceptions to the table of RADIUS attributes.
 
+use super::keys::{choices, default_from_keys, list, no_key, number, section, value};
 use super::read::{Raw, Scalar, Section};
 use crate::attributes::{AttributeName, Direction};
 
 /// Entries of either list. Every attribute of a reply is compared with all of them.
 const ENTRIES_MAX: usize = 256;
-const KBIT: u64 = 1_000;
-const GBIT: u64 = 1_000_000_000;
 
-/// How Holdfast reads attributes where the operator wants something else than the table says.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AttributeSettings {
-    /// Attributes that have no effect and are not reported.
-    pub ignored: Vec<AttributeName>,
-    /// Attributes that carry a rate limit.
-    pub rates: Vec<RateAttribute>,
+section! {
+    /// The operator's exceptions to the table of RADIUS attributes.
+    pub struct AttributeSettings {
+        /// RADIUS attributes to [ignore on purpose](radius-attributes.md#ignoring-an-attribute), at most 256.
+        /// They have no effect, never cause a login to be rejected, and are not reported.
+        ignored: Vec<AttributeName> = list().named("ignore_attributes")
+            .example("ERX-Virtual-Router-Name, ip:vrf-id, 26.14988.19").default("")
+            .shown(|names| format!("[{}]", names.iter().map(AttributeName::to_string).collect::<Vec<_>>().join(", "))),
+        /// The `[[rate_attribute]]` sections.
+        rates: Vec<RateAttribute> = no_key(),
+    }
 }
 
-/// `[[rate_attribute]]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RateAttribute {
-    /// The attribute.
-    pub name: AttributeName,
-    /// The direction that it sets; `None` for both.
-    pub direction: Option<Direction>,
-    /// The bit/s that 1 stands for in a number without a suffix.
-    pub unit: u64,
+default_from_keys!(AttributeSettings);
+
+section! {
+    /// `[[rate_attribute]]`
+    pub struct RateAttribute {
+        /// Name or number of the RADIUS attribute, written as in `[aaa] ignore_attributes`.
+        name: AttributeName = value().example("Mikrotik-Rate-Limit").example("26.9999.7").required(),
+        /// Which rate limit the attribute sets. `down`: download (to the subscriber). `up`: upload (from the
+        /// subscriber). `both`: download and upload.
+        direction: Option<Direction> = value().default("both"),
+        /// The unit, in bit/s, of a value without a suffix. 1000 means that values are in kbit/s.
+        unit: u64 = number(1..=1_000_000_000).default(1000),
+    }
 }
 
 impl AttributeSettings {
@@ -35,38 +42,29 @@ impl AttributeSettings {
     }
 }
 
-/// Reads `ignore_attributes` from `aaa`, and the `[[rate_attribute]]` sections.
-pub(super) fn settings(aaa: &mut Section<'_>, rates: Vec<Section<'_>>) -> AttributeSettings {
-    let mut settings = AttributeSettings {
-        ignored: aaa.list("ignore_attributes").unwrap_or_default(),
-        rates: Vec::new(),
-    };
+/// Checks `ignore_attributes` of `aaa`, and adds the `[[rate_attribute]]` sections.
+pub(super) fn complete(settings: &mut AttributeSettings, aaa: &Section<'_>, rates: Vec<Section<'_>>) {
     if settings.ignored.len() > ENTRIES_MAX {
         aaa.mistake("ignore_attributes", format!("has more than {ENTRIES_MAX} names"));
         settings.ignored.truncate(ENTRIES_MAX);
     }
-    for mut s in rates {
-        let rate = RateAttribute {
-            name: s.required("name"),
-            direction: s.optional("direction").flatten(),
-            unit: s.number("unit", 1..=GBIT).unwrap_or(KBIT),
-        };
-        if settings.ignores(&rate.name) {
-            s.mistake(
-                "name",
-                "is also in [aaa] ignore_attributes; remove one of the two",
-            );
-        }
-        match settings.rates.len() < ENTRIES_MAX {
-            true => settings.rates.push(rate),
-            false => s.mistake(
-                "name",
-                format!("there are more than {ENTRIES_MAX} [[rate_attribute]] sections"),
-            ),
-        }
-        s.finish();
+    for section in rates {
+        section.read_with(|rate: &mut RateAttribute, s| {
+            if settings.ignores(&rate.name) {
+                s.mistake(
+                    "name",
+                    "is also in [aaa] ignore_attributes; remove one of the two",
+                );
+            }
+            match settings.rates.len() < ENTRIES_MAX {
+                true => settings.rates.push(rate.clone()),
+                false => s.mistake(
+                    "name",
+                    format!("there are more than {ENTRIES_MAX} [[rate_attribute]] sections"),
+                ),
+            }
+        });
     }
-    settings
 }
 
 impl Scalar for AttributeName {
@@ -78,13 +76,4 @@ impl Scalar for AttributeName {
     }
 }
 
-impl Scalar for Option<Direction> {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        match raw.text()? {
-            "both" => Ok(None),
-            "down" => Ok(Some(Direction::Down)),
-            "up" => Ok(Some(Direction::Up)),
-            other => Err(format!("must be \"both\", \"down\" or \"up\", not \"{other}\"")),
-        }
-    }
-}
+choices! { Option<Direction> { None => "both", Some(Direction::Down) => "down", Some(Direction::Up) => "up" } }

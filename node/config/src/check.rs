@@ -9,9 +9,9 @@ use std::os::unix::ffi::OsStrExt;
 use holdfast_cluster::NodeId;
 use ipnet::{IpNet, Ipv4Net};
 
-use super::model::{ClusterConfig, Config, PoolConfig, TunMode};
 use super::prefixes;
 use super::read::Reader;
+use super::{ClusterConfig, Config, PoolConfig, TunMode};
 use super::{addresses, cluster, coa, filter, forward, pem, policy, radius, site};
 use crate::networks::{NetIndex, Own};
 

@@ -2,58 +2,73 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use holdfast_cluster::{NodeId, Timers};
 
-use super::member_address::MemberAddress;
-use super::model::{ClusterConfig, Config, MemberConfig};
-use super::read::{Raw, Reader, Scalar, Section};
-use super::values::Name;
-use super::values::WithPort;
+use super::keys::{converted, duration, number, seconds, section, text, value};
+use super::read::{Raw, Reader, Scalar};
+use super::values::{Name, WithPort};
+use super::{Config, MemberAddress, duration};
 
 /// The port of peers' connections, by custom only.
 pub const PORT: u16 = 1710;
 /// More members would make each commit wait for more disks and win nothing.
 const MEMBERS_MAX: usize = 9;
 
-/// A takeover has to be over long before, and an address that was released while a member is away rests as long: seconds.
-const ISOLATION_LIMITS_S: RangeInclusive<u64> = 60..=86_400;
-
 /// Stands for an address that could not be read.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-/// `[cluster]`; mistakes are with the section. A mistaken value leaves nothing behind, which [`check`] passes over.
-pub fn cluster(mut s: Section<'_>) -> ClusterConfig {
-    let id: ClusterId = s.required("id");
-    if !s.has("listen") {
-        s.mistake("listen", "is missing");
+section! {
+    /// `[cluster]`
+    pub struct ClusterConfig {
+        /// The cluster ID. It must be the same on all members and in their certificates.
+        id: String = text(|id: ClusterId| id.0).example("isp-2").required().restart(),
+        /// TCP and UDP address for traffic between the members. Only the other members need to reach it.
+        listen: SocketAddr = converted(|address: WithPort<PORT>| address.0).example("10.0.0.1:1710")
+            .required_or(NOWHERE).restart(),
+        /// The CA certificates (PEM) that verify the members' certificates.
+        ca: PathBuf = value().example("/etc/holdfast/other-ca.pem").required().restart(),
+        /// This node's certificate (PEM). `{id}` in the path is replaced with the node's ID. A reload picks
+        /// up a new certificate in the same file.
+        certificate: PathBuf = value().example("/etc/holdfast/other.pem").required().restart(),
+        /// The private key (PEM) of this node's certificate. `{id}` in the path is replaced with the node's
+        /// ID.
+        key: PathBuf = value().example("/etc/holdfast/other.key").required().restart(),
+        /// With `true`, members are [added and removed automatically](cluster.md#automatic-membership)
+        /// according to the `[[member]]` sections in all members' files, without `holdfast cluster` commands.
+        automatic: bool = value().default(false).restart(),
+        /// What a node with an empty data directory does. `true`: it waits until `holdfast cluster add` adds
+        /// it to an existing cluster. `false`: it creates a new cluster. The key has no effect once the node
+        /// has data.
+        join: bool = value().default(false).restart(),
+        /// Seconds after which an [isolated node](failures.md#partitioned-nodes) stops forwarding traffic. It
+        /// must be the same on all members.
+        ///
+        /// A failover must end long before this time. An address that is released while a member is absent is
+        /// held down for the same time.
+        isolation_limit: Duration = seconds(60..=86_400).default(ISOLATION_LIMIT_S).restart(),
+        /// The shortest [failure timeout](cluster.md#failure-timeout). The cluster uses the longest value
+        /// that any member has configured or needs for its round-trip times.
+        failure_timeout: Duration = duration(Timers::TIMEOUT_MIN..=Timers::TIMEOUT_MAX)
+            .default(duration::format(Timers::TIMEOUT_MIN)),
     }
-    let listen: Option<WithPort<PORT>> = s.optional("listen");
-    let (ca, certificate, key): (PathBuf, PathBuf, PathBuf) =
-        (s.required("ca"), s.required("certificate"), s.required("key"));
-    let automatic = s.value("automatic", false);
-    let join = s.value("join", false);
-    let isolation_limit = s.number("isolation_limit", ISOLATION_LIMITS_S);
-    let failure_timeout = s.duration(
-        "failure_timeout",
-        Timers::TIMEOUT_MIN,
-        Timers::TIMEOUT_MIN..=Timers::TIMEOUT_MAX,
-    );
-    s.finish();
-    ClusterConfig {
-        id: id.0,
-        listen: listen.map_or(NOWHERE, |listen| listen.0),
-        ca,
-        certificate,
-        key,
-        automatic,
-        join,
-        isolation_limit: Duration::from_secs(isolation_limit.unwrap_or(ISOLATION_LIMIT_S)),
-        failure_timeout,
+}
+
+section! {
+    /// `[[member]]`. An invalid key leaves a placeholder, which the checks between members skip.
+    pub struct MemberConfig {
+        /// The member's `[node] id`.
+        id: NodeId = number(1..=u64::from(u32::MAX)).map(NodeId::new).required_or(NodeId::NONE),
+        /// The address at which the other members reach this member. A DNS name, as in
+        /// `lns-1.isp.example:1710`, is resolved for each new connection. A change of this node's own address
+        /// needs a restart.
+        address: MemberAddress = value().example("10.0.0.9:1710").required_or(MemberAddress::At(NOWHERE)),
+        /// A witness stores the session table and votes, but serves no subscribers. When a member becomes a
+        /// witness, its tunnels move to other members; they move back when the key is `false` again.
+        witness: bool = value().default(false),
     }
 }
 
@@ -69,24 +84,6 @@ pub fn name_own_files(config: &mut Config) {
                 *path = text.replace(ID, &id).into();
             }
         }
-    }
-}
-
-/// `[[member]]`; mistakes are with the section. A mistaken value leaves zero behind, which [`check`] passes over.
-pub fn member(mut s: Section<'_>) -> MemberConfig {
-    for key in ["id", "address"] {
-        if !s.has(key) {
-            s.mistake(key, "is missing");
-        }
-    }
-    let id = s.number("id", 1..=u64::from(u32::MAX));
-    let address: Option<MemberAddress> = s.optional("address");
-    let witness = s.value("witness", false);
-    s.finish();
-    MemberConfig {
-        id: NodeId::new(id.unwrap_or_default()),
-        address: address.unwrap_or(MemberAddress::At(NOWHERE)),
-        witness,
     }
 }
 
@@ -197,7 +194,6 @@ impl Config {
 }
 
 /// Any text that can stand in a URI as it is.
-#[derive(Default)]
 struct ClusterId(String);
 
 impl Scalar for ClusterId {

@@ -8,6 +8,8 @@ use ipnet::IpNet;
 
 use super::Secret;
 use super::check::once_each;
+use super::duration::{HOUR, SECOND};
+use super::keys::{default_from_keys, duration, list_of, no_key, secret, section, value};
 use super::model::Config;
 use super::read::{Reader, Section};
 use super::values::WithPort;
@@ -15,45 +17,36 @@ use super::values::WithPort;
 /// RFC 5176 §2.3.
 const PORT: u16 = 3799;
 
-const SECOND: Duration = Duration::from_secs(1);
-/// RFC 5176 §6.3.
-const WINDOW: Duration = Duration::from_secs(300);
-
-/// `[coa]` and `[[coa_client]]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CoaConfig {
-    /// Addresses for requests; none: they are not heard.
-    pub listen: Vec<SocketAddr>,
-    /// Whose requests count, and how they are proven.
-    pub policy: Policy,
-}
-
-impl Default for CoaConfig {
-    fn default() -> Self {
-        Self {
-            listen: Vec::new(),
-            policy: Policy {
-                clients: Vec::new(),
-                window: WINDOW,
-                require_event_timestamp: true,
-                require_message_authenticator: false,
-            },
-        }
+section! {
+    /// `[coa]` and `[[coa_client]]`
+    pub struct CoaConfig {
+        /// UDP addresses on which the node accepts CoA-Requests and Disconnect-Requests. `[]` disables them.
+        listen: Vec<SocketAddr> = list_of(|address: WithPort<PORT>| address.0).example("0.0.0.0:3799")
+            .default("").restart(),
+        /// Which requests are accepted.
+        policy: Policy = Policy::keys(),
     }
 }
 
-/// Who may order what, and how it has to be proven.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Policy {
-    /// Those who may.
-    pub clients: Vec<Client>,
-    /// How far an Event-Timestamp may be from now, either way.
-    pub window: Duration,
-    /// A request without Event-Timestamp is dropped.
-    pub require_event_timestamp: bool,
-    /// A request without Message-Authenticator is dropped.
-    pub require_message_authenticator: bool,
+section! {
+    /// The clients that may send requests, and how a request is validated.
+    pub struct Policy {
+        /// The `[[coa_client]]` sections.
+        clients: Vec<Client> = no_key(),
+        /// A request is accepted only if its Event-Timestamp differs from the local clock by no more than
+        /// this.
+        ///
+        /// RFC 5176 §6.3 recommends the default.
+        window: Duration = duration(SECOND..=HOUR).default("5m"),
+        /// Whether a request must have an Event-Timestamp. With `false`, an attacker can replay a captured
+        /// request that has no timestamp.
+        require_event_timestamp: bool = value().default(true),
+        /// Whether a request must have a Message-Authenticator.
+        require_message_authenticator: bool = value().default(false),
+    }
 }
+
+default_from_keys!(CoaConfig);
 
 impl Policy {
     /// The client with this address. The longest prefix wins.
@@ -64,49 +57,21 @@ impl Policy {
     }
 }
 
-/// Who may order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Client {
-    /// By which it is told from others.
-    pub label: String,
-    /// Its address, or those of several.
-    pub net: IpNet,
-    /// Shared with it.
-    pub secret: Secret,
+section! {
+    /// `[[coa_client]]`
+    pub struct Client {
+        /// The prefix as text, which identifies the client.
+        label: String = no_key(),
+        /// Source address or prefix of the CoA client. If several clients match, the longest prefix applies.
+        net: IpNet = value().named("address").example("10.0.0.0/24").required(),
+        /// The secret shared with the CoA client.
+        secret: Secret = secret("secret_file", "coa", "shared secret").example("another secret")
+            .required_or(Secret::new("")),
+    }
 }
 
-/// `[coa]` with its clients.
-pub fn coa(mut s: Section<'_>, clients: Vec<Section<'_>>) -> CoaConfig {
-    let config = CoaConfig {
-        listen: WithPort::<PORT>::addresses(s.list("listen").unwrap_or_default()),
-        policy: Policy {
-            clients: clients.into_iter().map(client).collect(),
-            window: s.duration("window", WINDOW, SECOND..=3600 * SECOND),
-            require_event_timestamp: s.value("require_event_timestamp", true),
-            require_message_authenticator: s.value("require_message_authenticator", false),
-        },
-    };
-    s.finish();
-    config
-}
-
-fn client(mut s: Section<'_>) -> Client {
-    if !s.has("address") {
-        s.mistake("address", "is missing");
-    }
-    if !s.has_secret("secret", "secret_file") {
-        s.mistake("secret", "is missing");
-    }
-    let net: IpNet = s.optional("address").unwrap_or_default();
-    let client = Client {
-        label: net.to_string(),
-        net,
-        secret: s
-            .secret("secret", "secret_file")
-            .unwrap_or_else(|| Secret::new("")),
-    };
-    s.finish();
-    client
+pub(super) fn client_rules(client: &mut Client, _: &Section<'_>) {
+    client.label = client.net.to_string();
 }
 
 /// Notes what single values cannot show.

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use super::keys::{choices, list, name, section, value};
 use super::model::Config;
 use super::read::{Raw, Reader, Scalar, Section};
-use super::values::Name;
 use crate::dataplane::filter::flow::Transport;
 use crate::dataplane::filter::portal::{LOCATION_MAX, Redirect};
 use crate::dataplane::filter::{Action, Answer, Direction, Filter, Flow, Rule};
@@ -16,27 +16,29 @@ const RULES_MAX: usize = 256;
 /// Filters that a policy may name.
 pub(super) const FILTERS_MAX: usize = 16;
 
-/// `[[filter]]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FilterConfig {
-    /// Unique, among policies too: policies name it, and RADIUS by Filter-Id.
-    pub name: String,
-    /// In the order in which they are asked; empty: everything passes.
-    pub rules: Vec<Rule>,
-    /// What the subscriber is told about what he may not send.
-    pub answer: FilterAnswer,
-    /// Where pages without TLS are instead, for whom they are denied.
-    pub portal: Option<Portal>,
+section! {
+    /// `[[filter]]`
+    pub struct FilterConfig {
+        /// Name of the filter. It must be unique among filters and policies.
+        name: String = name::<253>().example("garden").required(),
+        /// The filter rules in the order in which they are evaluated, at most 256. `[]` permits all traffic.
+        rules: Vec<Rule> = list().example("deny in tcp from any to any 25").required_elsewhere(),
+        /// The response to a denied packet from the subscriber. `icmp`: ICMP "administratively prohibited".
+        /// `none`: no response. This key cannot be combined with `portal`.
+        answer: FilterAnswer = value().default(FilterAnswer::default().name()),
+        /// The URL to which denied HTTP requests (port 80) are redirected. HTTPS requests are not redirected.
+        portal: Option<Portal> = value().example("http://192.0.2.80/").optional("none"),
+    }
 }
 
-/// How a denied packet is answered.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FilterAnswer {
-    /// By ICMP.
-    #[default]
-    Icmp,
-    /// Not at all.
-    None,
+choices! {
+    /// The values of `[[filter]] answer`.
+    #[derive(Default)]
+    pub enum FilterAnswer {
+        #[default]
+        Icmp = "icmp",
+        None = "none",
+    }
 }
 
 /// The address of a page.
@@ -136,16 +138,6 @@ impl Scalar for Rule {
     }
 }
 
-impl Scalar for FilterAnswer {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        match raw.text()? {
-            "icmp" => Ok(Self::Icmp),
-            "none" => Ok(Self::None),
-            other => Err(format!("must be \"icmp\" or \"none\", not \"{other}\"")),
-        }
-    }
-}
-
 impl Scalar for Portal {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
@@ -172,34 +164,20 @@ impl Scalar for Portal {
     }
 }
 
-pub(super) fn filter(mut s: Section<'_>) -> FilterConfig {
-    let name: Name<253> = s.required("name");
+pub(super) fn filter_rules(filter: &mut FilterConfig, s: &Section<'_>) {
     if !s.has("rules") {
         s.mistake("rules", "is missing; use [] to permit all traffic");
     }
-    let rules: Vec<Rule> = s.list("rules").unwrap_or_default();
-    let has_answer = s.has("answer");
-    let answer = s.value("answer", FilterAnswer::default());
-    let portal = s.optional("portal");
-    if rules.len() > RULES_MAX {
-        s.mistake(
-            "rules",
-            format!("has {} rules; the limit is {RULES_MAX}", rules.len()),
-        );
+    let count = filter.rules.len();
+    if count > RULES_MAX {
+        s.mistake("rules", format!("has {count} rules; the limit is {RULES_MAX}"));
     }
-    if has_answer && portal.is_some() {
+    if s.has("answer") && filter.portal.is_some() {
         s.mistake(
             "answer",
             "has no effect with a portal: denied HTTP requests are redirected, and other denied packets get \
              an ICMP error",
         );
-    }
-    s.finish();
-    FilterConfig {
-        name: name.0,
-        rules,
-        answer,
-        portal,
     }
 }
 

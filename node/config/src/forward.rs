@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
+use super::keys::{keys_of, list, name, secret, section, value};
 use super::read::{Raw, Reader, Scalar, Section};
-use super::values::Name;
 use super::{Config, Pattern, Secret};
 use crate::lns::endpoint::{BadEndpoint, Endpoint};
 use crate::lns::passing::Told;
@@ -12,27 +12,41 @@ use crate::lns::passing::Told;
 /// Endpoints of one section.
 pub(super) const ENDPOINTS_MAX: usize = 16;
 
-/// `[[forward]]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ForwardConfig {
-    /// Unique; tunnels remember by it what they are for.
-    pub name: String,
-    /// What follows the at sign of a user name, in lower case. If this and `users` are empty, any name fits.
-    pub realms: Vec<String>,
-    /// Patterns for whole user names, which fit in addition to `realms`.
-    pub users: Vec<Pattern>,
-    /// Names of `[[lac]]`s whose sessions are meant; empty: all.
-    pub lacs: Vec<String>,
-    /// The LNSs, the first one first.
-    pub endpoints: Vec<Endpoint>,
-    /// Shared with them.
-    pub secret: Option<Secret>,
-    /// As we call ourselves there; `None`: as everywhere.
-    pub host_name: Option<String>,
-    /// From where the tunnels are opened; `None`: from the first address to which LACs dial.
-    pub source: Option<IpAddr>,
-    /// What goes along.
-    pub told: Told,
+section! {
+    /// `[[forward]]`. The realms are stored in lower case.
+    pub struct ForwardConfig {
+        /// Unique name of this section. It appears in the log and identifies the tunnels to the next LNS.
+        name: String = name::<64>().example("shops").required(),
+        /// Switch users whose name ends in `@` and one of these realms. If `realms` and `users` are both
+        /// empty, every user name matches.
+        realms: Vec<String> = list().example("shop.example").default(""),
+        /// Also switch users whose whole name matches one of these patterns. `*` and `?` are wildcards, and
+        /// letter case is ignored.
+        users: Vec<Pattern> = list().example("*/shop@carrier.example").default("").listed_after("lacs"),
+        /// Switch only sessions from these `[[lac]]` profiles. `[]` matches all profiles.
+        lacs: Vec<String> = list().example("far").default(""),
+        /// Addresses or DNS names of 1 to 16 LNSs, tried in order until one accepts the session. The
+        /// addresses of one DNS name share the load.
+        endpoints: Vec<Endpoint> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere(),
+        /// The tunnel secret shared with the next LNS. Both ends authenticate each other with it.
+        secret: Option<Secret> = secret("secret_file", "shops", "tunnel secret")
+            .example("a long random secret").optional("none"),
+        /// The Host Name AVP that Holdfast sends to the next LNS.
+        host_name: Option<String> = name::<64>().example("wholesale").optional("as in `[node]`"),
+        /// Source address of the tunnels to the next LNS. The default comes from `[anycast] addresses`, or
+        /// else from `[node] listen`.
+        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial"),
+        /// The details of a call that are sent to the next LNS.
+        told: Told = keys_of!(Told {
+            /// Whether to send the Calling Number and Called Number AVPs to the next LNS.
+            numbers: bool = value().default(true),
+            /// Whether to send the access line information (RFC 5515) to the next LNS.
+            line: bool = value().default(true),
+            /// Whether to send proxy LCP and proxy authentication AVPs to the next LNS. They are never sent
+            /// without a tunnel secret.
+            proxy: bool = value().default(true),
+        }),
+    }
 }
 
 /// Tunnels that RADIUS servers order are called so, or so with a colon and a name of theirs behind it.
@@ -61,45 +75,24 @@ impl Scalar for Endpoint {
     }
 }
 
-/// Reads one.
-pub(super) fn forward(mut s: Section<'_>) -> ForwardConfig {
-    let name: Name<64> = s.required("name");
-    let realms: Vec<String> = s.list("realms").unwrap_or_default();
+pub(super) fn forward_rules(forward: &mut ForwardConfig, s: &Section<'_>) {
+    let realms = &mut forward.realms;
     if realms.iter().any(|realm| realm.contains('@') || realm.is_empty()) {
         s.mistake(
             "realms",
             "each realm must be the part of a user name after the @, without the @",
         );
     }
-    let lacs: Vec<String> = s.list("lacs").unwrap_or_default();
-    let users: Vec<Pattern> = s.list("users").unwrap_or_default();
-    if realms.is_empty() && users.is_empty() && lacs.is_empty() {
+    realms.iter_mut().for_each(|realm| realm.make_ascii_lowercase());
+    if realms.is_empty() && forward.users.is_empty() && forward.lacs.is_empty() {
         s.mistake(
             "realms",
             "is missing; set realms, users or lacs to select the sessions to switch",
         );
     }
-    let endpoints: Vec<Endpoint> = s.list("endpoints").unwrap_or_default();
-    if !(1..=ENDPOINTS_MAX).contains(&endpoints.len()) {
+    if !(1..=ENDPOINTS_MAX).contains(&forward.endpoints.len()) {
         s.mistake("endpoints", "must list from 1 to 16 LNSs");
     }
-    let config = ForwardConfig {
-        name: name.0,
-        realms: realms.iter().map(|realm| realm.to_ascii_lowercase()).collect(),
-        users,
-        lacs,
-        endpoints,
-        secret: s.secret("secret", "secret_file"),
-        host_name: s.optional::<Name<64>>("host_name").map(|name| name.0),
-        source: s.optional("source"),
-        told: Told {
-            numbers: s.value("numbers", true),
-            line: s.value("line", true),
-            proxy: s.value("proxy", true),
-        },
-    };
-    s.finish();
-    config
 }
 
 /// Notes what single values cannot show.

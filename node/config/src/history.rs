@@ -2,28 +2,23 @@
 
 use std::time::Duration;
 
-use super::read::Section;
+use super::keys::{default_from_keys, number, section, value};
 
-/// `[history]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HistoryConfig {
-    /// For how long; 0: nothing is.
-    pub days: u32,
-    /// 2^20 octets that it may take on the disk.
-    pub megabytes: u64,
-    /// Whether operators may look at subscribers' own packets (`holdfast trace --packets`).
-    pub trace_packets: bool,
-}
-
-impl Default for HistoryConfig {
-    fn default() -> Self {
-        Self {
-            days: 7,
-            megabytes: 1024,
-            trace_packets: false,
-        }
+section! {
+    /// `[history]`
+    pub struct HistoryConfig {
+        /// How many days a call stays in the call history. 0 disables the history.
+        days: u32 = number(0..=3650).default(7),
+        /// Maximum size of the call history in the data directory, in MiB. When it is full, the oldest
+        /// records are deleted. 100,000 subscribers who reconnect twice a day need about 300 MiB per week.
+        megabytes: u64 = number(32..=1_048_576).default(1024),
+        /// Whether `holdfast trace --packets` may show the [subscriber data
+        /// packets](support.md#capturing-a-subscribers-packets) that pass through this node.
+        trace_packets: bool = value().default(false),
     }
 }
+
+default_from_keys!(HistoryConfig);
 
 impl HistoryConfig {
     /// For how long a call is remembered.
@@ -35,16 +30,4 @@ impl HistoryConfig {
     pub fn octets(&self) -> u64 {
         self.megabytes << 20
     }
-}
-
-/// Reads it.
-pub(super) fn history(mut s: Section<'_>) -> HistoryConfig {
-    let default = HistoryConfig::default();
-    let config = HistoryConfig {
-        days: s.number("days", 0..=3650).unwrap_or(default.days),
-        megabytes: s.number("megabytes", 32..=1_048_576).unwrap_or(default.megabytes),
-        trace_packets: s.value("trace_packets", default.trace_packets),
-    };
-    s.finish();
-    config
 }

@@ -1,51 +1,51 @@
 //! `[http]`: health and metrics for programs that watch this node.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use super::keys::{combined, list_of, section, value};
 use super::read::Section;
 use super::values::WithPort;
 
 const PORT: u16 = 9701;
 
-/// Where it listens unless told otherwise: nobody outside needs it who has not asked for it.
-const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT);
-
-/// `[http]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpConfig {
-    /// No two alike.
-    pub listen: Vec<SocketAddr>,
-    /// What it shows to whoever connects; without it nothing is encrypted.
-    pub tls: Option<TlsFiles>,
+section! {
+    /// `[http]`
+    pub struct HttpConfig {
+        /// TCP addresses of the HTTP endpoints. There is no authentication, so use an address in the
+        /// management network.
+        listen: Vec<SocketAddr> = list_of(|address: WithPort<PORT>| address.0).example("10.0.0.1:9701")
+            .default(format!("127.0.0.1:{PORT}")).restart(),
+        /// The files for HTTPS. With `None`, the endpoints use plain HTTP.
+        tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).shown(show_files),
+    }
 }
 
-/// A certificate (PEM, the issuers' behind it) and its key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsFiles {
-    /// See there.
-    pub certificate: PathBuf,
-    /// See there.
-    pub key: PathBuf,
+section! {
+    /// A certificate and its private key.
+    pub struct TlsFiles {
+        /// For HTTPS: the server certificate (PEM), followed by its issuers' certificates. The file is read
+        /// again every minute.
+        certificate: PathBuf = value().example("/etc/holdfast/http2.pem").unset("none", PathBuf::new())
+            .restart(),
+        /// For HTTPS: the private key (PEM) of the server certificate.
+        key: PathBuf = value().example("/etc/holdfast/http2.key").unset("none", PathBuf::new()).restart(),
+    }
 }
 
-/// Mistakes are with the section.
-pub fn http(mut s: Section<'_>) -> HttpConfig {
-    let listen = s
-        .list("listen")
-        .map_or_else(|| vec![LISTEN], WithPort::<PORT>::addresses);
+fn both_or_none(files: TlsFiles, s: &Section<'_>) -> Option<TlsFiles> {
     for (one, other) in [("certificate", "key"), ("key", "certificate")] {
         if s.has(one) && !s.has(other) {
             s.mistake(other, format!("is missing; it is required when {one} is set"));
         }
     }
-    let certificate: Option<PathBuf> = s.optional("certificate");
-    let key: Option<PathBuf> = s.optional("key");
-    s.finish();
-    let tls = certificate.zip(key);
-    HttpConfig {
-        listen,
-        tls: tls.map(|(certificate, key)| TlsFiles { certificate, key }),
+    (s.is_set("certificate") && s.is_set("key")).then_some(files)
+}
+
+fn show_files(files: &Option<TlsFiles>) -> String {
+    match files {
+        Some(files) => format!("{} with {}", files.certificate.display(), files.key.display()),
+        None => "none".to_owned(),
     }
 }
 
@@ -58,7 +58,7 @@ mod tests {
     fn off_unless_configured_and_then_for_this_host_alone() {
         assert_eq!(least::with("").http, None);
         let expected = HttpConfig {
-            listen: vec![LISTEN],
+            listen: vec![([127, 0, 0, 1], 9701).into()],
             tls: None,
         };
         assert_eq!(least::with("[http]\n").http, Some(expected));

@@ -8,6 +8,7 @@
 
 pub mod accounting;
 mod addresses;
+mod anycast;
 mod attribute_settings;
 pub mod attributes;
 mod check;
@@ -20,39 +21,44 @@ mod filter;
 mod forward;
 mod history;
 pub mod http;
+mod keys;
+mod l2tp;
 pub mod least;
 mod lines;
 mod load;
 mod login;
-#[cfg(test)]
-mod manual;
 mod member_address;
 pub mod mistake;
 pub mod model;
 pub mod networks;
-mod parts;
+mod node;
 pub mod pattern;
 pub mod pem;
 mod policy;
+mod pool;
+mod ppp;
 mod prefixes;
 mod protect;
 mod radius;
 mod read;
 pub mod secret;
 mod secret_file;
+mod sections;
 mod sense;
 mod site;
 mod starter;
 #[cfg(test)]
 mod tests;
 mod text;
+mod user;
 mod values;
 
 pub use crate::attributes::AttributeName;
 pub use accounting::AccountingConfig;
+pub use anycast::AnycastConfig;
 pub use attribute_settings::{AttributeSettings, RateAttribute};
 pub use check::{Finding, JudgeFiles, is_host, odd_end};
-pub use cluster::{PORT as STANDARD_PEER_PORT, is_cluster_id};
+pub use cluster::{ClusterConfig, MemberConfig, PORT as STANDARD_PEER_PORT, is_cluster_id};
 pub use coa::CoaConfig;
 pub use dev::{Dev, DevOptions, DialIn};
 pub use diff::Reload;
@@ -60,17 +66,19 @@ pub use filter::FilterConfig;
 pub use forward::{BY_RADIUS, ForwardConfig};
 pub use history::HistoryConfig;
 pub use http::HttpConfig;
+pub use l2tp::{L2tpConfig, LacConfig};
 pub use load::environment;
 pub use login::{DefaultPools, Duplicate, LoginConfig};
 pub use member_address::MemberAddress;
 pub use mistake::{LoadError, Location, Mistake};
-pub use model::{
-    AddressConflict, AnycastConfig, ApiConfig, AuthMethod, ClusterConfig, Config, L2tpConfig, LacConfig,
-    LogConfig, MemberConfig, NodeConfig, PoolConfig, PppConfig, TunConfig, TunMode, UserConfig,
+pub use model::Config;
+pub use node::{
+    ApiConfig, FILE as STANDARD_FILE, LogConfig, NodeConfig, SOCKET as STANDARD_SOCKET, TunConfig, TunMode,
 };
-pub use parts::{FILE as STANDARD_FILE, SOCKET as STANDARD_SOCKET};
 pub use pattern::Pattern;
 pub use policy::{PolicyConfig, is_rate};
+pub use pool::PoolConfig;
+pub use ppp::{AddressConflict, AuthMethod, PppConfig};
 pub use prefixes::{LINK_LENGTH, PrefixPoolConfig, UserPrefixes, unfit as unfit_prefix};
 pub use protect::ProtectConfig;
 pub use radius::{AaaConfig, LocalUse, RadiusConfig, RealmConfig, Requirement, TlsSettings, Transport};
@@ -78,6 +86,7 @@ pub use secret::Secret;
 pub use sense::stray_variables;
 pub use site::SiteConfig;
 pub use starter::starter;
+pub use user::UserConfig;
 
 use holdfast_common::logging;
 use holdfast_dataplane as dataplane;

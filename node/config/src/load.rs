@@ -10,9 +10,9 @@ use super::check::{self, JudgeFiles};
 use super::lines::Lines;
 use super::mistake::{LoadError, Location, Mistake};
 use super::model::Config;
-use super::parts::{self, LISTS, SECTIONS};
 use super::read::{Reader, Section};
 use super::secret_file::SecretFiles;
+use super::sections::{self, is_list, single_names};
 use super::{sense, text};
 
 /// Variables that set a key begin with this; what follows is `SECTION__KEY`.
@@ -95,7 +95,7 @@ impl Config {
                     .unwrap_or_else(|| of_file(file, None, error.to_string())));
             }
         };
-        let config = parts::read(Section::root(&reader, values));
+        let config = sections::read(Section::root(&reader, values));
         check::check(&config, &reader);
         files(&config, &reader);
         if mistakes.is_empty() && !reader.has_mistakes() {
@@ -172,9 +172,7 @@ fn merge(
         is_name
     });
     // The environment cannot reach into the lists, and the merge would copy them twice.
-    let (mut values, sections): (Map<_, _>, Map<_, _>) = file
-        .into_iter()
-        .partition(|(key, _)| LISTS.contains(&key.as_str()));
+    let (mut values, sections): (Map<_, _>, Map<_, _>) = file.into_iter().partition(|(key, _)| is_list(key));
     let merged = config::Config::builder()
         .add_source(Named(sections))
         .add_source(environment)
@@ -220,12 +218,12 @@ fn overrides(
             continue;
         };
         let section = section.to_lowercase();
-        let text = if LISTS.contains(&section.as_str()) {
+        let text = if is_list(&section) {
             format!("[[{section}]] is a list of tables and can only be set in the file")
-        } else if !SECTIONS.contains(&section.as_str()) {
+        } else if !single_names().contains(&section.as_str()) {
             format!(
                 "there is no section [{section}]; valid sections: {}",
-                SECTIONS.join(", ")
+                single_names().join(", ")
             )
         } else if key.is_empty()
             || !key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')

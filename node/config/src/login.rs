@@ -1,30 +1,51 @@
 //! `[login]`: rules for every login that is served here, whether RADIUS or a `[[user]]` accepts it.
 
-use super::model::{Config, PoolConfig};
-use super::read::{Raw, Reader, Scalar, Section};
-use super::values::Name;
+use super::keys::{choices, default_from_keys, keys_of, list, name, section, value};
+use super::read::{Reader, Section};
+use super::{Config, PoolConfig};
 
 /// The most names that `shared_users` may have. The list is searched at each login.
 const SHARED_USERS_MAX: usize = 256;
 
-/// `[login]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LoginConfig {
-    /// A `[[lac]]` may name others.
-    pub pools: DefaultPools,
-    /// With `false` no subscriber gets IPv4, whatever RADIUS or a `[[user]]` assigns.
-    pub ipv4: bool,
-    /// The same for IPv6.
-    pub ipv6: bool,
-    /// What happens when a user who is online logs in again.
-    pub duplicate: Duplicate,
-    /// User names that are exempt from `duplicate`.
-    pub shared_users: Vec<String>,
-    /// Whether an Access-Request carries the user name only up to its first `@`.
-    pub strip_realm: bool,
-    /// Appended in an Access-Request to a user name without a realm.
-    pub default_realm: Option<String>,
+section! {
+    /// `[login]`
+    pub struct LoginConfig {
+        /// The default pools. A `[[lac]]` may name others.
+        pools: DefaultPools = keys_of!(DefaultPools {
+            /// The `[[pool]]` that supplies the IPv4 address when neither RADIUS nor the `[[user]]` assigns
+            /// an address or a pool. A default pool is one with `default = true`.
+            ipv4: Option<String> = value().named("pool").example("business")
+                .optional("the first default pool"),
+            /// The `[[pool]]` that supplies the IPv6 /64 for the link when no prefix or pool is assigned.
+            /// Without this key, a RADIUS subscriber gets a link prefix only if the Access-Accept asks for
+            /// one.
+            link: Option<String> = value().named("link_pool").example("business").optional("none"),
+            /// The `[[pool]]` that supplies the delegated IPv6 prefix when no prefix or pool is assigned.
+            /// Without this key, a RADIUS subscriber gets a delegated prefix only if the Access-Accept asks
+            /// for one.
+            delegated: Option<String> = value().named("delegated_pool").example("business").optional("none"),
+        }),
+        /// With `false`, no subscriber gets IPv4 addresses or routes, even if RADIUS assigns them.
+        ipv4: bool = value().default(true),
+        /// With `false`, no subscriber gets IPv6 prefixes or routes, even if RADIUS assigns them.
+        ipv6: bool = value().default(true),
+        /// What happens when a user who is online on any node logs in again. `allow`: both sessions stay.
+        /// `replace`: the old session ends. `refuse`: the new login is rejected. Two logins at the same
+        /// instant can both succeed, whatever the setting.
+        duplicate: Duplicate = value().default("allow"),
+        /// User names that are exempt from `duplicate`, at most 256.
+        shared_users: Vec<String> = list().example("guest").default(""),
+        /// Remove the first `@` and everything after it from the user name in Access-Requests. Accounting,
+        /// `[[realm]]` and `[[forward]]` still use the whole name. MS-CHAPv2 fails if this changes the name.
+        strip_realm: bool = value().default(false),
+        /// A realm that is appended in Access-Requests to a user name that has no realm, or whose realm was
+        /// stripped. An MS-CHAPv2 response covers the user name, so MS-CHAPv2 fails if `strip_realm` or
+        /// `default_realm` changes the name.
+        default_realm: Option<String> = name::<253>().example("isp.example").optional("none"),
+    }
 }
+
+default_from_keys!(LoginConfig);
 
 /// The names of the pools for subscribers for whom RADIUS or their `[[user]]` names none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,28 +58,12 @@ pub struct DefaultPools {
     pub delegated: Option<String>,
 }
 
-/// What happens when a user who is online logs in again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Duplicate {
-    /// Both sessions stay.
-    Allow,
-    /// The old session ends.
-    Replace,
-    /// The new login is rejected.
-    Refuse,
-}
-
-impl Default for LoginConfig {
-    fn default() -> Self {
-        Self {
-            pools: DefaultPools::default(),
-            ipv4: true,
-            ipv6: true,
-            duplicate: Duplicate::Allow,
-            shared_users: Vec::new(),
-            strip_realm: false,
-            default_realm: None,
-        }
+choices! {
+    /// The values of `[login] duplicate`.
+    pub enum Duplicate {
+        Allow = "allow",
+        Replace = "replace",
+        Refuse = "refuse",
     }
 }
 
@@ -86,31 +91,7 @@ impl LoginConfig {
     }
 }
 
-impl Scalar for Duplicate {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        match raw.text()? {
-            "allow" => Ok(Self::Allow),
-            "replace" => Ok(Self::Replace),
-            "refuse" => Ok(Self::Refuse),
-            other => Err(format!(
-                "must be \"allow\", \"replace\" or \"refuse\", not \"{other}\""
-            )),
-        }
-    }
-}
-
-/// Reads the section.
-pub(super) fn login(mut s: Section<'_>) -> LoginConfig {
-    let default = LoginConfig::default();
-    let config = LoginConfig {
-        pools: default_pools(&mut s),
-        ipv4: s.value("ipv4", default.ipv4),
-        ipv6: s.value("ipv6", default.ipv6),
-        duplicate: s.value("duplicate", default.duplicate),
-        shared_users: s.list("shared_users").unwrap_or_default(),
-        strip_realm: s.value("strip_realm", default.strip_realm),
-        default_realm: s.optional::<Name<253>>("default_realm").map(|name| name.0),
-    };
+pub(super) fn login_rules(config: &mut LoginConfig, s: &Section<'_>) {
     if !config.ipv4 && !config.ipv6 {
         s.mistake(
             "ipv4",
@@ -125,17 +106,6 @@ pub(super) fn login(mut s: Section<'_>) -> LoginConfig {
             "default_realm",
             "must not contain an @; write only the part after the @",
         );
-    }
-    s.finish();
-    config
-}
-
-/// Reads the keys that `[login]` and `[[lac]]` have in common.
-pub(super) fn default_pools(s: &mut Section<'_>) -> DefaultPools {
-    DefaultPools {
-        ipv4: s.optional("pool"),
-        link: s.optional("link_pool"),
-        delegated: s.optional("delegated_pool"),
     }
 }
 

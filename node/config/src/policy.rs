@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use super::filter::FILTERS_MAX;
+use super::keys::{Kind, converted, duration, list, name, number, section};
 use super::model::Config;
 use super::read::{Raw, Reader, Scalar, Section};
-use super::values::Name;
 use crate::dataplane::rate::RATE_MAX;
 
 /// The longest timeout.
@@ -19,25 +19,28 @@ const BURST_MAX: u32 = 1 << 30;
 const RATE_MIN: u64 = 1_000;
 const UNITS: [(char, u64); 3] = [('k', 1_000), ('M', 1_000_000), ('G', 1_000_000_000)];
 
-/// `[[policy]]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PolicyConfig {
-    /// Unique: users name it, and RADIUS by Filter-Id.
-    pub name: String,
-    /// bit/s from the subscriber; 0: unlimited.
-    pub rate_up: u64,
-    /// bit/s to the subscriber; 0: unlimited.
-    pub rate_down: u64,
-    /// Octets; 0: 125 ms of the rate.
-    pub burst_up: u32,
-    /// Octets; 0: 125 ms of the rate.
-    pub burst_down: u32,
-    /// Names of filters, in the order in which they are asked.
-    pub filters: Vec<String>,
-    /// How long a session may last; zero: any time.
-    pub session_timeout: Duration,
-    /// How long it may have no user data; zero: any time.
-    pub idle_timeout: Duration,
+section! {
+    /// `[[policy]]`. A rate limit or burst size that is not set is 0.
+    pub struct PolicyConfig {
+        /// Name of the policy. It must be unique among policies and filters.
+        name: String = name::<253>().example("fibre-100").required(),
+        /// Upload rate limit (from the subscriber), 1k to 400G bit/s. Traffic is policed: excess packets are
+        /// dropped.
+        rate_up: u64 = converted(|rate: Rate| rate.0).example("40M").unset("unlimited", 0),
+        /// Download rate limit (to the subscriber), 1k to 400G bit/s. Traffic is shaped: excess packets wait
+        /// in an FQ-CoDel queue.
+        rate_down: u64 = converted(|rate: Rate| rate.0).example("100M").unset("unlimited", 0),
+        /// Upload burst size: how many bytes the subscriber may send faster than `rate_up`.
+        burst_up: u32 = number(BURST_MIN..=BURST_MAX).unset("125 ms at the rate limit", 0),
+        /// Download burst size: how many bytes the subscriber may receive faster than `rate_down`.
+        burst_down: u32 = number(BURST_MIN..=BURST_MAX).unset("125 ms at the rate limit", 0),
+        /// Names of the `[[filter]]` sections to apply to the sessions, at most 16.
+        filters: Vec<String> = list().example("no-mail").default("").listed_after("idle_timeout"),
+        /// Maximum duration of a session. `"0s"` means no limit.
+        session_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s"),
+        /// A session ends after this long without user traffic. `"0s"` means no limit.
+        idle_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s"),
+    }
 }
 
 /// bit/s, as `512k`, `10M`, `1G` or a plain number.
@@ -45,6 +48,8 @@ pub struct PolicyConfig {
 struct Rate(u64);
 
 impl Scalar for Rate {
+    const KIND: Kind = Kind::Rate;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = match raw.whole_number() {
             Some(number) => &number.to_string(),
@@ -78,47 +83,29 @@ pub fn is_rate(bits: u64) -> bool {
     (RATE_MIN..=RATE_MAX).contains(&bits)
 }
 
-pub(super) fn policy(mut s: Section<'_>) -> PolicyConfig {
-    let name: Name<253> = s.required("name");
-    let mut rate = |key| s.optional::<Rate>(key).unwrap_or_default().0;
-    let (rate_up, rate_down) = (rate("rate_up"), rate("rate_down"));
-    let mut burst = |key| s.number(key, BURST_MIN..=BURST_MAX).unwrap_or(0);
-    let (burst_up, burst_down) = (burst("burst_up"), burst("burst_down"));
-    let mut timeout = |key| s.duration(key, Duration::ZERO, Duration::ZERO..=YEAR);
-    let (session_timeout, idle_timeout) = (timeout("session_timeout"), timeout("idle_timeout"));
+pub(super) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
     for (burst, key, rate) in [
-        (burst_up, "burst_up", rate_up),
-        (burst_down, "burst_down", rate_down),
+        (policy.burst_up, "burst_up", policy.rate_up),
+        (policy.burst_down, "burst_down", policy.rate_down),
     ] {
         if burst > 0 && rate == 0 {
             s.mistake(key, "has no effect without a rate limit in the same direction");
         }
     }
     for (timeout, key) in [
-        (session_timeout, "session_timeout"),
-        (idle_timeout, "idle_timeout"),
+        (policy.session_timeout, "session_timeout"),
+        (policy.idle_timeout, "idle_timeout"),
     ] {
         if timeout.subsec_nanos() > 0 {
             s.mistake(key, "must be a whole number of seconds");
         }
     }
-    let filters: Vec<String> = s.list("filters").unwrap_or_default();
-    if filters.len() > FILTERS_MAX {
+    let count = policy.filters.len();
+    if count > FILTERS_MAX {
         s.mistake(
             "filters",
-            format!("has {} names; the limit is {FILTERS_MAX}", filters.len()),
+            format!("has {count} names; the limit is {FILTERS_MAX}"),
         );
-    }
-    s.finish();
-    PolicyConfig {
-        name: name.0,
-        rate_up,
-        rate_down,
-        burst_up,
-        burst_down,
-        filters,
-        session_timeout,
-        idle_timeout,
     }
 }
 

@@ -6,63 +6,46 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
 
+use super::keys::{Kind, converted, default_from_keys, list, number, section, value};
 use super::model::Config;
 use super::networks::NetIndex;
 use super::read::{Raw, Reader, Scalar, Section};
 
 /// Length of the prefix of a link: autoconfiguration knows no other (RFC 4862 §5.5.3, RFC 4291 §2.5.1).
 pub const LINK_LENGTH: u8 = 64;
-/// Length of a delegated prefix unless the pool has another.
-const DELEGATED_LENGTH: u8 = 56;
 /// Shortest prefix of a pool.
 const SHORTEST_PREFIX: u8 = 16;
-/// Name servers that have room in what subscribers are told.
-pub const NAME_SERVERS_MAX: usize = 8;
 
-/// What a pool hands out of IPv6.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PrefixPoolConfig {
-    /// Where the /64 of each session's link comes from.
-    pub link: Vec<Ipv6Net>,
-    /// Where delegated prefixes come from.
-    pub delegated: Vec<Ipv6Net>,
-    /// Length of a delegated prefix.
-    pub delegated_length: u8,
-}
-
-/// What a user gets of IPv6.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UserPrefixes {
-    /// Whether anything.
-    pub enabled: bool,
-    /// The same prefix on the link at every dial-in.
-    pub link_prefix: Option<Ipv6Net>,
-    /// The same delegated prefix at every dial-in.
-    pub delegated_prefix: Option<Ipv6Net>,
-    /// The user's interface identifier; `None` is the user's own choice.
-    pub interface_id: Option<[u8; 8]>,
-}
-
-impl Default for PrefixPoolConfig {
-    fn default() -> Self {
-        Self {
-            link: Vec::new(),
-            delegated: Vec::new(),
-            delegated_length: DELEGATED_LENGTH,
-        }
+section! {
+    /// The IPv6 keys of a `[[pool]]`.
+    pub struct PrefixPoolConfig {
+        /// IPv6 prefixes from which each session gets a /64 for its link.
+        link: Vec<Ipv6Net> = list().named("link_prefixes").example("2001:db8:100::/48").default("")
+            .listed_after("prefixes"),
+        /// IPv6 prefixes from which each session gets a prefix by DHCPv6 prefix delegation.
+        delegated: Vec<Ipv6Net> = list().named("delegated_prefixes").example("2001:db8:200::/40").default("")
+            .listed_after("link_prefixes"),
+        /// The length of each delegated prefix.
+        delegated_length: u8 = number(48..=64).default(56).listed_after("delegated_prefixes"),
     }
 }
 
-impl Default for UserPrefixes {
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            link_prefix: None,
-            delegated_prefix: None,
-            interface_id: None,
-        }
+section! {
+    /// The IPv6 keys of a `[[user]]`.
+    pub struct UserPrefixes {
+        /// Whether the user gets IPv6.
+        enabled: bool = value().named("ipv6").default(true),
+        /// A fixed IPv6 /64 for the user's link.
+        link_prefix: Option<Ipv6Net> = value().example("2001:db8:100:a::/64").optional("from the pool"),
+        /// A fixed delegated IPv6 prefix.
+        delegated_prefix: Option<Ipv6Net> = value().example("2001:db8:2aa::/56").optional("from the pool"),
+        /// A fixed IPv6 interface identifier: the lower 64 bits of the CPE's address on the link.
+        interface_id: Option<[u8; 8]> = converted(|id: InterfaceId| id.0).example("::a:0:0:1")
+            .optional("chosen by the CPE"),
     }
 }
+
+default_from_keys!(PrefixPoolConfig, UserPrefixes);
 
 impl PrefixPoolConfig {
     /// Whether the pool has no IPv6.
@@ -92,6 +75,8 @@ impl Config {
 struct InterfaceId([u8; 8]);
 
 impl Scalar for InterfaceId {
+    const KIND: Kind = Kind::Address;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         let wrong =
@@ -105,26 +90,8 @@ impl Scalar for InterfaceId {
     }
 }
 
-/// The keys of a `[[pool]]`.
-pub fn pool(s: &mut Section<'_>) -> PrefixPoolConfig {
-    let defaults = PrefixPoolConfig::default();
-    PrefixPoolConfig {
-        link: s.list("link_prefixes").unwrap_or_default(),
-        delegated: s.list("delegated_prefixes").unwrap_or_default(),
-        delegated_length: s
-            .number("delegated_length", 48..=64)
-            .unwrap_or(defaults.delegated_length),
-    }
-}
-
-/// The keys of a `[[user]]`.
-pub fn user(s: &mut Section<'_>) -> UserPrefixes {
-    let config = UserPrefixes {
-        enabled: s.value("ipv6", true),
-        link_prefix: s.optional("link_prefix"),
-        delegated_prefix: s.optional("delegated_prefix"),
-        interface_id: s.optional::<InterfaceId>("interface_id").map(|id| id.0),
-    };
+/// Checks the IPv6 keys of a `[[user]]` against each other.
+pub fn user(config: UserPrefixes, s: &Section<'_>) -> UserPrefixes {
     for (key, set) in [
         ("link_prefix", config.link_prefix.is_some()),
         ("delegated_prefix", config.delegated_prefix.is_some()),

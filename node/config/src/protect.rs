@@ -2,6 +2,7 @@
 
 use ipnet::IpNet;
 
+use super::keys::{default_from_keys, list, section};
 use super::model::Config;
 use super::read::Section;
 use crate::dataplane::filter::{Action, Direction, Rule};
@@ -11,19 +12,20 @@ const NETWORKS_MAX: usize = 1_024;
 /// Exceptions: each packet for what is protected may be held against all of them.
 const OPEN_MAX: usize = 256;
 
-/// `[protect]`
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ProtectConfig {
-    /// Besides this host, the members, the routers and the LACs, which are found.
-    pub networks: Vec<IpNet>,
-    /// What subscribers may send there; all permit.
-    pub open: Vec<Rule>,
+section! {
+    /// `[protect]`
+    pub struct ProtectConfig {
+        /// Further addresses and prefixes that subscribers must not reach, at most 1,024.
+        networks: Vec<IpNet> = list().example("10.99.0.0/16").default(""),
+        /// Exceptions that let subscribers reach protected addresses, written as [filter
+        /// rules](filters.md#rules); at most 256.
+        open: Vec<Rule> = list().example("permit in tcp from any to 10.99.0.7 443").default(""),
+    }
 }
 
-/// Reads it.
-pub(super) fn protect(mut s: Section<'_>) -> ProtectConfig {
-    let networks: Vec<IpNet> = s.list("networks").unwrap_or_default();
-    let open: Vec<Rule> = s.list("open").unwrap_or_default();
+default_from_keys!(ProtectConfig);
+
+pub(super) fn protect_rules(ProtectConfig { networks, open }: &mut ProtectConfig, s: &Section<'_>) {
     for (key, length, most) in [
         ("networks", networks.len(), NETWORKS_MAX),
         ("open", open.len(), OPEN_MAX),
@@ -40,8 +42,6 @@ pub(super) fn protect(mut s: Section<'_>) -> ProtectConfig {
              to 192.0.2.7 443\"",
         );
     }
-    s.finish();
-    ProtectConfig { networks, open }
 }
 
 impl Config {

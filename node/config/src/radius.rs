@@ -5,107 +5,123 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::attribute_settings::{self, AttributeSettings};
-use super::model::Config;
-use super::read::{Raw, Reader, Scalar, Section};
-use super::values::Name;
-use super::{Secret, duration};
+use super::attribute_settings::AttributeSettings;
+use super::duration::{self, HOUR, SECOND};
+use super::keys::{choices, combined, duration, list, name, no_key, number, secret, section, value};
+use super::read::{MISSING, Reader, Section};
+use super::{Config, Secret};
 
-const SECOND: Duration = Duration::from_secs(1);
-/// The name of a group that is given none.
-const GROUP: &str = "default";
-/// RFC 2865 §3, RFC 2866 §3, RFC 6614 §2.1.
-const AUTH_PORT: u16 = 1812;
-const ACCT_PORT: u16 = 1813;
+/// RFC 6614 §2.1.
 const TLS_PORT: u16 = 2083;
 /// What the packets in a TLS stream are signed with (RFC 6614 §2.3): the stream protects them.
 const TLS_SECRET: &str = "radsec";
 /// The shortest interval of Status-Server packets (RFC 3539 §3.4.1).
 const SHORTEST_STATUS: Duration = Duration::from_secs(6);
 
-/// `[aaa]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AaaConfig {
-    /// Whether a server may have a session passed on to another LNS, by tunnel attributes in its Access-Accept.
-    pub forward: bool,
-    /// Whether sessions that are passed on are accounted for as links of a tunnel (RFC 2867).
-    pub tunnel_links: bool,
-    /// Groups of RADIUS servers, the first one first, for whom no realm or LAC profile names others.
-    pub radius: Vec<String>,
-    /// What the users of the configuration are for.
-    pub local: LocalUse,
-    /// NAS-Identifier; `None` is the cluster's id, or the name of a node alone.
-    pub nas_identifier: Option<String>,
-    /// NAS-IP-Address.
-    pub nas_ip_address: Option<Ipv4Addr>,
-    /// NAS-IPv6-Address.
-    pub nas_ipv6_address: Option<Ipv6Addr>,
-    /// How long a subscriber waits for an answer of all servers together.
-    pub patience: Duration,
-    /// The policy of subscribers for whom a server names one, or a filter, that is not here; `None`: they are refused.
-    pub unknown_policy: Option<String>,
-    /// The policy of subscribers for whom none is named.
-    pub default_policy: Option<String>,
-    /// Exceptions to the table of RADIUS attributes.
-    pub attributes: AttributeSettings,
+section! {
+    /// `[aaa]`
+    pub struct AaaConfig {
+        /// Whether tunnel attributes in an Access-Accept [switch the
+        /// session](tunnel-switching.md#switching-by-radius) to another LNS.
+        forward: bool = value().default(false),
+        /// [Account for switched sessions](tunnel-switching.md#accounting) with Tunnel-Link-Start and
+        /// Tunnel-Link-Stop records (RFC 2867) instead of Start and Stop.
+        tunnel_links: bool = value().default(false),
+        /// RADIUS server groups, in the order in which they are tried. A `[[realm]]` or a `[[lac]]` can name
+        /// other groups.
+        radius: Vec<String> = list().example("default").example("").unset("all groups", Vec::new())
+            .shown(|groups: &Vec<String>| groups.join(", ")),
+        /// When local users (`[[user]]`) are used. `only`: local users only. `first`: local users, then
+        /// RADIUS for unknown names. `fallback`: RADIUS, and local users while no RADIUS server answers.
+        /// `never`: RADIUS only.
+        local: LocalUse = value()
+            .unset("`\"never\"` with `[[radius]]`, otherwise `\"only\"`", LocalUse::Only),
+        /// The NAS-Identifier in RADIUS requests. It must be the same on all members.
+        nas_identifier: Option<String> = name::<253>().example("lns.isp.example")
+            .optional("the cluster ID, or the name of a standalone node"),
+        /// The NAS-IP-Address in RADIUS requests. It must be the same on all members.
+        nas_ip_address: Option<Ipv4Addr> = value().example("192.0.2.1")
+            .optional("in a cluster, the first IPv4 address of `[anycast]`"),
+        /// The NAS-IPv6-Address in RADIUS requests. It must be the same on all members.
+        nas_ipv6_address: Option<Ipv6Addr> = value().example("2001:db8::1").optional("none"),
+        /// Total timeout for authenticating one login, across all RADIUS servers and retransmissions.
+        patience: Duration = duration(2 * SECOND..=50 * SECOND).default("20s"),
+        /// What happens when RADIUS names a policy or filter that is not in the configuration. `refuse`: the
+        /// login is rejected. Any other value is the name of a `[[policy]]` to apply instead. `holdfast
+        /// status` lists the unknown names.
+        ///
+        /// `None` stands for `refuse`.
+        unknown_policy: Option<String> = name::<64>().example("fibre").default(REFUSE)
+            .map(|name| (name != REFUSE).then_some(name))
+            .shown(|name| name.as_deref().unwrap_or(REFUSE).to_owned()),
+        /// The `[[policy]]` to apply when neither RADIUS nor the `[[user]]` names one. Rate limits and
+        /// timeouts from RADIUS take precedence over it.
+        default_policy: Option<String> = name::<253>().example("fibre").optional("none")
+            .shown(|name| name.as_deref().unwrap_or("none").to_owned()),
+        /// Exceptions to the table of RADIUS attributes.
+        attributes: AttributeSettings = AttributeSettings::keys(),
+    }
 }
 
 /// `[aaa] unknown_policy`: nobody comes in by a name that is not known.
 const REFUSE: &str = "refuse";
 
-/// What the users of the configuration are for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LocalUse {
-    /// They are all there is.
-    Only,
-    /// They come first; RADIUS judges whom they do not know.
-    First,
-    /// They count while no server answers.
-    Fallback,
-    /// They do not count.
-    Never,
+choices! {
+    /// The values of `[aaa] local`.
+    pub enum LocalUse {
+        Only = "only",
+        First = "first",
+        Fallback = "fallback",
+        Never = "never",
+    }
 }
 
-/// `[[radius]]`: one server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RadiusConfig {
-    /// Group, address and ports, by which it is told from others.
-    pub label: String,
-    /// Its group.
-    pub group: String,
-    /// Where it is.
-    pub address: IpAddr,
-    /// For authentication; 0: it is not asked.
-    pub auth_port: u16,
-    /// For accounting; 0: it is not told.
-    pub acct_port: u16,
-    /// Shared with it.
-    pub secret: Secret,
-    /// Lower ones first.
-    pub priority: u32,
-    /// Whether its replies need a Message-Authenticator.
-    pub require_message_authenticator: Requirement,
-    /// Between two Status-Server packets while it does not answer; zero sends none.
-    pub status_server: Duration,
-    /// Before the first retransmission.
-    pub timeout: Duration,
-    /// Transmissions before the next server's turn.
-    pub tries: u32,
-    /// How long a dead server is left alone.
-    pub dead_time: Duration,
-    /// UDP, or TLS with its files.
-    pub transport: Transport,
+section! {
+    /// `[[radius]]`: one server. The default ports are those of RFC 2865 §3 and RFC 2866 §3.
+    pub struct RadiusConfig {
+        /// The group, address and ports, which together identify the server.
+        label: String = no_key(),
+        /// The server group that this server belongs to. `[aaa]`, `[[realm]]` and `[[lac]]` select groups by
+        /// name.
+        group: String = name::<64>().example("gold").default("default"),
+        /// IPv4 or IPv6 address of the RADIUS server.
+        address: IpAddr = value().example("10.0.0.6").required_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+        /// Port for authentication. With 0, the server is not used for authentication.
+        auth_port: u16 = number(0..=u16::MAX).unset("1812, or 2083 with TLS", 1812),
+        /// Port for accounting. With 0, the server is not used for accounting.
+        acct_port: u16 = number(0..=u16::MAX).unset("1813, or 2083 with TLS", 1813),
+        /// The RADIUS shared secret. With TLS, the default is `radsec`.
+        secret: Secret = secret("secret_file", "radius", "shared secret")
+            .example("another long random secret").unset("required without TLS", Secret::new(TLS_SECRET)),
+        /// Priority of the server within its group. Lower values are tried first.
+        priority: u32 = number(0..=1_000_000).unset("the position in the file", 0),
+        /// Whether replies to Access-Requests must have a Message-Authenticator. `yes`: required. `auto`:
+        /// required once the server has sent one. `no`: optional. A Message-Authenticator that is present is
+        /// always verified.
+        require_message_authenticator: Requirement = value().default("yes"),
+        /// Interval at which an unresponsive server is probed with Status-Server (RFC 5997), 6s to 1h. With
+        /// `"0s"`, Holdfast probes the server with a real request instead.
+        status_server: Duration = duration(Duration::ZERO..=HOUR).described_as_text().example("10s")
+            .default("0s"),
+        /// Delay before the first retransmission of a request over UDP. The delay doubles with each
+        /// retransmission. With TLS, Holdfast sends the request once and waits for `timeout` × `tries`.
+        timeout: Duration = duration(SECOND / 10..=16 * SECOND).default("2s"),
+        /// How many times a request is sent to this server before Holdfast tries the next server.
+        tries: u32 = number(1..=10).default(3),
+        /// How long Holdfast avoids a server after declaring it dead.
+        dead_time: Duration = duration(SECOND..=HOUR).default("30s"),
+        /// UDP, or TLS with its files.
+        transport: Transport = combined(TransportKeys::keys(), transport),
+    }
 }
 
-/// Whether something is demanded of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Requirement {
-    /// Always.
-    Yes,
-    /// From its first use on.
-    Auto,
-    /// Never.
-    No,
+choices! {
+    /// The values of `[[radius]] require_message_authenticator`.
+    pub enum Requirement {
+        Yes = "yes",
+        Auto = "auto",
+        No = "no",
+    }
 }
 
 /// How a server is reached.
@@ -117,155 +133,110 @@ pub enum Transport {
     Tls(TlsSettings),
 }
 
-/// Files of a TLS connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsSettings {
-    /// Who signs servers' certificates (PEM).
-    pub ca: PathBuf,
-    /// Ours (PEM), and its key.
-    pub certificate: PathBuf,
-    /// See there.
-    pub key: PathBuf,
-    /// The name in the server's certificate; `None`: its address.
-    pub server_name: Option<String>,
-}
-
-/// `[[realm]]`: users whose names end in `@NAME`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RealmConfig {
-    /// What follows the last `@`, compared without regard to case; unique.
-    pub name: String,
-    /// Their groups of servers; none leaves them to the users of the configuration.
-    pub radius: Vec<String>,
-}
-
-/// `[aaa]`
-pub fn aaa(mut s: Section<'_>, servers: &[RadiusConfig], rate_attributes: Vec<Section<'_>>) -> AaaConfig {
-    let mut seen = HashSet::new();
-    let groups = servers.iter().map(|server| &server.group);
-    let all: Vec<String> = groups.filter(|group| seen.insert(*group)).cloned().collect();
-    let default_use = if servers.is_empty() {
-        LocalUse::Only
-    } else {
-        LocalUse::Never
-    };
-    let config = AaaConfig {
-        forward: s.value("forward", false),
-        tunnel_links: s.value("tunnel_links", false),
-        radius: s.list("radius").unwrap_or(all),
-        local: s.value("local", default_use),
-        nas_identifier: s.optional::<Name<253>>("nas_identifier").map(|name| name.0),
-        nas_ip_address: s.optional("nas_ip_address"),
-        nas_ipv6_address: s.optional("nas_ipv6_address"),
-        patience: s.duration("patience", 20 * SECOND, 2 * SECOND..=50 * SECOND),
-        unknown_policy: s
-            .optional::<Name<64>>("unknown_policy")
-            .map(|name| name.0)
-            .filter(|name| name != REFUSE),
-        default_policy: s.optional::<Name<253>>("default_policy").map(|name| name.0),
-        attributes: attribute_settings::settings(&mut s, rate_attributes),
-    };
-    s.finish();
-    config
-}
-
-/// `[[radius]]`; `place` in the file is the priority unless it is given.
-pub fn radius(mut s: Section<'_>, place: usize) -> RadiusConfig {
-    if !s.has("address") {
-        s.mistake("address", "is missing");
+section! {
+    /// The keys that make up a [`Transport`].
+    struct TransportKeys {
+        /// The transport protocol. `udp`: RADIUS over UDP. `tls`: RADIUS over TLS (RadSec, RFC 6614).
+        transport: TransportName = value().default("udp").listed_after("address"),
+        tls: TlsSettings = TlsSettings::keys(),
     }
-    let group = s
-        .optional::<Name<64>>("group")
-        .map_or_else(|| GROUP.to_owned(), |name| name.0);
-    let address: Option<IpAddr> = s.optional("address");
-    let is_tls = s.optional::<TransportName>("transport") == Some(TransportName::Tls);
-    if !is_tls && !s.has_secret("secret", "secret_file") {
-        s.mistake("secret", "is missing");
-    }
-    let (auth, acct) = if is_tls {
-        (TLS_PORT, TLS_PORT)
-    } else {
-        (AUTH_PORT, ACCT_PORT)
-    };
-    let auth_port = s.number("auth_port", 0..=u16::MAX).unwrap_or(auth);
-    let acct_port = s.number("acct_port", 0..=u16::MAX).unwrap_or(acct);
-    let address = address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    let config = RadiusConfig {
-        label: format!("{group} {address} {auth_port} {acct_port}"),
-        group,
-        address,
-        auth_port,
-        acct_port,
-        secret: s
-            .secret("secret", "secret_file")
-            .unwrap_or_else(|| Secret::new(TLS_SECRET)),
-        priority: s
-            .number("priority", 0..=1_000_000)
-            .unwrap_or(u32::try_from(place).unwrap_or(u32::MAX)),
-        require_message_authenticator: s.value("require_message_authenticator", Requirement::Yes),
-        status_server: status(&mut s),
-        timeout: s.duration("timeout", 2 * SECOND, SECOND / 10..=16 * SECOND),
-        tries: s.number("tries", 1..=10).unwrap_or(3),
-        dead_time: s.duration("dead_time", 30 * SECOND, SECOND..=3600 * SECOND),
-        transport: transport(&mut s, is_tls),
-    };
-    if auth_port == 0 && acct_port == 0 {
-        s.mistake(
-            "auth_port",
-            "auth_port and acct_port are both 0, so the server would never be used",
-        );
-    }
-    s.finish();
-    config
 }
 
-fn status(s: &mut Section<'_>) -> Duration {
-    let interval = s.duration("status_server", Duration::ZERO, Duration::ZERO..=3600 * SECOND);
-    if !interval.is_zero() && interval < SHORTEST_STATUS {
+section! {
+    /// The settings of a TLS connection.
+    pub struct TlsSettings {
+        /// For RadSec: the CA certificates (PEM) that verify the server's certificate.
+        ca: PathBuf = value().example("/etc/holdfast/radius-ca.pem")
+            .unset("required with TLS", PathBuf::new()),
+        /// For RadSec: Holdfast's client certificate (PEM).
+        certificate: PathBuf = value().example("/etc/holdfast/radius.pem")
+            .unset("required with TLS", PathBuf::new()),
+        /// For RadSec: the private key (PEM) of the client certificate.
+        key: PathBuf = value().example("/etc/holdfast/radius.key").unset("required with TLS", PathBuf::new()),
+        /// For RadSec: the name that the server's certificate must contain.
+        server_name: Option<String> = name::<253>().example("radius.example")
+            .optional("the server's address"),
+    }
+}
+
+section! {
+    /// `[[realm]]`. The name is stored in lower case.
+    pub struct RealmConfig {
+        /// The realm: the part of a user name after the last `@`. Letter case is ignored.
+        name: String = name::<253>().example("isp.example").required(),
+        /// RADIUS server groups for the users of this realm. `[]` selects the local users.
+        radius: Vec<String> = list().example("default").default(""),
+    }
+}
+
+pub(super) fn aaa_rules(aaa: &mut AaaConfig, s: &Section<'_>, servers: &[RadiusConfig]) {
+    if !s.is_set("radius") {
+        let mut seen = HashSet::new();
+        let groups = servers.iter().map(|server| &server.group);
+        aaa.radius = groups.filter(|group| seen.insert(*group)).cloned().collect();
+    }
+    if !s.is_set("local") && !servers.is_empty() {
+        aaa.local = LocalUse::Never;
+    }
+}
+
+/// `position` is the index of the section among all `[[radius]]` sections.
+pub(super) fn server_rules(server: &mut RadiusConfig, s: &Section<'_>, position: usize) {
+    if server.transport != Transport::Udp {
+        for (key, port) in [
+            ("auth_port", &mut server.auth_port),
+            ("acct_port", &mut server.acct_port),
+        ] {
+            if !s.is_set(key) {
+                *port = TLS_PORT;
+            }
+        }
+    } else if !s.has("secret") && !s.has("secret_file") {
+        s.mistake("secret", MISSING);
+    }
+    if !s.is_set("priority") {
+        server.priority = u32::try_from(position).unwrap_or(u32::MAX);
+    }
+    if !server.status_server.is_zero() && server.status_server < SHORTEST_STATUS {
         let shortest = duration::format(SHORTEST_STATUS);
         s.mistake(
             "status_server",
             format!("must be \"0s\" (disabled) or at least {shortest}"),
         );
     }
-    interval
+    let (auth_port, acct_port) = (server.auth_port, server.acct_port);
+    if auth_port == 0 && acct_port == 0 {
+        s.mistake(
+            "auth_port",
+            "auth_port and acct_port are both 0, so the server would never be used",
+        );
+    }
+    server.label = format!("{} {} {auth_port} {acct_port}", server.group, server.address);
 }
 
-/// A key, and why it has no effect or cannot be left out.
-fn transport(s: &mut Section<'_>, is_tls: bool) -> Transport {
-    let keys = ["ca", "certificate", "key"];
-    if !is_tls {
-        for key in keys.into_iter().chain(["server_name"]).filter(|key| s.has(key)) {
-            s.mistake(key, "has no effect unless transport is \"tls\"");
+/// TLS requires its files, and UDP forbids all TLS keys.
+fn transport(keys: TransportKeys, s: &Section<'_>) -> Transport {
+    let files = ["ca", "certificate", "key"].into_iter();
+    if keys.transport == TransportName::Udp {
+        for key in files.chain(["server_name"]).filter(|key| s.has(key)) {
+            s.replace_mistake(key, "has no effect unless transport is \"tls\"");
         }
-        let _: [Option<PathBuf>; 3] = keys.map(|key| s.optional(key));
-        let _: Option<String> = s.optional("server_name");
         return Transport::Udp;
     }
-    let [ca, certificate, key] = keys.map(|key| s.required(key));
-    Transport::Tls(TlsSettings {
-        ca,
-        certificate,
-        key,
-        server_name: s.optional::<Name<253>>("server_name").map(|name| name.0),
-    })
+    for key in files.filter(|key| !s.has(key)) {
+        s.mistake(key, MISSING);
+    }
+    Transport::Tls(keys.tls)
 }
 
-/// `[[realm]]`
-pub fn realm(mut s: Section<'_>) -> RealmConfig {
-    let name: Name<253> = s.required("name");
-    if name.0.contains('@') {
+pub(super) fn realm_rules(realm: &mut RealmConfig, s: &Section<'_>) {
+    if realm.name.contains('@') {
         s.mistake(
             "name",
             "must be the part of a user name after the @, without the @",
         );
     }
-    let config = RealmConfig {
-        name: name.0.to_ascii_lowercase(),
-        radius: s.list("radius").unwrap_or_default(),
-    };
-    s.finish();
-    config
+    realm.name.make_ascii_lowercase();
 }
 
 /// Notes what single values cannot show.
@@ -345,54 +316,13 @@ impl Config {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TransportName {
     Udp,
     Tls,
 }
 
-impl Scalar for TransportName {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        match raw.text()? {
-            "udp" => Ok(Self::Udp),
-            "tls" => Ok(Self::Tls),
-            other => Err(format!("must be \"udp\" or \"tls\", not \"{other}\"")),
-        }
-    }
-}
-
-impl Scalar for Requirement {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        match raw.text()? {
-            "yes" => Ok(Self::Yes),
-            "auto" => Ok(Self::Auto),
-            "no" => Ok(Self::No),
-            other => Err(format!("must be \"yes\", \"auto\" or \"no\", not \"{other}\"")),
-        }
-    }
-}
-
-impl Scalar for LocalUse {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        match raw.text()? {
-            "only" => Ok(Self::Only),
-            "first" => Ok(Self::First),
-            "fallback" => Ok(Self::Fallback),
-            "never" => Ok(Self::Never),
-            other => Err(format!(
-                "must be \"only\", \"first\", \"fallback\" or \"never\", not \"{other}\""
-            )),
-        }
-    }
-}
-
-impl Scalar for Ipv6Addr {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        let text = raw.text()?;
-        text.parse()
-            .map_err(|_| format!("must be an IPv6 address, not \"{text}\""))
-    }
-}
+choices! { TransportName { Self::Udp => "udp", Self::Tls => "tls" } }
 
 #[cfg(test)]
 mod tests {

@@ -15,12 +15,13 @@ use config::{Map, Value, ValueKind};
 
 use super::Secret;
 use super::duration;
+use super::keys::{Declared, KeyInfo, Kind};
 use super::lines::{Lines, join};
 use super::mistake::{Location, Mistake};
 use super::secret_file::SecretFiles;
 
 /// Said of a key that has to be there.
-const MISSING: &str = "is missing";
+pub const MISSING: &str = "is missing";
 
 /// The sources behind the values, and the mistakes found so far.
 #[derive(Debug)]
@@ -41,12 +42,22 @@ pub struct Section<'r> {
     path: String,
     values: Map<String, Value>,
     known: Vec<&'static str>,
+    /// The known keys that had a value.
+    given: Vec<&'static str>,
 }
 
 /// What a single value may become. The error says what it must be, without the name of the key.
 pub trait Scalar: Sized {
+    /// How the manual and the chart's schema describe the values.
+    const KIND: Kind = Kind::Text;
+
     /// Converts a value.
     fn from_raw(raw: &Raw) -> Result<Self, String>;
+
+    /// How a reload reports the value, if the `Debug` output is not suitable.
+    fn show(&self) -> Option<String> {
+        None
+    }
 }
 
 /// A value with its origin.
@@ -122,12 +133,47 @@ impl Reader {
 impl<'r> Section<'r> {
     /// The top of the file.
     pub fn root(reader: &'r Reader, values: Map<String, Value>) -> Self {
+        Self::new(reader, String::new(), values)
+    }
+
+    fn new(reader: &'r Reader, path: String, values: Map<String, Value>) -> Self {
         Self {
             reader,
-            path: String::new(),
+            path,
             values,
             known: Vec::new(),
+            given: Vec::new(),
         }
+    }
+
+    /// Calls `read` with a section that belongs to no file, to obtain defaults. The section is empty, or has one
+    /// key whose value is written as in an environment variable.
+    pub fn detached<T>(entry: Option<(&str, &str)>, read: impl FnOnce(Section<'_>) -> T) -> T {
+        let reader = Reader::new(PathBuf::new(), BTreeMap::new(), SecretFiles::Unread);
+        let value = |(key, text): (&str, &str)| (key.to_owned(), Value::new(Some(&String::new()), text));
+        let result = read(Section::root(&reader, entry.into_iter().map(value).collect()));
+        assert!(
+            !reader.has_mistakes(),
+            "a default is invalid: {:?}",
+            reader.mistakes
+        );
+        result
+    }
+
+    /// Reads the declared keys, and reports unknown ones.
+    pub fn read<T: Declared>(self) -> T {
+        self.read_with(|_, _| {})
+    }
+
+    /// As [`Self::read`]. `rules` checks the keys against each other, and sets defaults that depend on other keys.
+    pub fn read_with<T: Declared>(mut self, rules: impl FnOnce(&mut T, &Self)) -> T {
+        let mut value = T::declaration().read(&mut self);
+        rules(&mut value, &self);
+        if !self.values.is_empty() {
+            self.known = in_hint_order(&T::declaration().describe());
+        }
+        self.finish();
+        value
     }
 
     /// The path of `key` in this table.
@@ -152,9 +198,22 @@ impl<'r> Section<'r> {
         self.reader.mistake(&self.path_of(key), text);
     }
 
-    /// Whether the key is there and has not been asked for yet.
+    /// Records an error at a key of this table, and discards an earlier error at that key.
+    pub fn replace_mistake(&self, key: &str, text: &str) {
+        self.reader
+            .mistakes
+            .borrow_mut()
+            .insert(self.path_of(key), text.to_owned());
+    }
+
+    /// Whether the file or the environment has the key, even with an invalid value.
     pub fn has(&self, key: &str) -> bool {
-        self.values.contains_key(key)
+        self.values.contains_key(key) || self.given.contains(&key)
+    }
+
+    /// Whether the field of a key that has been read holds the operator's value, and not the default.
+    pub fn is_set(&self, key: &str) -> bool {
+        self.has(key) && !self.reader.mistakes.borrow().contains_key(&self.path_of(key))
     }
 
     /// The text by which the environment sets a key.
@@ -181,12 +240,21 @@ impl<'r> Section<'r> {
                 Map::new()
             }
         };
-        Section {
-            reader: self.reader,
-            path: self.path_of(key),
-            values,
-            known: Vec::new(),
-        }
+        Section::new(self.reader, self.path_of(key), values)
+    }
+
+    /// Reads `[key]` if it exists.
+    pub fn optional_section<T: Declared>(&mut self, key: &'static str) -> Option<T> {
+        let section = self.section(key);
+        self.has(key).then(|| section.read())
+    }
+
+    /// Reads each `[[key]]`.
+    pub fn each<T: Declared>(&mut self, key: &'static str, rules: fn(&mut T, &Section<'_>)) -> Vec<T> {
+        self.sections(key)
+            .into_iter()
+            .map(|section| section.read_with(rules))
+            .collect()
     }
 
     /// `[[key]]`, in order.
@@ -206,14 +274,7 @@ impl<'r> Section<'r> {
         for (index, value) in values.into_iter().enumerate() {
             let path = format!("{}[{index}]", self.path_of(key));
             match value.kind {
-                ValueKind::Table(values) => {
-                    sections.push(Section {
-                        reader: self.reader,
-                        path,
-                        values,
-                        known: Vec::new(),
-                    });
-                }
+                ValueKind::Table(values) => sections.push(Section::new(self.reader, path, values)),
                 other => self
                     .reader
                     .mistake(&path, format!("must be a table, not {}", kind_name(&other))),
@@ -226,19 +287,6 @@ impl<'r> Section<'r> {
     pub fn optional<T: Scalar>(&mut self, key: &'static str) -> Option<T> {
         let value = self.take(key)?;
         self.convert(&self.path_of(key), value)
-    }
-
-    /// A value that has a default.
-    pub fn value<T: Scalar>(&mut self, key: &'static str, default: T) -> T {
-        self.optional(key).unwrap_or(default)
-    }
-
-    /// A value that must be there; the default stands in for it only until the mistakes are shown.
-    pub fn required<T: Scalar + Default>(&mut self, key: &'static str) -> T {
-        if !self.has(key) {
-            self.mistake(key, MISSING);
-        }
-        self.optional(key).unwrap_or_default()
     }
 
     /// A number within a range, inclusive; `None` also after a mistake.
@@ -257,22 +305,15 @@ impl<'r> Section<'r> {
         }
     }
 
-    /// A duration within a range, inclusive, or its default.
-    pub fn duration(
-        &mut self,
-        key: &'static str,
-        default: Duration,
-        range: RangeInclusive<Duration>,
-    ) -> Duration {
-        let Some(value) = self.optional::<Duration>(key) else {
-            return default;
-        };
+    /// A duration within a range, inclusive; `None` also after a mistake.
+    pub fn duration(&mut self, key: &'static str, range: RangeInclusive<Duration>) -> Option<Duration> {
+        let value = self.optional(key)?;
         if range.contains(&value) {
-            return value;
+            return Some(value);
         }
         let [value, low, high] = [value, *range.start(), *range.end()].map(duration::format);
         self.mistake(key, format!("{value} is out of range: {low} to {high}"));
-        default
+        None
     }
 
     /// A list of values; `None` when missing. Elements that are mistakes are left out.
@@ -324,7 +365,7 @@ impl<'r> Section<'r> {
 
     fn take(&mut self, key: &'static str) -> Option<Value> {
         self.known.push(key);
-        self.values.remove(key)
+        self.values.remove(key).inspect(|_| self.given.push(key))
     }
 
     fn convert<T: Scalar>(&self, path: &str, value: Value) -> Option<T> {
@@ -359,9 +400,15 @@ impl Scalar for String {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         raw.text().map(str::to_owned)
     }
+
+    fn show(&self) -> Option<String> {
+        Some(self.clone())
+    }
 }
 
 impl Scalar for bool {
+    const KIND: Kind = Kind::Boolean;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         match &raw.kind {
             ValueKind::Boolean(value) => Ok(*value),
@@ -397,6 +444,17 @@ impl Scalar for Duration {
             )),
         }
     }
+}
+
+fn in_hint_order(keys: &[&KeyInfo]) -> Vec<&'static str> {
+    let mut names: Vec<&str> = keys.iter().map(|key| key.name).collect();
+    for key in keys {
+        let Some(other) = key.listed_after else { continue };
+        names.retain(|name| *name != key.name);
+        let position = names.iter().position(|name| *name == other);
+        names.insert(position.expect("listed_after names a key") + 1, key.name);
+    }
+    names
 }
 
 fn is_section(value: &Value) -> bool {

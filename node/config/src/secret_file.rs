@@ -36,11 +36,6 @@ impl SecretFiles {
 }
 
 impl Section<'_> {
-    /// Whether a secret is given, here or in a file.
-    pub fn has_secret(&self, key: &str, file_key: &str) -> bool {
-        self.has(key) || self.has(file_key)
-    }
-
     /// A secret that stands here, or in the file that `file_key` names.
     pub fn secret(&mut self, key: &'static str, file_key: &'static str) -> Option<Secret> {
         let is_here = self.has(key);

@@ -268,7 +268,7 @@ pub fn stray_variables(environment: impl IntoIterator<Item = (String, String)>) 
         }
         let section = rest.split_once('_').filter(|(section, _)| {
             let section = section.to_lowercase();
-            super::parts::SECTIONS.contains(&section.as_str())
+            super::sections::single_names().contains(&section.as_str())
         });
         Some(match section {
             Some((section, key)) => format!(

@@ -5,11 +5,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use super::Secret;
+use super::duration::{MINUTE, SECOND};
 use super::forward::ENDPOINTS_MAX;
+use super::keys::{duration, list, name, secret, section, value};
 use super::model::Config;
 use super::networks::{Own, ROUTES_MAX};
 use super::read::{Reader, Section};
-use super::values::Name;
 use crate::lns::endpoint::Endpoint;
 use crate::lns::profile::Route;
 
@@ -18,79 +19,54 @@ const SITES_MAX: usize = 1_024;
 /// Octets of a password that any method can carry (RFC 1334 §2.2.1).
 const PASSWORD_MAX: usize = 255;
 
-/// `[[site]]`
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SiteConfig {
-    /// Unique; the line is listed by it, and its tunnel remembers by it what it is for.
-    pub name: String,
-    /// Addresses or DNS names of the far end, the first one first.
-    pub endpoints: Vec<Endpoint>,
-    /// The tunnel's secret.
-    pub secret: Option<Secret>,
-    /// As we call ourselves there; `None`: as everywhere.
-    pub host_name: Option<String>,
-    /// From where the tunnel is opened; `None`: from the first address to which LACs dial.
-    pub source: Option<IpAddr>,
-    /// Who we are there.
-    pub user: String,
-    /// What proves it.
-    pub password: Secret,
-    /// The user as whom the far end dials in here, if it does: one of both lines is enough.
-    pub peer_user: Option<String>,
-    /// Our address on the line; `None`: the one that the far end gives.
-    pub address: Option<Ipv4Addr>,
-    /// Networks behind the far end.
-    pub routes: Vec<Route>,
-    /// What the line is held to.
-    pub policy: Option<String>,
-    /// Whether it carries IPv4.
-    pub ipv4: bool,
-    /// Whether it carries IPv6.
-    pub ipv6: bool,
-    /// Whether the far end is asked for a prefix.
-    pub prefix: bool,
-    /// After so much silence the far end is asked for a sign of life; after four times as much it counts as gone.
-    pub keepalive: Duration,
+section! {
+    /// `[[site]]`
+    pub struct SiteConfig {
+        /// Name of the site. It must be unique among `[[site]]` and `[[forward]]` sections.
+        name: String = name::<64>().example("berlin").required(),
+        /// 1 to 16 addresses or DNS names of the remote site.
+        endpoints: Vec<Endpoint> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere(),
+        /// The tunnel secret shared with the remote site. Both ends authenticate each other with it.
+        secret: Option<Secret> = secret("secret_file", "berlin", "tunnel secret")
+            .example("a long random secret").optional("none"),
+        /// The Host Name AVP that Holdfast sends to the remote site.
+        host_name: Option<String> = name::<64>().example("munich").optional("as in `[node]`"),
+        /// Source address of the tunnel to the remote site. The default comes from `[anycast] addresses`, or
+        /// else from `[node] listen`.
+        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial"),
+        /// The PPP user name with which Holdfast logs in at the remote site.
+        user: String = name::<253>().example("munich").required().listed_after("endpoints"),
+        /// The PPP password with which Holdfast logs in at the remote site, at most 255 bytes.
+        password: Secret = secret("password_file", "munich", "PPP password").example("a long password")
+            .required_or(Secret::new("")).listed_after("user"),
+        /// The user name with which the remote site logs in here, [if both ends
+        /// dial](sites.md#if-both-ends-dial). It must differ from `user`.
+        peer_user: Option<String> = name::<253>().example("berlin").optional("none"),
+        /// A fixed local IPv4 address for the PPP link.
+        address: Option<Ipv4Addr> = value().example("10.0.0.2").optional("assigned by the remote site"),
+        /// Networks behind the remote site, at most 64, each optionally followed by a space and a metric.
+        routes: Vec<Route> = list().example("10.20.0.0/16 1").default(""),
+        /// The `[[policy]]` for the traffic of this site.
+        policy: Option<String> = value().example("fibre").optional("none"),
+        /// Whether the site-to-site tunnel carries IPv4.
+        ipv4: bool = value().default(true),
+        /// Whether the site-to-site tunnel carries IPv6.
+        ipv6: bool = value().default(true),
+        /// Whether to request an IPv6 prefix from the remote site by DHCPv6 prefix delegation.
+        prefix: bool = value().default(false),
+        /// Holdfast sends an LCP Echo-Request when it has received nothing from the remote site for this
+        /// long. The site is declared down when nothing has arrived for four intervals.
+        keepalive: Duration = duration(SECOND..=10 * MINUTE).default("10s"),
+    }
 }
 
-/// Reads one.
-pub(super) fn site(mut s: Section<'_>) -> SiteConfig {
-    let name: Name<64> = s.required("name");
-    let endpoints: Vec<Endpoint> = s.list("endpoints").unwrap_or_default();
-    if !(1..=ENDPOINTS_MAX).contains(&endpoints.len()) {
+pub(super) fn site_rules(config: &mut SiteConfig, s: &Section<'_>) {
+    if !(1..=ENDPOINTS_MAX).contains(&config.endpoints.len()) {
         s.mistake("endpoints", "must list from 1 to 16 addresses of the remote site");
     }
-    let user: Name<253> = s.required("user");
-    if !s.has_secret("password", "password_file") {
-        s.mistake("password", "is missing");
-    }
-    let password = s
-        .secret("password", "password_file")
-        .unwrap_or_else(|| Secret::new(""));
-    if password.expose().len() > PASSWORD_MAX {
+    if config.password.expose().len() > PASSWORD_MAX {
         s.mistake("password", "is longer than 255 bytes, the limit of PPP");
     }
-    let config = SiteConfig {
-        name: name.0,
-        endpoints,
-        secret: s.secret("secret", "secret_file"),
-        host_name: s.optional::<Name<64>>("host_name").map(|name| name.0),
-        source: s.optional("source"),
-        user: user.0,
-        password,
-        peer_user: s.optional::<Name<253>>("peer_user").map(|user| user.0),
-        address: s.optional("address"),
-        routes: s.list("routes").unwrap_or_default(),
-        policy: s.optional("policy"),
-        ipv4: s.value("ipv4", true),
-        ipv6: s.value("ipv6", true),
-        prefix: s.value("prefix", false),
-        keepalive: s.duration(
-            "keepalive",
-            Duration::from_secs(10),
-            Duration::from_secs(1)..=Duration::from_secs(600),
-        ),
-    };
     if !config.ipv4 && !config.ipv6 {
         s.mistake(
             "ipv4",
@@ -106,8 +82,6 @@ pub(super) fn site(mut s: Section<'_>) -> SiteConfig {
             "must differ from user: if both sites dial, the two names decide which tunnel is kept",
         );
     }
-    s.finish();
-    config
 }
 
 /// Notes what single values cannot show.

@@ -2,28 +2,22 @@
 //!
 //! Each conversion answers with what the value must be; none repeats a secret.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
-use holdfast_protocol::iana::UDP_PORT;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use tracing_subscriber::filter::Targets;
 
-use super::model::{AuthMethod, TunMode};
+use super::keys::Kind;
 use super::read::{Raw, Scalar};
 use super::{Pattern, Secret};
-use crate::logging::LogFormat;
 
 /// An address with a port. Error messages suggest `STANDARD_PORT`, the port of the service that the key configures.
 pub struct WithPort<const STANDARD_PORT: u16>(pub SocketAddr);
 
-impl<const STANDARD_PORT: u16> WithPort<STANDARD_PORT> {
-    pub fn addresses(list: Vec<Self>) -> Vec<SocketAddr> {
-        list.into_iter().map(|item| item.0).collect()
-    }
-}
-
 impl<const STANDARD_PORT: u16> Scalar for WithPort<STANDARD_PORT> {
+    const KIND: Kind = Kind::Address;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         // "::1:1701" is a valid IPv6 address, but was probably meant as an address with a port.
@@ -49,13 +43,9 @@ impl<const STANDARD_PORT: u16> Scalar for WithPort<STANDARD_PORT> {
     }
 }
 
-impl Scalar for SocketAddr {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        WithPort::<UDP_PORT>::from_raw(raw).map(|address| address.0)
-    }
-}
-
 impl Scalar for Ipv4Addr {
+    const KIND: Kind = Kind::Address;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         text.parse()
@@ -63,7 +53,19 @@ impl Scalar for Ipv4Addr {
     }
 }
 
+impl Scalar for Ipv6Addr {
+    const KIND: Kind = Kind::Address;
+
+    fn from_raw(raw: &Raw) -> Result<Self, String> {
+        let text = raw.text()?;
+        text.parse()
+            .map_err(|_| format!("must be an IPv6 address, not \"{text}\""))
+    }
+}
+
 impl Scalar for Ipv6Net {
+    const KIND: Kind = Kind::Address;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         let net: Self = text
@@ -78,6 +80,8 @@ impl Scalar for Ipv6Net {
 }
 
 impl Scalar for IpAddr {
+    const KIND: Kind = Kind::Address;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         text.parse()
@@ -86,6 +90,8 @@ impl Scalar for IpAddr {
 }
 
 impl Scalar for Ipv4Net {
+    const KIND: Kind = Kind::Address;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         let net: Self = text
@@ -100,6 +106,8 @@ impl Scalar for Ipv4Net {
 }
 
 impl Scalar for IpNet {
+    const KIND: Kind = Kind::Address;
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         if let Ok(address) = text.parse::<IpAddr>() {
@@ -114,6 +122,15 @@ impl Scalar for IpNet {
             Err(host_bits(text, net.trunc()))
         }
     }
+}
+
+/// The error for a `text` that is none of the `words`.
+pub fn not_a_choice(words: &[&str], text: &str) -> String {
+    let (last, others) = words.split_last().expect("there are several choices");
+    format!(
+        "must be \"{}\" or \"{last}\", not \"{text}\"",
+        others.join("\", \"")
+    )
 }
 
 fn host_bits(text: &str, meant: impl std::fmt::Display) -> String {
@@ -131,6 +148,10 @@ impl Scalar for PathBuf {
             Err(format!("must be an absolute path, not \"{text}\""))
         }
     }
+
+    fn show(&self) -> Option<String> {
+        Some(self.display().to_string())
+    }
 }
 
 impl Scalar for Secret {
@@ -147,38 +168,6 @@ impl Scalar for Pattern {
         match raw.text()? {
             "" => Err("must not be empty; \"*\" matches any name".to_owned()),
             text => Ok(Pattern::new(text)),
-        }
-    }
-}
-
-impl Scalar for AuthMethod {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        let text = raw.text()?;
-        Self::from_name(text)
-            .ok_or_else(|| format!("must be \"chap-md5\", \"ms-chap-v2\" or \"pap\", not \"{text}\""))
-    }
-}
-
-impl Scalar for TunMode {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        match raw.text()? {
-            "auto" => Ok(Self::Auto),
-            "optional" => Ok(Self::Optional),
-            "always" => Ok(Self::Always),
-            "never" => Ok(Self::Never),
-            other => Err(format!(
-                "must be \"auto\", \"optional\", \"always\" or \"never\", not \"{other}\""
-            )),
-        }
-    }
-}
-
-impl Scalar for LogFormat {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        match raw.text()? {
-            "text" => Ok(Self::Text),
-            "json" => Ok(Self::Json),
-            other => Err(format!("must be \"text\" or \"json\", not \"{other}\"")),
         }
     }
 }
@@ -219,6 +208,8 @@ impl Scalar for InterfaceName {
 pub struct SocketMode(pub u32);
 
 impl Scalar for SocketMode {
+    const KIND: Kind = Kind::Choice(&["0600", "0660"]);
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         match u32::from_str_radix(text, 8) {
@@ -230,11 +221,24 @@ impl Scalar for SocketMode {
     }
 }
 
+/// The levels, and an example of directives.
+const LOG_LEVELS: &[&str] = &[
+    "error",
+    "warn",
+    "info",
+    "debug",
+    "trace",
+    "off",
+    "info,holdfast::actors=debug",
+];
+
 /// Directives for `tracing`'s filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLevel(pub String);
 
 impl Scalar for LogLevel {
+    const KIND: Kind = Kind::OpenChoice(LOG_LEVELS);
+
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         let mistake = || {
@@ -244,9 +248,8 @@ impl Scalar for LogLevel {
             )
         };
         // The filter would take a single unknown word for a target's name and log everything of it.
-        let known = ["error", "warn", "info", "debug", "trace", "off"];
         let plain = !text.contains(['=', ',', '[', ':']);
-        if plain && !known.contains(&text.to_ascii_lowercase().as_str()) {
+        if plain && !LOG_LEVELS.contains(&text.to_ascii_lowercase().as_str()) {
             return Err(mistake());
         }
         // Not the richer EnvFilter: what it takes for regular expressions can cost minutes.

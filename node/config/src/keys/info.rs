@@ -1,0 +1,86 @@
+//! What the manual and the chart's schema know about a key.
+
+use std::time::Duration;
+
+/// A key, without its Rust type.
+#[derive(Clone, Debug, Default)]
+pub struct KeyInfo {
+    pub name: &'static str,
+    /// Markdown, on one line.
+    pub description: String,
+    /// The kind of the value, or of each item of a list.
+    pub kind: Kind,
+    pub is_list: bool,
+    /// Written as in an environment variable.
+    pub examples: Vec<&'static str>,
+    pub missing: Missing,
+    pub needs_restart: bool,
+    /// The key that precedes this one in the hint "valid keys", if that is not the previous declaration.
+    pub listed_after: Option<&'static str>,
+}
+
+/// The values that a key accepts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Kind {
+    #[default]
+    Text,
+    Boolean,
+    /// The lowest and the highest value.
+    Number(i64, i64),
+    /// The shortest and the longest value.
+    Duration(Duration, Duration),
+    /// One of these words.
+    Choice(&'static [&'static str]),
+    /// One of these, or another text of the same form.
+    OpenChoice(&'static [&'static str]),
+    /// An IP address or a prefix, with or without a port.
+    Address,
+    /// A number of bit/s with an optional suffix.
+    Rate,
+}
+
+/// What it means if a key is missing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Missing {
+    /// The key is required.
+    #[default]
+    Error,
+    /// The key has this default, written as in an environment variable.
+    Value(String),
+    /// No single value expresses the default, so the manual describes it in these words.
+    Described(&'static str),
+}
+
+impl KeyInfo {
+    /// Converts a value from the syntax of environment variables to TOML.
+    pub fn to_toml(&self, value: &str) -> String {
+        let item = |item: &str| match self.kind {
+            Kind::Boolean | Kind::Number(..) => item.to_owned(),
+            _ => format!("\"{item}\""),
+        };
+        if !self.is_list {
+            return item(value);
+        }
+        let items: Vec<String> = value.split_terminator(", ").map(item).collect();
+        format!("[{}]", items.join(", "))
+    }
+
+    /// The choices, or else the examples, in TOML.
+    pub fn named_values(&self) -> Vec<String> {
+        let values: &[&str] = match &self.kind {
+            Kind::Boolean => &["true", "false"],
+            Kind::Choice(choices) | Kind::OpenChoice(choices) => choices,
+            _ => &self.examples,
+        };
+        values.iter().map(|value| self.to_toml(value)).collect()
+    }
+
+    /// Both ends of the range, as error messages write them.
+    pub fn range(&self) -> Option<[String; 2]> {
+        match self.kind {
+            Kind::Number(low, high) => Some([low.to_string(), high.to_string()]),
+            Kind::Duration(low, high) => Some([low, high].map(crate::duration::format)),
+            _ => None,
+        }
+    }
+}

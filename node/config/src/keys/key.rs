@@ -1,0 +1,287 @@
+//! The vocabulary of a key's declaration.
+//!
+//! A declaration starts with a function that selects the values, such as [`number`] or [`list`]. One method then
+//! says what a missing key means: `default`, `optional`, `unset` or `required`. The other methods are optional.
+//!
+//! Defaults and examples are written as in an environment variable: without quotes, and with ", " between the
+//! items of a list.
+
+use std::convert::identity;
+use std::fmt::{Debug, Display};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::{Change, Declaration, KeyInfo, Kind, Missing};
+use crate::Secret;
+use crate::read::{MISSING, Scalar, Section};
+use crate::values::Name;
+
+/// The type of a declared field.
+pub trait Field: Clone + PartialEq + Debug + Send + Sync + 'static {}
+
+impl<T: Clone + PartialEq + Debug + Send + Sync + 'static> Field for T {}
+
+/// Reads the key with the given name. The result is `None` if the key is missing or invalid.
+type Read<T> = dyn Fn(&mut Section<'_>, &'static str) -> Option<T> + Send + Sync;
+
+/// The declaration of one field.
+pub struct Key<T> {
+    /// Usually one key. If several keys make up the field, a reload reports a change under the first.
+    keys: Vec<KeyInfo>,
+    read: Box<Read<T>>,
+    /// Formats a value for the report of a reload.
+    show: Box<dyn Fn(&T) -> String + Send + Sync>,
+    /// The value of the field if the key is missing or invalid.
+    fallback: Option<T>,
+}
+
+/// A single value that the field's type parses.
+pub fn value<T: Scalar + Field>() -> Key<T> {
+    converted(identity).shown(|value: &T| value.show().unwrap_or_else(|| format!("{value:?}")))
+}
+
+/// A single value that the type `S` parses.
+pub fn converted<S: Scalar + 'static, T: Field>(convert: fn(S) -> T) -> Key<T> {
+    Key::new(S::KIND, move |s, key| s.optional(key).map(convert))
+}
+
+/// A string that the type `S` validates.
+pub fn text<S: Scalar + 'static>(convert: fn(S) -> String) -> Key<String> {
+    converted(convert).shown(String::clone)
+}
+
+/// A name of at most `BYTES` bytes.
+pub fn name<const BYTES: usize>() -> Key<String> {
+    text(|name: Name<BYTES>| name.0)
+}
+
+/// A list of values that the type of the field's items parses.
+pub fn list<T: Scalar + Field>() -> Key<Vec<T>> {
+    list_of(identity)
+}
+
+/// A list of values that the type `S` parses.
+pub fn list_of<S: Scalar + 'static, T: Field>(convert: fn(S) -> T) -> Key<Vec<T>> {
+    let key = Key::new(S::KIND, move |s, key| {
+        Some(s.list(key)?.into_iter().map(convert).collect())
+    });
+    key.with(|key| key.is_list = true)
+}
+
+/// A whole number in this range.
+pub fn number<T>(range: RangeInclusive<T>) -> Key<T>
+where
+    T: Field + Copy + PartialOrd + Display + TryFrom<i64> + TryInto<i64>,
+{
+    let end = |end: &T| (*end).try_into().ok().expect("a range fits into TOML's integers");
+    let kind = Kind::Number(end(range.start()), end(range.end()));
+    Key::new(kind, move |s, key| s.number(key, range.clone()))
+}
+
+/// A duration with a unit, in this range.
+pub fn duration(range: RangeInclusive<Duration>) -> Key<Duration> {
+    let kind = Kind::Duration(*range.start(), *range.end());
+    Key::new(kind, move |s, key| s.duration(key, range.clone())).shown(|time| crate::duration::format(*time))
+}
+
+/// A duration that is written as a number of seconds, in this range.
+pub fn seconds(range: RangeInclusive<u64>) -> Key<Duration> {
+    number(range)
+        .map(Duration::from_secs)
+        .shown(|time| time.as_secs().to_string())
+}
+
+/// A secret, and a second key `file_key` that names a file with the secret instead. `what` names the secret in
+/// the description of the second key.
+pub fn secret(file_key: &'static str, file_example: &'static str, what: &str) -> Key<Secret> {
+    let own_key = file_key.trim_end_matches("_file");
+    let mut key = Key::new(Kind::Text, move |s, key| s.secret(key, file_key));
+    key.keys.push(KeyInfo {
+        name: file_key,
+        description: format!("A file that contains the {what}. Use it instead of `{own_key}`."),
+        examples: vec![file_example],
+        missing: Missing::Described("none"),
+        listed_after: Some(own_key),
+        ..KeyInfo::default()
+    });
+    key
+}
+
+/// Several keys that make up one value. `combine` may record errors in the section.
+pub fn combined<S: 'static, T: Field>(
+    parts: Box<dyn Declaration<S>>,
+    combine: fn(S, &Section<'_>) -> T,
+) -> Key<T> {
+    Key {
+        keys: parts.describe().into_iter().cloned().collect(),
+        ..Key::new(Kind::Text, move |s, _| Some(combine(parts.read(s), s)))
+    }
+}
+
+/// A field that no key sets. The rules of the section fill it in.
+pub fn no_key<T: Field + Default>() -> Key<T> {
+    Key {
+        keys: Vec::new(),
+        ..Key::new(Kind::Text, |_, _| Some(T::default()))
+    }
+}
+
+impl<T: Field> Key<T> {
+    /// The default. It is parsed and validated like a value from the environment.
+    pub fn default(mut self, value: impl Display) -> Self {
+        let value = value.to_string();
+        self.fallback = Section::detached(Some(("default", &value)), |mut s| (self.read)(&mut s, "default"));
+        self.with(|key| key.missing = Missing::Value(value))
+    }
+
+    /// A missing key is `None`. The manual shows `meaning` as the default.
+    pub fn optional(self, meaning: &'static str) -> Key<Option<T>> {
+        let Self { keys, read, show, .. } = self;
+        let key = Key {
+            keys,
+            ..Key::new(Kind::Text, move |s, key| read(s, key).map(Some))
+        };
+        key.unset(meaning, None)
+            .shown(move |value| value.as_ref().map_or_else(|| "not set".to_owned(), &show))
+    }
+
+    /// A missing key is `value`, which the rules of the section may replace. The manual shows
+    /// `meaning` as the default.
+    pub fn unset(mut self, meaning: &'static str, value: T) -> Self {
+        self.fallback = Some(value);
+        self.with(|key| key.missing = Missing::Described(meaning))
+    }
+
+    /// A missing key is an error.
+    pub fn required(self) -> Self
+    where
+        T: Default,
+    {
+        self.required_or(T::default())
+    }
+
+    /// A missing key is an error. The field holds `placeholder` while the other keys are checked.
+    pub fn required_or(self, placeholder: T) -> Self {
+        let alternative = self.keys.get(1).map(|key| key.name);
+        let read = self.read;
+        Self {
+            read: Box::new(move |s, key| {
+                if !s.has(key) && !alternative.is_some_and(|key| s.has(key)) {
+                    s.mistake(key, MISSING);
+                }
+                read(s, key)
+            }),
+            fallback: Some(placeholder),
+            ..self
+        }
+    }
+
+    /// A missing key is an error that other code reports, with a more specific message than "is missing".
+    pub fn required_elsewhere(mut self) -> Self
+    where
+        T: Default,
+    {
+        self.fallback = Some(T::default());
+        self
+    }
+
+    /// A changed value takes effect only at the next start of the daemon.
+    pub fn restart(self) -> Self {
+        self.with(|key| key.needs_restart = true)
+    }
+
+    /// Adds an example. A key without a range or choices needs one.
+    pub fn example(self, value: &'static str) -> Self {
+        self.with(|key| key.examples.push(value))
+    }
+
+    /// The name of the key, if it differs from the name of the field.
+    pub fn named(self, name: &'static str) -> Self {
+        self.with(|key| key.name = name)
+    }
+
+    /// The manual shows only examples, and the chart's schema accepts any string. Validation is not affected.
+    pub fn described_as_text(self) -> Self {
+        self.with(|key| key.kind = Kind::Text)
+    }
+
+    /// Moves the key behind another one in the hint "valid keys".
+    pub fn listed_after(self, other: &'static str) -> Self {
+        self.with(|key| key.listed_after = Some(other))
+    }
+
+    /// How a reload reports a value. Without this, it uses the type's usual form.
+    pub fn shown(mut self, show: impl Fn(&T) -> String + Send + Sync + 'static) -> Self {
+        self.show = Box::new(show);
+        self
+    }
+
+    /// Converts the value to the type of the field.
+    pub fn map<U: Field>(self, convert: fn(T) -> U) -> Key<U> {
+        let read = self.read;
+        Key {
+            keys: self.keys,
+            fallback: self.fallback.map(convert),
+            ..Key::new(Kind::Text, move |s, key| read(s, key).map(convert))
+        }
+    }
+
+    /// Completes the declaration with the name and the doc comment of its field. Only the macros call this.
+    pub fn for_field(mut self, field: &'static str, comment: &'static str) -> Box<dyn Declaration<T>> {
+        if let Some(key) = self.keys.first_mut().filter(|key| key.description.is_empty()) {
+            let paragraph = comment.lines().map(str::trim).take_while(|line| !line.is_empty());
+            key.description = paragraph.collect::<Vec<_>>().join(" ");
+            if key.name.is_empty() {
+                key.name = field;
+            }
+        }
+        Box::new(self)
+    }
+
+    fn new(
+        kind: Kind,
+        read: impl Fn(&mut Section<'_>, &'static str) -> Option<T> + Send + Sync + 'static,
+    ) -> Self {
+        let key = Self {
+            keys: vec![KeyInfo::default()],
+            read: Box::new(read),
+            show: Box::new(|value| format!("{value:?}")),
+            fallback: None,
+        };
+        key.with(|key| key.kind = kind)
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut KeyInfo)) -> Self {
+        change(&mut self.keys[0]);
+        self
+    }
+}
+
+impl<T: Field> Declaration<T> for Key<T> {
+    fn read(&self, s: &mut Section<'_>) -> T {
+        let name = self.keys.first().map_or("", |key| key.name);
+        let value = (self.read)(s, name).or_else(|| self.fallback.clone());
+        value.expect("each declaration says what a missing key means")
+    }
+
+    fn describe(&self) -> Vec<&KeyInfo> {
+        self.keys.iter().collect()
+    }
+
+    fn compare(&self, old: &T, new: &T, changes: &mut Vec<Change>) {
+        if let Some(key) = self.keys.first().filter(|_| old != new) {
+            changes.push(Change {
+                key: key.name,
+                needs_restart: key.needs_restart,
+                old: (self.show)(old),
+                new: (self.show)(new),
+            });
+        }
+    }
+
+    fn keep_running(&self, running: &T, new: &mut T) {
+        if self.keys.iter().any(|key| key.needs_restart) {
+            new.clone_from(running);
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! `[l2tp]` and `[[lac]]`: the timers and limits of tunnels, and the profiles of LACs.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use ipnet::IpNet;
+
+use super::duration::{HOUR, MINUTE, SECOND};
+use super::keys::{default_from_keys, duration, keys_of, list, name, number, secret, section, value};
+use super::ppp::check_auth;
+use super::read::Section;
+use super::{AuthMethod, DefaultPools, Pattern, Secret};
+
+section! {
+    /// `[l2tp]`
+    pub struct L2tpConfig {
+        /// Holdfast sends a HELLO when it has received nothing from a LAC for this long. `"0s"` disables
+        /// HELLOs.
+        hello_interval: Duration = duration(Duration::ZERO..=HOUR).default("60s"),
+        /// The receive window offered to LACs: how many unacknowledged control messages a LAC may send.
+        window: u16 = number(1..=128).default(64),
+        /// Delay before the first retransmission of a control message. The delay doubles with each
+        /// retransmission.
+        first_retransmit: Duration = duration(SECOND / 10..=10 * SECOND).default("1s"),
+        /// The longest delay between retransmissions of a control message.
+        retransmit_cap: Duration = duration(SECOND..=MINUTE).default("8s"),
+        /// Number of unacknowledged retransmissions after which Holdfast closes the tunnel. With the defaults
+        /// this takes about 31 seconds.
+        max_retransmits: u32 = number(1..=20).default(5),
+        /// Time allowed for a tunnel to become established. While SCCRQs are queued (see `half_open`), a
+        /// half-open tunnel is closed after only 2 seconds without a reply.
+        setup_timeout: Duration = duration(SECOND..=5 * MINUTE).default("10s"),
+        /// Time allowed between Holdfast's ICRP and the LAC's ICCN.
+        connect_timeout: Duration = duration(SECOND..=10 * MINUTE).default("60s"),
+        /// Maximum number of half-open tunnels. Further SCCRQs wait unanswered in a bounded queue until a
+        /// half-open tunnel is established or closed.
+        half_open: usize = number(1..=65_535).default(1000),
+        /// Maximum number of half-open tunnels from one source address.
+        half_open_per_source: usize = number(1..=65_535).default(50),
+        /// Maximum number of new tunnels (SCCRQs) per second from one source address.
+        ///
+        /// The default lets all tunnels of a LAC return within two seconds. `half_open_per_source` limits
+        /// forged SCCRQs.
+        sccrq_rate: u32 = number(1..=1_000_000).default(1000),
+        /// Maximum number of concurrent tunnels in the whole cluster, across all LACs.
+        max_tunnels: usize = number(1..=65_535).default(20_000),
+        /// Maximum number of concurrent sessions in the whole cluster, across all LACs. The session table
+        /// holds at most 1,000,000 entries even if this value is higher, and a [switched
+        /// session](tunnel-switching.md) uses two entries. The fast path carries up to 131,072 sessions;
+        /// further sessions use the slow path.
+        max_sessions: usize = number(1..=10_000_000).default(200_000),
+        /// Maximum number of concurrent sessions in one tunnel.
+        max_sessions_per_tunnel: usize = number(1..=65_535).default(65_535),
+    }
+}
+
+default_from_keys!(L2tpConfig);
+
+section! {
+    /// `[[lac]]`
+    pub struct LacConfig {
+        /// Unique name of the LAC profile.
+        name: String = name::<64>().example("carrier").required(),
+        /// Pattern that the LAC's Host Name AVP must match; `*` and `?` are wildcards. A profile must set
+        /// `host_name`, `addresses` or both.
+        host_name: Pattern = value().example("bras-*").default("*"),
+        /// Addresses or prefixes that the LAC's source address must match. `[]` matches any address. The fast
+        /// path also uses them to find the LAC-facing NICs at start-up.
+        addresses: Vec<IpNet> = list().example("192.0.2.0/24").default(""),
+        /// With `false`, Holdfast refuses new tunnels from matching LACs and new calls in their existing
+        /// tunnels. [Existing sessions stay up](migration.md#roll-back).
+        allowed: bool = value().default(true).listed_after("require_challenge"),
+        /// The shared secret for tunnel authentication and hidden AVPs.
+        secret: Option<Secret> = secret("secret_file", "carrier", "tunnel secret").example("shared")
+            .optional("none"),
+        /// `true`: Holdfast challenges the LAC to prove that it knows the secret. `false`: Holdfast only
+        /// answers the LAC's challenge.
+        require_challenge: bool = value().unset("`true` with a secret", false),
+        /// Tolerate LACs that deviate from RFC 2661: ignore unknown vendor-specific AVPs even if they are
+        /// marked mandatory, and accept an SCCRQ without Framing Capabilities or an ICCN without Tx Connect
+        /// Speed or Framing Type.
+        permissive: bool = value().default(false),
+        /// Authentication methods for the sessions of this profile. Overrides `[ppp] auth`.
+        auth: Option<Vec<AuthMethod>> = list().described_as_text().example("pap").optional("as in `[ppp]`"),
+        /// Whether to accept proxy LCP and proxy authentication from these LACs. Overrides `[ppp]
+        /// accept_proxy`.
+        accept_proxy: Option<bool> = value().optional("as in `[ppp]`"),
+        /// RADIUS server groups for the sessions of this profile. Overrides `[aaa] radius`. `[]` selects the
+        /// local users.
+        radius: Option<Vec<String>> = list().example("default").example("").optional("as in `[aaa]`"),
+        /// Overrides the default pools of `[login]`.
+        pools: DefaultPools = keys_of!(DefaultPools {
+            /// The default IPv4 pool for the sessions of this profile. Overrides `[login] pool`.
+            ipv4: Option<String> = value().named("pool").example("business").optional("as in `[login]`"),
+            /// The default pool of IPv6 link prefixes for the sessions of this profile. Overrides `[login]
+            /// link_pool`.
+            link: Option<String> = value().named("link_pool").example("business").optional("as in `[login]`"),
+            /// The default pool of delegated prefixes for the sessions of this profile. Overrides `[login]
+            /// delegated_pool`.
+            delegated: Option<String> = value().named("delegated_pool").example("business")
+                .optional("as in `[login]`"),
+        }),
+        /// Maximum number of concurrent tunnels of this profile.
+        max_tunnels: Option<usize> = number(1..=65_535).optional("none"),
+        /// Maximum number of concurrent sessions of this profile.
+        max_sessions: Option<usize> = number(1..=10_000_000).optional("none"),
+        /// The path MTU to these LACs: the largest IP packet, in bytes, that the carrier's network carries. A
+        /// new value also applies to existing sessions.
+        path_mtu: Option<u16> = number(576..=9216).optional("the MTU of the route to the LAC"),
+    }
+}
+
+impl LacConfig {
+    /// Whether the profile is meant for this LAC.
+    pub fn matches(&self, host_name: &[u8], address: IpAddr) -> bool {
+        self.is_at(address) && self.host_name.matches(host_name)
+    }
+
+    pub(super) fn is_at(&self, address: IpAddr) -> bool {
+        let address = address.to_canonical();
+        self.addresses.is_empty() || self.addresses.iter().any(|net| net.contains(&address))
+    }
+}
+
+pub(super) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
+    if !s.is_set("host_name") && lac.addresses.is_empty() {
+        s.mistake(
+            "host_name",
+            "is missing; set host_name or addresses to select the LACs (host_name = \"*\" matches any LAC)",
+        );
+    }
+    if !s.is_set("require_challenge") {
+        lac.require_challenge = lac.secret.is_some();
+    } else if lac.require_challenge && lac.secret.is_none() {
+        s.mistake(
+            "require_challenge",
+            "needs a secret to verify the LAC's challenge response",
+        );
+    }
+    if let Some(methods) = &lac.auth {
+        check_auth(s, methods);
+    }
+}

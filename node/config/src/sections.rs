@@ -1,0 +1,136 @@
+//! Lists the sections of the file, and reads all of them into a [`Config`].
+
+use crate::coa::Client;
+use crate::keys::{Declared, KeyInfo};
+use crate::read::Section;
+use crate::{
+    AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, Config, FilterConfig,
+    ForwardConfig, HistoryConfig, HttpConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig, MemberConfig,
+    NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, RadiusConfig, RateAttribute, RealmConfig,
+    SiteConfig, TunConfig, UserConfig,
+};
+use crate::{
+    accounting, attribute_settings, cluster, coa, filter, forward, l2tp, login, node, policy, pool, ppp,
+    protect, radius, site, user,
+};
+
+/// A section and its keys.
+pub struct SectionInfo {
+    pub name: &'static str,
+    /// Whether the section can be repeated. The environment cannot set the keys of such a section.
+    pub is_list: bool,
+    pub keys: fn() -> Vec<&'static KeyInfo>,
+}
+
+pub const SECTIONS: &[SectionInfo] = &[
+    single::<NodeConfig>("node"),
+    single::<TunConfig>("tun"),
+    single::<LogConfig>("log"),
+    single::<ApiConfig>("api"),
+    single::<ClusterConfig>("cluster"),
+    single::<L2tpConfig>("l2tp"),
+    single::<PppConfig>("ppp"),
+    single::<LoginConfig>("login"),
+    single::<AaaConfig>("aaa"),
+    single::<CoaConfig>("coa"),
+    single::<AnycastConfig>("anycast"),
+    single::<AccountingConfig>("accounting"),
+    single::<HistoryConfig>("history"),
+    single::<ProtectConfig>("protect"),
+    single::<HttpConfig>("http"),
+    list::<MemberConfig>("member"),
+    list::<RadiusConfig>("radius"),
+    list::<RealmConfig>("realm"),
+    list::<RateAttribute>("rate_attribute"),
+    list::<Client>("coa_client"),
+    list::<PoolConfig>("pool"),
+    list::<LacConfig>("lac"),
+    list::<ForwardConfig>("forward"),
+    list::<SiteConfig>("site"),
+    list::<PolicyConfig>("policy"),
+    list::<FilterConfig>("filter"),
+    list::<UserConfig>("user"),
+];
+
+impl SectionInfo {
+    /// The name with its brackets.
+    pub fn header(&self) -> String {
+        match self.is_list {
+            true => format!("[[{}]]", self.name),
+            false => format!("[{}]", self.name),
+        }
+    }
+}
+
+/// Whether a section of this name exists and can be repeated.
+pub fn is_list(name: &str) -> bool {
+    SECTIONS
+        .iter()
+        .any(|section| section.is_list && section.name == name)
+}
+
+/// The names of the sections that cannot be repeated.
+pub fn single_names() -> Vec<&'static str> {
+    let single = SECTIONS.iter().filter(|section| !section.is_list);
+    single.map(|section| section.name).collect()
+}
+
+/// Reads all sections. The reader collects the errors.
+pub fn read(mut root: Section<'_>) -> Config {
+    let servers = root.sections("radius").into_iter().enumerate();
+    let servers: Vec<_> = servers
+        .map(|(position, s)| s.read_with(|server, s| radius::server_rules(server, s, position)))
+        .collect();
+    let clients = root.each("coa_client", coa::client_rules);
+    let mut config = Config {
+        coa: root
+            .section("coa")
+            .read_with(|coa: &mut CoaConfig, _| coa.policy.clients = clients),
+        aaa: root.section("aaa").read_with(|aaa: &mut AaaConfig, s| {
+            radius::aaa_rules(aaa, s, &servers);
+            attribute_settings::complete(&mut aaa.attributes, s, root.sections("rate_attribute"));
+        }),
+        radius: servers,
+        realms: root.each("realm", radius::realm_rules),
+        node: node::node(root.section("node")),
+        tun: root.section("tun").read_with(node::tun_rules),
+        log: root.section("log").read(),
+        api: root.section("api").read(),
+        cluster: root.optional_section("cluster"),
+        members: root.each("member", |_, _| {}),
+        l2tp: root.section("l2tp").read(),
+        ppp: root.section("ppp").read_with(ppp::ppp_rules),
+        login: root.section("login").read_with(login::login_rules),
+        pools: root.each("pool", pool::pool_rules),
+        lacs: root.each("lac", l2tp::lac_rules),
+        forwards: root.each("forward", forward::forward_rules),
+        sites: root.each("site", site::site_rules),
+        policies: root.each("policy", policy::policy_rules),
+        filters: root.each("filter", filter::filter_rules),
+        users: root.each("user", user::user_rules),
+        anycast: root.optional_section("anycast"),
+        accounting: root.section("accounting").read_with(accounting::accounting_rules),
+        history: root.section("history").read(),
+        protect: root.section("protect").read_with(protect::protect_rules),
+        http: root.optional_section("http"),
+        secret_files: root.files_read(),
+    };
+    root.finish();
+    cluster::name_own_files(&mut config);
+    config
+}
+
+const fn single<T: Declared>(name: &'static str) -> SectionInfo {
+    SectionInfo {
+        name,
+        is_list: false,
+        keys: || T::declaration().describe(),
+    }
+}
+
+const fn list<T: Declared>(name: &'static str) -> SectionInfo {
+    SectionInfo {
+        is_list: true,
+        ..single::<T>(name)
+    }
+}
