@@ -41,6 +41,7 @@ mod prefixes;
 mod protect;
 mod radius;
 mod read;
+pub mod reference;
 pub mod secret;
 mod secret_file;
 mod sections;

@@ -2,12 +2,19 @@
 
 pub mod schema;
 
+use std::fs;
 use std::process::ExitCode;
+
+use holdfast::config::reference::with_key_tables;
 
 use crate::toolchain::workspace;
 
-/// Writes the schema as the manual has it.
+/// Regenerates the key tables of the configuration reference, and the chart's schema.
 pub fn write_schema() -> Result<ExitCode, Box<dyn std::error::Error>> {
-    std::fs::write(workspace().join("helm/values.schema.json"), schema::text())?;
+    let page = workspace().join("docs/configuration.md");
+    let text = with_key_tables(&fs::read_to_string(&page)?)
+        .map_err(|error| format!("{}: {error}", page.display()))?;
+    fs::write(page, text)?;
+    fs::write(workspace().join("helm/values.schema.json"), schema::text())?;
     Ok(ExitCode::SUCCESS)
 }
