@@ -1,4 +1,4 @@
-//! `[accounting]`: what the servers of all groups are told alike.
+//! `[accounting]`: the accounting settings that apply to all RADIUS server groups.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Subscribers' addresses in the configuration: how routes and policies are written, and that nothing of ours is among them.
+//! Parses routes, and checks that pools and users contain none of the node's own or reserved addresses.
 
 use ipnet::IpNet;
 

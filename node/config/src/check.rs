@@ -1,6 +1,7 @@
-//! What single values cannot show: names used twice, prefixes that overlap, addresses that lie in no pool.
+//! Checks that involve several keys or sections, such as duplicate names and overlapping prefixes.
 //!
-//! Any list may be very long, so no check compares each entry with all others: names go into sets, and networks into a [`NetIndex`].
+//! Any list may be very long, so no check compares every pair of entries: names go into sets, and networks
+//! into a [`NetIndex`].
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

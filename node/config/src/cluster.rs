@@ -1,4 +1,4 @@
-//! `[cluster]` and `[[member]]`: who the members are, and what of it cannot be right.
+//! `[cluster]` and `[[member]]`: the members of the cluster, and the checks between them.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

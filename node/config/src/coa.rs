@@ -1,4 +1,4 @@
-//! `[coa]` and `[[coa_client]]`: who may order changes of sessions that run.
+//! `[coa]` and `[[coa_client]]`: which hosts may send CoA and Disconnect requests.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};

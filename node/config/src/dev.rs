@@ -1,4 +1,5 @@
-//! Embedded defaults of `holdfast run --dev`, `dev.toml`: something to dial into without a file.
+//! The built-in configuration of `holdfast run --dev` (`dev.toml`), which lets a client connect without a
+//! file.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! `[[filter]]`: what the sessions that have it may send and receive.
+//! `[[filter]]`: packet filters for subscriber traffic.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -1,4 +1,4 @@
-//! `[[forward]]`: whose sessions are passed on to another LNS, and to which.
+//! `[[forward]]`: which sessions are switched to another LNS, and to which LNS.
 
 use std::collections::HashSet;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! `[history]`: what is kept of calls that are over, and what support may see of those that are not.
+//! `[history]`: the limits of the call history, and whether traces may show data packets.
 
 use std::time::Duration;
 

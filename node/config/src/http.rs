@@ -1,4 +1,4 @@
-//! `[http]`: health and metrics for programs that watch this node.
+//! `[http]`: the endpoints for health checks and metrics.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The least that a configuration needs, for tests of what uses it.
+//! A minimal valid configuration, for the tests of code that needs one.
 
 use std::path::Path;
 

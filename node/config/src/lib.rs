@@ -1,8 +1,10 @@
-//! What the operator sets: a TOML file, overridden by the environment, checked whole before anything starts.
+//! The configuration of a node: a TOML file with overrides from the environment, validated before the node
+//! starts.
 //!
-//! `model` holds the values, `read` takes them out of the source one by one and gathers every mistake, `parts`
-//! says which keys there are with their defaults and ranges, `check` compares values with each other, `sense` doubts what is allowed,
-//! `lines` finds the line of a key, `diff` compares two configurations for a reload, `dev` and `starter` are the embedded ones.
+//! `keys` explains how a key is declared, and each section has its declarations in a module such as `ppp`.
+//! `load` and `read` parse the file, `check` finds errors between sections, `sense` warns about unlikely
+//! settings, `diff` compares two configurations for a reload, and `reference` generates the manual's tables
+//! and the chart's schema.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 

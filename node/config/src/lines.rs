@@ -1,4 +1,5 @@
-//! The line of each key of a TOML text: a pass with spans beside the `config` crate, which forgets them.
+//! Finds the line number of each key. This needs a second parse, because the `config` crate discards
+//! positions.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

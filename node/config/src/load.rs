@@ -1,4 +1,4 @@
-//! From a file and the environment to a [`Config`], or to all mistakes at once.
+//! Loads a [`Config`] from a file and the environment, or returns all errors at once.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! `[login]`: rules for every login that is served here, whether RADIUS or a `[[user]]` accepts it.
+//! `[login]`: rules for every login that is not switched, whether RADIUS or a `[[user]]` accepts it.
 
 use super::keys::{choices, default_from_keys, keys_of, list, name, section, value};
 use super::read::{Reader, Section};

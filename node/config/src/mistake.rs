@@ -1,4 +1,4 @@
-//! What is wrong with a configuration, and where.
+//! Configuration errors and their locations.
 
 use std::fmt;
 use std::io;

@@ -1,7 +1,4 @@
-//! The configuration as the rest of the node sees it: every value already parsed, in range and consistent.
-//!
-//! Values come into being in `parts` (from a file and the environment) and in `dev` (embedded defaults). The
-//! starter file `starter.toml` documents each of them for the operator.
+//! The whole configuration as the node uses it: parsed, within range and consistent.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};

@@ -1,7 +1,9 @@
-//! Addresses and routes that no subscriber may have, whoever grants them: our own, and those that belong to nobody.
+//! Addresses and routes that must not be assigned to a subscriber: the node's own addresses, and reserved
+//! ranges.
 //!
-//! A route to our own control address would send the tunnels into themselves. One to the loopback, or to everything, would take the host's own traffic. So
-//! what the configuration and RADIUS servers say is checked here before it is used.
+//! A route to the node's L2TP address would send the tunnels into themselves. A loopback route or a default
+//! route would capture the host's own traffic. Assignments from the configuration and from RADIUS are
+//! therefore checked here before they are used.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Host names with `*` and `?`, as a LAC profile matches them.
+//! Name patterns with the wildcards `*` and `?`, such as the host name of a LAC profile.
 
 use std::fmt;
 

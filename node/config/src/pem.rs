@@ -1,4 +1,4 @@
-//! Certificates and keys in the files that the configuration names.
+//! Reads the certificates and private keys (PEM) that the configuration names.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `[[policy]]`: what the sessions of a product are held to.
+//! `[[policy]]`: the rate limits, filters and timeouts of a product.
 
 use std::collections::HashSet;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! IPv6 of pools and users: `link_prefixes`, `delegated_prefixes`, `delegated_length`; `ipv6`, `link_prefix`, `delegated_prefix`,
-//! `interface_id`.
+//! The IPv6 keys of `[[pool]]` and `[[user]]`, and the checks of their prefixes.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};

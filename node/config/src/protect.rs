@@ -1,4 +1,4 @@
-//! `[protect]`: what no subscriber reaches, and what he does all the same.
+//! `[protect]`: the networks that subscribers must not reach, and the exceptions.
 
 use ipnet::IpNet;
 

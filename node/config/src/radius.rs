@@ -1,4 +1,4 @@
-//! `[aaa]`, `[[radius]]` and `[[realm]]`: who judges subscribers.
+//! `[aaa]`, `[[radius]]` and `[[realm]]`: how subscribers are authenticated, and by which RADIUS servers.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

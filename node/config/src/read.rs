@@ -1,8 +1,8 @@
-//! Takes values out of the file and the environment one by one and gathers every mistake on the way.
+//! Reads values from the file and the environment, and collects all errors.
 //!
-//! The `config` crate merges the two sources; a value's origin tells them apart. The file is held to its types
-//! (`mru = "1492"` is a mistake); the environment knows only strings, so these are converted, and its lists are
-//! separated by commas. A key that nobody took is unknown, which is how it is found without a second list of keys.
+//! The `config` crate merges the two sources, and the origin of a value tells them apart. Types in the file
+//! are strict: `mru = "1492"` is an error. The environment has only strings, so they are converted, and
+//! commas separate the items of a list. A key that remains after a section has been read is unknown.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

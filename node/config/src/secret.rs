@@ -1,4 +1,4 @@
-//! A secret that is never printed and leaves no copy behind when dropped.
+//! A secret that is never printed, and whose memory is zeroed when it is dropped.
 
 use std::fmt;
 

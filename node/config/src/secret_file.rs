@@ -1,4 +1,4 @@
-//! Secrets that stand in files of their own, as container platforms and secret stores bring them.
+//! Reads secrets from separate files, which is how container platforms and secret stores provide them.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,7 +1,7 @@
-//! What is right value by value and hardly meant.
+//! Warnings about settings that are valid but probably unintended.
 //!
-//! A configuration that can serve nobody is a mistake to `holdfast check`. A node that runs with it goes on with a warning: it may be a
-//! member whose vote and disk the others count on.
+//! `holdfast check` treats a configuration that can serve no subscriber as an error. A running node only logs
+//! a warning, because the other members may depend on its vote and its copy of the session table.
 
 use std::collections::HashSet;
 use std::time::Duration;

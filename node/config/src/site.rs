@@ -1,4 +1,4 @@
-//! `[[site]]`: lines of our own to other sites, dialled from here.
+//! `[[site]]`: site-to-site tunnels that this node dials.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr};

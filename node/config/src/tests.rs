@@ -1,4 +1,4 @@
-//! Whole files in, mistakes or a configuration out.
+//! Tests that parse whole files, and check the resulting configuration or errors.
 
 use std::path::Path;
 

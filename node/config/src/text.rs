@@ -1,5 +1,5 @@
-//! The text of a configuration file as editors save it: UTF-8, or UTF-16 with or without its mark. What is neither is refused with
-//! its line, for a password would be read wrong.
+//! Decodes a configuration file from UTF-8, or from UTF-16 with or without a byte order mark. Any other
+//! encoding is an error with a line number, because guessing could corrupt a password.
 
 use std::fs::File;
 use std::io::{self, Read};

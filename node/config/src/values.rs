@@ -1,6 +1,6 @@
-//! How single values are written: addresses, prefixes, choices, secrets.
+//! Parses single values: addresses, prefixes, names and secrets.
 //!
-//! Each conversion answers with what the value must be; none repeats a secret.
+//! Each error says what the value must be. No error contains a secret.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! What can happen to an attribute. The groups differ in where they apply: see [`Action`].
+//! The actions that Holdfast can take for a RADIUS attribute. [`Action`] says where each group of actions
+//! applies.
 
 /// The decision for one kind of attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The numbers of RADIUS (IANA's "RADIUS Types", and vendors' own).
+//! The code points of RADIUS, from IANA's "RADIUS Types" and from vendors.
 
 /// What a packet is (RFC 2865 §3, RFC 2866 §3, RFC 5176 §2.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

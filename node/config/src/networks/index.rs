@@ -1,4 +1,5 @@
-//! Finds overlapping networks without comparing each with all others: a configuration may have hundreds of thousands.
+//! Finds overlapping networks without comparing every pair, because a configuration may have hundreds of
+//! thousands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
