@@ -8,6 +8,7 @@ use std::process::Command;
 
 use clap::CommandFactory;
 use holdfast::config::Config;
+use holdfast_testbed::suites::purity::crate_sources;
 
 use crate::cli::Cli;
 
@@ -295,11 +296,26 @@ fn links_lead_somewhere() {
     assert!(seen > 30, "the manual has links");
 }
 
-/// Files and folders, from the root, from `node/src`, or from a crate within `node` by its name; and counters.
+/// A path may begin at the root, in the `src` directory of a crate under `node`, or with the name of such a crate.
+fn path_exists(path: &str) -> bool {
+    let node = workspace().join("node");
+    let (first, rest) = path.split_once('/').expect("a path");
+    let crates = fs::read_dir(&node)
+        .expect("the directory of the daemon")
+        .flatten();
+    let mut places = vec![
+        workspace().join(path),
+        node.join("src").join(path),
+        node.join(first).join("src").join(rest),
+    ];
+    places.extend(crates.map(|entry| entry.path().join("src").join(path)));
+    places.iter().any(|place| place.exists())
+}
+
+/// Paths and counters.
 #[test]
 fn what_is_named_of_the_code_is_there() {
-    let sources = |folder: &str| holdfast_testbed::suites::purity::sources(&workspace().join(folder));
-    let node: String = sources("node/src")
+    let node: String = crate_sources(workspace(), "node")
         .iter()
         .filter_map(|path| fs::read_to_string(path).ok())
         .collect();
@@ -313,15 +329,7 @@ fn what_is_named_of_the_code_is_there() {
         for span in page.spans() {
             let place = format!("{}: `{span}`", page.path.display());
             if is_path(&span) && !span.starts_with("target/") {
-                let (first, rest) = span.split_once('/').expect("a path");
-                let found = [
-                    span.clone(),
-                    format!("node/src/{span}"),
-                    format!("node/{first}/src/{rest}"),
-                ]
-                .iter()
-                .any(|path| workspace().join(path).exists());
-                missing.extend((!found).then_some(place));
+                missing.extend((!path_exists(&span)).then_some(place));
                 paths += 1;
             } else if span.ends_with("_total") && !span.contains(' ') {
                 missing.extend((!node.contains(&format!("\"{span}\""))).then_some(place));

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::CommandFactory;
-use holdfast_testbed::suites::purity::{is_tests, sources, string_literals, without_tests};
+use holdfast_testbed::suites::purity::{crate_sources, is_tests, string_literals, without_tests};
 
 use crate::cli::Cli;
 use crate::manual::{pages, workspace};
@@ -40,15 +40,8 @@ const NON_STANDARD: &[(&[&str], &str)] = &[
     (&["takeover", "takeovers"], "failover"),
 ];
 
-/// The crates whose string literals can reach a user.
-const PRODUCT: [&str; 6] = [
-    "node/src",
-    "node/lns/src",
-    "node/dataplane/src",
-    "cluster/src",
-    "ppp/src",
-    "protocol/src",
-];
+/// The directories of the crates whose string literals can reach a user.
+const PRODUCT: [&str; 4] = ["node", "cluster", "ppp", "protocol"];
 
 /// Log messages that operators match on. A release may change what follows them, but not these words.
 const STABLE_LOG_MESSAGES: &[&str] = &[
@@ -140,7 +133,7 @@ fn help_texts(name: String, command: &mut clap::Command, texts: &mut Vec<(String
 
 /// The string literals of the product outside its tests, with continued lines joined.
 fn messages() -> Vec<(String, String)> {
-    let files = PRODUCT.iter().flat_map(|path| sources(&workspace().join(path)));
+    let files = PRODUCT.iter().flat_map(|path| crate_sources(workspace(), path));
     let mut messages = Vec::new();
     for path in files.filter(|path| !is_tests(path)) {
         let source = without_tests(&fs::read_to_string(&path).expect("a source file"));
@@ -188,8 +181,8 @@ fn installed_files_are_plain() {
     let places = [
         "helm",
         "node/package",
-        "node/src/config/starter.toml",
-        "node/src/config/dev.toml",
+        "node/config/src/starter.toml",
+        "node/config/src/dev.toml",
     ];
     let paths = places.iter().flat_map(|place| files(&workspace().join(place)));
     let read = |path: PathBuf| {

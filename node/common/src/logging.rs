@@ -184,9 +184,9 @@ impl Throttle {
 ///
 /// ```
 /// let peer = "192.0.2.1:1701";
-/// holdfast::throttled!(warn, %peer, "the socket fails");
+/// holdfast_common::throttled!(warn, %peer, "the socket fails");
 /// let lac = Some([192, 0, 2, 1].into());
-/// holdfast::throttled!(of lac => warn, %peer, "SCCRQ refused: no profile allows this LAC");
+/// holdfast_common::throttled!(of lac => warn, %peer, "SCCRQ refused: no profile allows this LAC");
 /// ```
 #[macro_export]
 macro_rules! throttled {

@@ -20,7 +20,8 @@ const COMPILER: &[(&str, &str)] = &[
     ("/usr/include/bpf/bpf_helpers.h", "libbpf-dev"),
 ];
 
-/// Of the crate `holdfast`.
+/// The crate whose unit tests run here.
+const CRATE: &str = "node/datapath";
 const ALL_TESTS: &[&str] = &["io::fast"];
 /// Without `--long`: the verifier accepts the program, it forwards correctly, and the tests pass that the host's kernel may be unable to run.
 const QUICK_TESTS: &[&str] = &["both_paths_write_the_same_octets", "::debian_kernel::"];
@@ -58,20 +59,23 @@ fn run_tests(context: &Context) -> Result<TestRun, String> {
     if !built.success {
         return Ok(built);
     }
-    let of_node = programs
+    let program = programs
         .iter()
-        .find(|program| program.is_of_node() && program.is_library);
-    let tests = &of_node.ok_or("cargo names no tests of the node")?.file;
+        .find(|program| program.folder.ends_with(CRATE) && program.is_library);
+    let tests = &program
+        .ok_or(format!("cargo built no unit tests of {CRATE}"))?
+        .file;
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
     let machine = Machine::prepare().map_err(|error| error.to_string())?;
     let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
     let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), folder.path());
     let mut command = command.map_err(|error| error.to_string())?;
-    Ok(judge(transcribe(&mut command, LIMIT)))
+    Ok(judge(transcribe(&mut command, LIMIT), names))
 }
 
-/// The machine ends well whatever its tests did, so what counts is what they said.
-fn judge((ended, transcript): (bool, String)) -> TestRun {
+/// The machine's exit status does not depend on the tests, so their output decides. Each of the name filters must have
+/// selected a test: otherwise a renamed test would stop running unnoticed.
+fn judge((ended, transcript): (bool, String), filters: &[&str]) -> TestRun {
     let has_passed = transcript
         .lines()
         .any(|line| line.starts_with("test result: ok."));
@@ -80,7 +84,12 @@ fn judge((ended, transcript): (bool, String)) -> TestRun {
         ..TestRun::default()
     };
     run.take((ended && has_passed, transcript));
-    run.success &= run.passed > 0;
+    for filter in filters {
+        let mut passed = run.verdicts.iter().filter(|(_, verdict)| *verdict == "ok");
+        if !passed.any(|(name, _)| name.contains(filter)) {
+            run.take((false, format!("no test that matches \"{filter}\" has passed")));
+        }
+    }
     run
 }
 
@@ -94,7 +103,8 @@ mod tests {
         let bad = "test io::fast::tests::a ... FAILED\r\ntest result: FAILED. 0 passed; 1 failed\r\n";
         let none = "running 0 tests\r\n\r\ntest result: ok. 0 passed; 0 failed\r\n";
         let panicked = "test io::fast::tests::a ... ok\r\nKernel panic - not syncing\r\n";
-        let is_good = |ended, text: &str| judge((ended, text.to_owned())).outcome().failures.is_empty();
+        let is_good = |ended, text: &str| judge((ended, text.to_owned()), &["io::fast"]).success;
+        assert!(!judge((true, good.to_owned()), &["io::fast", "renamed"]).success);
         assert!(is_good(true, good));
         assert!(!is_good(false, good));
         assert!(!is_good(true, bad) && !is_good(true, none) && !is_good(true, panicked));

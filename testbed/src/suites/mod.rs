@@ -3,6 +3,7 @@
 pub mod bench;
 pub mod cargo;
 mod chart;
+mod code_map;
 pub mod commands;
 mod dependencies;
 mod image;
@@ -12,6 +13,7 @@ mod kernel;
 mod kubernetes;
 pub mod lab;
 pub mod libraries;
+mod module_cycles;
 mod monitoring;
 pub mod nics;
 mod package;
@@ -20,7 +22,6 @@ pub mod protoc;
 pub mod purity;
 pub mod radius;
 pub mod realclient;
-pub mod rooms;
 pub mod scenarios;
 pub mod unit;
 
@@ -66,7 +67,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "purity",
-        about: "architecture rules: no I/O in pure crates, unsafe code, module dependencies",
+        about: "architecture rules: no I/O in pure crates, unsafe code, the code map, module cycles",
         load: Load::Computes,
         after: None,
         run: purity::run,

@@ -7,7 +7,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::{Context, Outcome, rooms};
+use super::{Context, Outcome, code_map, module_cycles};
 
 /// Names that stand for a socket, a clock, a task, entropy or the world outside.
 const IMPURE: &[&str] = &[
@@ -41,67 +41,38 @@ const IMPURE: &[&str] = &[
 /// The same for files, which the cluster's log alone may use.
 const FILES: &[&str] = &["File", "OpenOptions", "std::fs", "std::env"];
 
-/// A part of the tree that must be pure.
-struct Pure {
-    folder: &'static str,
-    /// Files and folders inside that are the part's door to the world.
-    except: &'static [&'static str],
-}
-
-const PURE: &[Pure] = &[
-    Pure {
-        folder: "protocol/src",
-        except: &[],
-    },
-    Pure {
-        folder: "ppp/src",
-        except: &[],
-    },
-    Pure {
-        folder: "node/dataplane/src",
-        except: &[],
-    },
-    Pure {
-        folder: "node/lns/src",
-        except: &[],
-    },
-    Pure {
-        folder: "node/src/aaa",
-        except: &[],
-    },
-    Pure {
-        folder: "node/src/call",
-        except: &["node/src/call/line.rs"],
-    },
-    Pure {
-        folder: "node/src/import",
-        except: &[],
-    },
-    Pure {
-        folder: "node/src/traffic",
-        except: &[],
-    },
-    Pure {
-        folder: "cluster/src",
-        except: &["cluster/src/log"],
-    },
+/// The directories that must be pure, each with the files and directories in it that may do I/O.
+const PURE: &[(&str, &[&str])] = &[
+    ("protocol/src", &[]),
+    ("ppp/src", &[]),
+    ("cluster/src", &["cluster/src/log"]),
+    ("node/dataplane/src", &[]),
+    ("node/lns/src", &[]),
+    ("node/aaa/src", &[]),
+    ("node/runtime/src/traffic", &[]),
+    // ("node/control/src/engine", &[]),
+    ("node/src/call", &["node/src/call/line.rs"]),
+    ("node/src/import", &[]),
 ];
 
 /// Where `unsafe` may stand.
-const UNSAFE_ALLOWED: &[&str] = &["node/src/io"];
+const UNSAFE_ALLOWED: &[&str] = &["node/datapath/src/io"];
 const MEMBERS: &[&str] = &["protocol", "ppp", "cluster", "node", "testbed"];
 
 pub fn run(context: &Context) -> Outcome {
     let mut outcome = Outcome::default();
-    for part in PURE {
-        outcome.add(part.folder, verdict(impurities(&context.workspace, part)));
+    for (directory, except) in PURE {
+        outcome.add(
+            directory,
+            verdict(impurities(&context.workspace, directory, except)),
+        );
     }
     outcome.add("unsafe code", verdict(unsafe_code(&context.workspace)));
     outcome.add(
-        "which crates use which",
-        verdict(rooms::crates(&context.workspace)),
+        "the code map",
+        code_map::differences(&context.workspace).and_then(verdict),
     );
-    outcome.add("which rooms use which", verdict(rooms::rooms(&context.workspace)));
+    outcome.add("module cycles", verdict(module_cycles::find(&context.workspace)));
     outcome
 }
 
@@ -113,15 +84,15 @@ fn verdict(findings: Vec<String>) -> Result<(), String> {
     }
 }
 
-fn impurities(workspace: &Path, part: &Pure) -> Vec<String> {
+fn impurities(workspace: &Path, directory: &str, except: &[&str]) -> Vec<String> {
     let mut findings = Vec::new();
-    let files = sources(&workspace.join(part.folder));
+    let files = sources(&workspace.join(directory));
     if files.is_empty() {
-        findings.push(format!("{}: no source there", part.folder));
+        findings.push(format!("{directory}: no source there"));
     }
     for path in files {
         let place = relative(workspace, &path);
-        if part.except.iter().any(|door| place.starts_with(door)) {
+        if except.iter().any(|door| place.starts_with(door)) {
             continue;
         }
         let code = without_tests(&code_of(&path));
@@ -155,6 +126,13 @@ pub fn sources(folder: &Path) -> Vec<PathBuf> {
             found.push(path);
         }
     }
+    found
+}
+
+/// The Rust sources in the `src` directories of all crates under a directory.
+pub fn crate_sources(workspace: &Path, directory: &str) -> Vec<PathBuf> {
+    let mut found = sources(&workspace.join(directory));
+    found.retain(|path| relative(workspace, path).contains("/src/"));
     found
 }
 

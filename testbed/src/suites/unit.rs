@@ -1,5 +1,5 @@
-//! The tests of all crates. Cargo builds them, and they run here: those of the node mostly wait for clocks, and those of the other crates compute
-//! in the time that is left.
+//! The tests of all crates. Cargo builds them, and they run here in two lanes: tests that use real time mostly wait, and
+//! the others compute in the time that is left.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -15,6 +15,14 @@ use super::parallel::side_by_side;
 use super::{Context, Failure, Outcome};
 use crate::toolchain::{self, own_profile};
 
+/// The crates whose tests use real time. A low priority would make them miss their deadlines.
+const REAL_TIME: [&str; 5] = [
+    "node",
+    "node/common",
+    "node/control",
+    "node/datapath",
+    "node/runtime",
+];
 /// Test programs that use real time wait most of the time, so they get more threads than there are cores.
 const WAITING_THREADS: usize = 4;
 /// A test program that takes this long is listed in the output.
@@ -73,7 +81,7 @@ pub fn test_run(context: &Context) -> TestRun {
         if !run.success {
             return run;
         }
-        let (waiting, computing): (Vec<_>, Vec<_>) = programs.into_iter().partition(Program::is_of_node);
+        let (waiting, computing): (Vec<_>, Vec<_>) = programs.into_iter().partition(Program::uses_real_time);
         let run_lane = |lane: &Vec<Program>| {
             lane.iter()
                 .map(|program| program.run(context.long))
@@ -121,13 +129,12 @@ pub struct Program {
 }
 
 impl Program {
-    /// Whether it tests the daemon.
-    pub fn is_of_node(&self) -> bool {
-        self.folder.ends_with("node")
+    fn uses_real_time(&self) -> bool {
+        REAL_TIME.iter().any(|directory| self.folder.ends_with(directory))
     }
 
     fn run(&self, long: bool) -> (bool, String) {
-        let (niceness, start) = (if self.is_of_node() { "0" } else { "10" }, Instant::now());
+        let (niceness, start) = (if self.uses_real_time() { "0" } else { "10" }, Instant::now());
         let mut command = Command::new("nice");
         command
             .args(["-n", niceness])
@@ -139,7 +146,7 @@ impl Program {
         if !long {
             command.args(["--skip", "::long::"]);
         }
-        if self.is_of_node() && !self.is_library {
+        if self.uses_real_time() && !self.is_library {
             command.arg(format!("--test-threads={WAITING_THREADS}"));
         }
         let result = transcribe(&mut command, LIMIT);
