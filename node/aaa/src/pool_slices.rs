@@ -1,7 +1,7 @@
 //! How an address pool is cut into slices, and to which groups of tunnels each slice belongs.
 //!
 //! Addresses are picked from the slices of the session's own group ([`crate::Pools`]). So the networks that the owner of a group announces
-//! ([`crate::anycast::Slices`]) stay few and whole.
+//! (`holdfast_datapath::anycast::Slices`) stay few and whole.
 //!
 //! Each prefix of a pool is cut into as many slices as there are groups, or into single addresses if it has fewer than that. Then several groups share a slice:
 //!

@@ -1,4 +1,4 @@
-//! Tables and packets for the tests of this crate and of `node`, which compiles these files once more.
+//! Tables and packets for the tests of this crate, of `common` and of `datapath`, which compile these files once more.
 //!
 //! They are no crate, since the types of a crate under test are not those of the same crate as a dependency.
 

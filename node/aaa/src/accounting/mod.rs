@@ -7,7 +7,7 @@
 //!
 //! **Accounting-On** is sent by the leader of a table that has never owed a record: the cluster has just been founded, and sessions that
 //! a server still knows under our name are over. A restart, a takeover or an upgrade sends none, for sessions outlive them. An
-//! **Accounting-Off** is sent when the whole cluster ends its sessions on purpose and no record is left ([`crate::accounting::last_records`]).
+//! **Accounting-Off** is sent when the whole cluster ends its sessions on purpose and no record is left (`holdfast_runtime::accounting::last_records`).
 
 pub mod closing;
 pub mod interim;

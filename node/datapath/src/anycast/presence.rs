@@ -126,7 +126,7 @@ impl Presence {
         self.wishes.changed.notify_all();
     }
 
-    /// What the table says of the networks: [`Forwarding::announced`](crate::table::forwarding::Forwarding::announced).
+    /// What the table says of the networks: `Forwarding::announced` in `holdfast_runtime::table`.
     pub fn set_networks(&self, networks: Networks) {
         let mut wish = self.wishes.wish();
         let announcement = Announcement {

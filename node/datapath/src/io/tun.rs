@@ -1,7 +1,7 @@
 //! The TUN device: one queue a shard, an address of our own, the routes of the subscribers' pool.
 //!
 //! The device is not persistent: when the process dies the kernel removes it, its address and its routes with it, unless a
-//! [keeper](crate::keeper) has one of its queues. It is configured by ioctl(2), which answers at once, but for further addresses, which take netlink.
+//! keeper has one of its queues. It is configured by ioctl(2), which answers at once, but for further addresses, which take netlink.
 //!
 //! It also carries the anycast addresses that LACs dial, so the kernel takes these away with a dead process as well.
 

@@ -1,6 +1,6 @@
 //! Groups that are about to go to another node: what the rest of this node has to know of them, and the messages between nodes about them.
 //!
-//! [`crate::lns::handover`] decides when a group may go, [`crate::operator::handover`] has it go.
+//! [`crate::lns::handover`] decides when a group may go, `holdfast::operator::handover` has it go.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering::Relaxed};

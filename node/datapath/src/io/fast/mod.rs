@@ -2,7 +2,7 @@
 //!
 //! Whoever tells the packet threads of a change of the table tells the kernel's maps first, in the same call ([`crate::dataplane::fast`]). So a
 //! packet that arrives later finds the change made, whichever way it goes. A thread holds the lease under which the kernel forwards: it runs out
-//! some time after this process hangs or is gone. Who has the [`Hook`]s then keeps the program at work ([`crate::keeper`]).
+//! some time after this process hangs or is gone. Who has the [`Hook`]s then keeps the program at work (`holdfast::keeper`).
 //!
 //! ```text
 //!   table updates --> dataplane::fast::Plan --> kernel: maps of sessions <-- upkeep: lease, counters
