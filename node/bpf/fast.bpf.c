@@ -2,7 +2,7 @@
  *
  * The fast path: headers off or on, and straight to the next interface.
  *
- * Everything is judged before anything is changed, and what is not understood in full goes up as it came. So the slow path (node/src/io) is the
+ * Everything is judged before anything is changed, and what is not understood in full goes up as it came. So the slow path (node/datapath) is the
  * only one that answers, cuts, numbers and learns, and for what is understood both write the same octets. Who teaches one of them something
  * teaches it to the other, or has it go up here.
  *
