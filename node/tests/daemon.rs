@@ -69,10 +69,11 @@ impl Site {
 
     fn start(&self) -> Daemon {
         let mut command = self.command(&["run", "--config", "h.toml"]);
+        let log = fs::File::create(self.path("log")).expect("a log");
         let daemon = Daemon(
             command
                 .stdout(Stdio::null())
-                .stderr(Stdio::null())
+                .stderr(log)
                 .spawn()
                 .expect("started"),
         );
@@ -192,6 +193,27 @@ fn reload_says_what_changed_and_survives_a_mistake() {
     daemon.signal(Signal::SIGHUP);
     until("SIGHUP reloads", || site.counter("reloads_total") > before);
     assert_eq!(daemon.stop(Signal::SIGTERM), Some(0));
+}
+
+#[test]
+fn the_log_shows_and_selects_the_released_target_of_another_crate() {
+    let site = Site::new();
+    site.configure(
+        "h",
+        "[log]\nlevel = \"off,holdfast::api=info\"\nformat = \"json\"\n",
+    );
+    let daemon = site.start();
+    site.holdfast(&["why", "ada", "--config", "h.toml"]);
+    let read = || fs::read_to_string(site.path("log")).expect("the log");
+    until("the request is logged", || read().contains("an operator asked"));
+    assert_eq!(daemon.stop(Signal::SIGTERM), Some(0));
+    let log = read();
+    let lines = log
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let mut targets: Vec<Value> = lines.map(|line| line["target"].clone()).collect();
+    targets.dedup();
+    assert_eq!(targets, ["holdfast::api::audit"], "{log}");
 }
 
 #[test]

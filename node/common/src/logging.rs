@@ -4,6 +4,7 @@
 //! through [`Escaped`], so that it can neither forge lines nor drive the reader's terminal.
 
 pub mod stderr;
+mod targets;
 
 use std::fmt;
 use std::io::IsTerminal;
@@ -12,13 +13,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use tracing_subscriber::filter::Targets;
+use tracing::Dispatch;
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{Layer, Registry, fmt as lines, reload};
 
 use crate::metrics::CounterRow;
 use crate::names;
+use targets::{Filter, Output};
 
 pub use crate::throttled;
 
@@ -43,73 +46,36 @@ pub enum LogFormat {
 
 /// Changes the level of a running subscriber.
 #[derive(Clone, Debug)]
-pub struct LogControl(reload::Handle<Targets, Registry>);
+pub struct LogControl(reload::Handle<Filter, Registry>);
 
 /// Sets up logging for the process, with `level` as in `[log] level`; fails if that has been done before.
 pub fn init(level: &str, format: LogFormat) -> Result<LogControl, TryInitError> {
     stderr::detach();
-    let (filter, handle) = reload::Layer::new(filter(level));
-    let output = match format {
-        LogFormat::Text => {
-            let colours = std::io::stderr().is_terminal();
-            lines::layer()
-                .with_writer(|| stderr::Stderr)
-                .with_ansi(colours)
-                .boxed()
-        }
-        LogFormat::Json => lines::layer()
-            .with_writer(|| stderr::Stderr)
-            .json()
-            .flatten_event(true)
-            .boxed(),
-    };
-    tracing_subscriber::registry()
-        .with(filter)
-        .with(output)
-        .try_init()?;
-    Ok(LogControl(handle))
+    let colours = std::io::stderr().is_terminal();
+    let (subscriber, control) = subscriber(level, format, colours, || stderr::Stderr);
+    subscriber.try_init()?;
+    Ok(control)
 }
 
 impl LogControl {
     /// `level` as in `[log] level`, where it has been checked. Fails only if logging itself is gone.
     pub fn set_level(&self, level: &str) -> Result<(), reload::Error> {
-        self.0.reload(filter(level))
+        self.0.reload(Filter::new(level))
     }
 }
 
-fn filter(level: &str) -> Targets {
-    let directives = with_moved_parts(level);
-    directives.parse().expect("the configuration checked it")
-}
-
-/// Parts of the program that had other names when `[log] level` could name them first, and what they are called now.
-const MOVED: [(&str, &str); 7] = [
-    ("holdfast::actors::accounting", "holdfast::accounting"),
-    ("holdfast::actors::members", "holdfast::members"),
-    ("holdfast::actors::members", "holdfast::table::detector"),
-    ("holdfast::actors::subscriber", "holdfast::table::online"),
-    ("holdfast::actors::table", "holdfast::table"),
-    ("holdfast::server", "holdfast::operator"),
-    ("holdfast::server", "holdfast::watchers"),
-];
-
-/// The directives, preceded by what they mean for parts that have another name by now: of two for one part the later one counts.
-fn with_moved_parts(directives: &str) -> String {
-    let is_within = |part: &str, whole: &str| {
-        part.strip_prefix(whole)
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+fn subscriber<W>(level: &str, format: LogFormat, colours: bool, writer: W) -> (Dispatch, LogControl)
+where
+    W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
+{
+    let (filter, handle) = reload::Layer::new(Filter::new(level));
+    let lines = lines::layer().with_writer(Output { writer, format });
+    let output = match format {
+        LogFormat::Text => lines.with_ansi(colours).boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
-    let moved = directives
-        .split(',')
-        .filter_map(|directive| directive.split_once('='));
-    let moved = moved.flat_map(|(target, level)| {
-        let target = target.trim();
-        MOVED
-            .iter()
-            .filter(move |(old, _)| is_within(old, target))
-            .map(move |(_, new)| format!("{new}={level}"))
-    });
-    moved.chain([directives.to_owned()]).collect::<Vec<_>>().join(",")
+    let subscriber = tracing_subscriber::registry().with(filter).with(output);
+    (subscriber.into(), LogControl(handle))
 }
 
 /// Bounds the lines of one place. Use [`throttled!`], which makes one for each.
@@ -276,29 +242,6 @@ mod tests {
         }
         assert!(SUPPRESSED.load(Ordering::Relaxed) - before >= 40);
         assert!(counters()[0].value >= 40);
-    }
-
-    #[test]
-    fn parts_are_found_by_their_earlier_names() {
-        let is_logged =
-            |level: &str, target: &str| filter(level).would_enable(target, &tracing::Level::DEBUG);
-        for target in [
-            "holdfast::actors::shard",
-            "holdfast::table::thread",
-            "holdfast::members",
-        ] {
-            assert!(is_logged("info,holdfast::actors=debug", target), "{target}");
-        }
-        assert!(is_logged(
-            "info,holdfast::actors::subscriber=debug",
-            "holdfast::table::online"
-        ));
-        assert!(!is_logged(
-            "info,holdfast::actors::subscriber=debug",
-            "holdfast::table::thread"
-        ));
-        let later = "holdfast::actors=debug,holdfast::table=warn";
-        assert!(!is_logged(later, "holdfast::table::thread"));
     }
 
     #[test]
