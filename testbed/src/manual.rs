@@ -95,9 +95,17 @@ impl Page {
 fn call(line: &str) -> Option<(clap::Command, Vec<&str>)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let rest = |from: usize| words[from..].to_vec();
+    let dist = |name| {
+        holdfast_dist::Cli::command()
+            .find_subcommand(name)
+            .cloned()
+            .expect("a subcommand")
+    };
     match words[..] {
         ["holdfast" | "target/release/holdfast", ..] => Some((holdfast::cli::command(), rest(1))),
         ["cargo", "testbed", ..] => Some((Cli::command(), rest(2))),
+        ["cargo", "build-package", ..] => Some((dist("package"), rest(2))),
+        ["cargo", "build-image", ..] => Some((dist("image"), rest(2))),
         ["cargo", "run", "--release", "-p", "holdfast-testbed", "--", ..] => Some((Cli::command(), rest(6))),
         ["cargo", "run", "--release", "--", ..] => Some((holdfast::cli::command(), rest(4))),
         _ => None,

@@ -2,9 +2,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use crate::toolchain::{cargo, own_profile, target_folder, workspace};
+use holdfast_host::daemon::{self, build};
+
+use crate::toolchain::{own_profile, target_folder};
 
 /// The program given, else one freshly built from this workspace, in the profile in which this program was built.
 pub fn find_or_build(given: Option<&Path>) -> io::Result<PathBuf> {
@@ -32,44 +34,7 @@ pub fn build_next() -> io::Result<PathBuf> {
     )
 }
 
+/// Uses the features of the whole workspace, with which this program was built too, so only the last step is left to do.
 fn build_command(profile: &str) -> Command {
-    let mut command = cargo();
-    command
-        // The whole workspace's features, with which this program was built too: so only the last step is left to do.
-        .args(["build", "--profile", profile, "--workspace", "--bin", "holdfast"])
-        .arg("--message-format=json-render-diagnostics")
-        .current_dir(workspace());
-    command
-}
-
-fn build(command: &mut Command) -> io::Result<PathBuf> {
-    let output = command.stderr(Stdio::inherit()).output()?;
-    if !output.status.success() {
-        return Err(io::Error::other("cargo could not build the node"));
-    }
-    let text = String::from_utf8_lossy(&output.stdout);
-    executable(&text).ok_or_else(|| io::Error::other("cargo names no program"))
-}
-
-/// The `executable` in cargo's messages, one JSON object a line.
-fn executable(messages: &str) -> Option<PathBuf> {
-    messages
-        .lines()
-        .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
-        .filter_map(|message| message["executable"].as_str().map(PathBuf::from))
-        .next_back()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_last_executable_counts() {
-        let messages = r#"{"reason":"compiler-artifact","executable":null}
-{"reason":"compiler-artifact","executable":"/x/release/holdfast"}
-{"reason":"build-finished","success":true}"#;
-        assert_eq!(executable(messages), Some("/x/release/holdfast".into()));
-        assert_eq!(executable("not json"), None);
-    }
+    daemon::build_command(profile, &["--workspace"])
 }

@@ -165,7 +165,11 @@ fn the_manual_is_plain() {
 #[test]
 fn help_is_plain() {
     let mut texts = Vec::new();
-    for mut program in [holdfast::cli::command(), Cli::command()] {
+    for mut program in [
+        holdfast::cli::command(),
+        Cli::command(),
+        holdfast_dist::Cli::command(),
+    ] {
         help_texts(program.get_name().to_owned(), &mut program, &mut texts);
     }
     assert_plain(&texts, 80);

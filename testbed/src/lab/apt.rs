@@ -1,44 +1,14 @@
 //! Debian packages: installed on the machine where a program is missing, or fetched to be unpacked elsewhere.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Once;
+
+pub use holdfast_host::apt::install_missing;
+use holdfast_host::apt::{apt_get, cache_folder, take_turn, update};
 
 use super::error::{LabError, Result};
-use super::image::cache_folder;
-use super::process::{on_path, run};
-
-static UPDATE: Once = Once::new();
-
-/// Brings the package lists up to date, once in the life of the program.
-fn update() {
-    UPDATE.call_once(|| {
-        println!("apt-get update");
-        if let Err(error) = run(apt_get().args(["-qq", "update"])) {
-            println!("{error}"); // the lists that are here may do; if not, the next command says so
-        }
-    });
-}
-
-/// Installs the packages whose program is not on the path; `wanted` pairs programs with packages.
-pub fn install_missing(wanted: &[(&str, &str)]) -> Result<()> {
-    let missing: Vec<_> = wanted
-        .iter()
-        .filter(|(program, _)| !on_path(program))
-        .map(|(_, package)| *package)
-        .collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let _turn = take_turn()?;
-    update();
-    println!("apt-get install {}", missing.join(" "));
-    run(apt_get()
-        .args(["-qq", "-y", "--no-install-recommends", "install"])
-        .args(&missing))
-    .map(drop)
-}
+use super::process::run;
 
 /// Fetches the packages that `folder` does not hold yet and returns their files in the order asked for.
 pub fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
@@ -161,18 +131,4 @@ fn find(folder: &Path, package: &str) -> Option<PathBuf> {
     files
         .find(|file| file.file_name().to_string_lossy().starts_with(&start))
         .map(|file| file.path())
-}
-
-/// Suites run side by side, and apt fails if another instance has its locks.
-fn take_turn() -> Result<File> {
-    let path = cache_folder().join("apt-lock");
-    let file = fs::create_dir_all(cache_folder()).and_then(|()| File::create(&path));
-    let locked = file.and_then(|file| file.lock().map(|()| file));
-    locked.map_err(|source| LabError::io(&path, source))
-}
-
-fn apt_get() -> Command {
-    let mut command = Command::new("apt-get");
-    command.env("DEBIAN_FRONTEND", "noninteractive");
-    command
 }

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use md5::{Digest, Md5};
 
+pub use holdfast_host::apt::cache_folder;
+
 use super::apt;
 use super::error::{LabError, Result};
 use super::process::run;
@@ -142,22 +144,6 @@ impl Image {
             ],
         }
     }
-}
-
-/// `HOLDFAST_LAB_CACHE`, or a folder of the user's cache.
-pub fn cache_folder() -> PathBuf {
-    let variable = |name| {
-        std::env::var_os(name)
-            .filter(|value| !value.is_empty())
-            .map(PathBuf::from)
-    };
-    let user_cache =
-        || variable("XDG_CACHE_HOME").or_else(|| variable("HOME").map(|home| home.join(".cache")));
-    variable("HOLDFAST_LAB_CACHE").unwrap_or_else(|| {
-        user_cache()
-            .unwrap_or_else(std::env::temp_dir)
-            .join("holdfast-lab")
-    })
 }
 
 fn recipe_hash() -> String {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+pub use holdfast_host::command::{describe, on_path, own_program, run};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
@@ -21,50 +21,6 @@ const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
 
 /// How often a wait looks again.
 pub const POLL: Duration = Duration::from_millis(10);
-
-/// Runs a command to its end and returns what it wrote to standard output.
-pub fn run(command: &mut Command) -> Result<String> {
-    let line = describe(command);
-    let output = command
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|source| LabError::Io {
-            what: line.clone(),
-            source,
-        })?;
-    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-    if output.status.success() {
-        return Ok(stdout);
-    }
-    let output_text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
-    Err(LabError::Command {
-        command: line,
-        status: output.status,
-        output: output_text,
-    })
-}
-
-/// A command line for people.
-pub fn describe(command: &Command) -> String {
-    let words = std::iter::once(command.get_program()).chain(command.get_args());
-    words
-        .map(|word| word.to_string_lossy().into_owned())
-        .collect::<Vec<_>>()
-        .join(" ")
-}
-
-/// Whether a program of this name is on the path.
-pub fn on_path(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
-}
-
-/// The file of this very program. A build may have put a newer one in its place, which the kernel then marks.
-pub fn own_program() -> PathBuf {
-    let own = std::env::current_exe().unwrap_or_default();
-    let text = own.to_string_lossy();
-    text.strip_suffix(" (deleted)").map_or(own.clone(), PathBuf::from)
-}
 
 /// A child that leads a process group of its own; dropping it kills the group.
 #[derive(Debug)]

@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap_complete::{Shell, generate_to};
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
 use md5::{Digest, Md5};
-
-use crate::lab::error::{LabError, Result};
-use crate::lab::process::run;
 
 /// Files of `node/package`, their places, and whether they are run.
 const FILES: &[(&str, &str, bool)] = &[
@@ -81,7 +80,7 @@ pub fn pages(sources: &Path) -> Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
     for directory in ["", "docs", "docs/design"] {
         let path = sources.join(directory);
-        let listed = fs::read_dir(&path).map_err(|source| LabError::io(&path, source))?;
+        let listed = fs::read_dir(&path).map_err(|source| Error::io(&path, source))?;
         pages.extend(
             listed
                 .flatten()
@@ -97,18 +96,18 @@ fn describe_commands(root: &Path) -> Result<()> {
     let commands = holdfast::cli::command();
     let man = root.join("usr/share/man/man1");
     folder(&man)?;
-    clap_mangen::generate_to(commands.clone(), &man).map_err(|source| LabError::io(&man, source))?;
-    let pages = fs::read_dir(&man).map_err(|source| LabError::io(&man, source))?;
+    clap_mangen::generate_to(commands.clone(), &man).map_err(|source| Error::io(&man, source))?;
+    let pages = fs::read_dir(&man).map_err(|source| Error::io(&man, source))?;
     let pages: Vec<_> = pages.flatten().map(|entry| entry.path()).collect();
     run(Command::new("gzip").args(["-9n"]).args(pages))?;
     for (shell, place) in [(Shell::Bash, BASH), (Shell::Zsh, ZSH), (Shell::Fish, FISH)] {
         let place = root.join(place);
         folder(&place)?;
         let written = generate_to(shell, &mut commands.clone(), "holdfast", &place);
-        let written = written.map_err(|source| LabError::io(&place, source))?;
+        let written = written.map_err(|source| Error::io(&place, source))?;
         if shell == Shell::Bash {
             // bash-completion looks for the command's own name.
-            fs::rename(&written, place.join("holdfast")).map_err(|source| LabError::io(&written, source))?;
+            fs::rename(&written, place.join("holdfast")).map_err(|source| Error::io(&written, source))?;
         }
     }
     Ok(())
@@ -136,7 +135,7 @@ pub fn finish(root: &Path, sources: &Path, version: &str, architecture: &str, li
             .expect("below the root")
             .display()
             .to_string();
-        let content = fs::read(&file).map_err(|source| LabError::io(&file, source))?;
+        let content = fs::read(&file).map_err(|source| Error::io(&file, source))?;
         octets += content.len();
         let sum: String = Md5::digest(&content)
             .iter()
@@ -153,7 +152,7 @@ pub fn finish(root: &Path, sources: &Path, version: &str, architecture: &str, li
         put(&from.join(name), &debian.join(name), *is_run)?;
     }
     let template = from.join("control");
-    let template = fs::read_to_string(&template).map_err(|source| LabError::io(&template, source))?;
+    let template = fs::read_to_string(&template).map_err(|source| Error::io(&template, source))?;
     let control = template
         .replace("@VERSION@", version)
         .replace("@ARCHITECTURE@", architecture)
@@ -169,7 +168,7 @@ pub fn finish(root: &Path, sources: &Path, version: &str, architecture: &str, li
 fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)
-        .map_err(|source| LabError::io(folder, source))?
+        .map_err(|source| Error::io(folder, source))?
         .flatten()
     {
         match entry.path() {
@@ -183,18 +182,18 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
 
 /// Copies a file, readable by all, whatever the umask.
 pub fn put(from: &Path, to: &Path, is_run: bool) -> Result<()> {
-    folder(to.parent().expect("a file lies in a folder"))?;
+    folder(to.parent().expect("a file is in a directory"))?;
     let mode = Permissions::from_mode(if is_run { 0o755 } else { 0o644 });
     let copied = fs::copy(from, to).and_then(|_| fs::set_permissions(to, mode));
-    copied.map_err(|source| LabError::io(from, source))
+    copied.map_err(|source| Error::io(from, source))
 }
 
 pub fn write(to: &Path, text: &str) -> Result<()> {
-    folder(to.parent().expect("a file lies in a folder"))?;
+    folder(to.parent().expect("a file is in a directory"))?;
     let written = fs::write(to, text).and_then(|()| fs::set_permissions(to, Permissions::from_mode(0o644)));
-    written.map_err(|source| LabError::io(to, source))
+    written.map_err(|source| Error::io(to, source))
 }
 
 fn folder(path: &Path) -> Result<()> {
-    fs::create_dir_all(path).map_err(|source| LabError::io(path, source))
+    fs::create_dir_all(path).map_err(|source| Error::io(path, source))
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde::de::DeserializeOwned;
 
-use crate::lab::process::own_program;
+use crate::command::own_program;
 
 /// What `cargo run` tells the program that it runs about its package. Build scripts of some crates (`ring`) run again when
 /// these change, and with them all that depends on such a crate.
@@ -45,8 +45,9 @@ fn is_of_the_caller(name: &OsStr) -> bool {
 /// The folder of the workspace's `Cargo.toml`, from which this program was built.
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("a package of a workspace has a folder above it")
+        .ancestors()
+        .nth(2)
+        .expect("this crate is two directories below the workspace")
 }
 
 /// The folder that holds those of the profiles, where other builds have theirs too.

@@ -91,7 +91,7 @@ fn configuration(about: &About<'_>, layer: &str) -> Value {
             },
         },
         "rootfs": { "type": "layers", "diff_ids": [layer] },
-        "history": [{ "created": about.created, "created_by": "cargo testbed image" }],
+        "history": [{ "created": about.created, "created_by": "cargo build-image" }],
     })
 }
 

@@ -5,12 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result, toolchain};
 use serde::Deserialize;
 
 use super::tree::{put, write as write_file};
-use crate::lab::error::{LabError, Result};
-use crate::lab::process::run;
-use crate::toolchain;
 
 const COPYRIGHT: &str = "\
 Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/
@@ -87,7 +86,7 @@ pub fn write(sources: &Path, to: &Path) -> Result<()> {
 
 /// The libraries that the program is made of.
 pub fn libraries(sources: &Path) -> Result<Vec<Package>> {
-    let Metadata { packages, resolve } = toolchain::metadata(sources).map_err(LabError::unmet)?;
+    let Metadata { packages, resolve } = toolchain::metadata(sources).map_err(Error::unmet)?;
     let program = packages.iter().find(|package| package.name == "holdfast");
     let program = program.map(|package| package.id.clone()).unwrap_or_default();
     let contained = contained(&resolve, &program);

@@ -9,11 +9,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use crate::lab::apt;
-use crate::lab::error::{LabError, Result};
-use crate::lab::process::run;
-use crate::node_program;
-use crate::toolchain::{target_folder, workspace};
+use holdfast_host::command::run;
+use holdfast_host::toolchain::{target_folder, workspace};
+use holdfast_host::{Error, Result, apt};
+
+use crate::release_binary;
 
 /// Debian 12 has this version of the C library, the oldest that the package is for. Ubuntu 24.04 and Debian 13 have later ones.
 const OLDEST_LIBRARY: (u32, u32) = (2, 36);
@@ -35,7 +35,7 @@ pub struct Options {
 impl Options {
     /// Builds the package and says where it is.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
-        let program = node_program::find_or_build_in("release", self.program.as_deref())?;
+        let program = release_binary(self.program.as_deref())?;
         let folder = self.output.unwrap_or_else(|| target_folder().join("package"));
         let package = build(&program, &self.version, &folder)?;
         println!("{}", package.display());
@@ -46,8 +46,8 @@ impl Options {
 /// Makes the package of a program in `folder`, and gives its path.
 pub fn build(program: &Path, version: &str, folder: &Path) -> Result<PathBuf> {
     apt::install_missing(&[("dpkg-shlibdeps", "dpkg-dev"), ("strip", "binutils")])?;
-    fs::create_dir_all(folder).map_err(|source| LabError::io(folder, source))?;
-    let work = tempfile::tempdir_in(folder).map_err(|source| LabError::io(folder, source))?;
+    fs::create_dir_all(folder).map_err(|source| Error::io(folder, source))?;
+    let work = tempfile::tempdir_in(folder).map_err(|source| Error::io(folder, source))?;
     let root = work.path().join("root");
     let sources = workspace();
     tree::lay_out(&root, sources, program)?;
@@ -85,13 +85,13 @@ fn libraries(work: &Path, program: &Path) -> Result<String> {
     let control = work.join("debian/control");
     let written =
         fs::create_dir_all(work.join("debian")).and_then(|()| fs::write(&control, "Source: holdfast\n"));
-    written.map_err(|source| LabError::io(&control, source))?;
+    written.map_err(|source| Error::io(&control, source))?;
     let said = run(Command::new("dpkg-shlibdeps")
         .arg("-O")
         .arg(program)
         .current_dir(work))?;
     let depends = said.lines().find_map(|line| line.strip_prefix("shlibs:Depends="));
-    let depends = depends.ok_or_else(|| LabError::unmet("dpkg-shlibdeps reported no dependencies"))?;
+    let depends = depends.ok_or_else(|| Error::unmet("dpkg-shlibdeps reported no dependencies"))?;
     match library_version(depends) {
         Some(version) if version > OLDEST_LIBRARY => println!(
             "note: this build needs libc6 {}.{}, which Debian 12 does not have; build the package on \

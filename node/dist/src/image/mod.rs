@@ -10,16 +10,16 @@ mod layer;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use holdfast_host::command::run;
+use holdfast_host::toolchain::{target_folder, workspace};
+use holdfast_host::{Error, Result, apt};
+
 use archive::About;
 use layer::Tree;
 pub use layer::USER;
 
-use crate::lab::apt;
-use crate::lab::error::{LabError, Result};
-use crate::lab::process::run;
-use crate::node_program;
 use crate::package::{licences, time_of};
-use crate::toolchain::{target_folder, workspace};
+use crate::release_binary;
 
 const BIRD: &str = "/usr/sbin/bird";
 
@@ -40,7 +40,7 @@ pub struct Options {
 impl Options {
     /// Builds the image and says where it is.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
-        let program = node_program::find_or_build_in("release", self.program.as_deref())?;
+        let program = release_binary(self.program.as_deref())?;
         let output = self
             .output
             .unwrap_or_else(|| target_folder().join("image/holdfast.tar"));
@@ -54,15 +54,15 @@ impl Options {
 pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
     apt::install_missing(&[("bird", "bird2"), ("strip", "binutils")])?;
     let folder = output.parent().unwrap_or(Path::new("."));
-    std::fs::create_dir_all(folder).map_err(|source| LabError::io(folder, source))?;
-    let work = tempfile::tempdir_in(folder).map_err(|source| LabError::io(folder, source))?;
+    std::fs::create_dir_all(folder).map_err(|source| Error::io(folder, source))?;
+    let work = tempfile::tempdir_in(folder).map_err(|source| Error::io(folder, source))?;
     let stripped = work.path().join("holdfast");
     run(Command::new("strip").arg("-o").arg(&stripped).arg(program))?;
     let time = time_of(workspace())?;
     let created = run(Command::new("date").args(["-u", "-d", &format!("@{time}"), "+%Y-%m-%dT%H:%M:%SZ"]))?;
     let seconds = time
         .parse()
-        .map_err(|_| LabError::unmet(format!("SOURCE_DATE_EPOCH: {time:?} is not a number")))?;
+        .map_err(|_| Error::unmet(format!("SOURCE_DATE_EPOCH: {time:?} is not a number")))?;
     let about = About {
         name,
         title: "Holdfast",
@@ -76,7 +76,7 @@ pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
     };
     let layer = tree(&stripped)?.archive(seconds);
     let written = layer.and_then(|layer| archive::write(output, &about, &layer));
-    written.map_err(|source| LabError::io(output, source))
+    written.map_err(|source| Error::io(output, source))
 }
 
 fn tree(program: &Path) -> Result<Tree> {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_host::Result;
+use holdfast_host::command::run;
 use serde_json::{Value, json};
 
-use crate::lab::error::Result;
-use crate::lab::process::run;
 use crate::package::licences::Package;
 
 /// The list, of the program's libraries and of these files of this machine.

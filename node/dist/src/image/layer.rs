@@ -5,10 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
 use tar::{Builder, EntryType, Header};
-
-use crate::lab::error::{LabError, Result};
-use crate::lab::process::run;
 
 /// Whom the programs run as unless somebody says otherwise: no user of the host.
 pub const USER: u32 = 1701;
@@ -169,7 +168,7 @@ fn library(line: &str) -> Option<&str> {
 }
 
 fn read(file: &Path) -> Result<Vec<u8>> {
-    fs::read(file).map_err(|source| LabError::io(file, source))
+    fs::read(file).map_err(|source| Error::io(file, source))
 }
 
 #[cfg(test)]

@@ -1,0 +1,50 @@
+//! Commands that run to their end, and the paths of programs.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use crate::{Error, Result};
+
+/// Runs a command to its end and returns what it wrote to standard output.
+pub fn run(command: &mut Command) -> Result<String> {
+    let line = describe(command);
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|source| Error::Io {
+            what: line.clone(),
+            source,
+        })?;
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    if output.status.success() {
+        return Ok(stdout);
+    }
+    let output_text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
+    Err(Error::Command {
+        command: line,
+        status: output.status,
+        output: output_text,
+    })
+}
+
+/// A command line for people.
+pub fn describe(command: &Command) -> String {
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    words
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+/// Whether a program of this name is on the path.
+pub fn on_path(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
+}
+
+/// The file of this very program. A build may have put a newer one in its place, which the kernel then marks.
+pub fn own_program() -> PathBuf {
+    let own = std::env::current_exe().unwrap_or_default();
+    let text = own.to_string_lossy();
+    text.strip_suffix(" (deleted)").map_or(own.clone(), PathBuf::from)
+}

@@ -1,0 +1,11 @@
+//! Runs programs on the build host: commands, apt and cargo. The testbed and the packaging tool share this crate.
+//!
+//! This crate is internal to Holdfast. It is not a library, and its API may change in any release.
+
+pub mod apt;
+pub mod command;
+pub mod daemon;
+mod error;
+pub mod toolchain;
+
+pub use error::{Error, Result};
