@@ -4,11 +4,12 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_host::process::Process;
 use nix::sys::ptrace;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
@@ -97,7 +98,7 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// The node's process; killed when the test ends before it does.
 struct Node {
-    parent: Child,
+    parent: Process,
     folder: tempfile::TempDir,
 }
 
@@ -122,44 +123,27 @@ impl Node {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = configure(folder.path(), anycast);
         // `ip netns exec` becomes the program, so the child is the node's parent process.
-        let parent = namespace
-            .command(env!("CARGO_BIN_EXE_holdfast"))
-            .args(["run", "--config"])
-            .arg(file)
-            .stdin(Stdio::null())
-            .spawn()
-            .expect("the built program");
+        let mut command = namespace.command(env!("CARGO_BIN_EXE_holdfast"));
+        command.args(["run", "--config"]).arg(file).stdin(Stdio::null());
+        let parent = Process::spawn(&mut command).expect("the built program");
         let node = Self { parent, folder };
         wait_until("announced", || announced(namespace));
         node
     }
 
     fn parent(&self) -> Pid {
-        Pid::from_raw(self.parent.id() as i32)
+        self.parent.pid()
     }
 
     /// The server's process.
     fn child(&self) -> Pid {
-        let path = format!("/proc/{0}/task/{0}/children", self.parent.id());
+        let path = format!("/proc/{0}/task/{0}/children", self.parent());
         let children = fs::read_to_string(path).expect("the parent lives");
         Pid::from_raw(children.trim().parse().expect("it has one child"))
     }
 
     fn wait(&mut self) -> ExitStatus {
-        let mut status = None;
-        wait_until("the parent process ends", || {
-            status = self.parent.try_wait().expect("our child");
-            status.is_some()
-        });
-        status.expect("waited for")
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Its child goes with it.
-        let _ = self.parent.kill();
-        let _ = self.parent.wait();
+        self.parent.wait(PATIENCE).expect("the parent process ends")
     }
 }
 
@@ -327,7 +311,7 @@ fn sighup_reaches_the_server() {
 
 /// A BIRD; ended when dropped.
 struct Bird {
-    process: Child,
+    _process: Process,
     socket: PathBuf,
 }
 
@@ -336,16 +320,10 @@ impl Bird {
         let file = folder.join(format!("{name}.conf"));
         let socket = folder.join(format!("{name}.ctl"));
         fs::write(&file, configuration).expect("written");
-        let process = namespace
-            .command("bird")
-            .arg("-f")
-            .arg("-c")
-            .arg(&file)
-            .arg("-s")
-            .arg(&socket)
-            .spawn()
-            .expect("bird2 is installed");
-        let bird = Self { process, socket };
+        let mut command = namespace.command("bird");
+        command.args(["-f", "-c"]).arg(&file).arg("-s").arg(&socket);
+        let _process = Process::spawn(&mut command).expect("bird2 is installed");
+        let bird = Self { _process, socket };
         wait_until("BIRD answers", || {
             bird.ask("show status").contains("up and running")
         });
@@ -360,13 +338,6 @@ impl Bird {
             .output()
             .expect("bird2 is installed");
         text(&output)
-    }
-}
-
-impl Drop for Bird {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

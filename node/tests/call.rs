@@ -11,6 +11,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
+use holdfast_host::port::unused_port;
 use nix::sys::signal::Signal;
 use process::{Daemon, PATIENCE};
 use serde_json::Value;
@@ -39,12 +40,9 @@ fn command(folder: &tempfile::TempDir, args: &[&str]) -> Command {
 impl Lns {
     /// `args` start it, with `socket` as the operator's.
     fn start(folder: tempfile::TempDir, port: u16, args: &[&str]) -> Self {
-        let daemon = command(&folder, args)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
+        let daemon = Daemon::spawn(command(&folder, args).stdout(Stdio::null()).stderr(Stdio::null()));
         let lns = Self {
-            _daemon: Daemon(daemon.expect("started")),
+            _daemon: daemon,
             folder,
             port,
         };
@@ -53,7 +51,7 @@ impl Lns {
     }
 
     fn dev() -> Self {
-        let port = process::free_port();
+        let port = unused_port().expect("a free port");
         let args = ["run", "--dev", "--data", "data", "--socket", "socket", "--port"];
         let folder = tempfile::tempdir().expect("a folder");
         Self::start(folder, port, &[&args[..], &[&port.to_string()]].concat())
@@ -61,7 +59,10 @@ impl Lns {
 
     /// With a secret for its tunnels.
     fn with_secret() -> Self {
-        let (folder, port) = (tempfile::tempdir().expect("a folder"), process::free_port());
+        let (folder, port) = (
+            tempfile::tempdir().expect("a folder"),
+            unused_port().expect("a free port"),
+        );
         let place = folder.path().display();
         let text = format!(
             "[node]\ndata_dir = \"{place}/data\"\nlisten = [\"127.0.0.1:{port}\"]\n[api]\nsocket = \"{place}/socket\"\n\
@@ -195,17 +196,13 @@ fn a_tunnel_secret_must_be_the_right_one() {
 #[test]
 fn a_call_that_is_stopped_hangs_up() {
     let lns = Lns::dev();
-    let mut child = lns
-        .call(PASSWORD, "", &["--ping", "198.51.100.1"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("started");
-    let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut command = lns.call(PASSWORD, "", &["--ping", "198.51.100.1"]);
+    let mut call = Daemon::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
+    let lines = BufReader::new(call.0.child.stdout.take().expect("piped")).lines();
     let mut lines = lines.map(|line| line.expect("text"));
     assert!(lines.any(|line| line.starts_with("address")), "it comes in");
-    let mut complaints = child.stderr.take().expect("piped");
-    assert_eq!(Daemon(child).stop(Signal::SIGTERM), Some(1));
+    let mut complaints = call.0.child.stderr.take().expect("piped");
+    assert_eq!(call.stop(Signal::SIGTERM), Some(1));
     let mut said = String::new();
     complaints.read_to_string(&mut said).expect("text");
     assert!(said.contains("ping failed: interrupted"), "{said}");
@@ -215,7 +212,7 @@ fn a_call_that_is_stopped_hangs_up() {
 #[test]
 fn nobody_listens() {
     let folder = tempfile::tempdir().expect("a folder");
-    let lns = format!("127.0.0.1:{}", process::free_port());
+    let lns = format!("127.0.0.1:{}", unused_port().expect("a free port"));
     let mut call = command(&folder, &["call", &lns, "--user", "demo"]);
     call.env("HOLDFAST_CALL_PASSWORD", PASSWORD);
     let expected = format!("tunnel failed: nothing is listening on UDP {lns}");

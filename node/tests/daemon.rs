@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use holdfast_host::port::unused_port;
 use nix::sys::signal::Signal;
 use process::{Daemon, PATIENCE};
 use serde_json::Value;
@@ -30,7 +31,7 @@ impl Site {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let site = Self {
             folder,
-            port: process::free_port(),
+            port: unused_port().expect("a free port"),
         };
         site.configure("h", "");
         site
@@ -70,13 +71,7 @@ impl Site {
     fn start(&self) -> Daemon {
         let mut command = self.command(&["run", "--config", "h.toml"]);
         let log = fs::File::create(self.path("log")).expect("a log");
-        let daemon = Daemon(
-            command
-                .stdout(Stdio::null())
-                .stderr(log)
-                .spawn()
-                .expect("started"),
-        );
+        let daemon = Daemon::spawn(command.stdout(Stdio::null()).stderr(log));
         until("it answers", || {
             self.holdfast(&["status", "--config", "h.toml"]).status.success()
         });
@@ -105,21 +100,6 @@ impl Site {
             .expect("the counter");
         row["value"].as_u64().expect("a number")
     }
-}
-
-/// SIGSTOP, and waits until none of its threads runs any more.
-fn freeze(daemon: &Daemon) {
-    daemon.signal(Signal::SIGSTOP);
-    let tasks = format!("/proc/{}/task", daemon.0.id());
-    let is_stopped = |task: fs::DirEntry| {
-        let stat = fs::read_to_string(task.path().join("stat")).expect("a thread of ours");
-        // The state follows the name, which stands in parentheses.
-        stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T'))
-    };
-    until("it stands still", || {
-        let tasks = fs::read_dir(&tasks).expect("a process of ours");
-        tasks.flatten().all(is_stopped)
-    });
 }
 
 fn until(what: &str, mut happens: impl FnMut() -> bool) {
@@ -308,7 +288,7 @@ fn what_waited_through_a_stall_is_thrown_away_and_counted() {
         assert!(sent.is_ok(), "{sent:?}");
     };
     let before = site.drops("backlog");
-    freeze(&daemon);
+    daemon.0.freeze(PATIENCE).expect("it stands still");
     (0..DATAGRAMS).for_each(|_| send());
     std::thread::sleep(STALL);
     daemon.signal(Signal::SIGCONT);

@@ -2,18 +2,15 @@
 
 use std::fs::{self, OpenOptions};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::ops::Range;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
+use std::net::SocketAddr;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+pub use holdfast_host::port::unused_port;
+use holdfast_host::process::{Process, poll};
+use nix::sys::signal::Signal;
 
 use crate::cleanup;
 
@@ -21,19 +18,14 @@ use crate::cleanup;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a node may take to end on SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(2);
 /// Lines of the log that an error shows.
 const TAIL_LINES: usize = 20;
-
-/// Below the ports that the kernel gives to clients, and above those of the tests in `node`.
-const PORTS: Range<u16> = 12_000..32_768;
-const PORT_ATTEMPTS: u32 = 100;
 
 /// Why a node could not be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{program}: {error}")]
-    Start { program: PathBuf, error: io::Error },
+    #[error(transparent)]
+    Process(#[from] holdfast_host::Error),
     #[error("the node ended with {status}; its log {log} ends:\n{tail}")]
     Ended {
         status: ExitStatus,
@@ -48,8 +40,6 @@ pub enum Error {
     },
     #[error("the node ignores SIGTERM for {} s", STOP_TIMEOUT.as_secs())]
     NotStopping,
-    #[error("the node runs on {} s after SIGSTOP", STOP_TIMEOUT.as_secs())]
-    NotFreezing,
     #[error("the node does not run")]
     NotRunning,
     #[error("{0}")]
@@ -90,7 +80,7 @@ pub struct Daemon {
     environment: Vec<(String, String)>,
     address: SocketAddr,
     log: PathBuf,
-    child: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Daemon {
@@ -102,7 +92,7 @@ impl Daemon {
             environment: Vec::new(),
             address,
             log,
-            child: None,
+            process: None,
         }
     }
 
@@ -119,21 +109,19 @@ impl Daemon {
     /// Starts the process without waiting for anything.
     pub fn spawn(&mut self) -> Result<(), Error> {
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
-        let child = Command::new(&self.program)
+        let mut command = Command::new(&self.program);
+        command
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             // An interrupt typed at the terminal is for us: we end the node ourselves.
-            .process_group(0)
-            .spawn()
-            .map_err(|error| Error::Start {
-                program: self.program.clone(),
-                error,
-            })?;
-        cleanup::register_process(child.id());
-        self.child = Some(child);
+            .process_group(0);
+        let process = Process::spawn(&mut command)?;
+        cleanup::register_process(process.child.id());
+        self.release();
+        self.process = Some(process);
         Ok(())
     }
 
@@ -145,113 +133,67 @@ impl Daemon {
 
     /// Waits until the node's port is bound.
     pub fn wait_listening(&mut self) -> Result<(), Error> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        while !is_bound(self.address, self.pid()) {
-            if let Some(status) = self.try_wait()? {
-                return Err(Error::Ended {
-                    status,
-                    log: self.log.clone(),
-                    tail: self.tail(),
-                });
-            }
-            if Instant::now() > deadline {
-                let (log, tail) = (self.log.clone(), self.tail());
-                return Err(Error::NotListening {
-                    address: self.address,
-                    log,
-                    tail,
-                });
-            }
-            std::thread::sleep(POLL);
-        }
-        Ok(())
+        let result = poll(START_TIMEOUT, || match is_bound(self.address, self.pid()) {
+            true => Some(Ok(())),
+            false => self
+                .wait_end(Duration::ZERO)
+                .map(|status| Err(self.ended(status))),
+        });
+        result.ok_or_else(|| Error::NotListening {
+            address: self.address,
+            log: self.log.clone(),
+            tail: self.tail(),
+        })?
     }
 
     /// `kill -9`, and waits until the process is gone. An error if it had ended of its own accord before.
     pub fn kill(&mut self) -> Result<(), Error> {
-        if let Some(status) = self.try_wait()?
+        if let Some(status) = self.wait_end(Duration::ZERO)
             && status.signal() != Some(Signal::SIGKILL as i32)
         {
-            return Err(Error::Ended {
-                status,
-                log: self.log.clone(),
-                tail: self.tail(),
-            });
+            return Err(self.ended(status));
         }
-        if let Some(mut child) = self.child.take() {
-            child.kill()?;
-            child.wait()?;
-            cleanup::forget_process(child.id());
-        }
+        self.release().map(|mut process| process.kill()).transpose()?;
         Ok(())
     }
 
     /// SIGTERM, and waits until the process has ended.
     pub fn terminate(&mut self) -> Result<ExitStatus, Error> {
-        self.signal(Signal::SIGTERM)?;
-        let deadline = Instant::now() + STOP_TIMEOUT;
-        loop {
-            if let Some(status) = self.try_wait()? {
-                return Ok(status);
-            }
-            if Instant::now() > deadline {
-                return Err(Error::NotStopping);
-            }
-            std::thread::sleep(POLL);
-        }
+        self.running()?.signal(Signal::SIGTERM)?;
+        self.wait_end(STOP_TIMEOUT).ok_or(Error::NotStopping)
     }
 
     /// SIGSTOP, and waits until none of the process's threads runs any more.
     pub fn freeze(&self) -> Result<(), Error> {
-        let pid = self.signal(Signal::SIGSTOP)?;
-        let deadline = Instant::now() + STOP_TIMEOUT;
-        while !is_frozen(pid)? {
-            if Instant::now() > deadline {
-                return Err(Error::NotFreezing);
-            }
-            std::thread::sleep(POLL);
-        }
-        Ok(())
+        Ok(self.running()?.freeze(STOP_TIMEOUT)?)
     }
 
     /// SIGCONT: the process goes on after [`Self::freeze`].
     pub fn thaw(&self) -> Result<(), Error> {
-        self.signal(Signal::SIGCONT).map(drop)
+        Ok(self.running()?.signal(Signal::SIGCONT)?)
     }
 
     /// Waits for a process that someone else has killed.
-    pub fn wait_gone(&mut self, within: Duration) -> Result<bool, Error> {
-        let deadline = Instant::now() + within;
-        while self.try_wait()?.is_none() && self.child.is_some() {
-            if Instant::now() > deadline {
-                return Ok(false);
-            }
-            std::thread::sleep(POLL);
-        }
-        Ok(true)
+    pub fn wait_gone(&mut self, within: Duration) -> bool {
+        self.process.is_none() || self.wait_end(within).is_some()
     }
 
-    /// Waits for the end of a process that is to end by itself; `None` if it does not within the time.
-    pub fn wait_end(&mut self, within: Duration) -> Result<Option<ExitStatus>, Error> {
-        let deadline = Instant::now() + within;
-        loop {
-            match self.try_wait()? {
-                Some(status) => return Ok(Some(status)),
-                None if Instant::now() > deadline => return Ok(None),
-                None => std::thread::sleep(POLL),
-            }
-        }
+    /// Waits for the process to end; `None` if it does not end in time, or was not running.
+    pub fn wait_end(&mut self, within: Duration) -> Option<ExitStatus> {
+        let status = self.process.as_mut()?.wait(within).ok()?;
+        self.release();
+        Some(status)
     }
 
-    /// Leaves the process running for good.
+    /// Lets the process outlive this program.
     pub fn leave_running(mut self) -> Option<u32> {
-        let child = self.child.take()?;
-        cleanup::forget_process(child.id());
-        Some(child.id())
+        let pid = self.pid();
+        std::mem::forget(self.release());
+        pid
     }
 
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.process.as_ref().map(|process| process.child.id())
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -271,23 +213,23 @@ impl Daemon {
         Memory::of(pid)
     }
 
-    /// Signals the process; its id.
-    fn signal(&self, signal: Signal) -> Result<u32, Error> {
-        let pid = self.pid().ok_or(Error::NotRunning)?;
-        kill(Pid::from_raw(pid.cast_signed()), signal).map_err(io::Error::from)?;
-        Ok(pid)
+    fn running(&self) -> Result<&Process, Error> {
+        self.process.as_ref().ok_or(Error::NotRunning)
     }
 
-    fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
-        let Some(child) = &mut self.child else {
-            return Ok(None);
-        };
-        let status = child.try_wait()?;
-        if status.is_some() {
-            cleanup::forget_process(child.id());
-            self.child = None;
+    /// Takes the process out of this daemon, and off the list of processes that an interrupt kills.
+    fn release(&mut self) -> Option<Process> {
+        self.process
+            .take()
+            .inspect(|process| cleanup::forget_process(process.child.id()))
+    }
+
+    fn ended(&self, status: ExitStatus) -> Error {
+        Error::Ended {
+            status,
+            log: self.log.clone(),
+            tail: self.tail(),
         }
-        Ok(status)
     }
 
     /// The last lines of what the node has printed.
@@ -302,23 +244,6 @@ impl Drop for Daemon {
     fn drop(&mut self) {
         let _ = self.kill();
     }
-}
-
-/// A loopback port that is free for UDP and TCP, and that no other test takes while this process runs, even while its node is down.
-pub fn unused_port() -> io::Result<u16> {
-    static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
-    let claim = |port: u16| {
-        let name = UnixAddress::from_abstract_name(format!("holdfast-testbed-port-{port}"))?;
-        let claim = UnixDatagram::bind_addr(&name)?;
-        UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
-        TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-        CLAIMS.lock().expect("nothing panics with it locked").push(claim);
-        Ok(port)
-    };
-    let mut attempts = (0..PORT_ATTEMPTS).map(|_| claim(rand::random_range(PORTS)));
-    attempts
-        .find(io::Result::is_ok)
-        .unwrap_or_else(|| Err(io::Error::other("no free loopback port")))
 }
 
 /// Whether some process has bound the UDP port of `address`, there or on all addresses, in the network namespace of the
@@ -341,31 +266,18 @@ fn lists_port(sockets: &str, port: u16) -> bool {
     })
 }
 
-/// Whether all threads of a process are stopped.
-fn is_frozen(pid: u32) -> io::Result<bool> {
-    for task in fs::read_dir(format!("/proc/{pid}/task"))? {
-        let stat = fs::read_to_string(task?.path().join("stat"))?;
-        // The state follows the name, which stands in parentheses and may hold anything.
-        let state = stat.rsplit_once(") ").map(|(_, rest)| rest);
-        if !state.is_some_and(|rest| rest.starts_with('T')) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::net::UdpSocket;
+
     use super::*;
 
     #[test]
     fn a_bound_port_is_seen() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
-        let deadline = Instant::now() + START_TIMEOUT;
-        while !is_bound(address, None) {
-            assert!(Instant::now() < deadline, "{address} is not seen");
-        }
+        let seen = poll(START_TIMEOUT, || is_bound(address, None).then_some(()));
+        assert!(seen.is_some(), "{address} is not seen");
     }
 
     #[test]

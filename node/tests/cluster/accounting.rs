@@ -162,7 +162,7 @@ fn a_cluster_that_is_shut_down_as_a_whole_says_its_last_words() {
     let mut until_ended = |mut daemon: Daemon| {
         site.until("it ends", || {
             line.turn();
-            daemon.0.try_wait().expect("our child").is_some()
+            daemon.0.status().is_some()
         });
     };
     disconnect(3);

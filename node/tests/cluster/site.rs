@@ -166,8 +166,7 @@ impl Site {
         let log = File::create(self.path(&format!("{node}.log"))).expect("a log");
         let mut command = self.command(&["run", "--config", &format!("{node}.toml")]);
         command.env("HOLDFAST_FAULT_INJECTION", "1");
-        let daemon = command.stdout(Stdio::null()).stderr(log).spawn();
-        Daemon(daemon.expect("started"))
+        Daemon::spawn(command.stdout(Stdio::null()).stderr(log))
     }
 
     /// A node takes an address that is in use for free.

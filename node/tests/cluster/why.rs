@@ -78,9 +78,8 @@ impl Desk {
             .site
             .command(&["trace", who, "--for", "2m", "--config", "2.toml"]);
         trace.args(more);
-        let trace = trace.stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
-        let mut trace = Daemon(trace.expect("the program runs"));
-        let out = trace.0.stdout.take().expect("it is piped");
+        let mut trace = Daemon::spawn(trace.stdout(Stdio::piped()).stderr(Stdio::null()));
+        let out = trace.0.child.stdout.take().expect("it is piped");
         let (lines, heard) = channel();
         std::thread::spawn(move || {
             let told = BufReader::new(out).lines().map_while(Result::ok);

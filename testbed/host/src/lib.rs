@@ -1,4 +1,5 @@
-//! Runs programs on the build host: commands, apt and cargo. The testbed and the packaging tool share this crate.
+//! Runs programs on the build host: commands, child processes, apt and cargo. The testbed, the daemon's integration tests
+//! and the packaging tool share this crate.
 //!
 //! This crate is internal to Holdfast. It is not a library, and its API may change in any release.
 
@@ -6,6 +7,8 @@ pub mod apt;
 pub mod command;
 pub mod daemon;
 mod error;
+pub mod port;
+pub mod process;
 pub mod toolchain;
 
 pub use error::{Error, Result};

@@ -193,7 +193,7 @@ impl Node {
 
     /// Waits for a process that is to end by itself, and not well; what it has printed since `offset`.
     pub fn wait_refusal(&mut self, offset: usize) -> Result<String> {
-        let status = self.daemon.wait_end(START_LIMIT)?;
+        let status = self.daemon.wait_end(START_LIMIT);
         let (printed, _) = self.printed_since(offset);
         match status {
             Some(status) if !status.success() => Ok(printed),
@@ -297,7 +297,7 @@ impl Node {
 
     /// `kill -9` of the process that serves, and waits until its parent is gone too.
     pub fn kill(&mut self) -> Result<()> {
-        if let Some(status) = self.daemon.wait_end(Duration::ZERO)? {
+        if let Some(status) = self.daemon.wait_end(Duration::ZERO) {
             let (id, tail) = (self.id, self.daemon.tail());
             return Err(Error::Unmet(format!("node {id} had ended with {status}\n{tail}")));
         }
@@ -322,11 +322,8 @@ impl Node {
     }
 
     /// The exit code of a process that is to end without help; `None` if it keeps running.
-    pub fn wait_exit_code(&mut self) -> Result<Option<i32>> {
-        Ok(self
-            .daemon
-            .wait_end(START_LIMIT)?
-            .and_then(|status| status.code()))
+    pub fn wait_exit_code(&mut self) -> Option<i32> {
+        self.daemon.wait_end(START_LIMIT)?.code()
     }
 
     /// Its disk is lost.
@@ -336,7 +333,7 @@ impl Node {
 
     /// Waits for a process that was killed.
     pub fn reap(&mut self) -> Result<()> {
-        if !self.daemon.wait_gone(END_LIMIT)? {
+        if !self.daemon.wait_gone(END_LIMIT) {
             self.daemon.kill()?;
         }
         Ok(())
@@ -411,8 +408,8 @@ impl Node {
     }
 
     /// Waits for a process that someone else has killed; whether that came about.
-    pub fn wait_gone(&mut self, within: Duration) -> Result<bool> {
-        Ok(self.daemon.wait_gone(within)?)
+    pub fn wait_gone(&mut self, within: Duration) -> bool {
+        self.daemon.wait_gone(within)
     }
 
     /// What an operator's command prints with `--json`.

@@ -270,7 +270,7 @@ impl Stage {
         })?;
         self.simulator.arm(moment, count, delay, pid)?;
         provoke(&mut self.simulator)?;
-        if !self.bed.node(node)?.wait_gone(Duration::from_secs(10))? {
+        if !self.bed.node(node)?.wait_gone(Duration::from_secs(10)) {
             self.simulator.ask(&Command::Disarm)?;
             self.simulator.ask(&Command::Mark)?;
             self.bed.node(node)?.kill()?;

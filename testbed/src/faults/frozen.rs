@@ -78,7 +78,7 @@ fn play(setting: &Setting) -> Result<Outcome, Error> {
     }
     let [_, server] = processes(&site.node().daemon)?;
     signal(&[server], Signal::SIGKILL)?;
-    let gone = site.node().daemon.wait_gone(PATIENCE)?;
+    let gone = site.node().daemon.wait_gone(PATIENCE);
     ensure(gone, || "the parent process outlives its child".into())?;
     site.node().daemon.start()?;
     until(&watch, "the watch hears the next server", || {

@@ -133,7 +133,7 @@ impl Site {
         let before = self.printed().unwrap_or_default().len();
         let daemon = &mut self.node().daemon;
         daemon.spawn()?;
-        let Some(status) = daemon.wait_end(PATIENCE)? else {
+        let Some(status) = daemon.wait_end(PATIENCE) else {
             daemon.kill()?;
             return Err(Error::Violation(
                 "the node started as if nothing were wrong".into(),

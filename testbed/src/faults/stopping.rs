@@ -102,7 +102,7 @@ pub fn disconnect(setting: &Setting) -> Result<Outcome, Error> {
         &["shutdown", "--disconnect"],
         &format!("{rest} sessions disconnected"),
     )?;
-    let ended = site.node().daemon.wait_end(PATIENCE)?;
+    let ended = site.node().daemon.wait_end(PATIENCE);
     ensure(ended.is_some_and(|status| status.success()), || {
         format!("the node ended with {ended:?}")
     })?;

@@ -1,16 +1,18 @@
 //! Child processes: run to the end, or kept in a process group that is killed when its owner is dropped.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::process::{Child, Command, ExitStatus};
+use std::ops::{Deref, DerefMut};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 pub use holdfast_host::command::{describe, on_path, own_program, run};
+use holdfast_host::process::Process;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
-use super::error::{LabError, Result};
+use super::error::Result;
 use super::namespace::is_testbed;
 
 /// Every process group that lives; what a signal to the program has to kill.
@@ -24,64 +26,36 @@ pub const POLL: Duration = Duration::from_millis(10);
 
 /// A child that leads a process group of its own; dropping it kills the group.
 #[derive(Debug)]
-pub struct ProcessGroup {
-    child: Child,
-    name: String,
-}
+pub struct ProcessGroup(Process);
 
 impl ProcessGroup {
     pub fn spawn(command: &mut Command) -> Result<Self> {
-        use std::os::unix::process::CommandExt;
-        let name = describe(command);
         // The lock is held across the spawn, so that a signal finds the group or prevents it.
         let mut groups = GROUPS.lock().expect("no panic while the set of groups is locked");
-        let child = command.process_group(0).spawn().map_err(|source| LabError::Io {
-            what: name.clone(),
-            source,
-        })?;
-        groups.insert(child.id() as i32);
-        Ok(Self { child, name })
-    }
-
-    /// The leader's process id.
-    pub fn pid(&self) -> Pid {
-        Pid::from_raw(self.child.id() as i32)
-    }
-
-    /// The exit status, once the leader has ended.
-    pub fn status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().unwrap_or(None)
-    }
-
-    /// Sends a signal to the leader alone.
-    pub fn signal(&self, signal: Signal) -> Result<()> {
-        kill(self.pid(), signal).map_err(|error| LabError::Io {
-            what: self.name.clone(),
-            source: io::Error::from(error),
-        })
-    }
-
-    /// Waits for the leader's end, `limit` at most.
-    pub fn wait(&mut self, limit: Duration) -> Result<ExitStatus> {
-        let deadline = Instant::now() + limit;
-        loop {
-            if let Some(status) = self.status() {
-                return Ok(status);
-            }
-            if Instant::now() >= deadline {
-                return Err(LabError::Timeout {
-                    what: format!("end of `{}`", self.name),
-                    after: limit,
-                });
-            }
-            std::thread::sleep(POLL);
-        }
+        let leader = Process::spawn(command.process_group(0))?;
+        groups.insert(leader.pid().as_raw());
+        Ok(Self(leader))
     }
 
     /// Kills the whole group without a word and reaps the leader.
     pub fn kill(&mut self) {
         let _ = killpg(self.pid(), Signal::SIGKILL);
-        let _ = self.child.wait();
+        let _ = self.0.kill();
+    }
+}
+
+/// All other operations apply to the leader only.
+impl Deref for ProcessGroup {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.0
+    }
+}
+
+impl DerefMut for ProcessGroup {
+    fn deref_mut(&mut self) -> &mut Process {
+        &mut self.0
     }
 }
 

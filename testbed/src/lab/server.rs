@@ -109,7 +109,7 @@ impl<'a> Server<'a> {
         self.process = Some(ProcessGroup::spawn(&mut command)?);
         let deadline = Instant::now() + START_LIMIT;
         loop {
-            if let Some(status) = self.process.as_mut().and_then(ProcessGroup::status) {
+            if let Some(status) = self.process.as_mut().and_then(|group| group.status()) {
                 return Err(LabError::unmet(format!(
                     "holdfast ended with {status} at its start\n{}",
                     self.log()

@@ -117,7 +117,7 @@ impl Stage {
 
     /// The simulator's trigger was to kill the node: whether it did; else it is killed now.
     pub fn await_kill(&mut self, within: Duration) -> Result<(), Error> {
-        if self.node.daemon.wait_gone(within)? {
+        if self.node.daemon.wait_gone(within) {
             self.kills += 1;
             return Ok(());
         }

@@ -164,7 +164,7 @@ pub fn wrong_clock(stage: &mut Stage) -> Result<()> {
     let (_, offset) = node.printed_since(0);
     node.inflict(Ailment::ClockBehind)?;
     node.spawn()?;
-    let (code, (printed, _)) = (node.wait_exit_code()?, node.printed_since(offset));
+    let (code, (printed, _)) = (node.wait_exit_code(), node.printed_since(offset));
     if code != Some(1) || !printed.contains("is not valid yet") {
         stage.breach(format!(
             "with the clock a year behind, the exit code is {code:?}:\n{printed}"
