@@ -134,14 +134,7 @@ impl Mesh {
         state.links.retain(|(from, to), _| *from != node && *to != node);
     }
 
-    /// What `from` sends to `to` is treated so.
-    pub fn impair(&self, from: u8, to: u8, impairment: Impairment) {
-        if let Some(link) = self.shared.lock().links.get_mut(&(from, to)) {
-            link.set(impairment);
-        }
-    }
-
-    /// Everything is treated so.
+    /// Impairs every link.
     pub fn impair_all(&self, impairment: Impairment) {
         let mut state = self.shared.lock();
         state.links.values_mut().for_each(|link| link.set(impairment));
