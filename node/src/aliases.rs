@@ -5,12 +5,11 @@
 //! module of this crate cannot be wrapped under its own path, so `import::source` declares its alias `Line` itself.
 
 pub use holdfast_common::{api, logging, metrics, names, throttled};
-pub use holdfast_config as config;
 pub use holdfast_config::attributes;
 pub use holdfast_control::engine;
 pub use holdfast_datapath::anycast;
 pub use holdfast_lns as lns;
-pub use holdfast_runtime::{accounting, members, messages, peers, table, traffic};
+pub use holdfast_runtime::{accounting, peers, traffic};
 
 /// Re-exports [`holdfast_aaa`].
 pub mod aaa {
@@ -39,6 +38,27 @@ pub mod actors {
     pub mod context {
         pub use holdfast_control::actors::context::*;
         pub use holdfast_control::engine::{Gate, ShardContext, Subscribers, TimerKey, admission_limits};
+    }
+}
+
+/// Re-exports [`holdfast_config`].
+pub mod config {
+    pub use holdfast_config::Location as Place;
+    pub use holdfast_config::*;
+
+    /// Re-exports [`holdfast_config::mistake`].
+    pub mod mistake {
+        pub use holdfast_config::mistake::Location as Place;
+        pub use holdfast_config::mistake::*;
+    }
+
+    /// Re-exports [`holdfast_config::model`], and the types of the sections, which have their own modules now.
+    pub mod model {
+        pub use holdfast_config::model::*;
+        pub use holdfast_config::{
+            AddressConflict, AnycastConfig, ApiConfig, AuthMethod, ClusterConfig, L2tpConfig, LacConfig,
+            LogConfig, MemberConfig, NodeConfig, PoolConfig, PppConfig, TunConfig, TunMode, UserConfig,
+        };
     }
 }
 
@@ -89,8 +109,49 @@ pub mod io {
     }
 }
 
+/// Re-exports [`holdfast_runtime::members`].
+pub mod members {
+    pub use holdfast_runtime::members::*;
+
+    /// Re-exports [`holdfast_runtime::members::handover`].
+    pub mod handover {
+        pub use holdfast_runtime::members::handover::UnderWayFlag as Word;
+        pub use holdfast_runtime::members::handover::*;
+    }
+}
+
+/// Re-exports [`holdfast_runtime::messages`], and the inbox, which is in [`actors::shard`] now.
+pub mod messages {
+    pub use holdfast_control::actors::shard::{Inbox, inbox};
+    pub use holdfast_runtime::messages::*;
+}
+
 /// Re-exports [`holdfast_common::support`].
 pub mod support {
     pub use holdfast_common::support::TraceEvent as Line;
     pub use holdfast_common::support::*;
+}
+
+/// Re-exports [`holdfast_runtime::table`].
+pub mod table {
+    pub use holdfast_runtime::table::*;
+
+    /// Re-exports [`holdfast_runtime::table::directory`].
+    pub mod directory {
+        pub use holdfast_runtime::table::directory::TunnelReservation as Place;
+        pub use holdfast_runtime::table::directory::*;
+    }
+
+    /// Re-exports [`holdfast_runtime::table::lines`].
+    pub mod lines {
+        pub use holdfast_runtime::table::lines::SiteStatus as Line;
+        pub use holdfast_runtime::table::lines::SiteStatuses as Lines;
+        pub use holdfast_runtime::table::lines::*;
+    }
+
+    /// Re-exports [`holdfast_runtime::table::path_mtu`].
+    pub mod path_mtu {
+        pub use holdfast_runtime::table::path_mtu::PathKey as Way;
+        pub use holdfast_runtime::table::path_mtu::*;
+    }
 }

@@ -1,7 +1,7 @@
 //! The LNS, pure: what a tunnel, a session and the gate before them do with an input.
 //!
 //! Nothing here opens a socket, reads a clock, starts a task or draws a random number: `now` and seeds come in with the inputs,
-//! [`tunnel::Command`]s and [`session::Command`]s go out. The shells in `actors` carry them out.
+//! [`tunnel::Command`]s and [`session::Command`]s go out. The engines in `holdfast_control` carry them out.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 

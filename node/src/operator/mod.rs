@@ -3,7 +3,7 @@
 //! * `backend` serves the control socket, with `counters`, `cluster_status` and `reload`. `why` and `trace` serve the
 //!   support commands.
 //! * `health` and `exported` supply the HTTP endpoints, and `service_manager` reports the health to systemd.
-//! * Any node accepts a command. `disconnect` and `coa` pass it to the session's owner (`at_owner`), and
+//! * Any node accepts a command. `disconnect` and `coa` pass it to the session's owner (`engine::orders`), and
 //!   `leader_orders` passes it to the leader. `membership` adds and removes members, and `handover` moves tunnel
 //!   groups.
 //! * `turns` lets members restart one at a time, and `link_resets` attaches the XDP program in such a turn.

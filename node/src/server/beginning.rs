@@ -1,8 +1,8 @@
-//! How a node with an empty data folder begins, where `[cluster] automatic` leaves that to it: it founds the cluster together with the others, or has
-//! itself taken in by one that runs.
+//! Decides how a node with an empty data directory starts under `[cluster] automatic`: it founds the cluster together
+//! with the other nodes, or joins a running cluster.
 //!
-//! It asks before it takes part in anything, by connections of their own, which are made anew again and again: members say what they remember when
-//! they connect.
+//! The node asks the other nodes before it takes part in Raft. It uses separate connections and reopens them
+//! periodically, because members report what they remember only when they connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

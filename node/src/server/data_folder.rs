@@ -1,8 +1,10 @@
-//! Finds out whether the data folder fits the running cluster, before this node takes part in Raft.
+//! Checks that the data directory matches the running cluster, before this node takes part in Raft.
 //!
-//! Raft trusts the memory of its members. A member that votes after its disk was lost can undo what it had acknowledged, and one that brings the log of
-//! another group makes two clusters hand out the same addresses. So members say in their Hello what they remember of each other. The node with the wrong
-//! folder finds out by that, refuses to start, and says why. Older programs do not tell; against those only `ReplicaError::EntriesLost` helps.
+//! Raft trusts its members' storage. A member that votes after losing its disk can undo what it had acknowledged, and a
+//! member with the log of another Raft group makes two clusters assign the same addresses. Members therefore report in
+//! their Hello what they remember of each other. A node with the wrong directory detects the mismatch, refuses to
+//! start, and says why. Older versions do not send this information; with them, `ReplicaError::EntriesLost` is the only
+//! protection.
 
 use std::collections::BTreeMap;
 use std::fs;

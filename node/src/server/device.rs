@@ -1,4 +1,5 @@
-//! What a node that starts sets up in the kernel: its TUN device, the routes through it, and what goes with them.
+//! Sets up the kernel for a starting node: the TUN device, the routes through it, the anycast announcements, and the
+//! exemption from connection tracking.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Where a node is asked how it is, from its first moment on: its operator's socket, and HTTP.
+//! Opens the control socket and the HTTP endpoints early, so that a node reports its status while it is still starting.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};

@@ -1,11 +1,12 @@
-//! Puts a node together, runs it and stops it.
+//! Assembles a node, runs it and stops it.
 //!
 //! ```text
-//!   open log and table -> TUN, sockets -> packet threads -> table's thread -> Take -> fast path taken over -> Arbiters -> operator's socket
+//!   open log and table -> TUN, sockets -> packet threads -> table thread -> Take -> take over the fast path
+//!     -> Arbiters -> control socket
 //! ```
 //!
-//! The forwarding tables are filled from the session table before anything else runs. So after a restart data flows again before the first
-//! actor is born.
+//! The forwarding tables are filled from the session table before anything else runs. After a restart, data therefore
+//! flows again before the first actor starts.
 
 mod beginning;
 mod data_folder;

@@ -1,4 +1,5 @@
-//! A process that starts has the table give it its node's groups, before it acts for them. So it can never race its predecessor.
+//! Takes over the node's groups in the session table before a starting process acts for them, so that the process
+//! cannot race its predecessor.
 
 use std::time::Duration;
 

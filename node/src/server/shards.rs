@@ -1,4 +1,5 @@
-//! Runs one Arbiter for each shard and watches it. If one dies, another takes its place, and its tunnels are born from their rows.
+//! Runs and supervises one Arbiter for each shard. If an Arbiter dies, a new one replaces it, and the shard's tunnels
+//! are restored from their rows.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

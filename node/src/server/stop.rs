@@ -1,4 +1,4 @@
-//! Stops a node: at once, keeping the sessions, or after every session has been ended properly.
+//! Stops a node, either at once while keeping its sessions, or after ending every session cleanly.
 
 use std::process::ExitCode;
 use std::sync::atomic::Ordering::Relaxed;

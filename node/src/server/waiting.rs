@@ -1,4 +1,5 @@
-//! Answers the operator's socket while the node is not ready yet: every command is told what the node waits for.
+//! Answers the control socket while the node is not ready yet. The reply to every command says what the node is waiting
+//! for.
 
 use std::convert::Infallible;
 use std::future::pending;

@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 use crate::dataplane::{TableUpdate, path};
 use crate::table::Common;
 use crate::table::directory::TunnelFacts;
-use crate::table::path_mtu::{Paths, Way};
+use crate::table::path_mtu::{PathKey, Paths};
 
 /// A way that becomes narrower is noticed by the first packet that the kernel refuses; this is for one that becomes wider, or whose
 /// route says less than its interface. A look costs some microseconds for each LAC.
@@ -32,7 +32,7 @@ pub async fn keep(common: Common) {
 }
 
 fn look(common: &Common, paths: &mut Paths, said: &mut BTreeSet<u16>) {
-    let mut known: HashMap<Way, Option<u16>> = HashMap::new();
+    let mut known: HashMap<PathKey, Option<u16>> = HashMap::new();
     for id in common.directory.all_tunnels() {
         let Some(tunnel) = common.directory.tunnel(id) else {
             continue;

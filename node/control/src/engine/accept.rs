@@ -1,4 +1,5 @@
-//! Turns an SCCRQ into a tunnel: admission control, detection of retransmissions, limits, and the row that is proposed to the table.
+//! Turns an SCCRQ into a tunnel: applies admission control and limits, detects retransmissions, and proposes the
+//! tunnel's row to the session table.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, MutexGuard};
@@ -23,28 +24,31 @@ use crate::logging::Escaped;
 use crate::messages::{ShardInput, TunnelOrder};
 use crate::metrics::{Counter, Limit};
 use crate::table::ReplyTo;
-use crate::table::directory::Place;
+use crate::table::directory::TunnelReservation;
 use crate::table::over::{Event, TurnedAway};
 use crate::throttled;
 
-/// Draws of a tunnel id before one is searched for.
+/// How many random tunnel IDs are tried before a free one is searched for.
 const TUNNEL_ID_DRAWS: u32 = 16;
 
-/// SCCRQs that have waited and are taken by one shard in one turn of 10 ms: each brings calls, and how busy those keep the table shows
+/// How many queued SCCRQs one shard admits per 10 ms turn. Each tunnel brings calls, and their load on the table shows
 /// only later.
 const SERVED_PER_TURN: usize = 16;
 
-/// A LAC answers within the time of a round trip. One that has not done so after this long gives way while others wait.
+/// A LAC answers within one round trip. While other SCCRQs are queued, a half-open tunnel is evicted after this
+/// timeout.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Changes waiting for the table beyond which no new tunnel is begun: a few batches, some tenths of a second at most.
+/// No new tunnel is admitted while more changes than this wait for the table. That is a few batches, or at most some
+/// tenths of a second.
 pub const TABLE_WAITING_MAX: usize = 4_096;
 
-/// Packets waiting for a control thread beyond which it begins no new tunnel. A longer queue would delay the HELLOs of established tunnels, and
-/// make calls time out that have been admitted.
+/// A control thread admits no new tunnel while more packets than this wait for it. A longer queue would delay the
+/// HELLOs of established tunnels, and make admitted calls time out.
 pub const CONTROL_WAITING_MAX: usize = 256;
 
-/// A control message with tunnel id 0; `relayed`: by a node that has no groups, or no free id in them.
+/// Handles a control message with tunnel ID 0. `relayed` means that it came through a node that has no groups, or no
+/// free ID in them.
 pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::SccrqReceived);
@@ -80,7 +84,8 @@ pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram
     }
 }
 
-/// An SCCRQ from an address that no `[[lac]]` allows uses none of the admission budget. The refusals have their own rate limit.
+/// Refuses an SCCRQ from an address that no `[[lac]]` allows. It uses none of the admission budget, because these
+/// refusals have their own rate limit.
 fn refuse_stranger(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
     let shared = &shard.shared;
     if !admission(shared).may_be_answered(shared.now().monotonic) {
@@ -88,7 +93,7 @@ fn refuse_stranger(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datag
         shared.metrics.hit(Limit::SccrqRate);
         return;
     }
-    // Nothing is opened under it.
+    // This ID appears only in the refusal. No tunnel is opened with it.
     let named = TunnelId::new(shard.entropy.borrow_mut().next_u16() | 1).expect("an odd number is not zero");
     if let Err(rejection) = acceptor::read(datagram, named, |_| None) {
         reject(shard, from, to, rejection);
@@ -107,8 +112,8 @@ pub fn serve_waiting(shard: &ShardContext) {
     }
 }
 
-/// Half-open tunnels of this shard whose LACs have been silent for too long give way to others that wait: a forged request is never followed
-/// by an answer.
+/// Evicts this shard's half-open tunnels whose LACs have not answered in time, if queued SCCRQs need their slots. A
+/// forged SCCRQ is never followed by an answer.
 pub fn make_room(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut half_open = shard.half_open.borrow_mut();
@@ -141,7 +146,7 @@ pub fn make_room(shard: &ShardContext) {
     });
 }
 
-/// The limit at which the tunnels and calls that have begun keep the table or this control thread, if any.
+/// The limit that the backlog of the table or of this control thread exceeds, if any.
 fn busy(shard: &ShardContext) -> Option<Limit> {
     match () {
         () if shard.shared.table.waiting() > TABLE_WAITING_MAX => Some(Limit::TableWaiting),
@@ -150,14 +155,14 @@ fn busy(shard: &ShardContext) -> Option<Limit> {
     }
 }
 
-/// A message with tunnel id 0 whose turn it is.
+/// Handles a message with tunnel ID 0 that has passed admission control.
 fn on_admitted(shard: &ShardContext, request: &Waiter) {
     if !open_tunnel(shard, request) {
         admission(&shard.shared).half_open_ended(request.from.ip());
     }
 }
 
-/// Whether a tunnel was claimed, of which the table's thread hears more.
+/// Returns whether a tunnel was claimed. The table thread then tracks its half-open slot.
 fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
     let Waiter {
         from,
@@ -191,7 +196,7 @@ fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
     false
 }
 
-/// A StopCCN with tunnel id 0 is the half-open tunnel's business; from a stranger it is dropped.
+/// Passes a StopCCN with tunnel ID 0 to the peer's half-open tunnel, or drops it if there is none.
 fn on_stop(shard: &ShardContext, from: SocketAddr, to: SocketAddr, peer_tunnel: TunnelId, datagram: &[u8]) {
     let shared = &shard.shared;
     let key: PeerKey = (from, peer_tunnel);
@@ -218,7 +223,7 @@ const fn limit(over: OverCap) -> Limit {
     }
 }
 
-/// Whether a tunnel was claimed for the candidate.
+/// Returns whether a tunnel was claimed for the candidate.
 fn on_candidate(
     shard: &ShardContext,
     config: &Config,
@@ -279,12 +284,13 @@ fn on_candidate(
     }
 }
 
-/// Whether the tunnel may be opened although we are opening one to the same peer. Both ends say so if they want one alone (RFC 2661 §4.4.3); a
-/// peer that says nothing may open tunnels for something else.
+/// Whether the peer may open a tunnel while this node is opening one to the same peer. If both ends want a single
+/// tunnel, both send a tie breaker (RFC 2661 §4.4.3). A peer that sends none may be opening a tunnel for another
+/// purpose.
 fn may_cross(shared: &SharedState, from: SocketAddr, candidate: &Candidate) -> bool {
     let theirs = candidate.sccrq.tie_breaker;
     let crossing = theirs.and_then(|_| shared.directory.being_opened(from.ip()));
-    // Another node's: should both come up, the lines themselves decide.
+    // A tunnel that another node is opening is ignored here. If both tunnels come up, `sites` closes the surplus one.
     let ours = crossing.filter(|(tunnel, _)| shared.table.published().owns(*tunnel));
     let Some((tunnel, ours)) = ours else { return true };
     let tie = resolve_tie(Some(ours), theirs);
@@ -296,7 +302,7 @@ fn may_cross(shared: &SharedState, from: SocketAddr, candidate: &Candidate) -> b
     matches!(tie, Tie::Lost | Tie::Independent)
 }
 
-/// To the tunnel that the datagram is for, whose shard may be another one, and whose node too.
+/// Passes a datagram to its tunnel, which may be on another shard or another node.
 fn hand_over(shard: &ShardContext, tunnel: TunnelId, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
     let shared = &shard.shared;
     let datagram = datagram.to_vec();
@@ -334,12 +340,12 @@ fn no_room(shared: &SharedState, config: &Config, profile: &str) -> Option<(Limi
     }
 }
 
-/// A free id on the wanted shard, of a group that this node owns, drawn at random: unpredictable. Where few are free the first one behind a
-/// random one.
-pub(super) fn draw_tunnel_id(shard: &ShardContext, place: &mut Place<'_>) -> Option<TunnelId> {
+/// Picks an unpredictable free ID on the reserved shard, in a group that this node owns. If few IDs are free, it takes
+/// the first one after a random ID.
+pub(super) fn draw_tunnel_id(shard: &ShardContext, place: &mut TunnelReservation<'_>) -> Option<TunnelId> {
     let wanted = place.shard();
     let shards = shard.shared.shards.len();
-    // None of those that are about to go.
+    // Skip the groups that are about to be handed over.
     let groups = shard.shared.table.published().own_groups();
     let groups: Vec<Group> = groups
         .filter(|group| !shard.shared.gate.departures.is_going(*group))
@@ -348,7 +354,7 @@ pub(super) fn draw_tunnel_id(shard: &ShardContext, place: &mut Place<'_>) -> Opt
     let mut entropy = shard.entropy.borrow_mut();
     let drawn = (0..TUNNEL_ID_DRAWS)
         .filter_map(|_| {
-            // The id's low octet settles the shard: move a random id to the wanted one.
+            // The ID's low byte selects the shard, so adjust it to get the wanted shard.
             let random = entropy.next_u16();
             let group = groups.get(usize::from(random >> 8) * groups.len() / 256)?.index();
             let index = (usize::from(random & 0xff) / shards * shards
@@ -360,7 +366,7 @@ pub(super) fn draw_tunnel_id(shard: &ShardContext, place: &mut Place<'_>) -> Opt
     drawn.or_else(|| {
         let ids = shard.shared.directory.ids();
         let random = entropy.next_u16();
-        // Another shard may take what was found; then the next is looked for.
+        // Another shard may take the ID first. The search then continues.
         std::iter::from_fn(|| ids.find(&groups, random, now_ms, |id| id.shard(shards) == wanted))
             .find(|id| place.draw(*id, now_ms))
     })
@@ -399,7 +405,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
     }
 }
 
-/// Notes it in the history.
+/// Records a refused LAC or call in the call history.
 pub fn turned_away(
     shared: &SharedState,
     lac: SocketAddr,
@@ -421,7 +427,7 @@ pub fn turned_away(
 
 fn answer(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal: &Refusal) {
     traced::note_first(&shard.shared, from, to, false, &refusal.octets);
-    // Sent once; a LAC that misses it asks again.
+    // The refusal is sent once. A LAC that misses it retransmits its SCCRQ.
     shard.emit(Output::Control {
         tunnel: None,
         local: Some(to),
@@ -443,7 +449,7 @@ pub(super) fn protocol_secret(secret: &config::Secret) -> holdfast_protocol::Sec
     holdfast_protocol::Secret::new(secret.expose())
 }
 
-/// The settings of a tunnel of this profile. A row that is reborn brings its own challenge.
+/// The settings of a tunnel of this profile. A restored tunnel takes its challenge from its row.
 pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> Settings {
     let lac = config.lacs.iter().find(|lac| lac.name == profile);
     Settings {
@@ -491,7 +497,7 @@ const fn auth_method(method: config::AuthMethod) -> AuthMethod {
     }
 }
 
-/// A tunnel came up.
+/// Counts and logs a newly established tunnel.
 pub fn on_established(shard: &ShardContext, tunnel: TunnelId) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::TunnelsOpened);

@@ -24,12 +24,12 @@ use crate::messages::{Answered, SessionOrder, ShardInput};
 use crate::metrics::Counter;
 use crate::names;
 
-/// A subscriber is told this without a word of the server.
+/// The message for a rejected subscriber if the server has sent none.
 const FAILED: &[u8] = b"Authentication failed";
 const UNAVAILABLE: &[u8] = b"Service temporarily unavailable";
 
-/// Decides at once, or asks RADIUS. The answer then reaches the session as [`SessionOrder::Judged`], unless `wanted` is dropped first. Log
-/// lines go into `span`.
+/// Decides at once, or asks RADIUS. The answer then reaches the session as [`SessionOrder::Judged`], unless `wanted` is
+/// dropped first. Log lines go into `span`.
 pub fn begin(
     shard: &ShardContext,
     ids: SessionIds,
@@ -90,7 +90,7 @@ pub fn begin(
     None
 }
 
-/// What becomes of an answer that is still waited for.
+/// Turns the RADIUS answer for a pending login into a decision.
 pub fn finish(
     shared: &SharedState,
     ids: SessionIds,

@@ -1,6 +1,8 @@
-//! Checks a subscriber's profile before anything is reserved: the session limit, and that no network of it contains an address of this node.
+//! Checks a subscriber's profile before anything is reserved: the session limit, and that none of its networks contains
+//! an address of this node.
 //!
-//! Both the configuration and a RADIUS server can be wrong. The subscriber is then refused, and the log says what cannot be assigned.
+//! Both the configuration and a RADIUS server can be wrong. The subscriber is then refused, and the log says what
+//! cannot be assigned.
 
 use holdfast_cluster::records::Why;
 use holdfast_protocol::SessionIds;
@@ -15,10 +17,11 @@ use crate::lns::session::Denial;
 use crate::metrics::{Counter, Limit};
 use crate::names;
 
-/// The network of a Framed-IP-Netmask becomes a route, if it can belong to this subscriber alone.
+/// Checks the profile. The network of a Framed-IP-Netmask becomes a route if it can belong exclusively to this
+/// subscriber.
 ///
 /// # Errors
-/// What does not fit.
+/// The session limit is reached, or a network cannot be assigned.
 pub fn check(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<(), Denial> {
     let open = |user: &str| other_sessions(shared, ids, &names::bytes(user));
     if let Err(rejection) = local::within_limit(profile, open) {
@@ -55,7 +58,7 @@ pub fn other_sessions(shared: &SharedState, ids: SessionIds, name: &[u8]) -> u32
     all.saturating_sub(of_others.count() as u32)
 }
 
-/// What a rejected subscriber hears, and what support does.
+/// The message for a rejected subscriber, and the reason for support staff.
 pub fn denial(rejection: &Rejection) -> Denial {
     let (why, detail) = match rejection {
         Rejection::UnknownUser => (Why::UnknownUser, String::new()),
@@ -65,7 +68,7 @@ pub fn denial(rejection: &Rejection) -> Denial {
     Denial::new(rejection.message(), why, detail)
 }
 
-/// Counts why somebody is refused.
+/// Counts a rejection by its cause.
 pub fn count_rejection(shared: &SharedState, rejection: &Rejection) {
     match rejection {
         Rejection::TooManySessions { .. } => {
@@ -102,7 +105,7 @@ fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<
     Ok(())
 }
 
-/// Most get an address of a pool and nothing else.
+/// Whether the profile has a fixed address, prefix or route. Most subscribers get only a pool address.
 fn names_networks(profile: &Profile) -> bool {
     let of_pools = matches!(profile.ipv4, Some(Assignment::Pool(_)) | None);
     let prefixes = [&profile.link_prefix, &profile.delegated_prefix];

@@ -15,7 +15,7 @@ use crate::lns::early_frames::EarlyFrames;
 use crate::lns::entropy::Entropy;
 use crate::lns::timers::TimerTable;
 
-/// The capacity that the output queue keeps after a burst, such as a takeover.
+/// The capacity that the output queue keeps after a burst, such as a failover.
 const OUTPUTS_KEPT: usize = 1_024;
 
 /// The owner of a deadline.
@@ -27,7 +27,7 @@ pub enum TimerKey {
     Session(TunnelId, SessionId),
 }
 
-/// See the module.
+/// The timers, queues and sets of actors that the engines of one shard share.
 #[derive(Debug)]
 pub struct ShardContext {
     /// The state of the whole node.
@@ -89,7 +89,7 @@ impl ShardContext {
         outputs.pop_front()
     }
 
-    /// No tunnel or session has a deadline before this.
+    /// The earliest time at which a deadline of a tunnel or session can be due.
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.timers.borrow().poll_timeout()
     }

@@ -1,7 +1,7 @@
 //! Opens tunnels to other LNSs, for switched sessions and for sites.
 //!
-//! Both take the same steps: they list their [`Target`]s, [`resolve`] them to addresses, and [`dial`] one. They differ in which address
-//! they try next and when, and that is decided by the caller: `session/search.rs` or [`super::sites`].
+//! Both take the same steps: they list their [`Target`]s, [`resolve`] them to addresses, and [`dial`] one. The caller
+//! (`session/search.rs` or [`super::sites`]) decides which address to try next, and when.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::MutexGuard;
@@ -71,10 +71,11 @@ fn shared_tunnel(shard: &ShardContext, target: &Target, address: SocketAddr) -> 
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let most = shared.config.load().l2tp.max_sessions_per_tunnel;
     let destination = Destination::new(&target.name, address, &target.offer);
-    // Held until the new tunnel is noted, so that two shards do not open one each.
+    // The lock is held until the new tunnel is recorded, so that two shards do not open one each.
     let mut known = endpoints(shared);
     let is_usable = |tunnel: TunnelId| {
-        // RADIUS may name one LNS with different credentials, and only the process that opened a tunnel knows which it used.
+        // RADIUS may name one LNS with different credentials, and only the process that opened a tunnel knows which
+        // ones it used.
         let fits = !Config::is_ordered_by_radius(&target.name) || known.was_opened_for(tunnel, &destination);
         let is_ours =
             shared.table.published().owns(tunnel) && !shared.gate.departures.is_going(tunnel.group());
@@ -117,7 +118,8 @@ fn open(
 ) {
     let (shared, now) = (&shard.shared, shard.now());
     let config = shared.config.load();
-    // Free again at once: the table's thread counts the tunnel when it is there, and refuses an id that is taken by then.
+    // The reservation is released on return. The table thread counts the tunnel once its row exists, and rejects an ID
+    // that is in use by then.
     let mut place = shared.directory.place();
     let Some(local) = accept::draw_tunnel_id(shard, &mut place) else {
         return;
@@ -144,7 +146,8 @@ fn open(
     }
 }
 
-/// The address that our LACs know, of the IP version of `to`; `None` leaves it to the kernel.
+/// The source address for a tunnel to `to`: the target's own, or else one that LACs dial. `None` leaves the choice to
+/// the kernel.
 fn source(config: &Config, target: &Target, to: SocketAddr) -> Option<SocketAddr> {
     let is_fit = |own: &IpAddr| own.is_ipv4() == to.is_ipv4() && !own.is_unspecified();
     let mut listen = config.node.listen.iter();
@@ -157,7 +160,7 @@ fn source(config: &Config, target: &Target, to: SocketAddr) -> Option<SocketAddr
     own.map(|own| SocketAddr::new(own, port))
 }
 
-/// Where LACs dial.
+/// The addresses that LACs dial.
 pub fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
     let shared = config
         .anycast
@@ -167,7 +170,7 @@ pub fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
     shared.chain(config.node.listen.iter().map(SocketAddr::ip))
 }
 
-/// The settings of a tunnel of ours that is restored from its row, which has its challenge.
+/// The settings of an outbound tunnel that is restored from its row. The row contains the challenge.
 pub fn settings_of(shared: &SharedState, tunnel: TunnelId, name: &str) -> Settings {
     let config = shared.config.load();
     let configured = || Target::named(&config, name).pop().map(|target| target.offer);
@@ -187,7 +190,7 @@ fn settings(config: &Config, (secret, host_name): Offer, challenge: Option<[u8; 
     }
 }
 
-/// A tunnel of ours is down: remembers what that says about the LNS, and logs the cause and the remedy.
+/// Handles the end of an outbound tunnel: records what it reveals about the LNS, and logs the cause and the remedy.
 pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: SocketAddr, closed: &CloseReason) {
     let facts = shared.directory.tunnel(tunnel);
     let endpoint = facts.map_or(peer, |facts| facts.dialled_address());

@@ -1,5 +1,5 @@
-//! Sends subscribers an LCP Terminate-Request before the LAC is told that their calls end. A CPE that receives one redials within a
-//! second; otherwise it waits for its own keepalive to fail.
+//! Sends subscribers an LCP Terminate-Request before the LAC is told that their calls end. A CPE that receives one
+//! redials within a second; otherwise it waits for its own keepalive to fail.
 //!
 //! The replies are not awaited, because the calls are being cleared.
 
@@ -12,14 +12,14 @@ use holdfast_protocol::{SessionIds, TunnelId};
 
 use super::{ShardContext, session};
 
-/// Frames that the packet thread gets at once, and the time that it gets to send them.
+/// How many frames the packet thread gets at once. It then has `PAUSE` to send them.
 const PORTION: usize = 256;
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// A Terminate-Request without a word of explanation (RFC 1661 §5.5).
+/// A Terminate-Request with an empty Data field (RFC 1661 §5.5).
 const TERMINATE: [u8; 4] = [code::TERMINATE_REQUEST, 0, 0, 4];
 
-/// Tells one subscriber, if the link is open.
+/// Sends one subscriber a Terminate-Request, if the link is open.
 pub fn to(shard: &ShardContext, ids: SessionIds) {
     let facts = shard.shared.directory.session(ids.0, ids.1);
     if facts.is_some_and(|facts| facts.row.is_open()) {
@@ -27,11 +27,11 @@ pub fn to(shard: &ShardContext, ids: SessionIds) {
     }
 }
 
-/// A tunnel that is being closed, and the subscribers that have not been told yet.
+/// A tunnel that is being closed, and the subscribers that still need a Terminate-Request.
 #[derive(Debug)]
 pub struct Goodbye {
     sessions: std::vec::IntoIter<SessionIds>,
-    /// For the StopCCN.
+    /// The result code for the StopCCN.
     pub(super) result: ResultCode,
     /// The Acct-Terminate-Cause.
     pub(super) cause: u32,
@@ -46,7 +46,7 @@ impl Goodbye {
         }
     }
 
-    /// Tells the next subscribers. Returns the pause before the next portion, if any are left.
+    /// Sends the next batch of Terminate-Requests. Returns the pause before the following batch, if there is one.
     pub(super) fn send_portion(&mut self, shard: &ShardContext) -> Option<Duration> {
         self.sessions
             .by_ref()

@@ -1,11 +1,12 @@
-//! The decisions of the control plane: admission, relaying, authentication, addresses, dialling, and what may be sent when.
+//! The decisions of the control plane: admission, relaying, authentication, addresses, dialling, and what may be sent
+//! when.
 //!
-//! A [`ShardEngine`], and a [`TunnelEngine`] or [`SessionEngine`] for each tunnel and session, wrap the state machines of `lns`. An engine
-//! takes one input at a time and leaves [`Output`]s in its [`ShardContext`], which the caller drains after each input. Proposals for the
-//! session table and frames for other members go into queues.
+//! A [`ShardEngine`], and a [`TunnelEngine`] or [`SessionEngine`] for each tunnel and session, wrap the state machines
+//! of `lns`. An engine takes one input at a time and leaves [`Output`]s in its [`ShardContext`], which the caller
+//! drains after each input. Proposals for the session table and frames for other members go into queues.
 //!
-//! Nothing here has a socket, a task or a source of entropy, and the time comes from a [`Clock`]. The actors in [`crate::actors`] and the
-//! simulation therefore run the same code.
+//! Nothing here has a socket, a task or a source of entropy, and the time comes from a [`Clock`]. The actors in
+//! [`crate::actors`] and the simulation therefore run the same code.
 
 pub mod accept;
 pub mod attributes;

@@ -1,4 +1,5 @@
-//! Has a session's owner carry out an order, whichever node that is: a change or a disconnect from RADIUS, or a probe.
+//! Passes a command (an order) to a session's owner, whichever node that is: a CoA or Disconnect request from RADIUS,
+//! or a probe.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use crate::members::remote_orders::{Outcome, RemoteOrder};
 use crate::messages::SessionOrder;
 use crate::peers::Frame;
 
-/// Sends the order to the session's owner, or carries it out. An order can get lost, so the caller repeats it until it has an [`outcome`].
+/// Sends the order to the session's owner, or carries it out on this node. An order can get lost, so the caller repeats
+/// it until it has an [`outcome`].
 pub fn send(shared: &SharedState, order: &RemoteOrder) {
     let (published, Some((tunnel, _))) = (shared.table.published(), order.ids()) else {
         return;
@@ -23,7 +25,7 @@ pub fn send(shared: &SharedState, order: &RemoteOrder) {
     }
 }
 
-/// Whether the order is done or has become impossible, according to this node's table; `None`: not yet.
+/// Whether the order is done or has become impossible, according to this node's table. `None` means that it is pending.
 pub fn outcome(shared: &SharedState, order: &RemoteOrder) -> Option<Outcome> {
     order.outcome(row(shared, order).as_deref())
 }
@@ -45,7 +47,7 @@ pub fn carry_out(shared: &SharedState, order: &RemoteOrder) {
     }
 }
 
-/// `None` also if the IDs belong to another session by now.
+/// The row of the order's session. `None` if the session has ended, even if another session has its IDs by now.
 fn row(shared: &SharedState, order: &RemoteOrder) -> Option<Arc<SessionRow>> {
     let (tunnel, session) = order.ids()?;
     let row = shared.directory.session(tunnel, session)?.row;

@@ -58,7 +58,7 @@ pub enum Output {
         /// In a cluster, the end of this node's lease. The frame must be dropped if it cannot leave before.
         fresh_until: Option<Duration>,
     },
-    /// Send an Access-Request, and pass the answer to the taker.
+    /// Send an Access-Request, and pass the answer to the callback.
     AskRadius(Box<Ask>, Taker),
     /// Answer with [`SessionInput::RadiusPending`] for the login with this number.
     InspectRadius(SessionIds, u64),

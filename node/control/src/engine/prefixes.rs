@@ -17,7 +17,7 @@ use crate::metrics::Counter;
 use crate::names;
 use crate::throttled;
 
-/// What a login gets of IPv6.
+/// The IPv6 prefixes that a login gets.
 #[derive(Debug, Default)]
 pub struct Assigned {
     /// The link prefix and the delegated one.
@@ -28,8 +28,8 @@ pub struct Assigned {
     pub conflict: Option<PrefixError>,
 }
 
-/// The prefixes of a session. A subscriber goes without a prefix that is not available, and keeps IPv4. `displaced` is the session that
-/// the login replaces for its IPv4 address.
+/// Assigns a session's prefixes. If a prefix is not available, the subscriber goes without it and keeps IPv4.
+/// `displaced` is the session that the login replaces for its IPv4 address.
 pub fn assign(
     shared: &SharedState,
     claim: Claim<'_>,
@@ -103,7 +103,7 @@ fn reserve(
     }
 }
 
-/// Those of a session's prefixes that were somebody else's until a moment ago.
+/// The prefixes of a session that another user had until recently.
 pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited> {
     let now = shared.now().monotonic;
     let prefixes = shared
@@ -124,7 +124,7 @@ pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited>
     inherited
 }
 
-/// The table has refused what was reserved for this session: it gets other ones next time.
+/// Records that the table has rejected the prefixes reserved for this session. The next attempt gets different ones.
 pub fn refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
     let now = shared.now().monotonic;
     let index = shared.table.published().applied();
@@ -136,7 +136,7 @@ pub fn refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
     prefixes.refused(now, index, (tunnel, session));
 }
 
-/// The session's actor ends: what was reserved and never confirmed is free again.
+/// Frees the prefixes that were reserved but never confirmed, when the session's actor stops.
 pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
     let mut prefixes = shared
         .subscribers
@@ -146,7 +146,7 @@ pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
     prefixes.abandon((tunnel, session));
 }
 
-/// What is counted of a session's IPv6, by the node's names.
+/// Maps a session's IPv6 counter to the node's counter.
 pub const fn counter(counter: ipv6::Counter) -> Counter {
     use ipv6::Counter as Ipv6;
     match counter {

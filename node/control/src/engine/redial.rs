@@ -1,7 +1,9 @@
-//! A subscriber redials while an earlier session still counts, because the CPE has lost power or the line was cut.
+//! Handles a subscriber who redials while an earlier session is still open, because the CPE has lost power or the line
+//! was interrupted.
 //!
-//! Keepalives would end the earlier session only after minutes, and until then a session limit would keep the subscriber out. So before the
-//! new call is authenticated, the earlier session's owner probes it. If there is no reply, it ends, and RADIUS gets its Stop first.
+//! Keepalives would end the earlier session only after minutes, and until then a session limit would keep the
+//! subscriber out. So before the new call is authenticated, the earlier session's owner probes that session. If there
+//! is no reply, the session ends, and RADIUS gets its Stop first.
 //!
 //! ```text
 //!   new call --> earlier session of this user on this line? --Probe--> its owner: LCP Echo-Request
@@ -23,15 +25,16 @@ use crate::lns::session::SILENCE;
 use crate::members::remote_orders::{RemoteOrder, StillThere};
 use crate::metrics::Counter;
 
-/// How long the end of a silent session may take, by way of another node.
+/// How long it may take to end an unresponsive session through another node.
 const END: Duration = Duration::from_millis(500);
-/// How long the server may take to confirm its Stop: after an outage its database has much to write.
+/// How long the RADIUS server may take to confirm the Stop. After an outage its database has much to write.
 const STOP: Duration = Duration::from_secs(3);
-/// The first look, and the longest wait between two: after an outage thousands wait at once.
+/// The first and the longest polling interval. The interval grows because thousands of logins wait at once after an
+/// outage.
 const LOOK: Duration = Duration::from_millis(10);
 const LONGEST_LOOK: Duration = Duration::from_millis(200);
 
-/// How long a call waits before it is authenticated: not at all, unless its line dials without end.
+/// How long a call waits before it is authenticated. The delay is zero unless its line redials too often.
 pub fn turn(shared: &SharedState, tunnel: TunnelId, row: &SessionRow, name: &[u8]) -> (Call, Duration) {
     let lac = shared.lac(tunnel);
     let redials = shared.gate.redials.lock();
@@ -39,7 +42,8 @@ pub fn turn(shared: &SharedState, tunnel: TunnelId, row: &SessionRow, name: &[u8
     redials.dial(shared.now().monotonic, lac, row, name)
 }
 
-/// A login waits for the subscriber's earlier session to answer, or to end and have its Stop confirmed. That takes at most 5.5 s.
+/// A login that waits for the subscriber's earlier session to answer, or to end and have its Stop confirmed. That takes
+/// at most 5.5 s.
 #[derive(Debug)]
 pub(super) struct Settling {
     shared: Arc<SharedState>,
@@ -131,7 +135,7 @@ impl Drop for Settling {
     }
 }
 
-/// The session that a user has open on the line of `ids`, if there is another one than this.
+/// Another open session of this user on the same line as the call `ids`.
 fn earlier(
     shared: &SharedState,
     ids: SessionIds,
@@ -139,7 +143,8 @@ fn earlier(
     name: &[u8],
 ) -> Option<(SessionIds, Arc<SessionRow>)> {
     let line = &row.calling_number;
-    // Many lines may share a name. If the LAC does not identify the line, a single session of the user counts as the same line.
+    // Many lines may share a name. If the LAC does not identify the line, a user's only session is assumed to be on the
+    // same line.
     let is_only_one = shared.directory.sessions_of_user(name, ids) == 1;
     let is_same_line = |theirs: &SessionRow| match line.is_empty() || theirs.calling_number.is_empty() {
         true => is_only_one,
@@ -155,7 +160,7 @@ fn earlier(
     Some((earlier, facts.row))
 }
 
-/// The subscriber of a session of ours has given the sign of life that somebody waits for.
+/// Tells this node and the other members that the subscriber of a probed session has replied.
 pub fn tell_all(shared: &SharedState, ids: SessionIds) {
     if let Some(facts) = shared.directory.session(ids.0, ids.1) {
         let now = shared.now().monotonic.as_millis();

@@ -1,8 +1,8 @@
 //! Relays control messages and PPP control frames that arrive at a node which does not own their tunnel.
 //!
-//! Each goes to the owner once, with its original addresses and the epoch that the sender knows. The owner answers the LAC directly. If the
-//! owner is dead or unknown, the message is held for the next one, for at most a second. A relayed message is never relayed again, except by
-//! an owner that is handing the group over.
+//! Each goes to the owner once, with its original addresses and the epoch that the sender knows. The owner answers the
+//! LAC directly. If the owner is dead or unknown, the message is held for the next owner, for at most a second. A
+//! relayed message is never relayed again, except by an owner that is handing the group over.
 
 use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,18 +22,18 @@ use crate::metrics::{Counter, Limit};
 use crate::peers::{Frame, Relay};
 use crate::table::directory::Directory;
 
-/// What waits for an owner.
+/// A packet that waits for its group to get an owner.
 #[derive(Debug)]
 pub struct Waiting {
     packet: Inbound,
-    /// It came from another node, so only its owner may take it.
+    /// The packet came from another node, so it must not be relayed again.
     relayed: bool,
 }
 
-/// What waits on one shard.
+/// The waiting packets of one shard.
 pub type Held = RefCell<HoldQueue<Waiting>>;
 
-/// A packet of a tunnel that another node owns, or nobody.
+/// Relays a packet to its tunnel's owner, or holds it if the tunnel has no live owner.
 pub fn away(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
     let published = shard.shared.table.published();
     let group = tunnel.group();
@@ -57,7 +57,8 @@ pub fn away(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
     send(shard, &**members, owner, epoch, packet);
 }
 
-/// An SCCRQ for which this node has no id, or no groups at all: it goes to one that has a free id, the more of them the likelier.
+/// Relays an SCCRQ for which this node has no free ID, or no groups at all. A node with more free IDs is more likely to
+/// get it.
 pub fn sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
     let published = shard.shared.table.published();
     let Some(members) = &shard.shared.cluster else {
@@ -85,8 +86,8 @@ pub fn sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &
     }
 }
 
-/// A free id of these groups, which says to whom the request goes. One that comes again goes to the same node: that one knows it, and another would
-/// begin a second tunnel, which the table refuses.
+/// A free ID in these groups, whose owner gets the SCCRQ. A retransmission goes to the same node, which recognizes it.
+/// Another node would start a second tunnel, which the table rejects.
 fn free_for(
     directory: &Directory,
     groups: &[Group],
@@ -112,7 +113,7 @@ fn send(shard: &ShardContext, cluster: &dyn ClusterView, owner: NodeId, epoch: E
     }
 }
 
-/// A packet that another node relayed here under `epoch`: what of it is to be handled now.
+/// Receives a packet that another node has relayed under `epoch`. Returns the packet if this node must handle it now.
 pub fn taken_in(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Inbound> {
     let metrics = &shard.shared.metrics;
     metrics.count(Counter::RelaysReceived);
@@ -140,14 +141,14 @@ pub fn taken_in(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<I
     } else if is_planted(Bug::RelayedTwice) {
         away(shard, tunnel, packet);
     } else {
-        // The sender will hear of the new owner as we did.
+        // The sender will learn of the new owner from the table too.
         metrics.count(Counter::RelaysDropped);
     }
     None
 }
 
-/// Whether a packet of a tunnel that this node owns would come too late here: its group is being given to another node, and
-/// nothing proposed for it now is accepted any more.
+/// Whether a packet for one of this node's tunnels arrives too late: its group is being handed over, and the table
+/// would reject any further change from this node.
 pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &Inbound) -> bool {
     let is_said_by_lac = matches!(packet, Inbound::Control { .. } | Inbound::Ppp { .. });
     is_said_by_lac
@@ -155,15 +156,16 @@ pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &Inboun
         && shard.shared.table.published().owns(tunnel)
 }
 
-/// Holds it until the group has another owner, and passes it on even if it was relayed here: to an owner of a later epoch than
-/// that under which it came, so it goes in no circle.
+/// Holds a packet until its group has a new owner, and then relays it even if it was relayed before. It cannot loop,
+/// because each hop leads to a later epoch.
 pub fn keep_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
     let epoch = shard.shared.table.published().epoch(tunnel.group()).next();
     let relayed = false;
     hold(shard, tunnel, epoch, Waiting { packet, relayed });
 }
 
-/// A group has a new owner: what has waited for one is handled here, given in order, or goes to the other node.
+/// Releases the packets that waited for a group's new owner. Returns them in order if this node is the owner, and
+/// relays them otherwise.
 pub fn on_group_taken(shard: &ShardContext, group: Group) -> Vec<Inbound> {
     let published = shard.shared.table.published();
     let released = shard.held.borrow_mut().release(group, published.epoch(group));
@@ -181,7 +183,7 @@ pub fn on_group_taken(shard: &ShardContext, group: Group) -> Vec<Inbound> {
     here
 }
 
-/// Lets go what has waited too long; its sender says it again.
+/// Drops the packets that have waited too long. Their senders retransmit them.
 pub fn expire(shard: &ShardContext) {
     let expired = shard.held.borrow_mut().expire(shard.now().monotonic);
     for _ in expired {
@@ -203,8 +205,9 @@ fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: Waiting) 
     }
 }
 
-/// A Configure-Request that came back a second later would be taken for a renegotiation of the link that has opened since. Its
-/// sender's restart timer says it again.
+/// Whether the packet is a frame of an unfinished PPP negotiation. Such a frame is not held, because a
+/// Configure-Request replayed a second later would renegotiate a link that has opened since. The sender's restart timer
+/// repeats it.
 fn is_of_unfinished_ppp(shard: &ShardContext, packet: &Inbound) -> bool {
     let Inbound::Ppp { tunnel, session, .. } = packet else {
         return false;
@@ -213,7 +216,8 @@ fn is_of_unfinished_ppp(shard: &ShardContext, packet: &Inbound) -> bool {
     known.is_none_or(|facts| is_unfinished(&facts.row))
 }
 
-/// Whether PPP has begun and is not open. It has not begun while the ICCN waits, as a rule in front of the client's first frame.
+/// Whether PPP has started but is not open. PPP has not started while the ICCN is held, usually ahead of the client's
+/// first frame.
 fn is_unfinished(row: &SessionRow) -> bool {
     match row.state() {
         SessionState::WaitConnect => false,
@@ -221,7 +225,7 @@ fn is_unfinished(row: &SessionRow) -> bool {
     }
 }
 
-/// As it goes to the owner; `None` for what concerns this node alone.
+/// Converts a packet into a message for the owner. `None` for an input that concerns only this node.
 fn to_relay(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Relay> {
     let epoch = u64::from(epoch.get());
     match packet {
@@ -265,7 +269,7 @@ mod tests {
 
     use super::*;
 
-    /// While the ids beside it are given away.
+    /// The choice is stable even while neighbouring IDs are being allocated.
     #[test]
     fn a_request_that_comes_again_goes_to_the_same_node_and_others_to_all() {
         let (directory, groups) = (Directory::new(1), [Group::new(3), Group::new(200)]);

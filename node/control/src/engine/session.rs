@@ -1,4 +1,5 @@
-//! The engine of one session: feeds the session's state machine (its core), sends the core's frames, and has the subscriber authenticated.
+//! The engine of one session: feeds the session's state machine (its core), sends the core's frames, and has the
+//! subscriber authenticated.
 //!
 //! If the core panics or the table rejects one of its changes, the engine drops it and restores a new one from the row.
 
@@ -61,11 +62,12 @@ pub enum SessionInput {
     Wake,
     /// The login with this number has waited long enough for its next step.
     LoginTimer(u64),
-    /// The login with this number still waits for RADIUS. With the last reply that failed verification, if any.
+    /// The login with this number still waits for RADIUS. The second field is the last reply that failed verification,
+    /// if any.
     RadiusPending(u64, Option<Discarded>),
     /// IPCP or IPV6CP should have finished by now.
     NcpOverdue,
-    /// An order from outside.
+    /// A command from the tunnel, an operator or another part of the node.
     Order(SessionOrder),
 }
 
@@ -75,7 +77,7 @@ impl From<SessionOrder> for SessionInput {
     }
 }
 
-/// See the module.
+/// Runs one session, whether it is terminated here or switched.
 #[derive(Debug)]
 pub struct SessionEngine {
     shard: Rc<ShardContext>,
@@ -85,30 +87,31 @@ pub struct SessionEngine {
     core: Option<Box<Session>>,
     /// The authentication that the core waits for.
     login: Option<Box<Login>>,
-    /// Counts against the line's redial limit from the first login on.
+    /// The call's entry in the line's redial limit, from the first login on.
     call: Option<Call>,
     shared: Option<Arc<SessionShared>>,
     /// The path MTU to the LAC, and the bytes that the headers need.
     path: Option<(Arc<TunnelShared>, u16)>,
-    /// Packets of user data that it was told of: from the subscriber, and to them.
+    /// The counts of data packets that the core knows of: from the subscriber, and all others.
     data_packets_seen: (u64, u64),
-    /// Since boot.
+    /// When the last frame from the subscriber arrived, as time since boot.
     heard: Option<Duration>,
     panics: PanicHistory,
-    /// How often the table has refused it since it last accepted something.
+    /// How many changes the table has rejected since it last accepted one.
     refusals: u32,
     traced: Traced,
     /// After a rejection, the tunnel ignores requests of this session until it is told that a new core has started.
     begins_anew: bool,
-    /// Its panics do not end: it waits for its tunnel to clear it.
+    /// The core keeps panicking, so the session waits for its tunnel to clear it.
     given_up: bool,
-    /// Its tunnel was told that it is stuck in IPCP or IPV6CP.
+    /// The tunnel was told that this session is stuck in IPCP or IPV6CP.
     is_stuck_in_ncp: bool,
-    /// Another LNS serves it, or is looked for.
+    /// Set if the session is switched to another LNS, or the search for one is running.
     passed_on: Option<Box<Onwards>>,
 }
 
-/// Restores a session from its row, and starts an actor for it if it has none. `is_new`: its call has just been connected.
+/// Restores a session from its row, and starts an actor for it if it has none. `is_new` means that its call has just
+/// been connected.
 pub(super) fn start(
     shard: &ShardContext,
     ids: SessionIds,
@@ -154,7 +157,8 @@ pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: V
         shared: call.shared,
     };
     let fresh_until = lease_end(shard);
-    // A node gets a new lease as soon as it has applied the loss of its groups, which may be before this actor is stopped.
+    // A node gets a new lease as soon as it has applied the loss of its groups, which may be before this actor is
+    // stopped.
     if shared.table.published().owns(tunnel) {
         shard.emit(Output::Frame {
             route,
@@ -164,7 +168,7 @@ pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: V
     }
 }
 
-/// `None` on a standalone node, which needs no lease.
+/// When this node's lease ends. `None` on a standalone node, which needs no lease.
 fn lease_end(shard: &ShardContext) -> Option<Duration> {
     let cluster = shard
         .shared
@@ -223,7 +227,7 @@ impl SessionEngine {
         self.core.as_deref()
     }
 
-    /// Lets the core work, and carries out its commands. A panic drops the core.
+    /// Runs `work` on the core, and carries out the core's commands. A panic drops the core.
     pub fn run(&mut self, work: impl FnOnce(&mut Session, Now)) {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
@@ -264,7 +268,7 @@ impl SessionEngine {
         room.min(self.shard.shared.config.load().ppp.mtu)
     }
 
-    /// Whether the subscriber has sent data since this was last asked, and whether there was any either way.
+    /// Whether the subscriber has sent data since the last call, and whether there was traffic in either direction.
     fn new_data(&mut self, row: &SessionRow) -> (bool, bool) {
         let Some(shared) = &self.shared else {
             return (false, false);
@@ -276,7 +280,7 @@ impl SessionEngine {
         (seen.0 != packets.0, seen != packets)
     }
 
-    /// Of a session that may not idle: user data that other nodes have forwarded, as they have told.
+    /// The data packets that other nodes have reported for this session. Zero unless the session has an idle timeout.
     fn packets_elsewhere(&self, row: &SessionRow) -> u64 {
         let limited = row.ppp.as_ref().is_some_and(|ppp| ppp.idle_timeout > 0);
         let members = self.shard.shared.cluster.as_ref().filter(|_| limited);
@@ -286,14 +290,16 @@ impl SessionEngine {
         })
     }
 
-    /// When the subscriber was last heard, if that was since this was last asked: the packet threads answer echoes themselves.
+    /// When the subscriber's last frame arrived, if that has changed since the last call. The packet threads answer
+    /// echoes without the core.
     fn newly_heard(&mut self) -> Option<Duration> {
         let heard = self.shared.as_ref()?.last_received();
         let before = std::mem::replace(&mut self.heard, heard);
         heard.filter(|_| before != heard)
     }
 
-    /// Created only where something is logged, because it costs as much as handling a frame.
+    /// Enters the session's log span. That costs as much as handling a frame, so it is done only where something is
+    /// logged.
     fn span(&self) -> tracing::span::EnteredSpan {
         tracing::info_span!("session", tunnel = %self.tunnel, id = %self.id).entered()
     }
@@ -357,7 +363,8 @@ impl SessionEngine {
         }
     }
 
-    /// Whether this node's lease has expired, so that frames would be dropped. An echo that was never sent must not count as unanswered.
+    /// Whether this node's lease has expired, so that frames would be dropped. An echo that was never sent must not
+    /// count as unanswered.
     fn is_mute(&self) -> bool {
         lease_end(&self.shard).is_some_and(|end| end < self.shard.now().monotonic)
     }
@@ -367,7 +374,7 @@ impl SessionEngine {
         Some(SessionKind::of(self.core.as_ref()?.row()))
     }
 
-    /// Tells whoever traces this session. Costs a look at a flag where nobody does.
+    /// Reports an event to the traces of this session. Without an active trace, it only reads a flag.
     fn trace<'a>(&mut self, said: impl FnOnce() -> Said<'a>) {
         let shared = &self.shard.shared;
         if !shared.table.published().tracer.is_active() {
@@ -378,7 +385,7 @@ impl SessionEngine {
         }
     }
 
-    /// The row as the table has it, instead of a copy of our own.
+    /// Makes the core share the table's row instead of keeping its own copy.
     fn share_row(&mut self) {
         let facts = self.shard.shared.directory.session(self.tunnel, self.id);
         if let (Some(core), Some(facts)) = (&mut self.core, facts) {

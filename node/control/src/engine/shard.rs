@@ -1,4 +1,5 @@
-//! The engine of a shard: routes packets and the table's verdicts to tunnels and sessions, runs their timers, and starts and stops them.
+//! The engine of a shard: routes packets and the table's verdicts to tunnels and sessions, runs their timers, and
+//! starts and stops them.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::messages::{Image, SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::Counter;
 use crate::table::ReplyTo;
 
-/// See the module.
+/// Dispatches the inputs of one shard.
 #[derive(Debug)]
 pub struct ShardEngine {
     context: Rc<ShardContext>,
@@ -122,7 +123,7 @@ impl ShardEngine {
 
     fn on_tunnel_order(&self, tunnel: TunnelId, order: TunnelOrder) {
         match order {
-            // The table has it, and its birth is on its way here.
+            // The table has the tunnel, but the input that starts its actor has not arrived yet.
             TunnelOrder::Bring(bring) if !self.context.has_tunnel(tunnel) => {
                 tunnel::not_brought(&self.context.shared, &bring.caller, Reason::default());
             }
@@ -150,7 +151,7 @@ impl ShardEngine {
         }
     }
 
-    /// For a tunnel of this node.
+    /// Handles a packet for a tunnel of this node.
     fn deliver(&self, packet: Inbound, relayed: bool) {
         match packet {
             Inbound::Relayed { .. } => {}
@@ -211,15 +212,16 @@ impl ShardEngine {
         }
     }
 
-    /// A frame of a session that has no actor: the table has it before its LAC knows its id, and one that it does not have is over.
+    /// Keeps a frame for a session that has no actor yet. The table has a session before the LAC learns its ID, so a
+    /// session that is not in the table has ended.
     fn keep_early(&self, tunnel: TunnelId, session: SessionId, frame: Vec<u8>) {
         let facts = self.context.shared.directory.session(tunnel, session);
-        // What another LNS says before the packet threads know to whom.
+        // The next LNS has sent this frame before the packet threads knew which session it is for.
         if let Some((caller, _)) = facts
             .as_ref()
             .and_then(|facts| SessionKind::of(&facts.row).caller())
         {
-            // Only a copy, which the subscriber must not get twice.
+            // A Terminate-Request is only a copy of a forwarded frame, and the subscriber must not get it twice.
             if !is_terminate_request(&frame) {
                 session::send(&self.context, caller, frame);
             }
@@ -283,9 +285,9 @@ impl ShardEngine {
                 tunnel::start(&self.context, image);
             }
             None => match refusal {
-                // A tunnel that was to be born again is gone from the table.
+                // The tunnel that was to be restored has left the table.
                 None | Some(Refusal::NoTunnel(_)) => tunnel::stop(&self.context, tunnel),
-                // A new one whose id or key somebody else was given meanwhile, or a life that is over already.
+                // Another tunnel has taken the new tunnel's ID or key meanwhile, or the proposed life is outdated.
                 Some(refusal) => {
                     self.context.shared.metrics.count(Counter::TunnelsNotBorn);
                     tracing::debug!(%tunnel, %refusal, "the session table rejected the new tunnel");
@@ -294,7 +296,8 @@ impl ShardEngine {
         }
     }
 
-    /// Estimates how many packets of admitted tunnels wait. SCCRQs do not count, or a flood of them would keep all LACs out.
+    /// Estimates how many packets of admitted tunnels wait. SCCRQs are left out, or a flood of them would keep all LACs
+    /// out.
     fn note_backlog(&mut self, taken: &Inbound, waiting: usize) {
         let is_of_tunnel = relayed::tunnel_of(taken).is_some();
         self.of_tunnels = self.of_tunnels << 1 | u64::from(is_of_tunnel);
@@ -312,8 +315,8 @@ pub enum Restore {
     AfterCrash,
 }
 
-/// Restores the tunnels of a shard from the table. This must be done before the shard's engine runs, or a tunnel that it accepts meanwhile
-/// would start twice.
+/// Restores the tunnels of a shard from the table. This must be done before the shard's engine runs, or a tunnel that
+/// it accepts meanwhile would start twice.
 pub fn restore_tunnels(shared: &Arc<SharedState>, index: usize, why: Restore) -> impl FnOnce(&Table) + use<> {
     let shared = shared.clone();
     move |table| {
@@ -333,7 +336,7 @@ pub fn restore_tunnels(shared: &Arc<SharedState>, index: usize, why: Restore) ->
     }
 }
 
-/// Proposes a new life for a tunnel. The shard restores the tunnel once the table has accepted that.
+/// Proposes a new life (a fencing token) for a tunnel. The shard restores the tunnel once the table has accepted it.
 pub(super) fn reclaim_tunnel(shared: &SharedState, tunnel: TunnelId) {
     let Some(life) = shared.new_life(tunnel) else {
         return;

@@ -1,8 +1,8 @@
 //! Site-to-site tunnels: which node dials, when, and which address.
 //!
-//! The owner of the group into which a site's name hashes is responsible for that site, and opens a tunnel if the site has none. The tunnel
-//! places the call, and the session is the far end's PPP client. All of them continue from the table, so a new owner does not dial again.
-//! The owner of a tunnel closes it when it is no longer needed.
+//! The owner of the group into which a site's name hashes is responsible for that site, and opens a tunnel if the site
+//! has none. The tunnel places the call, and the session is the far end's PPP client. Tunnel and session are restored
+//! from the table, so a new owner does not dial again. The owner of a tunnel closes it when it is no longer needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -26,12 +26,13 @@ use crate::lns::session::{Denial, Grant};
 use crate::messages::TunnelOrder;
 use crate::metrics::Counter;
 
-/// How often the lines are looked at.
+/// How often the sites are checked.
 const LOOK: Duration = Duration::from_millis(200);
-/// LCP echoes without an answer after which the far end counts as gone.
+/// The far end is considered down after this many unanswered LCP echoes.
 const ECHO_FAILURES: u32 = 3;
 
-/// What a shard remembers of the sites that it looks after. Whoever comes after it begins without.
+/// The dial attempts for the sites that a shard is responsible for. This state is not replicated, so a new owner starts
+/// without it.
 #[derive(Debug, Default)]
 pub struct Sites {
     next_look: Duration,
@@ -41,11 +42,11 @@ pub struct Sites {
 #[derive(Debug, Default)]
 struct Attempts {
     patience: Patience,
-    /// Where the last one went.
+    /// The address of the last attempt.
     endpoint: Option<SocketAddr>,
 }
 
-/// Sees to the lines for which this shard is responsible, if it is time.
+/// If a check is due, dials the sites that this shard is responsible for, and closes surplus tunnels.
 pub fn look(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut sites = shard.sites.borrow_mut();
@@ -89,7 +90,7 @@ fn home(name: &str) -> Group {
     Group::new((fnv1a(name) >> 24) as u8)
 }
 
-/// Dials, if it is time and the far end has not dialled us.
+/// Dials the site if the backoff has expired and the far end has not dialled in.
 fn see_to(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts) {
     let shared = &shard.shared;
     let now = shard.now().monotonic;
@@ -130,7 +131,7 @@ fn targets(shard: &ShardContext, site: &SiteConfig) -> Option<Vec<Target>> {
     (!is_pending).then_some(listed)
 }
 
-/// What `holdfast check` verifies for an address, and cannot for a DNS name.
+/// Checks a resolved address as `holdfast check` checks a configured one. That command cannot check a DNS name.
 fn is_dialable(shared: &SharedState, site: &SiteConfig, address: SocketAddr) -> bool {
     let is_routed_into_the_line = site.routes.iter().any(|route| route.net.contains(&address.ip()));
     !is_routed_into_the_line && !shared.config.load().node.listen.contains(&address)
@@ -151,14 +152,14 @@ fn unresolved(shared: &SharedState, site: &SiteConfig) -> Option<String> {
     all?.into_iter().next()
 }
 
-/// By turns: whichever it was that came to nothing, the one behind it is tried.
+/// The address after the last one that failed, in round-robin order.
 fn next_endpoint(all: &[SocketAddr], last: Option<SocketAddr>) -> Option<SocketAddr> {
     let at = last.and_then(|last| all.iter().position(|endpoint| *endpoint == last));
     let next = at.map_or(0, |at| (at + 1) % all.len());
     all.get(next).copied()
 }
 
-/// Why this node dials nobody.
+/// Why this node dials no site at all.
 fn hindrance(shared: &SharedState) -> Option<&'static str> {
     if shared.table.published().version() < SITES_FROM {
         return Some("a cluster member runs an older version that does not support site-to-site tunnels");
@@ -167,7 +168,7 @@ fn hindrance(shared: &SharedState) -> Option<&'static str> {
     is_closed.then_some("this node does not accept calls; see \"holdfast status\"")
 }
 
-/// The same, if it is this node that is to dial this site.
+/// Why this site is not dialled, if this node is responsible for it.
 pub fn not_dialled(shared: &SharedState, site: &SiteConfig) -> Option<String> {
     shared.table.published().own_epoch(home(&site.name))?;
     hindrance(shared)
@@ -175,22 +176,22 @@ pub fn not_dialled(shared: &SharedState, site: &SiteConfig) -> Option<String> {
         .or_else(|| unresolved(shared, site))
 }
 
-/// Whether the far end has a line to us.
+/// Whether the far end has dialled in and has a session here.
 pub fn is_called_by_peer(shared: &SharedState, site: &SiteConfig) -> bool {
     let Some(user) = &site.peer_user else { return false };
     let mut sessions = shared.directory.of_user(user.as_bytes());
     sessions.any(|(_, facts)| SessionKind::of(&facts.row).has_subscriber())
 }
 
-/// The open session of a line.
+/// The tunnel of the site's open session.
 fn open_session(shared: &SharedState, name: &str) -> Option<TunnelId> {
     let (tunnel, session) = shared.directory.lines().get(name).session?;
     let facts = shared.directory.session(tunnel, session)?;
     facts.row.is_open().then_some(tunnel)
 }
 
-/// Whether a tunnel of the site is to be closed: its address is none of the far end's any more, another tunnel does the work, or a line of the
-/// far end does. All nodes decide alike, from what the table has.
+/// Whether a tunnel of the site must be closed: its endpoint is no longer configured, or another tunnel serves the
+/// site, which either end may have opened. All nodes reach the same decision from the table.
 fn is_surplus(
     shared: &SharedState,
     site: &SiteConfig,
@@ -199,19 +200,20 @@ fn is_surplus(
 ) -> bool {
     let open = open_session(shared, &site.name);
     let chosen = open.or_else(|| all.iter().map(|(tunnel, _)| *tunnel).min());
-    // Compared as configured, so that a line stays up when the addresses of its DNS name change.
+    // Endpoints are compared as configured, so that a tunnel stays up when the addresses of its DNS name change.
     let endpoint = shared.directory.tunnel(tunnel).and_then(|facts| facts.endpoint);
     if endpoint.is_some_and(|endpoint| !site.endpoints.contains(&endpoint)) || chosen != Some(tunnel) {
         return true;
     }
-    // Of two lines that are up, that of the lower name stays, in whatever letters either end writes them.
+    // If both ends have dialled successfully, the session with the lower user name stays. Case is ignored, because the
+    // two ends may spell the names differently.
     let lower = |name: &str| name.to_ascii_lowercase();
     let is_lower = |peer: &String| lower(peer) < lower(&site.user);
     let gives_way = open.is_none() || site.peer_user.as_ref().is_some_and(is_lower);
     gives_way && is_called_by_peer(shared, site)
 }
 
-/// If it is this shard's, and not being closed already.
+/// Closes the tunnel if it belongs to this shard and is not being closed already.
 fn close(shard: &ShardContext, tunnel: TunnelId) {
     let shared = &shard.shared;
     if shared.table.published().owns(tunnel) && tunnel.shard(shared.shards.len()) == shard.index {
@@ -220,7 +222,7 @@ fn close(shard: &ShardContext, tunnel: TunnelId) {
     }
 }
 
-/// What the call of a tunnel is for, if that is a line of our own.
+/// The site that a tunnel of this profile must call, if the profile is a `[[site]]`.
 pub fn call_of(config: &Config, profile: &str) -> Option<Site> {
     config.site(profile).map(|site| Site {
         name: site.name.clone(),
@@ -229,12 +231,12 @@ pub fn call_of(config: &Config, profile: &str) -> Option<Site> {
     })
 }
 
-/// Where it stands in lists of sessions, which it shares with users.
+/// The site's name in session lists, where it appears among user names.
 fn listed_as(name: &str) -> String {
     format!("site:{name}")
 }
 
-/// How PPP is spoken with the far end. Of a site that is gone the line is about to be closed.
+/// The PPP settings for a site. If the site was removed from the configuration, its tunnel is about to be closed.
 pub fn link_config(config: &Config, name: &str) -> LinkConfig {
     let common = accept::link_config(config, name);
     let site = config.site(name);
@@ -254,7 +256,7 @@ pub fn link_config(config: &Config, name: &str) -> LinkConfig {
     }
 }
 
-/// What a line is held to.
+/// The addresses, routes and policy of a site's session.
 pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
     let config = shared.config.load();
     let gone = || {
@@ -283,7 +285,7 @@ pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
     Ok(Grant::elsewhere(profile))
 }
 
-/// Says that a line is up. Why it ends says the history.
+/// Logs that a site-to-site tunnel is up. The call history records why it ends.
 pub fn log_up(shared: &SharedState, tunnel: TunnelId, name: &str) {
     if let Some(tunnel) = shared.directory.tunnel(tunnel) {
         tracing::info!(site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");

@@ -1,14 +1,15 @@
-//! Finds the packets that have waited in a shard's inbox during a stall of its thread, and that would now restart a call's setup. Pure.
+//! Detects the packets that have waited in a shard's inbox during a stall of its thread, and that would now restart a
+//! call's setup. This module is pure.
 //!
-//! Meanwhile the sender has retransmitted them, perhaps to a new owner that has completed the setup. An old Configure-Request would make
-//! that session renegotiate (RFC 1661 §4.1).
+//! Meanwhile the sender has retransmitted them, perhaps to a new owner that has completed the setup. An old
+//! Configure-Request would make that session renegotiate (RFC 1661 §4.1).
 
 use std::time::Duration;
 
 use crate::io::Inbound;
 use crate::io::inbound::{SETUP_LIFE, is_echo, is_terminate_request};
 
-/// See the module.
+/// Tracks the stalls of a shard's thread, and the packets that arrived during them.
 #[derive(Debug, Default)]
 pub struct StalePackets {
     /// When the thread last ran.
@@ -20,7 +21,7 @@ pub struct StalePackets {
 }
 
 impl StalePackets {
-    /// The thread runs. To be called regularly, also while no packets arrive.
+    /// Records that the thread is running. It must be called regularly, even while no packets arrive.
     pub fn note_running(&mut self, now: Duration) {
         if self.ran.replace(now).is_some_and(|ran| now >= ran + SETUP_LIFE) {
             self.resumed = Some(now);

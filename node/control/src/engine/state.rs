@@ -62,7 +62,7 @@ pub struct Surroundings {
     pub metrics: Arc<Metrics>,
 }
 
-/// See the module. It dereferences to its [`Surroundings`].
+/// The state that all shards share. It dereferences to its [`Surroundings`].
 #[derive(Debug)]
 pub struct SharedState {
     surroundings: Surroundings,
@@ -81,24 +81,24 @@ pub struct SharedState {
 pub struct Subscribers {
     /// The users of the configuration.
     pub users: ArcSwap<LocalUsers>,
-    /// What products are held to.
+    /// The policies: rate limits, timeouts and filters.
     pub policies: ArcSwap<Policies>,
-    /// Names of products that servers use and nobody here knows.
+    /// Policy and filter names that RADIUS servers have sent and the configuration does not have.
     pub unknown_names: Mutex<UnknownNames>,
     /// RADIUS attributes that had no effect or caused a rejection.
     pub attribute_counts: Mutex<AttributeCounts>,
-    /// Addresses: who has which, what is free.
+    /// The assigned and the free IPv4 addresses.
     pub pools: Arc<Mutex<Pools>>,
-    /// IPv6 prefixes: who has which, what is free.
+    /// The assigned and the free IPv6 prefixes.
     pub prefixes: Arc<Mutex<Prefixes>>,
-    /// Who we are to DHCPv6 clients.
+    /// The DUID of the DHCPv6 server.
     pub duid: Duid,
-    /// Link settings by LAC profile, made once; a reload clears them.
+    /// A cache of the link settings for each LAC profile. A reload clears it.
     pub link_configs: DashMap<String, Arc<LinkConfig>>,
 }
 
 impl Subscribers {
-    /// See the field.
+    /// The unknown policy and filter names, locked.
     pub fn unknown_names(&self) -> MutexGuard<'_, UnknownNames> {
         self.unknown_names
             .lock()
@@ -113,22 +113,22 @@ impl Subscribers {
     }
 }
 
-/// Whether a tunnel or a call may come in now.
+/// The state that decides whether a new tunnel or call is accepted.
 #[derive(Debug)]
 pub struct Gate {
-    /// For unknown peers. Locked for an SCCRQ only.
+    /// Admission control for new peers. It is locked only to admit tunnels.
     pub admission: Arc<Mutex<Admission>>,
     /// New calls and tunnels are refused: the node is being shut down.
     pub closing: AtomicBool,
-    /// Lines that dial without end. Locked once a call.
+    /// Subscriber lines that redial too often. It is locked once per call.
     pub redials: Mutex<Redials>,
     /// Groups that are about to go to another node.
     pub departures: Arc<Departures>,
-    /// Whether subscribers could send and receive anything, or nobody minds if they cannot.
+    /// Whether this node can forward subscriber traffic, or is configured to accept calls even if it cannot.
     pub carries: bool,
 }
 
-/// The caps of the gate for unknown peers.
+/// The limits of admission control for new peers.
 pub fn admission_limits(config: &Config) -> AdmissionLimits {
     let cap = |value: usize| u32::try_from(value).unwrap_or(u32::MAX);
     AdmissionLimits {
@@ -237,7 +237,7 @@ impl SharedState {
         made
     }
 
-    /// Shows the configured bounds among the metrics.
+    /// Publishes the configured limits as metrics.
     pub fn publish_limits(&self) {
         let config = self.config.load();
         let l2tp = &config.l2tp;
@@ -267,17 +267,17 @@ impl SharedState {
         &self.shards[tunnel.shard(self.shards.len())]
     }
 
-    /// A life above every earlier one of this epoch.
-    /// `None` if another node owns the tunnel.
+    /// A life that is higher than every earlier one of this epoch. `None` if another node owns the tunnel.
     pub fn new_life(&self, tunnel: TunnelId) -> Option<Life> {
         let epoch = self.table.published().own_epoch(tunnel.group())?;
         Some(Life::within(epoch, self.next_life.fetch_add(1, Relaxed)))
     }
 
-    /// Why a tunnel of `profile` may take no further call now, if it may not.
+    /// Why a tunnel of `profile` must refuse new calls now, if it must.
     pub fn calls_refused(&self, tunnel: TunnelId, profile: &str) -> Option<CallRefusal> {
         let config = self.config.load();
-        // A tunnel keeps the profile that it was born with. One further up may have come since, to send its LAC elsewhere.
+        // A tunnel keeps the profile that it was opened with. A reload may since have added an earlier `[[lac]]`
+        // section that disallows this LAC.
         let facts = self.directory.tunnel(tunnel);
         let now = facts.and_then(|facts| config.lac(&facts.host_name, facts.peer.ip()));
         if now.is_some_and(|lac| !lac.allowed) {
@@ -294,7 +294,7 @@ impl SharedState {
         })
     }
 
-    /// Why no call may come in now, whichever LAC it is from: all reasons.
+    /// All reasons why this node refuses new calls from every LAC.
     pub fn all_calls_refused(&self) -> impl Iterator<Item = CallRefusal> {
         let max_sessions = self.config.load().l2tp.max_sessions;
         let reasons = [

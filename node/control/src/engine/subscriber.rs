@@ -26,7 +26,7 @@ use crate::metrics::Counter;
 use crate::names;
 use crate::throttled;
 
-/// What the subscriber is told, whatever the cause.
+/// The message for a subscriber who gets no address, whatever the cause.
 const NO_ADDRESS: &str = "No address available";
 
 /// Authenticates a local user, and finds an address. What is logged goes into `span`.
@@ -144,7 +144,8 @@ fn complete(
     Ok(())
 }
 
-/// The address of this session: the one it has already, if it is still right for the user, or a new one. Also the session that loses it.
+/// Returns the session's address, and the session that loses this address, if any. The session keeps its current
+/// address if that is still valid for the user.
 fn assign(
     shared: &SharedState,
     claim: Claim<'_>,
@@ -185,7 +186,7 @@ fn assign(
     Ok((address, displaced))
 }
 
-/// For which session something is picked.
+/// Describes the session to the pools, which pick an address or prefix for it.
 pub fn seat<'a>(shared: &SharedState, key: SessionIds, is_own: &'a dyn Fn(Group) -> bool) -> Seat<'a> {
     let (group, is_own): (_, &dyn Fn(Group) -> bool) = match is_planted(Bug::SliceShared) {
         true => (Group::new(0), &|_| true),
@@ -204,7 +205,8 @@ fn horizon(shared: &SharedState) -> u64 {
     members.map_or(u64::MAX, |members| members.horizon())
 }
 
-/// Those of a subscriber's networks that still rest in the table under another name, or under another spelling of the same one.
+/// The subscriber's networks that the table still has in hold-down under another user name, or under another spelling
+/// of the same name.
 fn inherited(shared: &SharedState, user: &str, address: Option<Ipv4Addr>, pair: Pair) -> Vec<Inherited> {
     let now = shared.now().monotonic;
     let from = |address| {
@@ -224,7 +226,7 @@ fn inherited(shared: &SharedState, user: &str, address: Option<Ipv4Addr>, pair: 
     address.into_iter().chain(prefixes).collect()
 }
 
-/// The table has refused the address that was reserved for this session: it gets another one next time.
+/// Records that the table has rejected the address reserved for this session. The next attempt gets a different one.
 pub fn address_refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
     shared.metrics.count(Counter::AddressRefused);
     prefixes::refused(shared, tunnel, session);
@@ -240,7 +242,7 @@ pub fn address_refused(shared: &SharedState, tunnel: TunnelId, session: SessionI
     }
 }
 
-/// The session's actor ends: an address that was reserved and never confirmed is free again.
+/// Frees the address and prefixes that were reserved but never confirmed, when the session's actor stops.
 pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
     prefixes::release(shared, tunnel, session);
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {

@@ -1,26 +1,27 @@
 //! Contains panics. A state machine that has panicked is dropped, and a new one is restored from the row.
 //!
-//! actix restarts an actor that has stopped, but not one that has panicked, so each engine runs its state machine inside [`contain`].
+//! actix restarts an actor that has stopped, but not one that has panicked, so each engine runs its state machine
+//! inside [`contain`].
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-/// Panics of one actor within [`PANIC_WINDOW`] after which it is not born again but closed.
+/// An actor that panics more often than this within [`PANIC_WINDOW`] is closed instead of restored.
 pub const PANICS_MAX: usize = 30;
 
 /// See [`PANICS_MAX`].
 pub const PANIC_WINDOW: Duration = Duration::from_secs(60);
 
-/// Births in a row that may panic before the actor is closed.
+/// How many consecutive restores may panic before the actor is closed.
 pub const BIRTHS_MAX: u32 = 5;
 
 /// Runs `work` on a core; `None` if it panicked, after which the core must be dropped.
 pub fn contain<R>(work: impl FnOnce() -> R) -> Option<R> {
-    // Unwind safety: the caller drops whatever the closure has touched, and the row is what counts.
+    // Unwind safety: the caller drops whatever the closure has touched, and the row is the source of truth.
     catch_unwind(AssertUnwindSafe(work)).ok()
 }
 
-/// Tells a panic from a loop of panics.
+/// Distinguishes occasional panics from a panic loop.
 #[derive(Debug, Default)]
 pub struct PanicHistory {
     recent: Vec<Duration>,
@@ -36,7 +37,7 @@ impl PanicHistory {
         self.recent.len() > PANICS_MAX || self.births_failed > BIRTHS_MAX
     }
 
-    /// Notes an input that was handled after a birth.
+    /// Records that the core has handled an input without a panic.
     pub fn handled(&mut self) {
         self.births_failed = 0;
     }

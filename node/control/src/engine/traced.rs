@@ -16,24 +16,24 @@ use crate::support::{
 };
 use crate::table::forwarding::address;
 
-/// Lines of one session that are kept until it is known whose it is.
+/// How many trace lines of a session are buffered until its user name is known.
 const EARLY_MAX: usize = 64;
-/// For how long, in microseconds.
+/// How long buffered lines stay valid, in microseconds.
 const EARLY_US: u64 = 120_000_000;
 
-/// What is said of a session.
+/// An event of a session.
 #[derive(Debug)]
 pub enum Said<'a> {
-    /// By the subscriber.
+    /// A frame from the subscriber.
     Came(&'a [u8]),
-    /// To the subscriber.
+    /// A frame to the subscriber.
     Sent(&'a [u8]),
-    /// Something happened.
+    /// Any other event, as text.
     Words(String),
 }
 
 impl Said<'_> {
-    /// The link has ended.
+    /// The event for the end of the PPP link.
     pub fn over(reason: &Reason) -> Self {
         Self::Words(format!(
             "PPP ended: {}",
@@ -41,7 +41,7 @@ impl Said<'_> {
         ))
     }
 
-    /// Somebody was judged.
+    /// The event for an accepted or rejected login.
     pub fn decided(decision: &Result<Grant, Denial>) -> Self {
         Self::Words(match decision {
             Ok(grant) => format!("login accepted: {}", granted(grant)),
@@ -62,14 +62,14 @@ fn granted(grant: &Grant) -> String {
     what.join(", ")
 }
 
-/// Of one session.
+/// The trace buffer of one session.
 #[derive(Debug, Default)]
 pub struct Traced {
     early: VecDeque<TraceEvent>,
 }
 
 impl Traced {
-    /// To be called only while somebody traces.
+    /// Reports or buffers an event. It must be called only while a trace is active.
     pub fn note(&mut self, shared: &SharedState, ids: SessionIds, core: &Session, said: &Said<'_>) {
         let row = core.row();
         let mut subject = subscriber(shared, ids.0, row);
@@ -85,7 +85,7 @@ impl Traced {
         let line = line(shared, ids, row, &subject, said);
         if is_watched {
             let early = std::mem::take(&mut self.early).into_iter();
-            // An earlier trace may have left some.
+            // Skip old lines that an earlier trace has left in the buffer.
             for mut early in early.filter(|early| early.at_us + EARLY_US >= line.at_us) {
                 early.who = subject.name();
                 tracer.tell(&subject, &early);
@@ -129,7 +129,7 @@ fn line(
     }
 }
 
-/// A packet of a subscriber's own.
+/// Traces a subscriber's data packet.
 pub fn note_packet(shared: &SharedState, copy: &Tapped) {
     let Some(facts) = shared.directory.session(copy.session.0, copy.session.1) else {
         return;
@@ -152,7 +152,7 @@ pub fn note_packet(shared: &SharedState, copy: &Tapped) {
     shared.table.published().tracer.tell_packet(&subject, &line);
 }
 
-/// Packets that should have been shown, and were not.
+/// Reports how many data packets the trace has missed.
 pub fn note_missed(shared: &SharedState, packets: u64) {
     let line = TraceEvent {
         at_us: shared.clock.unix().as_micros() as u64,
@@ -164,7 +164,7 @@ pub fn note_missed(shared: &SharedState, packets: u64) {
     shared.table.published().tracer.tell_of_packets(&line);
 }
 
-/// A control message of a tunnel; to be called only while somebody traces.
+/// Traces a tunnel's control message. It must be called only while a trace is active.
 pub fn note_control(shared: &SharedState, tunnel: TunnelId, came: bool, datagram: &[u8]) {
     let call = Call::read(datagram);
     let Some(text) = call.text else { return };
@@ -181,7 +181,7 @@ pub fn note_control(shared: &SharedState, tunnel: TunnelId, came: bool, datagram
     shared.table.published().tracer.tell(&subject, &line);
 }
 
-/// A LAC's first message, or our answer to one that gets no tunnel.
+/// Traces a LAC's first message, or the refusal of that message.
 pub fn note_first(shared: &SharedState, lac: SocketAddr, local: SocketAddr, came: bool, datagram: &[u8]) {
     let tracer = &shared.table.published().tracer;
     if !tracer.is_active() {

@@ -27,12 +27,12 @@ use crate::dataplane::TunnelShared;
 use crate::lns::reason::{self, End};
 use crate::lns::tunnel::{Command, SessionRequest, Tunnel};
 use crate::lns::{Now, terminate_cause};
-use crate::members::handover::Word;
+use crate::members::handover::UnderWayFlag;
 use crate::messages::{Image, Onwards, SessionOrder, ShardInput, TunnelOrder, session_row};
 use crate::metrics::Counter;
 use crate::table::ReplyTo;
 
-/// Orders that may wait until the tunnel is restored. One more is lost.
+/// How many orders may wait until the tunnel is restored. Further orders are dropped.
 const ORDERS_WAITING_MAX: usize = 16;
 
 /// An input of a [`TunnelEngine`].
@@ -46,9 +46,9 @@ pub enum TunnelInput {
     Datagram(Option<SocketAddr>, Vec<u8>),
     /// The table's answer to a change.
     Verdict {
-        /// Of the core that proposed the change.
+        /// The life of the core that proposed the change.
         life: Life,
-        /// Of the change.
+        /// The revision of the change.
         revision: u64,
         /// `None` if the change was accepted.
         refusal: Option<Refusal>,
@@ -59,7 +59,7 @@ pub enum TunnelInput {
     Wake,
     /// A request from one of the tunnel's sessions.
     Request(SessionId, SessionRequest),
-    /// An order from outside.
+    /// A command from a session, an operator or another part of the node.
     Order(TunnelOrder),
     /// Send the next Terminate-Requests.
     Goodbye(Box<Goodbye>),
@@ -71,14 +71,14 @@ impl From<TunnelOrder> for TunnelInput {
     }
 }
 
-/// See the module.
+/// Runs one tunnel.
 #[derive(Debug)]
 pub struct TunnelEngine {
     shard: Rc<ShardContext>,
     id: TunnelId,
     /// `None` while the tunnel waits to be restored.
     core: Option<Box<Tunnel>>,
-    /// Of the latest core, even if that was dropped. Verdicts for other lives are ignored.
+    /// The life of the latest core, even if that core was dropped. Verdicts for other lives are ignored.
     life: Option<Life>,
     peer: SocketAddr,
     local: Option<SocketAddr>,
@@ -87,13 +87,13 @@ pub struct TunnelEngine {
     shared: Option<Arc<TunnelShared>>,
     panics: PanicHistory,
     give_up: bool,
-    /// Whether something is under way that another owner would have to begin anew.
-    under_way: Word,
+    /// Whether the tunnel has work in progress that another owner would have to start again.
+    under_way: UnderWayFlag,
     /// Sessions whose PPP negotiation was under way when the tunnel was restored.
     begun: BTreeSet<SessionId>,
-    /// Orders that came while there was no core.
+    /// Orders that arrived while there was no core.
     waiting: Vec<TunnelOrder>,
-    /// Its subscribers are being told that it ends.
+    /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
 }
 
@@ -115,7 +115,7 @@ pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId) {
     stop_sessions(shard, tunnel, |_| true);
 }
 
-/// Ends the actors of a tunnel's sessions that are `gone`.
+/// Stops the actors of the tunnel's sessions for which `gone` is true.
 fn stop_sessions(shard: &ShardContext, tunnel: TunnelId, gone: impl Fn(SessionId) -> bool) {
     for (_, session) in shard.sessions_of(tunnel) {
         if gone(session) {
@@ -124,7 +124,8 @@ fn stop_sessions(shard: &ShardContext, tunnel: TunnelId, gone: impl Fn(SessionId
     }
 }
 
-/// Tells a session that no call carries it, for this reason; without one it may ask again at once.
+/// Tells a switched session why its outbound call was not placed. If the reason is empty, the session may retry at
+/// once.
 pub(super) fn not_brought(shared: &SharedState, caller: &Caller, reason: Reason) {
     if let Some(ids) = caller.ids() {
         let onwards = Onwards {
@@ -140,7 +141,7 @@ impl TunnelEngine {
     pub fn new(shard: Rc<ShardContext>, id: TunnelId) -> Self {
         let departures = shard.shared.gate.departures.clone();
         Self {
-            under_way: Word::new(departures, id.group()),
+            under_way: UnderWayFlag::new(departures, id.group()),
             shard,
             id,
             begun: BTreeSet::new(),
@@ -188,7 +189,7 @@ impl TunnelEngine {
         }
     }
 
-    /// Lets the core work, and carries out its commands. A panic drops the core.
+    /// Runs `work` on the core, and carries out the core's commands. A panic drops the core.
     pub fn run(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
@@ -226,7 +227,8 @@ impl TunnelEngine {
         }
     }
 
-    /// Created only where something is logged, because it costs as much as handling a message.
+    /// Enters the tunnel's log span. That costs as much as handling a message, so it is done only where something is
+    /// logged.
     fn span(&self) -> tracing::span::EnteredSpan {
         tracing::info_span!("tunnel", id = %self.id, peer = %self.peer).entered()
     }
@@ -348,7 +350,7 @@ impl TunnelEngine {
         self.run(|core, now| core.disconnect(now, session, cdn, end));
     }
 
-    /// Restores a session from its row, as that is once all earlier proposals are decided.
+    /// Restores a session from its row, which is read once all earlier proposals are decided.
     fn bear_session(&self, session: SessionId) {
         let shared = self.shard.shared.clone();
         let tunnel = self.id;

@@ -1,11 +1,12 @@
-//! Traffic counters that outlive the process.
+//! Persists traffic counters, so that they survive the process.
 //!
-//! Packet threads count in memory. Every ten seconds, and whenever somebody asks, the totals are written to a file. Only what has been written
-//! is shown, so a figure that somebody has seen never goes back after a kill. A kill costs the packets that were counted since the last writing,
-//! unless a keeper has the counters.
+//! The packet threads count in memory. The totals are written to a file every ten seconds, and whenever they are
+//! queried. Only written totals are shown, so a reported value never decreases after the process is killed. A kill
+//! loses the packets counted since the last write, unless a keeper process holds the counters.
 //!
-//! What other members have reported is written as well, and shown once it is. They repeat their reports only when they hear of this node again,
-//! and until then the sum would be lower than before. [`crate::traffic::figures`] has the format of the files.
+//! The traffic that other members have reported is written too, and is shown only afterwards. Members repeat their
+//! reports only when they reconnect to this node, and until then the sum would be lower than before.
+//! [`crate::traffic::figures`] defines the file format.
 
 use std::collections::HashMap;
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! The interface between accounting and the RADIUS client: accounting gives a request, and hears what came of it.
+//! The interface between accounting and the RADIUS client: accounting submits a request, and receives its outcome.
 
 use std::pin::Pin;
 

@@ -1,9 +1,10 @@
-//! The last accounting records of a node that ends its sessions on purpose (`shutdown --disconnect`): the Stops, and an Accounting-Off if the
-//! whole cluster ends.
+//! The last accounting records of a node that ends its sessions on purpose (`shutdown --disconnect`): the Stops, and an
+//! Accounting-Off if the whole cluster stops.
 //!
-//! A node waits until the servers have confirmed its own records. If all other nodes are being stopped as well, it also waits for theirs, since
-//! without a quorum nobody could end a session or confirm a record. Then the leader sends the Accounting-Off. Records that are not confirmed in
-//! time stay in the table, and the next start delivers them.
+//! A node waits until the servers have confirmed its own records. If all other nodes are stopping too, it also waits
+//! for their records, because without a quorum no node could end a session or confirm a record. The leader then sends
+//! the Accounting-Off. Records that are not confirmed in time stay in the table, and are delivered after the next
+//! start.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Reads from the session table what accounting needs: records that are owed, and the rows of sessions that are due for an interim.
+//! Reads what accounting needs from the session table: pending records, and the rows of sessions that are due for an
+//! interim update.
 
 use std::sync::Arc;
 

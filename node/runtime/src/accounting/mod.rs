@@ -1,14 +1,14 @@
-//! Delivers accounting records. One task reads the table's outbox, asks the pure part ([`crate::aaa::accounting`]) what to send, and sends it.
+//! Delivers accounting records. One task reads the table's outbox, asks the pure part ([`crate::aaa::accounting`]) what
+//! to send, and sends it.
 //!
 //! ```text
-//!   table's thread --news--> Keeper --Send--> courier (RADIUS client) --outcome--> Keeper
-//!         ^                    |  |
-//!         +--- Acknowledge,----+  +--last words of sessions that are gone--> other members
-//!              Finalize
+//!   table thread --new records--> DeliveryTask --Send--> courier (RADIUS client) --outcome--> DeliveryTask
+//!         ^                          |  |
+//!         +--Acknowledge, Finalize---+  +--final counters of ended sessions--> other members
 //! ```
 //!
-//! Each node delivers the records of the groups that it owns. For the sessions of other groups it only tells the other members how much it has
-//! forwarded, because their Stops carry the sum of all nodes.
+//! Each node delivers the records of the groups that it owns. For the sessions of other groups it only reports to the
+//! other members how much it has forwarded, because a Stop record carries the sum over all nodes.
 
 pub mod checkpoint;
 mod courier;
@@ -72,8 +72,8 @@ enum Told {
     Gone,
 }
 
-/// See the module.
-struct Keeper {
+/// The state of the task that delivers accounting records.
+struct DeliveryTask {
     common: Common,
     checkpoint: Arc<Checkpoint>,
     courier: Arc<dyn Courier>,
@@ -103,7 +103,7 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
     common
         .metrics
         .set_limit(Limit::AccountingOutbox, OUTBOX_MAX as u64);
-    let mut keeper = Keeper {
+    let mut task = DeliveryTask {
         common: common.clone(),
         checkpoint,
         courier,
@@ -121,12 +121,12 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
         work: JoinSet::new(),
     };
     loop {
-        keeper.turn().await;
-        let wait = keeper.patience();
+        task.turn().await;
+        let wait = task.patience();
         tokio::select! {
-            () = common.table.published().accounting.news() => keeper.has_news = true,
-            Some(done) = keeper.work.join_next() => match done {
-                Ok(done) => keeper.on_done(done),
+            () = common.table.published().accounting.news() => task.has_news = true,
+            Some(done) = task.work.join_next() => match done {
+                Ok(done) => task.on_done(done),
                 Err(error) => tracing::error!(
                     %error,
                     "an accounting task panicked; its work is retried after the node restarts"
@@ -135,13 +135,13 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
             () = tokio::time::sleep(wait) => {}
         }
         // What has been done meanwhile is taken in one turn.
-        while let Some(Ok(done)) = keeper.work.try_join_next() {
-            keeper.on_done(done);
+        while let Some(Ok(done)) = task.work.try_join_next() {
+            task.on_done(done);
         }
     }
 }
 
-impl Keeper {
+impl DeliveryTask {
     fn patience(&self) -> Duration {
         let now = clock::since_boot();
         let look = self.looked_at + if self.has_news { LOOK } else { TURN };

@@ -1,4 +1,4 @@
-//! The accounting servers of the configuration in force, reached through the node's RADIUS client.
+//! Sends accounting requests to the currently configured servers, through the node's RADIUS client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -1,8 +1,9 @@
-//! Compares the configurations of the members: what all must have alike, and who differs.
+//! Compares the members' configurations: which settings must be equal, and which members differ.
 //!
-//! Each node tells the others digests of its configuration, in its Hello and again after a reload. Pools that differ would give one address to two
-//! subscribers. So a node refuses to start with other pools than the cluster's; one that runs already only warns, because ending it would cost
-//! sessions. Everything else that differs is a warning too, clocks included, since no session depends on it.
+//! Each node sends digests of its configuration in its Hello, and again after a reload. Different pools could give one
+//! address to two subscribers, so a node refuses to start if its pools differ from the cluster's. A running node only
+//! warns, because stopping it would cost sessions. Every other difference, including that of the clocks, is only a
+//! warning, because no session depends on it.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -1,6 +1,7 @@
-//! Groups that are about to go to another node: what the rest of this node has to know of them, and the messages between nodes about them.
+//! Tracks the groups that are about to be handed over to another node, and defines the messages between nodes about
+//! them.
 //!
-//! [`crate::lns::handover`] decides when a group may go, [`crate::operator::handover`] has it go.
+//! [`crate::lns::handover`] decides when a group may move, and the daemon's `operator::handover` moves it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering::Relaxed};
@@ -74,15 +75,15 @@ impl Departures {
     }
 }
 
-/// One tunnel's word on whether it has something under way; dropped, it has nothing.
+/// One tunnel's entry in its group's count of tunnels with work in progress. Dropping the flag clears it.
 #[derive(Debug)]
-pub struct Word {
+pub struct UnderWayFlag {
     departures: Arc<Departures>,
     group: Group,
     under_way: bool,
 }
 
-impl Word {
+impl UnderWayFlag {
     /// Nothing is under way yet.
     pub fn new(departures: Arc<Departures>, group: Group) -> Self {
         Self {
@@ -104,7 +105,7 @@ impl Word {
     }
 }
 
-impl Drop for Word {
+impl Drop for UnderWayFlag {
     fn drop(&mut self) {
         self.set(false);
     }
@@ -209,7 +210,7 @@ mod tests {
         assert!(departures.is_going(Group::new(7)) && !departures.holds_calls(Group::new(7)));
         departures.set_phase(Group::new(7), Phase::Leaving);
         assert!(departures.is_leaving(Group::new(7)) && departures.holds_calls(Group::new(7)));
-        let mut words = [(); 2].map(|()| Word::new(departures.clone(), Group::new(7)));
+        let mut words = [(); 2].map(|()| UnderWayFlag::new(departures.clone(), Group::new(7)));
         words.iter_mut().for_each(|word| word.set(true));
         words[0].set(true);
         words[0].set(false);

@@ -1,4 +1,4 @@
-//! What other members have said that several threads need. The peers thread writes it.
+//! The state received from other members that several threads need. The peers thread writes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;

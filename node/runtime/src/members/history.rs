@@ -1,5 +1,5 @@
-//! What members tell each other for the history of calls: a record of a LAC that one has turned away, which is not read here, and a user of whom
-//! nothing is to be kept.
+//! The messages between members for the call history: the record of a refused LAC, which is opaque here, and the
+//! request to delete a user's records.
 
 const TAG: u8 = 0xd7;
 

@@ -1,5 +1,5 @@
-//! What the hosts of the other members take themselves, and the routers beside them: no subscriber reaches it, by whichever node his packets
-//! leave.
+//! The addresses of the other members' hosts and of their neighbouring routers. Subscribers cannot reach these
+//! addresses, whichever node forwards their packets.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -1,7 +1,7 @@
 //! Asks the other members what they observe about some sessions.
 //!
-//! Drop counters are kept by whichever node forwards a packet, and the state of a negotiation by the session's owner; neither is in the
-//! table. A member of an older release ignores the question, and is reported as not having answered.
+//! Drop counters are kept by the node that forwards a packet, and the state of a negotiation by the session's owner;
+//! neither is in the table. A member of an older release ignores the query, and is reported as not having answered.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,7 +1,8 @@
-//! Members that come and go by the configuration alone, with `[cluster] automatic`.
+//! Join requests for `[cluster] automatic`, where the membership follows the configuration.
 //!
-//! A node that is to be taken in knocks at all members it reaches, again and again. Whoever acts for the cluster sees who knocks and who is in the file
-//! no more, and gives the orders that an operator would give, one at a time.
+//! A node that wants to join repeatedly sends a request (a knock) to every member that it reaches. The member that acts
+//! for the cluster sees which nodes want to join and which are no longer configured, and issues the commands that an
+//! operator would, one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;

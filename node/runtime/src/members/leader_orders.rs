@@ -1,7 +1,7 @@
-//! Messages about orders that only the leader can carry out. A node asks the leader on its operator's behalf, and the leader answers. Members also
-//! tell a removed node by them that it is no member any more.
+//! The messages for commands that only the leader can carry out. A node sends its operator's command to the leader, and
+//! the leader answers. Members also use these messages to tell a node that it was removed from the cluster.
 //!
-//! Each is a tag and JSON. Older versions know shorter orders, and skip a tag that they do not know.
+//! Each message is a tag followed by JSON. Older versions know shorter commands, and ignore unknown tags.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

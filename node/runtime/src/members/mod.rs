@@ -1,8 +1,9 @@
 //! The other members of the cluster, as this node sees them.
 //!
-//! [`Members`] is what everybody may read. The table's thread writes it: its failure detector ([`crate::table::detector`]) says who lives.
-//! The other modules are what members say to each other: `agreement` on their configurations, `leader_orders`, `handover`, `remote_orders`
-//! and `relayed`; what has been said and is for several threads waits in [`Heard`].
+//! Any thread may read [`Members`]. The table thread writes it, and its failure detector ([`crate::table::detector`])
+//! decides which members are alive. Most submodules define messages between members, such as `agreement`,
+//! `leader_orders`, `handover`, `remote_orders` and `relayed`. [`Heard`] stores the received state that several threads
+//! need.
 
 pub mod agreement;
 pub mod handover;

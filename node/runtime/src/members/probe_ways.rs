@@ -1,5 +1,5 @@
-//! By which ways the probes of other members come. Each goes as a datagram and on the stream; where the datagrams stay away the network drops
-//! UDP, and the cluster goes on by TCP alone, which stalls at a loss.
+//! Tracks whether each member's probes arrive over UDP, TCP or both. Every probe is sent both ways. If only the
+//! datagrams are missing, the network drops UDP, and the cluster relies on TCP, which stalls after a packet loss.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

@@ -1,4 +1,5 @@
-//! How packets of a LAC, and an operator's order to end a session or tunnel, are written on their way to the tunnel's owner.
+//! The encoding of what is relayed to a tunnel's owner: a LAC's packets, and an operator's command to end a session or
+//! tunnel.
 
 use holdfast_cluster::Epoch;
 use holdfast_protocol::{SessionId, TunnelId};

@@ -1,7 +1,8 @@
-//! Orders for a session that another node owns: a change by a RADIUS server, or its end.
+//! Commands for a session that another node owns: a change from a RADIUS server, a disconnect, or a probe.
 //!
-//! The owner does not answer. Whoever gave the order sees in his own copy of the table whether it is done, and repeats it until then, to the next
-//! owner if there is one; repeating does no harm. An order is a tag and JSON, and a node that does not know the tag skips it.
+//! The owner does not acknowledge a command. The sender sees in its own copy of the table whether the command is done,
+//! and repeats it until then, to the new owner if the group has moved. Commands are idempotent. Each is a tag followed
+//! by JSON, and a node ignores unknown tags.
 
 use std::sync::Mutex;
 

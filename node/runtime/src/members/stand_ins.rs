@@ -1,6 +1,7 @@
 //! The members that could serve in this node's place, according to their latest probes.
 //!
-//! The peers thread records these, so they stay current while the table's thread, and with it the failure detector, hangs.
+//! The peers thread records these members, so the list stays current while the table thread, and with it the failure
+//! detector, hangs.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -1,4 +1,5 @@
-//! A trace at all members: the one that an operator asked says to the others again and again whom he traces, and they send the lines.
+//! Extends a trace to all members. The node that an operator has asked repeatedly tells the other members what to
+//! trace, and they send back the trace lines.
 
 use holdfast_cluster::NodeId;
 use prost::Message;

@@ -1,10 +1,12 @@
-//! Whose turn it is to be restarted: one member at a time, so that an upgrade of all at once costs nobody his session.
+//! Lets only one member restart at a time, so that no session is lost when all members are upgraded at once.
 //!
-//! The leader gives the turn, and takes it back when that member is there again, as another process that has caught up. A leader that
-//! was elected just now may not know whom the last one has given it to, so it waits until that member has said that it stops.
+//! The leader grants the turn, and takes it back when that member has returned as a new process and has caught up. A
+//! newly elected leader may not know which member has the turn, so it waits until that member has had time to announce
+//! that it is stopping.
 //!
-//! A member that resets its links for the XDP program takes the same turn. It stays the same process, so it renews the turn while it needs
-//! it, and the turn ends [`UNUSED`] after the last renewal, or [`RESTART`] after it if the member's link has not recovered.
+//! A member that resets its links to attach the XDP program takes the same turn. Its process stays the same, so it
+//! renews the turn for as long as it needs it. The turn ends [`UNUSED`] after the last renewal, or [`RESTART`] after it
+//! if the member's link has not recovered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

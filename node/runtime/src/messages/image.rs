@@ -1,4 +1,4 @@
-//! The rows from which the actors of a tunnel and its sessions are born.
+//! The rows from which a tunnel and its sessions are restored.
 
 use std::sync::Arc;
 
@@ -6,23 +6,23 @@ use holdfast_cluster::records::{SessionRow, TunnelRow};
 use holdfast_cluster::{Life, Table};
 use holdfast_protocol::{SessionId, TunnelId};
 
-/// A tunnel and its sessions as the table has them: what an actor is born from.
+/// A copy of the table's state for one tunnel and its sessions.
 #[derive(Clone, Debug)]
 pub struct Image {
-    /// The tunnel.
+    /// The tunnel's row.
     pub row: Arc<TunnelRow>,
-    /// Its sessions, by id.
+    /// The rows of its sessions, sorted by ID.
     pub sessions: Vec<Arc<SessionRow>>,
-    /// The life under which a change is accepted now.
+    /// The life (a fencing token) under which the table now accepts changes.
     pub life: Life,
-    /// Session ids that rest, with the table time of their release.
+    /// Session IDs in hold-down, each with the table time of its release.
     pub resting: Vec<(SessionId, u64)>,
-    /// Sessions that are still to be cleared because another one took their place.
+    /// Sessions that a newer session has replaced, and that must still be cleared.
     pub replaced: Vec<SessionId>,
 }
 
 impl Image {
-    /// Of one tunnel.
+    /// Reads the image of a tunnel. `None` if the table does not have the tunnel.
     pub fn of(table: &Table, tunnel: TunnelId) -> Option<Self> {
         let found = table.tunnel(tunnel)?;
         Some(Self {
@@ -35,7 +35,7 @@ impl Image {
     }
 }
 
-/// The row of one session, for an actor that has to be born again.
+/// The row from which a single session is restored.
 pub fn session_row(table: &Table, tunnel: TunnelId, session: SessionId) -> Option<Arc<SessionRow>> {
     table.session(tunnel, session).cloned()
 }

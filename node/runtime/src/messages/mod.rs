@@ -1,11 +1,12 @@
-//! What the threads of a node tell each other's actors.
+//! The messages that a node's threads send to the engines of its shards.
 //!
 //! ```text
-//!   table's thread --verdicts, births--> ShardInput --> shard's actor --> TunnelOrder, SessionOrder --> tunnels, sessions
-//!   operator, RADIUS client --orders, answers--^
+//!   table thread --verdicts, rows--> ShardInput --> shard --TunnelOrder, SessionOrder--> tunnels, sessions
+//!   operator, RADIUS client --commands, answers--^
 //! ```
 //!
-//! What is told to the table's thread is in [`crate::table::handle`], what packet threads say in [`crate::io::inbound`].
+//! Requests to the table thread are in [`crate::table::handle`], and messages from the packet threads are in
+//! [`crate::io::inbound`].
 
 mod image;
 mod orders;

@@ -1,4 +1,4 @@
-//! Orders for the actor of a tunnel or of a session.
+//! Commands (orders) for the engine of a tunnel or a session.
 
 use std::sync::Arc;
 
@@ -16,41 +16,41 @@ use crate::lns::session::Progress;
 use crate::lns::terminate_cause;
 use crate::lns::tunnel::{Bring, RefusedSession};
 
-/// Something from outside the tunnel's own life.
+/// A command for a tunnel.
 #[derive(Debug)]
 pub enum TunnelOrder {
-    /// Close it: StopCCN.
+    /// Close the tunnel with a StopCCN. The fields are the result code and the Acct-Terminate-Cause.
     Close(ResultCode, u32),
-    /// As [`Self::Close`]: another one does its work.
+    /// Close a site-to-site tunnel that is no longer needed.
     CloseSpare,
-    /// End it without a word: its LAC has restarted.
+    /// Drop the tunnel without sending a message, because its LAC has restarted.
     Abandon,
-    /// Close it if its LAC has not answered yet: others wait for its place.
+    /// Close the tunnel if its LAC has not answered yet, because queued SCCRQs need its half-open slot.
     GiveWay,
-    /// Clear a session whose place another one of its user took.
+    /// Clear a session that a newer session of the same user has replaced.
     ClearReplaced(SessionId),
-    /// A session's core panicked: have it born again from its row.
+    /// Restore a session from its row, for example after its core has panicked.
     BearSession(SessionId),
-    /// A session's panics do not end: clear it.
+    /// Clear a session whose core keeps panicking.
     GiveUpSession(SessionId),
-    /// The table refuses again and again what a session asks for: clear it. With the user name for the log.
+    /// Clear a session whose changes the table keeps rejecting. The second field is the user name for the log.
     ClearRefused(SessionId, Vec<u8>),
-    /// Bring a call: a session is passed on.
+    /// Place the outbound call of a switched session.
     Bring(Box<Bring>),
-    /// The call for this session is of no use any more, if it has not been answered.
+    /// Cancel the outbound call for this switched session, unless the call has been answered.
     GiveUpBrought(SessionIds),
-    /// The session that this call of ours has carried is over, and why, if that is known.
+    /// Clear this outbound call because its switched session has ended. The second field is the reason, if known.
     ClearBrought(SessionId, Option<Arc<Reason>>),
-    /// The peer opens one to us while we open this one, and its tie breaker wins.
+    /// The peer is opening a tunnel to this node at the same time, and this tunnel has not won the tie break.
     Cross(Box<Sccrq>),
     /// Answer with [`crate::lns::tunnel::Tunnel::unacknowledged`].
     Describe(oneshot::Sender<(u16, u16)>),
-    /// Panic, to show that it is contained.
+    /// Panic, to test that the panic is contained.
     InjectPanic,
 }
 
 impl TunnelOrder {
-    /// An operator wants it ended.
+    /// The order with which an operator closes a tunnel.
     pub fn administrative_end() -> Self {
         Self::Close(
             ResultCode::new(stop_result::GENERAL_REQUEST),
@@ -59,61 +59,62 @@ impl TunnelOrder {
     }
 }
 
-/// Something from outside the session's own life.
+/// A command or a notification for a session.
 #[derive(Debug)]
 pub enum SessionOrder {
-    /// The tunnel had the row of this serial number accepted.
+    /// The table has accepted the row with this serial number.
     Accepted(u32),
-    /// What RADIUS servers say of the subscriber.
+    /// The RADIUS answer to the subscriber's Access-Request.
     Judged(Box<Answered>),
-    /// The table refused what it asked for: it goes on from this row, alone.
+    /// The table has rejected a change of this session. The session continues from its row, and the tunnel's other
+    /// sessions are not affected.
     Refused(Box<RefusedSession>),
     /// Half of the reserved data sequence numbers are used.
     ReserveSequence,
-    /// Hold it to something else; the table tells what came of it.
+    /// Apply a change, such as a new rate limit. The sender sees the result in the table.
     Change(Box<Change>),
     /// Whether the Accounting Stop of the subscriber's earlier session still waits for delivery.
     EarlierStop {
         /// The number of the login that has asked.
         login: u64,
-        /// The answer.
+        /// `true` if the Stop is not confirmed yet.
         is_pending: bool,
     },
-    /// End it unless its subscriber gives a sign of life, because that subscriber seems to be redialling.
+    /// End the session unless its subscriber answers an LCP echo. The subscriber seems to be redialling.
     Probe,
-    /// What became of the call by which it is passed on.
+    /// The outcome of a switched session's outbound call.
     Onwards(Box<Onwards>),
-    /// End it by somebody's order: LCP Terminate, then CDN.
+    /// End the session for this reason: LCP Terminate-Request, then CDN.
     Close(Why),
-    /// Answer how far the call has come.
+    /// Report how far the call's setup has progressed.
     Describe(oneshot::Sender<Progress>),
-    /// Panic, to show that it is contained.
+    /// Panic, to test that the panic is contained.
     InjectPanic,
 }
 
-/// What became of a call that was to carry a session on.
+/// The outcome of a switched session's outbound call.
 #[derive(Debug)]
 pub struct Onwards {
-    /// As the session numbered it.
+    /// The number that the session gave to this attempt.
     pub attempt: u32,
-    /// The call, or why it is over or never was.
+    /// The connected call, or why the call has failed or ended.
     pub outcome: Result<SessionIds, Arc<Reason>>,
 }
 
 impl SessionOrder {
-    /// An operator wants it ended.
+    /// The order with which an operator ends a session.
     pub fn administrative_end() -> Self {
         Self::Close(Why::Operator)
     }
 }
 
-/// What servers said to a question.
+/// The result of an Access-Request.
 #[derive(Debug)]
 pub struct Answered {
-    /// As the session numbered it.
+    /// The number of the login that has asked.
     pub question: u64,
-    /// What the subscriber said.
+    /// The subscriber's credentials.
     pub request: Box<AuthRequest>,
-    /// What the servers said.
+    /// The server's reply, or why there is none.
     pub answer: Answer,
 }

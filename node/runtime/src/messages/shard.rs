@@ -9,91 +9,93 @@ use tokio::sync::mpsc;
 
 use super::{Image, SessionOrder, TunnelOrder};
 
-/// What the rest of the node tells a shard. Bounded by what is in flight, not by a queue length: each verdict answers a proposal,
-/// and those are bounded.
+/// An input for a shard. The queue has no length limit: each verdict answers a proposal, and the number of proposals in
+/// flight is bounded.
 #[derive(Debug)]
 pub enum ShardInput {
-    /// The answer to a change.
+    /// The table's answer to a change.
     ChangeVerdict {
-        /// Whose change.
+        /// The tunnel that proposed the change.
         tunnel: TunnelId,
-        /// The life under which it was proposed.
+        /// The life under which the change was proposed.
         life: Life,
-        /// Its revision.
+        /// The revision of the change.
         revision: u64,
-        /// Why not.
+        /// Why the table rejected the change; `None` if it was accepted.
         refusal: Option<Refusal>,
     },
-    /// The answer to the removal of a tombstone.
+    /// The table's answer to the removal of a tombstone.
     RemovalVerdict {
-        /// Which tombstone.
+        /// The tunnel whose tombstone was to be removed.
         tunnel: TunnelId,
-        /// Why not.
+        /// Why the table rejected the removal; `None` if it was accepted.
         refusal: Option<Refusal>,
     },
-    /// A tunnel was created or reclaimed and is to be born from its row.
+    /// Start or restore a tunnel from its rows, after it was created, reclaimed or taken over.
     Birth {
-        /// Which.
+        /// The tunnel.
         tunnel: TunnelId,
-        /// Its rows; `None` if it was refused or is gone.
+        /// The tunnel's rows; `None` if the proposal was rejected or the tunnel is gone.
         image: Option<Box<Image>>,
-        /// Why not.
+        /// Why the table rejected the proposal, if it did.
         refusal: Option<Refusal>,
     },
-    /// A group has a new owner. What acted for it here is over; if the new owner is this node, births follow.
+    /// A group has a new owner, so its actors on this node must stop. If this node is the new owner, a [`Self::Birth`]
+    /// follows for each tunnel.
     GroupTaken {
-        /// 0..=255.
+        /// The group.
         group: Group,
     },
-    /// The births that a `GroupTaken` brings have been sent.
+    /// Every [`Self::Birth`] that follows a [`Self::GroupTaken`] has been sent, so held packets can be replayed.
     Replay {
-        /// 0..=255.
+        /// The group.
         group: Group,
     },
-    /// A session is to be born again from its row.
+    /// Restore a session from its row.
     SessionBirth {
-        /// Its tunnel.
+        /// The session's tunnel.
         tunnel: TunnelId,
-        /// Which.
+        /// The session.
         session: SessionId,
-        /// Its row; `None` if it is gone.
+        /// The session's row; `None` if the session is gone.
         row: Option<Arc<SessionRow>>,
     },
-    /// Another session of the same user took this one's place.
+    /// A newer session of the same user has replaced this session.
     Replaced {
-        /// Its tunnel.
+        /// The session's tunnel.
         tunnel: TunnelId,
-        /// Which.
+        /// The replaced session.
         session: SessionId,
     },
     /// A control message that another shard received for a tunnel of this one (a repeated SCCRQ).
     Control {
-        /// For which tunnel.
+        /// The destination tunnel.
         tunnel: TunnelId,
         /// The datagram.
         datagram: Vec<u8>,
     },
-    /// Do something to a tunnel.
+    /// An order for a tunnel.
     Tunnel {
-        /// To which.
+        /// The tunnel.
         tunnel: TunnelId,
-        /// What.
+        /// The order.
         order: TunnelOrder,
     },
-    /// Do something to a session.
+    /// An order for a session.
     Session {
-        /// Its tunnel.
+        /// The session's tunnel.
         tunnel: TunnelId,
-        /// Which.
+        /// The session.
         session: SessionId,
-        /// What.
+        /// The order.
         order: SessionOrder,
     },
-    /// Panic, to show that it is contained. Refused unless the process was started for fault injection.
+    /// Panic, to test that the panic is contained. The request is refused unless the process was started for fault
+    /// injection.
     InjectPanic,
 }
 
-/// The way to a shard's actors.
+/// The sending end of a shard's input queue.
 #[derive(Clone, Debug)]
 pub struct ShardSender(mpsc::UnboundedSender<ShardInput>);
 
@@ -104,7 +106,7 @@ impl ShardSender {
         (Self(sender), inputs)
     }
 
-    /// Never blocks. After the node's end the input is dropped.
+    /// Queues an input without blocking. The input is dropped if the node has stopped.
     pub fn send(&self, input: ShardInput) {
         let _ = self.0.send(input);
     }

@@ -1,4 +1,5 @@
-//! What the table's thread notes for accounting: when each session is due for an interim, and that a new record is owed.
+//! The table thread's notes for accounting: when each session is due for an interim update, and that a new record is
+//! pending.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};

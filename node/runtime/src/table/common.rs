@@ -1,4 +1,5 @@
-//! The handles that every part of the control side may use: configuration, table, directory, packet threads, members, counters.
+//! The handles that every part of the control plane may use: the configuration, the session table and its indexes, the
+//! packet threads, the other members and the metrics.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The failure detector, run by the table's thread. If this node leads, its judgements move the groups of dead nodes.
+//! The failure detector, which runs on the table thread. If this node is the leader, the detector reassigns the groups
+//! of dead nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};

@@ -1,6 +1,8 @@
-//! Indexes over the session table for the control side: tunnels by LAC, sessions by user and address, and how many there are.
+//! Indexes over the session table for the control plane: tunnels by LAC, sessions by user and address, and their
+//! counts.
 //!
-//! The table's thread writes them and everybody reads them. All of it is derived from the table, and is rebuilt when the process starts.
+//! The table thread writes the indexes, and any thread reads them. They are derived from the table, and are rebuilt
+//! when the process starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -21,7 +23,7 @@ use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::lns::{onward, rows};
 use crate::names;
-use crate::table::lines::Lines;
+use crate::table::lines::SiteStatuses;
 use crate::table::names::Names;
 use crate::table::passes::Passes;
 use crate::table::tunnel_ids::TunnelIds;
@@ -114,7 +116,7 @@ pub struct Directory {
     /// By the session that is passed on: the call of ours that does it, or is to.
     onward: DashMap<SessionIds, (u32, SessionIds)>,
     passes: Passes,
-    lines: Lines,
+    lines: SiteStatuses,
     /// By accounting id: sessions that are gone and whose traffic is yet to be told.
     departed: DashMap<String, Departed>,
 }
@@ -136,16 +138,16 @@ struct ProfileUse {
     sessions: usize,
 }
 
-/// A new tunnel's place on a shard; dropped, it is free again.
+/// A slot for a new tunnel on a shard, and the ID drawn for it. Dropping the reservation releases both.
 #[derive(Debug)]
-pub struct Place<'a> {
+pub struct TunnelReservation<'a> {
     directory: &'a Directory,
     shard: usize,
     drawn: Option<TunnelId>,
     kept: bool,
 }
 
-impl Place<'_> {
+impl TunnelReservation<'_> {
     /// Which shard.
     pub fn shard(&self) -> usize {
         self.shard
@@ -166,7 +168,7 @@ impl Place<'_> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for TunnelReservation<'_> {
     fn drop(&mut self) {
         if !self.kept {
             self.directory.loads()[self.shard] -= 1;
@@ -197,7 +199,7 @@ impl Directory {
             dialled: Mutex::default(),
             onward: DashMap::new(),
             passes: Passes::default(),
-            lines: Lines::default(),
+            lines: SiteStatuses::default(),
             departed: DashMap::new(),
         }
     }
@@ -232,11 +234,11 @@ impl Directory {
     }
 
     /// A place for a new tunnel on the shard with the fewest.
-    pub fn place(&self) -> Place<'_> {
+    pub fn place(&self) -> TunnelReservation<'_> {
         let mut load = self.loads();
         let shard = (0..load.len()).min_by_key(|shard| load[*shard]).unwrap_or(0);
         load[shard] += 1;
-        Place {
+        TunnelReservation {
             directory: self,
             shard,
             drawn: None,
@@ -347,8 +349,8 @@ impl Directory {
         })
     }
 
-    /// Lines of our own.
-    pub fn lines(&self) -> &Lines {
+    /// The status of the site-to-site tunnels.
+    pub fn lines(&self) -> &SiteStatuses {
         &self.lines
     }
 

@@ -1,9 +1,10 @@
-//! Proposes changes to the session table, and tells the rest of the node what the applied ones mean.
+//! Proposes changes to the session table, and passes the effects of applied changes to the rest of the node.
 //!
-//! An accepted change reaches the forwarding tables before it reaches its proposer. A shard therefore knows a new tunnel before the SCCRP
-//! leaves that invites traffic for it.
+//! An accepted change reaches the forwarding tables before it reaches its proposer. A shard therefore knows a new
+//! tunnel before the SCCRP is sent that invites traffic for it.
 //!
-//! The engine has no thread and no clock. [`super::thread`] drives it in the daemon, and the simulation drives it in virtual time.
+//! The engine has no thread and no clock. [`super::thread`] drives it in the daemon, and the simulation drives it in
+//! virtual time.
 
 mod switching;
 
@@ -41,9 +42,9 @@ pub struct TableEngine {
     published: Arc<Published>,
     forwarding: Forwarding,
     shards: Vec<ShardSender>,
-    /// This process acts for its groups, and so numbers their sequenced sessions.
+    /// This process has taken its groups, and so assigns the sequence numbers of their sequenced sessions.
     numbers: bool,
-    /// Groups have changed their owner since the routers were told.
+    /// A group has changed its owner since the routes were last updated.
     groups_changed: bool,
     /// See [`Self::take_decided_assigns`].
     decided_assigns: Vec<(NodeId, u64)>,
@@ -106,12 +107,12 @@ impl TableEngine {
         &self.replica
     }
 
-    /// For Raft's messages and ticks, and for writing the log.
+    /// The replica, for Raft's messages and ticks, and for writing the log.
     pub fn replica_mut(&mut self) -> &mut Replica {
         &mut self.replica
     }
 
-    /// The last log entry that the whole node knows of.
+    /// The last log entry whose effects have reached the rest of the node.
     pub fn handed_out(&self) -> u64 {
         self.handed_out
     }
@@ -121,7 +122,7 @@ impl TableEngine {
         self.replica.is_idle() && self.deferred.is_empty()
     }
 
-    /// Whether a [`Request::Stop`] has had its turn.
+    /// Whether a [`Request::Stop`] has been carried out.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -155,7 +156,7 @@ impl TableEngine {
             Ok(()) => {
                 self.replies.insert(token, reply);
             }
-            // The copy that waits will get the verdict.
+            // An identical proposal is pending, and will get the verdict.
             Err(ProposeError::Repeated) => self.metrics.count(Counter::ProposalsRepeated),
             Err(ProposeError::Full | ProposeError::TooLarge { .. }) => self.never_judged(reply),
         }
@@ -178,7 +179,8 @@ impl TableEngine {
         })
     }
 
-    /// For the failure detector: the nodes whose Assign was decided or lost, each with the last log index that was applied then.
+    /// For the failure detector: the nodes whose Assign was decided or lost, each with the last log index that was
+    /// applied then.
     pub fn take_decided_assigns(&mut self) -> Vec<(NodeId, u64)> {
         std::mem::take(&mut self.decided_assigns)
     }
@@ -190,7 +192,8 @@ impl TableEngine {
         self.forwarding.tell_kernel(anyway, owned)
     }
 
-    /// Answers the oldest deferred request if it is due: the earlier proposals are decided, or cannot get further without the other members.
+    /// Answers the oldest deferred request if it is due: the earlier proposals are decided, or cannot get further
+    /// without the other members.
     fn answer_next(&mut self) -> bool {
         let oldest = self
             .replies
@@ -223,8 +226,8 @@ impl TableEngine {
         }
     }
 
-    /// This process numbers the sequenced sessions of its groups only after its Take is applied. Until then, the log may still bring
-    /// sequence numbers that an earlier process of this node has reserved and used.
+    /// This process assigns sequence numbers for its groups only after its Take is applied. Until then, the log may
+    /// still bring sequence numbers that an earlier process of this node has reserved and used.
     fn begin_numbers(&mut self) {
         if self.numbers || !self.published.bearing.load(Relaxed) {
             return;
@@ -261,7 +264,7 @@ impl TableEngine {
         }
     }
 
-    /// Updates what other threads can read without asking.
+    /// Updates the values that other threads read without a query.
     pub fn publish(&self) {
         let leadership = self.replica.leadership();
         self.published.term.store(leadership.term, Relaxed);
@@ -370,8 +373,8 @@ impl TableEngine {
         }
     }
 
-    /// Older tunnels of the same peer under the same key belong to a LAC that has forgotten them. Wherever the new one was
-    /// established, it is the old one's owner that lets it go.
+    /// Drops an older tunnel with the same peer and key as a newly established one, because the LAC has forgotten it.
+    /// The older tunnel's owner does this, whichever node established the new one.
     fn drop_stale_tunnels(&mut self) {
         for tunnel in self.forwarding.take_established() {
             let stale = self.forwarding.directory().superseded_by(tunnel);
@@ -386,7 +389,7 @@ impl TableEngine {
         }
     }
 
-    /// A snapshot took the table's place: whatever was derived from it is derived anew.
+    /// Rebuilds all derived state after a snapshot has replaced the table.
     fn on_table_replaced(&mut self, now: Duration) {
         self.forwarding.replace(now, self.replica.table());
         for group in Group::all() {
@@ -395,8 +398,8 @@ impl TableEngine {
         }
     }
 
-    /// What a tunnel of this node is born from. `None` also if the table, which is ahead of what has been told, has given its group
-    /// away already.
+    /// The rows from which a tunnel of this node is restored. `None` also if the table, which is ahead of the published
+    /// state, has already reassigned the tunnel's group.
     fn image(&self, tunnel: TunnelId) -> Option<Box<Image>> {
         let group = tunnel.group();
         let Ownership { owner, epoch, .. } = self.replica.table().ownership(group);

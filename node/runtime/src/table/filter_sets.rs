@@ -1,4 +1,5 @@
-//! Tells the packet threads which sessions have which filters. They know each combination of filters by a number.
+//! Tells the packet threads which sessions have which filters. The packet threads identify each combination of filters
+//! by a number.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Turns each change of the session table into an update of the packet threads' forwarding tables, and of the pools, routes and indexes.
+//! Turns each change of the session table into an update of the packet threads' forwarding tables, and of the pools,
+//! routes and indexes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! The way to the table's thread: proposals, questions and changes of configuration, handed in from any thread.
+//! The queues to the table thread. Any thread can submit proposals, queries and configuration changes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,10 +18,11 @@ use crate::lns::repeats::PeerKey;
 use crate::members::FromPeer;
 use crate::metrics::{Counter, Metrics};
 
-/// Requests waiting for the table's thread. A proposal that finds it full is sent again by its owner.
+/// How many requests may wait for the table thread. If the queue is full, a proposal is dropped and its proposer
+/// repeats it.
 pub const REQUESTS_MAX: usize = 65_536;
 
-/// Messages of other members waiting for the table's thread. More are dropped, as on any network.
+/// How many messages from other members may wait for the table thread. Further messages are dropped, as on any network.
 const PEER_MESSAGES_MAX: usize = 65_536;
 
 /// Where a verdict goes.
@@ -36,30 +37,30 @@ pub enum ReplyTo {
         /// The revision that was proposed.
         revision: u64,
     },
-    /// To the shard: a tunnel is to be born, created or reclaimed.
+    /// To the shard, which starts the tunnel that was created or reclaimed.
     Birth {
         /// The tunnel.
         tunnel: TunnelId,
-        /// The peer's key that was claimed for it, if it is a new one.
+        /// The peer's key that was claimed for the tunnel, if the tunnel is new.
         key: Option<PeerKey>,
     },
-    /// To a tunnel's actor: its tombstone is to go.
+    /// To a tunnel's actor: the answer to the removal of its tombstone.
     Removal {
         /// The tunnel.
         tunnel: TunnelId,
     },
-    /// To the failure detector: groups of this node were to be assigned to others.
+    /// To the failure detector: the answer to the reassignment of this member's groups.
     Assign(NodeId),
-    /// To whoever waits.
+    /// To a caller that awaits the verdict.
     Waiter(oneshot::Sender<Verdict>),
-    /// Nobody needs to know.
+    /// The verdict is discarded.
     Nobody,
 }
 
 /// Reads the table.
 pub type Query = Box<dyn FnOnce(&Table) + Send>;
 
-/// What is to be done with the Raft group itself.
+/// An operation on the Raft group itself.
 pub type Steer = Box<dyn FnOnce(&mut Replica) + Send>;
 
 /// An input of the [`super::engine::TableEngine`].
@@ -78,11 +79,11 @@ pub enum Request {
     Stop,
 }
 
-/// The way to the table's thread.
+/// The sending end of the queues to the table thread.
 #[derive(Clone, Debug)]
 pub struct TableHandle {
     requests: Sender<Request>,
-    /// A queue of its own, so that heartbeats do not wait behind proposals.
+    /// A separate queue, so that heartbeats do not wait behind proposals.
     peers: Sender<FromPeer>,
     published: Arc<Published>,
     metrics: Arc<Metrics>,
@@ -102,20 +103,20 @@ impl std::fmt::Debug for Request {
 }
 
 impl TableHandle {
-    /// What anyone may read without asking.
+    /// The values that any thread can read without a query.
     pub fn published(&self) -> &Published {
         &self.published
     }
 
-    /// Hands in what came from another member. Should the queue be full it is lost, as on any network.
+    /// Queues a message from another member. If the queue is full, the message is dropped, as on any network.
     pub fn from_peer(&self, from: FromPeer) {
         if !offer(&self.peers, PEER_MESSAGES_MAX, from) {
             self.metrics.count(Counter::PeersFramesDropped);
         }
     }
 
-    /// Proposes a command. Should the queue be full the proposal vanishes, as one can in a
-    /// cluster (`false` then): its owner sends it again.
+    /// Proposes a command. Returns `false` if the queue is full. The proposal is then lost, as it can be in a cluster,
+    /// and the proposer repeats it.
     pub fn propose(&self, reply: ReplyTo, command: impl Into<Command>) -> bool {
         self.metrics.count(Counter::Proposals);
         let taken = self.request(Request::Propose(reply, Box::new(command.into())));
@@ -125,51 +126,51 @@ impl TableHandle {
         taken
     }
 
-    /// Changes that wait to be proposed.
+    /// The number of changes that wait to be proposed.
     pub fn waiting(&self) -> usize {
         self.requests.len() + self.published.waiting.load(Relaxed)
     }
 
-    /// Runs `read` on the table after everything proposed before. `false` if it cannot be asked now.
+    /// Runs `read` on the table after all earlier proposals. Returns `false` if the query cannot be queued.
     pub fn query(&self, read: impl FnOnce(&Table) + Send + 'static) -> bool {
         self.request(Request::Query(Box::new(read)))
     }
 
-    /// As [`Self::query`], with an answer. `None` if the table cannot be asked.
+    /// Like [`Self::query`], but returns the result. `None` if the queue is full or the thread has stopped.
     pub async fn ask<R: Send + 'static>(&self, read: impl FnOnce(&Table) -> R + Send + 'static) -> Option<R> {
         let (answer, answered) = oneshot::channel();
         let asked = self.query(move |table| {
-            // An asker who went away needs no answer.
+            // The caller may have stopped waiting.
             let _ = answer.send(read(table));
         });
         if asked { answered.await.ok() } else { None }
     }
 
-    /// Has the table's thread change the Raft group or say how it is. `None` if it cannot be asked.
+    /// Changes or inspects the Raft group on the table thread. `None` if the queue is full or the thread has stopped.
     pub async fn steer<R: Send + 'static>(
         &self,
         change: impl FnOnce(&mut Replica) -> R + Send + 'static,
     ) -> Option<R> {
         let (answer, answered) = oneshot::channel();
         let steer = move |replica: &mut Replica| {
-            // An asker who went away needs no answer.
+            // The caller may have stopped waiting.
             let _ = answer.send(change(replica));
         };
         let asked = self.request(Request::Steer(Box::new(steer)));
         if asked { answered.await.ok() } else { None }
     }
 
-    /// Has other pools routed and announced. `false` if the table cannot be told now.
+    /// Replaces the pools that are routed and announced. Returns `false` if the request cannot be queued.
     pub fn set_pools(&self, pools: PoolNetworks) -> bool {
         self.request(Request::Pools(pools))
     }
 
-    /// Has packets held to other filters. `false` if the table cannot be told now.
+    /// Replaces the filters that apply to packets. Returns `false` if the request cannot be queued.
     pub fn set_filters(&self, filters: Arc<Filters>) -> bool {
         self.request(Request::Filters(filters))
     }
 
-    /// Ends the thread after what was proposed before is on disk.
+    /// Stops the thread once all earlier proposals are on disk.
     pub fn stop(&self) {
         let _ = self.requests.send(Request::Stop);
     }
@@ -209,7 +210,7 @@ impl TableEnd {
     }
 }
 
-/// The way to a table's thread that is yet to be started: what is handed in waits for it.
+/// Creates the queues to a table thread that has not started yet. Requests wait until it starts.
 pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableEnd) {
     let (sender, requests) = unbounded();
     let (to_table, peers) = unbounded();

@@ -1,4 +1,5 @@
-//! Receives what other members send and hands it to whom it is for: the table's thread, a shard's actors, a packet thread, or [`Heard`].
+//! Receives the messages of other members, and dispatches each to the table thread, a shard, a packet thread or
+//! [`Heard`].
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;

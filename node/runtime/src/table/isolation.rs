@@ -1,4 +1,5 @@
-//! Stops forwarding when this node was cut off from its cluster for too long, since others may have its subscribers' addresses by then.
+//! Stops forwarding when this node has been isolated from its cluster for too long, because its subscribers' addresses
+//! may have been reassigned by then.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,5 @@
-//! Lines of our own, by the names of their `[[site]]`s: which session is whose, and how the last one came to its end. Derived from the table.
+//! The status of each site-to-site tunnel, by the name of its `[[site]]`: the current session, and why the last one
+//! ended. The status is derived from the session table.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,16 +8,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use holdfast_cluster::records::Reason;
 use holdfast_protocol::SessionIds;
 
-/// What is known of a line.
+/// The status of one site-to-site tunnel.
 #[derive(Clone, Debug, Default)]
-pub struct Line {
+pub struct SiteStatus {
     /// Its session, from the call on.
     pub session: Option<SessionIds>,
     /// How the last one ended, or the last attempt.
     pub last_end: Option<LastEnd>,
 }
 
-/// See [`Line::last_end`].
+/// See [`SiteStatus::last_end`].
 #[derive(Clone, Debug)]
 pub struct LastEnd {
     /// Which address of the far end it was.
@@ -25,17 +26,17 @@ pub struct LastEnd {
     pub reason: Arc<Reason>,
 }
 
-/// See the module.
+/// The status of every site-to-site tunnel, by site name.
 #[derive(Debug, Default)]
-pub struct Lines(Mutex<BTreeMap<String, Line>>);
+pub struct SiteStatuses(Mutex<BTreeMap<String, SiteStatus>>);
 
-impl Lines {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Line>> {
+impl SiteStatuses {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, SiteStatus>> {
         self.0.lock().expect("nothing panics with the lines locked")
     }
 
     /// What is known of the line to this site.
-    pub fn get(&self, site: &str) -> Line {
+    pub fn get(&self, site: &str) -> SiteStatus {
         self.lock().get(site).cloned().unwrap_or_default()
     }
 
@@ -90,7 +91,7 @@ mod tests {
             endpoint: None,
             reason: Arc::default(),
         };
-        let lines = Lines::default();
+        let lines = SiteStatuses::default();
         lines.put("berlin", ids(1));
         lines.put("berlin", ids(2));
         lines.end("berlin", Some(ids(1)), end());

@@ -1,13 +1,14 @@
 //! This node's replica of the session table, and everything that the node derives from it.
 //!
 //! ```text
-//!   proposals, queries --handle--> engine (Raft, log, apply) --verdicts, rows--> the shards' actors
+//!   proposals, queries --handle--> engine (Raft, log, apply) --verdicts, rows--> the shards
 //!   other members --incoming--^     |
-//!                                   +--> forwarding: the packet threads' tables, directory, pools, routes (`reach`), filters
-//!                                   +--> published: what any thread may read without asking
+//!                                   +--> forwarding: packet threads' tables, directory, pools, routes, filters
+//!                                   +--> published: values that any thread reads without a query
 //! ```
 //!
-//! `thread` drives the engine, and runs the failure detector (`detector`, `isolation`). [`Common`] bundles the handles to all of this.
+//! `thread` drives the engine, and runs the failure detector (`detector`, `isolation`). `reach` computes the routes.
+//! [`Common`] bundles the handles to all of this.
 
 pub mod accounting_notes;
 mod common;

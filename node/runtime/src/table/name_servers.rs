@@ -1,4 +1,4 @@
-//! The name servers of sessions, for the packet threads: one list for all sessions that were given the same.
+//! The DNS servers of each session, for the packet threads. Sessions with the same DNS servers share one list.
 
 use std::collections::HashSet;
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! Sessions by all that a RADIUS server may call them ([`Name`]), so that an order for one of hundreds of thousands does not look at the others.
+//! An index of sessions by every identifier that a RADIUS server may use ([`Name`]), so that a CoA or Disconnect
+//! request does not scan hundreds of thousands of sessions.
 
 use std::collections::BTreeSet;
 use std::mem;

@@ -1,4 +1,4 @@
-//! The log line about a subscriber who comes online. The one about his end is the history's.
+//! Logs that a subscriber has come online. The call history logs the end of the session.
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::TunnelId;

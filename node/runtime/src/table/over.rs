@@ -1,4 +1,5 @@
-//! What became of calls, on its way to the history: the table's thread and the actors only hand it over.
+//! The queue of ended and refused calls for the call history. The table thread and the shards only enqueue these
+//! events.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Where the updates of the forwarding table go: to the packet threads in the daemon, and to a plain table in the simulation.
+//! The destination of forwarding table updates: the packet threads in the daemon, or a plain table in the simulation.
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Brings packets for numbered sessions to the node that numbers them: the owner of the tunnel's group.
+//! Sends the packets of sequenced sessions to the node that assigns their sequence numbers: the owner of the tunnel's
+//! group.
 
 use std::sync::Arc;
 

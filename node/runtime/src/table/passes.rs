@@ -1,7 +1,8 @@
-//! Loops over several LNSs: a call that we have passed on comes back to us under the same serial number and from the same line.
+//! Detects tunnel switching loops over several LNSs: a switched call comes back with the same serial number and calling
+//! number.
 //!
-//! Once may be chance, where a LAC counts anew after a restart and its former calls are still there. So he is let through once more, and
-//! the third time he is not.
+//! One repetition can be a coincidence, if a LAC has restarted its serial numbers while its earlier calls still exist.
+//! The call is therefore switched a second time, and refused the third time.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

@@ -1,4 +1,5 @@
-//! Asks the kernel for the largest packet on the way to each LAC. Nodes have different routes, so the answer never enters the session table.
+//! Asks the kernel for the path MTU to each LAC. Nodes have different routes, so the result is never stored in the
+//! session table.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ pub struct Paths {
     probe: PathProbe,
 }
 
-/// Tunnels of one way are alike.
-pub type Way = (Option<IpAddr>, IpAddr, Arc<str>);
+/// The local address, the peer's address and the LAC profile. Tunnels with the same key have the same path MTU.
+pub type PathKey = (Option<IpAddr>, IpAddr, Arc<str>);
 
 impl Paths {
     /// By the configuration in force.
@@ -28,8 +29,8 @@ impl Paths {
         }
     }
 
-    /// The way of a tunnel.
-    pub fn way(tunnel: &TunnelFacts) -> Way {
+    /// The key of a tunnel's path.
+    pub fn way(tunnel: &TunnelFacts) -> PathKey {
         let local = tunnel.local.map(|local| local.ip());
         (local, tunnel.peer.ip(), tunnel.profile.clone())
     }

@@ -1,4 +1,5 @@
-//! What the table's thread publishes in atomics, so that anybody can read it without asking: who owns which group, who leads, table time.
+//! The values that the table thread publishes in atomics, so that any thread can read them without a query: the owner
+//! of each group, the leader, and the table time.
 
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};

@@ -1,4 +1,5 @@
-//! Which networks the kernel routes to the TUN, and which of them this node announces to the routers. Derived from the sessions of the table.
+//! Which networks the kernel routes to the TUN interface, and which of them this node announces to the routers. Both
+//! are derived from the sessions in the table.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -1,4 +1,5 @@
-//! Sessions whose subscribers were asked for a sign of life, on behalf of a call at this node. Their owners report the answers.
+//! Tracks the sessions that are being probed with an LCP echo on behalf of a new call at this node. The sessions'
+//! owners report the replies.
 
 use dashmap::DashMap;
 use holdfast_protocol::SessionIds;

@@ -1,7 +1,7 @@
 //! The thread that drives the [`TableEngine`] and the failure detector.
 //!
-//! Every round serves the other members and Raft first, and then applies changes for a bounded time. A storm of calls or the removal of a huge
-//! tunnel is thus spread over many rounds, and delays neither probes nor Raft's heartbeats.
+//! Every round serves the other members and Raft first, and then applies changes for a bounded time. A storm of calls
+//! or the removal of a huge tunnel is thus spread over many rounds, and delays neither probes nor Raft's heartbeats.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,7 +1,8 @@
-//! Which tunnel ids are free: neither taken nor resting after a tunnel that had them.
+//! Tracks which tunnel IDs are free: neither in use nor in hold-down after their last tunnel.
 //!
-//! The table judges each id. Were it left to the table alone, of LACs that dial by the thousand after an outage many would draw an id that
-//! still rests, be refused, and come again seconds later. One word an id, so that a search through all of them takes microseconds.
+//! The session table validates each ID too. Without this index, when thousands of LACs dial after an outage, many would
+//! get an ID in hold-down, be rejected, and retry seconds later. Each ID takes one machine word, so a search through
+//! all IDs takes microseconds.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

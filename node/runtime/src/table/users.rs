@@ -1,4 +1,5 @@
-//! How many sessions each user has open, and which. Routers write names in any letter case, so it does not count.
+//! The open sessions of each user, and their count. User names are compared without regard to case, because CPEs send
+//! them in any case.
 
 use std::collections::VecDeque;
 

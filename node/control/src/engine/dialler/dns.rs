@@ -12,7 +12,7 @@ use crate::throttled;
 /// The addresses of an endpoint, as far as they are known.
 #[derive(Debug, Default)]
 pub struct Resolved {
-    /// Those of an IP version that this node listens on.
+    /// The addresses of an IP version that this node listens on.
     pub addresses: Vec<SocketAddr>,
     /// A DNS lookup is running that is worth waiting for.
     pub is_pending: bool,
@@ -20,7 +20,7 @@ pub struct Resolved {
     pub error: Option<String>,
 }
 
-/// Never blocks: starts a DNS lookup where the cache needs one.
+/// Returns the cached addresses, and starts a DNS lookup if the cache needs one. It never blocks.
 pub fn resolve(shard: &ShardContext, endpoint: &Endpoint) -> Resolved {
     let shared = &shard.shared;
     if let Some(host) = endpoint.host() {
@@ -60,12 +60,12 @@ pub fn cached(shared: &SharedState, endpoint: &Endpoint) -> Resolved {
     }
 }
 
-/// The result of an [`Output::Resolve`]. May be called on any thread.
+/// Stores the result of an [`Output::Resolve`]. It may be called on any thread.
 pub fn handle_lookup(shared: &SharedState, host: &str, result: Result<Vec<IpAddr>, String>) {
     let now = shared.now().monotonic;
     if let Err(error) = &result {
         shared.metrics.count(Counter::LnsLookupsFailed);
-        // A site that is down asks every few seconds.
+        // A site that is down repeats the lookup every few seconds, so only a new error is logged.
         let is_new = endpoints(shared).names.answer(now, host).error.as_ref() != Some(error);
         if is_new {
             throttled!(

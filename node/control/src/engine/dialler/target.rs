@@ -13,19 +13,19 @@ use crate::lns::profile::{NextLns, Priority};
 /// An LNS that may take a session, and how it is dialled.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// Of the `[[forward]]` or `[[site]]`, or made from a Tunnel-Assignment-ID.
+    /// The name of the `[[forward]]` or `[[site]]`, or a name derived from a Tunnel-Assignment-ID.
     pub name: String,
-    /// As configured, or as the RADIUS server wrote it.
+    /// The endpoint as the configuration or the RADIUS server specifies it.
     pub endpoint: Endpoint,
     /// `None` until the endpoint's DNS name is resolved.
     pub address: Option<SocketAddr>,
-    /// When it is tried.
+    /// The target's position in the order of attempts.
     pub priority: Priority,
-    /// The secret shared with it, and the host name that we send.
+    /// The tunnel secret, and the host name that this node sends.
     pub offer: Offer,
-    /// From where the tunnel is opened; `None`: from the first address to which LACs dial.
+    /// The tunnel's source address. `None` selects the first address that LACs dial.
     pub source: Option<IpAddr>,
-    /// What goes along.
+    /// Which details of the call are sent to this LNS.
     pub told: Told,
     pub(super) sharing: Sharing,
 }
@@ -35,7 +35,7 @@ pub struct Target {
 pub(super) enum Sharing {
     /// Each node has one tunnel for all calls with the same [`Destination`].
     Shared,
-    /// The call has a tunnel for itself.
+    /// The call has its own tunnel.
     Dedicated {
         /// The peer may dial at the same time, and then one tunnel is enough (RFC 2661 §4.4.3).
         needs_tie_breaker: bool,
@@ -43,7 +43,7 @@ pub(super) enum Sharing {
 }
 
 impl Target {
-    /// Those of a `[[forward]]`, each preferred to the next.
+    /// The targets of a `[[forward]]`, in order of preference.
     pub fn of_forward(forward: &ForwardConfig) -> Vec<Self> {
         let target = |(preference, endpoint): (u32, &Endpoint)| Self {
             name: forward.name.clone(),
@@ -61,7 +61,7 @@ impl Target {
         (0..).zip(&forward.endpoints).map(target).collect()
     }
 
-    /// Those of a `[[site]]`.
+    /// The targets of a `[[site]]`.
     pub fn of_site(site: &SiteConfig) -> Vec<Self> {
         let target = |endpoint: &Endpoint| Self {
             name: site.name.clone(),
@@ -85,14 +85,14 @@ impl Target {
         site.endpoints.iter().map(target).collect()
     }
 
-    /// Those of the `[[forward]]` or `[[site]]` with this name; no name is used for both.
+    /// The targets of the `[[forward]]` or `[[site]]` with this name. No name is used for both.
     pub(super) fn named(config: &Config, name: &str) -> Vec<Self> {
         let forward = config.forwards.iter().find(|forward| forward.name == name);
         let of_site = || config.site(name).map(Self::of_site);
         forward.map(Self::of_forward).or_else(of_site).unwrap_or_default()
     }
 
-    /// One that a RADIUS server has named.
+    /// A target that a RADIUS server has specified.
     pub fn of_radius(next: NextLns) -> Self {
         Self {
             name: match next.assignment.as_str() {
@@ -134,7 +134,7 @@ impl Target {
         Some(Destination::new(&self.name, self.address?, &self.offer))
     }
 
-    /// Whether both would use the same tunnel.
+    /// Whether both targets would use the same tunnel.
     pub fn is_same_tunnel(&self, other: &Self) -> bool {
         self.address == other.address
             && (self.address.is_some() || self.endpoint == other.endpoint)

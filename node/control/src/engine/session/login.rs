@@ -1,10 +1,12 @@
 //! The steps of a login, from the subscriber's credentials to the decision.
 //!
 //! ```text
-//!   credentials --> line redials too often? wait --> earlier session on this line? probe it --> local users or RADIUS --> decision
+//!   credentials --> line redials too often? wait --> earlier session on this line? probe it
+//!               --> local users or RADIUS --> decision
 //! ```
 //!
-//! Each login has a random number. A timer or an answer with another number belongs to an earlier login or core, and is ignored.
+//! Each login has a random number. A timer or an answer with another number belongs to an earlier login or core, and is
+//! ignored.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +37,7 @@ const OVERDUE: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Login {
     number: u64,
-    /// By which the core knows its request.
+    /// The number by which the core identifies its request.
     serial: u32,
     stage: Stage,
 }
@@ -156,8 +158,8 @@ impl SessionEngine {
         }
     }
 
-    /// The row has no user name before the session is online. If an authenticated call gets stuck and the LAC clears it, the history
-    /// must still have the name, so the tunnel is told in advance.
+    /// The row has no user name before the session is online. If an authenticated call gets stuck and the LAC clears
+    /// it, the history must still have the name, so the tunnel is told in advance.
     pub(super) fn on_ncp_overdue(&mut self) {
         let Some(core) = self.core().filter(|_| self.shard.has_session(self.ids())) else {
             return;
@@ -171,7 +173,8 @@ impl SessionEngine {
         }
     }
 
-    /// `None` also if the subscriber has hung up meanwhile: nothing would free what was reserved then.
+    /// Takes the pending login if it has this number. `None` also if the subscriber has hung up, because nothing would
+    /// free an address that is reserved afterwards.
     fn take_login(&mut self, number: u64) -> Option<Login> {
         let login = self.login.take_if(|login| login.number == number)?;
         self.shard.has_session(self.ids()).then_some(*login)
@@ -187,7 +190,8 @@ impl SessionEngine {
         self.shard.emit(Output::Later(delay, mail));
     }
 
-    /// Zero, unless the line redials without end. The core itself slows down repeated logins within one call.
+    /// The delay before authentication: zero unless the line redials too often. The core itself slows down repeated
+    /// logins within one call.
     fn redial_delay(&mut self, request: &AuthRequest) -> Duration {
         let Some(core) = self.core.as_ref().filter(|_| self.call.is_none()) else {
             return Duration::ZERO;
@@ -249,7 +253,7 @@ impl SessionEngine {
         }
     }
 
-    /// Returns `false` if the table's queue is full.
+    /// Asks the table whether a Stop record is still pending. Returns `false` if the table's queue is full.
     fn query_stop(&self, login: u64, sequence: u64) -> bool {
         let (shared, ids) = (self.shard.shared.clone(), self.ids());
         self.shard.shared.table.query(move |table| {

@@ -1,7 +1,7 @@
 //! A switched session: this node runs no PPP for it, and an outbound call to another LNS carries its frames.
 //!
-//! The outbound call's row names the session, and the packet threads follow that. The engine looks for an LNS that accepts the session, and
-//! clears the LAC's call when the outbound one ends.
+//! The outbound call's row refers to the session, and the packet threads forward according to that row. The engine
+//! searches for an LNS that accepts the session, and clears the LAC's call when the outbound call ends.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ use crate::metrics::Counter;
 use crate::table::online;
 use crate::throttled;
 
-/// The subscriber, as far as known.
+/// What is known about the subscriber.
 #[derive(Debug, Default)]
 pub(super) struct Whose {
     user: Vec<u8>,
@@ -46,17 +46,17 @@ pub(super) struct Whose {
     proxy: Option<Box<Proxy>>,
 }
 
-/// A session that is passed on.
+/// The state of a switched session.
 #[derive(Debug)]
 pub(super) struct Onwards {
-    /// As it was last asked for.
+    /// The row that was last proposed.
     row: SessionRow,
     whose: Whose,
     core: PassedOn<Target>,
     /// `None` once an LNS has accepted the session.
     search: Option<Box<Search>>,
     timeouts: Timeouts,
-    /// When the idle timeout last looked.
+    /// The traffic counters at the last check of the idle timeout.
     moved: Moved,
     /// The subscriber has sent an LCP Terminate-Request.
     has_hung_up: bool,
@@ -75,14 +75,15 @@ impl Onwards {
         })
     }
 
-    /// Empty if the session is switched by its LAC, which has not told the name.
+    /// The user name. It is empty if the session is switched because of its LAC, and the LAC has sent no name.
     pub(super) fn user(&self) -> &[u8] {
         &self.whose.user
     }
 }
 
 impl SessionEngine {
-    /// Whether the session that is being born is passed on, or was. `proxy` tells who calls, if its LAC knows that.
+    /// Whether the session that is being restored is or was switched. If so, this starts, resumes or clears it. `proxy`
+    /// has the user name, if the LAC knows it.
     pub(super) fn goes_onward(&mut self, row: &SessionRow, proxy: Option<&Proxy>) -> bool {
         let shared = self.shard.shared.clone();
         let call = shared.directory.onward((self.tunnel, self.id));
@@ -104,7 +105,7 @@ impl SessionEngine {
             return true;
         }
         if SessionKind::of(row).next_lns().is_some() || self.passed_on.is_some() {
-            // What carried it ended while nobody owned it.
+            // The outbound call ended while this session had no owner.
             self.clear_passed(
                 &reason::of(Why::OnwardCleared, ""),
                 row.user().unwrap_or_default(),
@@ -124,7 +125,7 @@ impl SessionEngine {
         true
     }
 
-    /// Goes on with the call that already carries the session.
+    /// Continues with the outbound call that already carries the session.
     fn resume(&mut self, row: &SessionRow, call: SessionIds, attempt: u32) {
         let shared = self.shard.shared.clone();
         self.core = None;
@@ -151,7 +152,7 @@ impl SessionEngine {
         }
         let own = shared.directory.session(self.tunnel, self.id);
         if let Some(own) = own.filter(|_| row.sequencing_required) {
-            // What was asked before this birth is lost.
+            // A request for sequence numbers may have been lost before this restore.
             own.shared.sequence.ask_again();
             if own.shared.sequence.is_used_up() {
                 self.reserve_numbers();
@@ -180,7 +181,8 @@ impl SessionEngine {
         self.pass_on_from_here(targets, request, terms);
     }
 
-    /// The LNSs of the `[[forward]]` that fits, and how the session is accounted; `None`: it is terminated here.
+    /// The LNSs of the matching `[[forward]]`, and how the session is accounted. `None` if the session is terminated
+    /// here.
     fn destination(&self, user: Option<&[u8]>) -> Option<(Vec<Target>, Terms)> {
         let shared = &self.shard.shared;
         let config = shared.config.load();
@@ -210,7 +212,7 @@ impl SessionEngine {
         self.pass_on(targets, whose, &row);
     }
 
-    /// Looks for an LNS that takes it.
+    /// Starts the search for an LNS that accepts the session.
     fn pass_on(&mut self, targets: Vec<Target>, whose: Whose, row: &SessionRow) {
         let shared = self.shard.shared.clone();
         self.core = None;
@@ -229,7 +231,7 @@ impl SessionEngine {
         if let Some(hindrance) = hindrance {
             return self.clear_passed(&reason::of(Why::OnwardSilent, hindrance), &whose.user);
         }
-        // Later attempts are higher, at whichever node.
+        // Table time ensures that later attempts have higher numbers, on any node.
         let first = self.shard.now().table_ms as u32;
         let (search, targets) = Search::begin(&self.shard, self.tunnel, targets);
         self.passed_on = Some(Onwards::new(
@@ -241,7 +243,7 @@ impl SessionEngine {
         self.follow(|_, _| {});
     }
 
-    /// Lets the core work, and carries out what it wants.
+    /// Runs `work` on the switching state machine, and carries out its commands.
     fn follow(&mut self, work: impl FnOnce(&mut PassedOn<Target>, Duration)) {
         let now = self.shard.now().monotonic;
         let Some(passed) = &mut self.passed_on else { return };
@@ -294,7 +296,7 @@ impl SessionEngine {
         }
     }
 
-    /// Has the endpoint's tunnel bring the call, if there is one.
+    /// Asks a tunnel to the current target to place the call, if such a tunnel exists.
     fn find_tunnel(&mut self) {
         let shared = self.shard.shared.clone();
         let ids = (self.tunnel, self.id);
@@ -307,7 +309,7 @@ impl SessionEngine {
         let Some((tunnel, target)) = tunnel.zip(passed.core.target()) else {
             return;
         };
-        // A password goes only to an LNS with a secret, which hides it.
+        // A password is sent only to an LNS that has a tunnel secret, because AVP hiding needs the secret.
         let (secret, _) = &target.offer;
         let proxy = passed.whose.proxy.as_deref().filter(|_| secret.is_some());
         let dial = passing::dial(&facts.row, target.told, proxy, self.shard.random_block());
@@ -320,7 +322,7 @@ impl SessionEngine {
         shared.order_tunnel(tunnel, order);
     }
 
-    /// A deadline of the search or a time limit of the session has come.
+    /// Handles a deadline of the search, or a time limit of the session.
     pub(super) fn look_onward(&mut self) {
         let (now, moved) = (self.shard.now().monotonic, self.moved());
         let Some(passed) = &mut self.passed_on else { return };
@@ -336,7 +338,7 @@ impl SessionEngine {
         }
     }
 
-    /// Summed over all nodes, as far as the others have reported.
+    /// The session's traffic, summed over all nodes as far as they have reported it.
     fn moved(&self) -> Moved {
         let shared = &self.shard.shared;
         let Some(facts) = shared.directory.session(self.tunnel, self.id) else {
@@ -368,12 +370,12 @@ impl SessionEngine {
         );
     }
 
-    /// What became of a call that was to carry this session.
+    /// Handles the outcome of an outbound call for this session.
     pub(super) fn on_onwards(&mut self, told: messages::Onwards) {
         self.follow(|core, now| core.handle_outcome(now, told.attempt, told.outcome));
     }
 
-    /// From here on the packet threads do all the work.
+    /// Records that an LNS has accepted the session. From now on the packet threads forward all its frames.
     fn on_taken(&mut self, call: SessionIds) {
         let shared = self.shard.shared.clone();
         let Some(passed) = &mut self.passed_on else { return };
@@ -424,7 +426,7 @@ impl SessionEngine {
         self.set_timer();
     }
 
-    /// New time limits or accounting attributes from a CoA-Request or a Disconnect-Request.
+    /// Applies new time limits or accounting attributes from a CoA-Request or a Disconnect-Request.
     pub(super) fn change_passed(&mut self, change: &Change) {
         let Some(passed) = &mut self.passed_on else { return };
         if let Some(row) = change.applied(passed.row.clone()) {
@@ -434,7 +436,7 @@ impl SessionEngine {
         }
     }
 
-    /// The LAC requires sequence numbers, and half of the reserved ones are used.
+    /// Reserves another block of sequence numbers. The LAC requires them, and half of the reserved ones are used.
     pub(super) fn reserve_numbers(&mut self) {
         if let Some(passed) = &mut self.passed_on {
             passed.row.sequence_reserved += SEQUENCE_BLOCK;
@@ -453,7 +455,7 @@ impl SessionEngine {
         self.request(put);
     }
 
-    /// An operator or a RADIUS server ends the session.
+    /// Ends the session at the request of an operator or a RADIUS server.
     pub(super) fn end_passed(&mut self, why: Why) {
         self.end_for(Cause::Administrative, reason::of(why, ""));
     }
@@ -475,12 +477,13 @@ impl SessionEngine {
         );
     }
 
-    /// Ends the LAC's call in the words of the LNS that had the session, if it said any.
+    /// Clears the LAC's call, with the result code of the next LNS if that LNS has sent one.
     fn clear_passed(&mut self, reason: &Reason, user: &[u8]) {
         self.clear_call(passing::cdn(reason), passing::end(reason), user);
     }
 
-    /// This node has no TUN device, and took the call only because it might have been switched.
+    /// Clears a call that this node cannot serve without a TUN device, and accepted only because it might have been
+    /// switched.
     pub(super) fn clear_for_want_of_tun(&mut self) {
         let Some(core) = self.core.take() else { return };
         let text = CallRefusal::NoTun.text();
@@ -500,7 +503,7 @@ impl SessionEngine {
         self.request(SessionRequest::End { cdn, end });
     }
 
-    /// A frame that the packet thread did not pass on, or its copy of a Terminate-Request.
+    /// Handles a frame that the packet thread could not forward, or its copy of a Terminate-Request.
     pub(super) fn keep_onward(&mut self, frame: Vec<u8>) {
         match &mut self.passed_on {
             Some(passed) if passed.search.is_none() && is_terminate_request(&frame) => {

@@ -1,4 +1,5 @@
-//! Restores a session from its row: when it is new, after a panic or a rejected change, after a restart, and after a failover.
+//! Restores a session from its row: when it is new, after a panic or a rejected change, after a restart, and after a
+//! failover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,8 @@ impl SessionEngine {
         }
     }
 
-    /// The tunnel has the row read once all earlier requests of this session are decided. A session that keeps panicking is cleared instead.
+    /// Asks the tunnel for the row, which is read once all earlier requests of this session are decided. A session that
+    /// keeps panicking is cleared instead.
     pub(super) fn ask_for_row(&self) {
         self.ask_tunnel(match self.given_up {
             true => TunnelOrder::GiveUpSession(self.id),
@@ -40,13 +42,15 @@ impl SessionEngine {
         });
     }
 
-    /// The order can get lost, because the table's queue is full or the tunnel itself is being restored, so a timer is set too.
+    /// The order can get lost, because the table's queue is full or the tunnel itself is being restored, so a timer is
+    /// set too.
     fn ask_tunnel(&self, order: TunnelOrder) {
         self.wake_at(Some(self.shard.now().monotonic + RETRY));
         self.tell_tunnel(order);
     }
 
-    /// An open session continues without the rejected change. Any other negotiates again, and may get another address.
+    /// An open session continues without the rejected change. Any other session negotiates again, and may get another
+    /// address.
     pub(super) fn on_refused(&mut self, refused: RefusedSession) {
         // Without a row, the call is being cleared.
         let Some(row) = refused.row else { return };
@@ -85,7 +89,8 @@ impl SessionEngine {
         }
         // A request for sequence numbers may have been lost with an earlier core.
         session.shared.sequence.ask_again();
-        // After a takeover, numbering continues behind the former owner's block. Reserve the next one before a packet needs it.
+        // After a failover, sequence numbers continue after the former owner's block. Reserve the next block before a
+        // packet needs it.
         let needs_numbers = session.shared.sequence.is_used_up() && row.sequencing_required;
         self.shared = Some(session.shared);
         let overhead = path::overhead(&tunnel.peer, row.sequencing_required);
@@ -118,8 +123,8 @@ impl SessionEngine {
         });
     }
 
-    /// When a PPP negotiation may start again that was unfinished when this node took over the group. Until then, the former owner may
-    /// still send frames that would disturb it.
+    /// When a PPP negotiation may start again that was unfinished when this node took over the group. Until then, the
+    /// former owner may still send frames that would disturb it.
     fn waits_for_former_owner(&self, row: &SessionRow) -> Option<Duration> {
         let taken = *self.shard.taken.borrow().get(&self.tunnel.group())?;
         let timers = self.shard.shared.cluster.as_ref().map(|cluster| cluster.timers());

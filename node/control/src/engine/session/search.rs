@@ -1,4 +1,5 @@
-//! The search for an LNS that accepts a switched session: which addresses are tried in which order, and which get a second attempt.
+//! The search for an LNS that accepts a switched session: which addresses are tried in which order, and which get a
+//! second attempt.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -32,7 +33,8 @@ pub(super) struct Search {
 }
 
 impl Search {
-    /// The search, and its targets in order. Names that are cached are replaced by their addresses; others are resolved in their turn.
+    /// Returns the search, and its targets in order. Cached DNS names are replaced by their addresses; other names are
+    /// resolved in their turn.
     pub(super) fn begin(
         shard: &ShardContext,
         from: TunnelId,
@@ -119,7 +121,8 @@ impl Search {
         }
     }
 
-    /// `target` has not accepted the call. Queues what deserves a second attempt after the others.
+    /// Records that `target` has not accepted the call, and queues a second attempt after the other targets where one
+    /// may help.
     pub(super) fn note_not_taken(
         &mut self,
         shared: &SharedState,

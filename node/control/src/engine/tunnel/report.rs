@@ -16,7 +16,8 @@ use crate::support::words;
 use crate::throttled;
 
 impl TunnelEngine {
-    /// The table has rejected one session's part of a change. That session starts over or is cleared, and the others continue.
+    /// The table has rejected one session's part of a change. That session starts over or is cleared, and the others
+    /// continue.
     pub(super) fn on_refused(&self, refused: Box<RefusedSession>) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::SessionsRefused);

@@ -1,4 +1,5 @@
-//! Restores a tunnel from its rows: when it is new, after a panic or a rejected change, after a restart, and after a failover.
+//! Restores a tunnel from its rows: when it is new, after a panic or a rejected change, after a restart, and after a
+//! failover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,7 +94,8 @@ impl TunnelEngine {
             },
             Initiator::Peer => accept::settings(&config, &row.profile, None),
         };
-        // The commands to stop them may have been lost with an earlier core.
+        // Stop the sessions that have left the table. The commands to stop them may have been lost with an earlier
+        // core.
         stop_sessions(&self.shard, self.id, |session| {
             let id = u32::from(session.get());
             image
@@ -125,7 +127,7 @@ impl TunnelEngine {
     /// Repeats the orders that may have been lost with the previous core, and carries out those that have waited.
     fn begin_life(&mut self, image: &Image) {
         if self.shard.shared.directory.is_superseded(self.id) {
-            // The order to go was lost with the process.
+            // The order to abandon this tunnel was lost with the previous process.
             self.run(|core, now| core.abandon(now));
         } else if self.give_up {
             self.shard.shared.metrics.count(Counter::PanicLoops);

@@ -1,6 +1,7 @@
 //! Switched sessions: tells the owner of each leg what has happened to the other leg, whichever node owns that one.
 //!
-//! The rows say which outbound call belongs to which session, so an actor that starts later reads the same from the table.
+//! The rows say which outbound call belongs to which session, so an actor that starts later reads the same from the
+//! table.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::lns::kind::SessionKind;
 use crate::messages::{Onwards, SessionOrder, ShardInput, TunnelOrder};
 
 impl TableEngine {
-    /// To be called before what is derived from the table follows the effect.
+    /// Must be called before the effect is applied to the state that is derived from the table.
     pub(super) fn tell_other_end(&self, effect: &Effect) {
         match effect {
             Effect::SessionChanged {
@@ -25,7 +26,7 @@ impl TableEngine {
                 let call = (*tunnel, *session);
                 let outdated = self.forwarding.directory().outdated(caller, attempt, call);
                 if let Some(outdated) = outdated {
-                    // Whoever had asked for it died, or did not wait for it.
+                    // The node that requested the outdated call has failed, or has stopped waiting for it.
                     self.clear_call(outdated, None);
                 }
                 if self.replica.table().session(caller.0, caller.1).is_none() {
