@@ -64,6 +64,10 @@ impl Random {
         generator.set_stream(self.drawn.into());
         generator.fill_bytes(&mut block);
         self.drawn = self.drawn.wrapping_add(1);
+        if self.drawn == 0 {
+            // All streams of this seed are used, and the sequence must not repeat.
+            generator.fill_bytes(&mut self.seed.0);
+        }
         block
     }
 

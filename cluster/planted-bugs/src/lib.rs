@@ -64,6 +64,8 @@ pub enum Bug {
     PanicNotRecovered,
     /// An order from RADIUS is not sent to the node that owns the session
     OrderNotForwarded,
+    /// After a snapshot, tunnels are restored under the life that their earlier actors have used
+    LifeReused,
     /// All nodes allocate addresses from the same slice, which is harmless because the session table checks them
     SliceShared,
 }

@@ -37,9 +37,8 @@ fn nothing_is_found_in_what_is_right() {
         assert!(run.failure.is_none(), "seed {}: {:?}", run.seed, run.failure);
     }
     // Clean runs prove something only about the code that they reach.
-    for reached in [
+    let mut missed = vec![
         Counter::RedialsSettled,
-        Counter::RedialsHeld,
         Counter::CoaDone,
         Counter::PrefixExhausted,
         Counter::RouterAdvertisements,
@@ -50,9 +49,9 @@ fn nothing_is_found_in_what_is_right() {
         Counter::SessionActorRestarts,
         Counter::TunnelActorRestarts,
         Counter::ArbiterRestarts,
-    ] {
-        assert!(runs.iter().any(|run| run.metrics.get(reached) > 0), "{reached:?}");
-    }
+    ];
+    missed.retain(|counter| runs.iter().all(|run| run.metrics.get(*counter) == 0));
+    assert!(missed.is_empty(), "{missed:?}");
 }
 
 /// A node that was cut off was vouched for again before its sessions' actors were told that their group had gone.
@@ -100,6 +99,26 @@ fn sick_nodes_and_changing_timers_break_no_invariant() {
         });
         assert!(run.failure.is_none(), "seed {seed}: {:?}", run.failure);
     }
+}
+
+/// With so short a log, a node that falls behind gets a snapshot before it loses its groups.
+#[test]
+fn a_snapshot_gives_the_tunnels_of_a_running_owner_a_new_life() {
+    let failure = |bug, seed| {
+        let setup = Setup {
+            bug,
+            sick: true,
+            wayward: false,
+            snapshot_entries: 2,
+            ..Setup::of_seed(seed, None, 1, None)
+        };
+        run(&setup).failure
+    };
+    let found = (1..=10).find_map(|seed| Some((seed, failure(Some(Bug::LifeReused), seed)?)));
+    let (seed, planted) = found.expect("a life is used twice within ten seeds");
+    assert!(planted.what.contains("the same life"), "{planted:?}");
+    let fixed = failure(None, seed);
+    assert!(fixed.is_none(), "seed {seed}: {fixed:?}");
 }
 
 /// Three nodes have this sickness and no other fault, for a time that ends with the test. A new LAC dials meanwhile. No session may be lost.

@@ -47,8 +47,8 @@ impl Handler<SessionInput> for SessionActor {
     type Result = ();
 
     fn handle(&mut self, input: SessionInput, ctx: &mut Self::Context) {
-        self.engine.handle_input(input);
-        self.shell.carry_out(|own| match own {
+        let work = || self.engine.handle_input(input);
+        self.shell.run(work, |own| match own {
             Output::Later(delay, Mail::Session(_, input)) => _ = ctx.notify_later(input, delay),
             Output::Restart => ctx.stop(),
             _ => unreachable!("a session schedules mail only for itself"),

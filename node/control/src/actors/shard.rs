@@ -96,9 +96,10 @@ impl ShardActor {
 
     fn run(&mut self, work: impl FnOnce(&mut ShardEngine)) {
         self.pulse.beat(clock::since_boot());
-        work(&mut self.engine);
-        self.shell
-            .carry_out(|_| unreachable!("only tunnels and sessions restart or schedule mail"));
+        self.shell.run(
+            || work(&mut self.engine),
+            |_| unreachable!("only tunnels and sessions restart or schedule mail"),
+        );
     }
 }
 
@@ -112,7 +113,8 @@ impl Actor for ShardActor {
         // The inbox is free once the shard's earlier actor, if any, is gone.
         let inbox = self.inbox.clone().lock_owned();
         ctx.wait(
-            actix::fut::wrap_future(inbox).map(|inbox, _: &mut Self, ctx: &mut Self::Context| {
+            actix::fut::wrap_future(inbox).map(|inbox, shard: &mut Self, ctx: &mut Self::Context| {
+                shard.engine.note_start(inbox.packets.len());
                 ctx.add_stream(Arrivals {
                     inbox,
                     packets_in_turn: 0,

@@ -41,8 +41,15 @@ impl Shell {
         })
     }
 
-    /// Drains the outputs of the engine that has just run. Those that concern its own actor go to `own`.
-    pub(super) fn carry_out(self: &Rc<Self>, mut own: impl FnMut(Output)) {
+    /// Lets an engine work, and carries out its outputs. Those that concern its own actor go to `own`.
+    pub(super) fn run(self: &Rc<Self>, work: impl FnOnce(), own: impl FnMut(Output)) {
+        // An actor that has died in a panic may have left outputs, and its timers must not reach this one.
+        self.carry_out(drop);
+        work();
+        self.carry_out(own);
+    }
+
+    fn carry_out(self: &Rc<Self>, mut own: impl FnMut(Output)) {
         let (node, index) = (&self.node, self.context.index);
         while let Some(output) = self.context.poll_output() {
             match output {

@@ -47,8 +47,8 @@ impl Handler<TunnelInput> for TunnelActor {
     type Result = ();
 
     fn handle(&mut self, input: TunnelInput, ctx: &mut Self::Context) {
-        self.engine.handle_input(input);
-        self.shell.carry_out(|own| match own {
+        let work = || self.engine.handle_input(input);
+        self.shell.run(work, |own| match own {
             Output::Later(delay, Mail::Tunnel(_, input)) => _ = ctx.notify_later(input, delay),
             Output::Restart => ctx.stop(),
             _ => unreachable!("a tunnel schedules mail only for itself"),

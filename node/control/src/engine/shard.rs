@@ -44,6 +44,14 @@ impl ShardEngine {
         }
     }
 
+    /// Must be called before the first packet, with the number of packets that wait. A process receives packets while it
+    /// waits for its groups, which takes long without a quorum.
+    pub fn note_start(&mut self, waiting: usize) {
+        let shared = &self.context.shared;
+        self.stale
+            .note_start(shared.clock.since_boot(), shared.started, waiting);
+    }
+
     /// A packet from the packet thread or from another node. `waiting` more are queued behind it.
     pub fn handle_packet(&mut self, packet: Inbound, waiting: usize) {
         self.note_backlog(&packet, waiting);
@@ -97,6 +105,7 @@ impl ShardEngine {
                 image,
                 refusal,
             } => self.on_birth(tunnel, image, refusal),
+            ShardInput::Reclaim { tunnel } => tunnel::start_with_new_life(&self.context, tunnel),
             ShardInput::GroupTaken { group } => self.on_group_taken(group),
             ShardInput::Replay { group } => self.replay(group),
             ShardInput::SessionBirth { tunnel, session, row } => match row {
@@ -325,7 +334,7 @@ pub fn restore_tunnels(shared: &Arc<SharedState>, index: usize, why: Restore) ->
         };
         for tunnel in table.tunnels().map(|(tunnel, _)| tunnel).filter(is_ours) {
             match why {
-                Restore::AfterCrash => reclaim_tunnel(&shared, tunnel),
+                Restore::AfterCrash => shared.shards[index].send(ShardInput::Reclaim { tunnel }),
                 Restore::AtStart => shared.shards[index].send(ShardInput::Birth {
                     tunnel,
                     image: Image::of(table, tunnel).map(Box::new),

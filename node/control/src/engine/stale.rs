@@ -1,4 +1,4 @@
-//! Detects the packets that have waited in a shard's inbox during a stall of its thread, and that would now restart a
+//! Detects the packets that have waited in a shard's inbox during a stall of its thread or before its start, and that would now restart a
 //! call's setup. This module is pure.
 //!
 //! Meanwhile the sender has retransmitted them, perhaps to a new owner that has completed the setup. An old
@@ -18,6 +18,8 @@ pub struct StalePackets {
     resumed: Option<Duration>,
     /// The packets at the front of the inbox that arrived during a stall.
     left: usize,
+    /// Those packets have waited so briefly that an SCCRQ has not been retransmitted yet.
+    keeps_sccrqs: bool,
 }
 
 impl StalePackets {
@@ -28,6 +30,13 @@ impl StalePackets {
         }
     }
 
+    /// The thread starts on an inbox that has `waiting` packets, and has been receiving since `opened`. Their PPP setup frames
+    /// are stale however short that was, because the sessions of a node that has just died restart their negotiation.
+    pub fn note_start(&mut self, now: Duration, opened: Duration, waiting: usize) {
+        self.left = waiting;
+        self.keeps_sccrqs = now < opened + SETUP_LIFE;
+    }
+
     /// Whether a packet that was just taken from the inbox must be dropped. `waiting` more are behind it.
     pub fn is_stale(&mut self, now: Duration, packet: &Inbound, waiting: usize) -> bool {
         self.note_running(now);
@@ -36,19 +45,19 @@ impl StalePackets {
             .take()
             .is_some_and(|resumed| now < resumed + SETUP_LIFE)
         {
-            self.left = 1 + waiting;
+            (self.left, self.keeps_sccrqs) = (1 + waiting, false);
         }
         let is_old = self.left > 0;
         self.left = self.left.saturating_sub(1);
-        is_old && is_setup(packet)
+        is_old && is_setup(packet, self.keeps_sccrqs)
     }
 }
 
-fn is_setup(packet: &Inbound) -> bool {
+fn is_setup(packet: &Inbound, keeps_sccrqs: bool) -> bool {
     match packet {
-        Inbound::Control { tunnel, .. } => *tunnel == 0,
+        Inbound::Control { tunnel, .. } => *tunnel == 0 && !keeps_sccrqs,
         Inbound::Ppp { frame, .. } => !is_echo(frame) && !is_terminate_request(frame),
-        Inbound::Relayed { message, .. } => is_setup(message),
+        Inbound::Relayed { message, .. } => is_setup(message, keeps_sccrqs),
         Inbound::Disconnect { .. } | Inbound::SequenceLow { .. } => false,
     }
 }
@@ -87,6 +96,24 @@ mod tests {
             !is_stale(&mut stale, 9_000, CONFIGURE_REQUEST, 0),
             "it arrived later"
         );
+    }
+
+    #[test]
+    fn ppp_setup_from_before_the_start_is_dropped_and_an_sccrq_only_after_a_slow_start() {
+        let address = ([192, 0, 2, 1], 1701).into();
+        let sccrq = Inbound::Control {
+            from: address,
+            to: address,
+            tunnel: 0,
+            datagram: Vec::new(),
+        };
+        for (start_ms, is_slow) in [(900, false), (5_000, true)] {
+            let (mut stale, now) = (StalePackets::default(), Duration::from_millis(start_ms));
+            stale.note_start(now, Duration::ZERO, 2);
+            assert!(is_stale(&mut stale, start_ms, CONFIGURE_REQUEST, 2));
+            assert_eq!(stale.is_stale(now, &sccrq, 1), is_slow);
+            assert!(!is_stale(&mut stale, start_ms, CONFIGURE_REQUEST, 0));
+        }
     }
 
     #[test]

@@ -72,6 +72,8 @@ pub struct SharedState {
     pub gate: Arc<Gate>,
     /// The other LNSs that this node dials.
     pub endpoints: Mutex<Endpoints>,
+    /// When the process began to receive packets, as time since boot.
+    pub(super) started: Duration,
     /// The low half of the next life of a restarted tunnel.
     next_life: AtomicU32,
 }
@@ -175,6 +177,7 @@ impl SharedState {
             subscribers,
             gate: Arc::new(gate),
             endpoints: Mutex::default(),
+            started: now,
             next_life: AtomicU32::new(1),
         }
     }

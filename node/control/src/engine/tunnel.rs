@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use holdfast_cluster::commands::{ChangeTunnel, RemoveTunnel};
-use holdfast_cluster::records::{Caller, Reason, Why};
+use holdfast_cluster::records::{Caller, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
@@ -40,7 +40,7 @@ const ORDERS_WAITING_MAX: usize = 16;
 pub enum TunnelInput {
     /// Start, or start again, from these rows.
     Restore(Box<Image>),
-    /// The supervisor has restarted the actor.
+    /// The supervisor has restarted the actor, or the actor succeeds one that has used the current life.
     Restarted,
     /// A control message, with its source if that may differ from the peer.
     Datagram(Option<SocketAddr>, Vec<u8>),
@@ -100,10 +100,20 @@ pub struct TunnelEngine {
 /// Restores a tunnel from its rows, and starts an actor for it if it has none.
 pub(super) fn start(shard: &ShardContext, image: Box<Image>) {
     let Some(id) = image.row.id() else { return };
+    start_actor(shard, id);
+    shard.tell_tunnel(id, TunnelInput::Restore(image));
+}
+
+/// Starts an actor that asks the table for a new life, until it has one, and restores the tunnel then.
+pub(super) fn start_with_new_life(shard: &ShardContext, id: TunnelId) {
+    start_actor(shard, id);
+    shard.tell_tunnel(id, TunnelInput::Restarted);
+}
+
+fn start_actor(shard: &ShardContext, id: TunnelId) {
     if shard.tunnels.borrow_mut().insert(id) {
         shard.emit(Output::StartTunnel(id));
     }
-    shard.tell_tunnel(id, TunnelInput::Restore(image));
 }
 
 /// Stops the actors of a tunnel and of its sessions.
@@ -370,7 +380,8 @@ impl TunnelEngine {
 
     /// Sends a StopCCN, after a Terminate-Request to each subscriber. The order may be repeated meanwhile.
     fn close(&mut self, result: ResultCode, cause: u32) {
-        if !std::mem::replace(&mut self.closing, true) {
+        let is_over = |core: &Tunnel| matches!(core.state(), TunnelState::Closing | TunnelState::Closed);
+        if !self.core.as_deref().is_some_and(is_over) && !std::mem::replace(&mut self.closing, true) {
             self.shard.closing.borrow_mut().insert(self.id);
             self.say_goodbye(Box::new(Goodbye::new(&self.shard, self.id, result, cause)));
         }

@@ -40,8 +40,13 @@ pub enum ShardInput {
         /// Why the table rejected the proposal, if it did.
         refusal: Option<Refusal>,
     },
-    /// A group has a new owner, so its actors on this node must stop. If this node is the new owner, a [`Self::Birth`]
-    /// follows for each tunnel.
+    /// Restore a tunnel under a new life, because an earlier actor may have proposed changes under the current one.
+    Reclaim {
+        /// The tunnel.
+        tunnel: TunnelId,
+    },
+    /// A group has a new owner, or a snapshot has replaced the table, so the group's actors on this node must stop. If this
+    /// node owns the group, a [`Self::Birth`] or a [`Self::Reclaim`] follows for each tunnel.
     GroupTaken {
         /// The group.
         group: Group,

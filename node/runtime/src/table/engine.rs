@@ -352,6 +352,9 @@ impl TableEngine {
         self.groups_changed = true;
         let ours = owner == self.published.me;
         let is_new = ours && self.published.owner(group) != owner;
+        // After a snapshot the epoch may be unchanged. Then nothing fences off what the stopped actors have proposed, and
+        // their successors would take the verdicts on those changes for their own.
+        let is_epoch_used = self.published.own_epoch(group) == Some(epoch) && !is_planted(Bug::LifeReused);
         self.published.set_owner(group, owner, epoch);
         self.forwarding.set_numbered(group, ours && self.numbers);
         if !self.published.bearing.load(Relaxed) {
@@ -365,7 +368,10 @@ impl TableEngine {
         }
         if ours {
             for (tunnel, _) in self.replica.table().tunnels_of(group) {
-                self.bear(tunnel);
+                match is_epoch_used {
+                    true => self.shards[tunnel.shard(self.shards.len())].send(ShardInput::Reclaim { tunnel }),
+                    false => self.bear(tunnel),
+                }
             }
         }
         for shard in &self.shards {

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -16,6 +16,7 @@ use holdfast::io::Inbound;
 use holdfast::lns::entropy::Entropy;
 use holdfast::messages::{SessionOrder, ShardInput};
 use holdfast::metrics::Counter;
+use holdfast_cluster::Life;
 use holdfast_protocol::{SessionIds, TunnelId};
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -45,6 +46,9 @@ pub(super) struct Shard {
     engine: ShardEngine,
     /// Set once the table has restored the shard's tunnels.
     runs: Arc<AtomicBool>,
+    has_started: bool,
+    /// The actor that was given each life of a tunnel. The time of creation tells tunnels with one ID apart.
+    lives: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
     inputs: UnboundedReceiver<ShardInput>,
     pub(super) packets: VecDeque<Inbound>,
     pub(super) tunnels: BTreeMap<TunnelId, Rc<RefCell<TunnelEngine>>>,
@@ -68,6 +72,8 @@ impl Shard {
             engine: ShardEngine::new(context.clone()),
             context,
             runs: Arc::default(),
+            has_started: false,
+            lives: BTreeMap::new(),
             inputs,
             packets: VecDeque::new(),
             tunnels: BTreeMap::new(),
@@ -85,6 +91,7 @@ impl Shard {
         self.context = Rc::new(ShardContext::new(shared.clone(), index, self.entropy.seed()));
         self.engine = ShardEngine::new(self.context.clone());
         (self.tunnels, self.sessions, self.mail, self.later, self.runs) = Default::default();
+        self.has_started = false;
         let (restore, runs) = (restore_tunnels(&shared, index, why), self.runs.clone());
         shared.table.query(move |table| {
             restore(table);
@@ -113,6 +120,9 @@ impl Shard {
     pub(super) fn step(&mut self, events: &mut Vec<Event>) -> bool {
         if !self.runs.load(Relaxed) {
             return false;
+        }
+        if !std::mem::replace(&mut self.has_started, true) {
+            self.engine.note_start(self.packets.len());
         }
         if let Ok(input) = self.inputs.try_recv() {
             if contain(|| self.engine.handle_input(input)).is_none() {
@@ -155,6 +165,16 @@ impl Shard {
     }
 
     fn deliver(&mut self, actor: &Actor, mail: Mail, events: &mut Vec<Event>) {
+        if let (Actor::Tunnel(id, engine), Mail::Tunnel(_, TunnelInput::Restore(image))) = (actor, &mail) {
+            let engine = Rc::downgrade(engine);
+            let earlier = self
+                .lives
+                .insert((*id, image.row.created_ms, image.life), engine.clone());
+            assert!(
+                earlier.is_none_or(|earlier| earlier.ptr_eq(&engine)),
+                "two actors of tunnel {id} have the same life"
+            );
+        }
         match (actor, mail) {
             (Actor::Tunnel(_, engine), Mail::Tunnel(_, input)) => engine.borrow_mut().handle_input(input),
             (Actor::Session(_, engine), Mail::Session(ids, input)) => {
