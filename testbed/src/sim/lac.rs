@@ -421,7 +421,7 @@ impl Lac {
         let local = SessionId::new(serial as u16 | 1 << 15).expect("not zero");
         let user = (self.number as u32) << 8 | subscriber as u32;
         let mut client = Client::new(&user.to_string(), 0x5000_0000 | serial);
-        client.wants_ipv6 = subscriber % 3 != 0;
+        client.wants_ipv6 = !subscriber.is_multiple_of(3);
         self.line.calling_number = Some(format!("030{user}").into_bytes());
         if !self.line.place_call(now, local, serial, client) {
             self.subscribers[subscriber] = Subscriber::Waiting {
