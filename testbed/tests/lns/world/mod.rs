@@ -104,9 +104,9 @@ struct Proposal {
 }
 
 enum Arrival {
-    AtLns { lac: usize, datagram: Vec<u8> },
-    AtLac { lac: usize, datagram: Vec<u8> },
-    AtTable(Box<Proposal>),
+    Lns { lac: usize, datagram: Vec<u8> },
+    Lac { lac: usize, datagram: Vec<u8> },
+    Table(Box<Proposal>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -307,7 +307,7 @@ impl World {
 
     /// A datagram that the LAC's own connection knows nothing of.
     pub fn inject(&mut self, lac: usize, datagram: Vec<u8>) {
-        self.schedule(TRIP, Arrival::AtLns { lac, datagram });
+        self.schedule(TRIP, Arrival::Lns { lac, datagram });
     }
 
     /// The LAC's SCCRQ once more, octet for octet.
@@ -434,8 +434,8 @@ impl World {
 
     fn on_arrival(&mut self, arrival: Arrival) {
         match arrival {
-            Arrival::AtTable(proposal) => self.at_table(*proposal),
-            Arrival::AtLns { lac, datagram } => match header::decode(&datagram) {
+            Arrival::Table(proposal) => self.at_table(*proposal),
+            Arrival::Lns { lac, datagram } => match header::decode(&datagram) {
                 // The LAC does not number its own data messages, so the classifier would drop them.
                 Ok(Packet::Data(packet)) if self.sequencing => self.lns.handle_packet(Inbound::Ppp {
                     tunnel: packet.tunnel.expect("not zero"),
@@ -444,7 +444,7 @@ impl World {
                 }),
                 _ => self.lns.handle_datagram(self.lacs[lac].address, datagram),
             },
-            Arrival::AtLac { lac, datagram } => match header::decode(&datagram) {
+            Arrival::Lac { lac, datagram } => match header::decode(&datagram) {
                 Ok(Packet::Data(packet)) => {
                     let session = packet.session.expect("not zero");
                     if self.lacs[lac]
@@ -507,7 +507,7 @@ impl World {
         let now = self.now;
         let started = self.lacs[lac].settle(now);
         while let Some(datagram) = self.lacs[lac].line.connection.poll_transmit(now) {
-            self.send(|| Arrival::AtLns {
+            self.send(|| Arrival::Lns {
                 lac,
                 datagram: datagram.clone(),
             });
@@ -528,7 +528,7 @@ impl World {
         self.timers.set(Timer::Client(lac, session), deadline);
         if let (Some(tunnel), Some(session), false) = (tunnel, peer, over) {
             for frame in frames {
-                self.send(|| Arrival::AtLns {
+                self.send(|| Arrival::Lns {
                     lac,
                     datagram: data_message(tunnel, session, &frame),
                 });

@@ -63,11 +63,11 @@ impl World {
     /// The process dies and another one takes its place.
     pub fn restart(&mut self, in_flight: InFlight) {
         let is_taken = |_: &u64, arrival: &mut Arrival| {
-            matches!(arrival, Arrival::AtTable(_)) && !matches!(in_flight, InFlight::Late)
+            matches!(arrival, Arrival::Table(_)) && !matches!(in_flight, InFlight::Late)
         };
         let on_their_way: Vec<_> = self.arrivals.extract_if(.., is_taken).collect();
         for (_, arrival) in on_their_way {
-            if let (Arrival::AtTable(proposal), InFlight::Judged) = (arrival, in_flight) {
+            if let (Arrival::Table(proposal), InFlight::Judged) = (arrival, in_flight) {
                 self.at_table(*proposal);
             }
         }
@@ -167,7 +167,7 @@ impl World {
                 process: self.process,
             };
             match way {
-                Way::Open => self.schedule(COMMIT, Arrival::AtTable(Box::new(proposal))),
+                Way::Open => self.schedule(COMMIT, Arrival::Table(Box::new(proposal))),
                 Way::Held => self.held.push(proposal),
                 Way::Cut => {}
             }
@@ -230,7 +230,7 @@ impl World {
         };
         let is_meant = |lac: &Lac| lac.address == to && Some(lac.line.connection.local()) == tunnel;
         if let Some(lac) = self.lacs.iter().position(is_meant) {
-            self.send(|| Arrival::AtLac {
+            self.send(|| Arrival::Lac {
                 lac,
                 datagram: datagram.clone(),
             });
