@@ -319,10 +319,10 @@ impl SessionEngine {
         match command {
             Command::SendFrame(frame) => {
                 self.trace(|| Said::Sent(&frame));
-                send(&self.shard, (self.tunnel, self.id), frame);
+                send(&self.shard, self.ids(), frame);
             }
             Command::Authenticate { serial, request } => self.authenticate(serial, request),
-            Command::StillThere => redial::tell_all(&self.shard.shared, (self.tunnel, self.id)),
+            Command::StillThere => redial::tell_all(&self.shard.shared, self.ids()),
             Command::Request(request) => self.request(request),
             Command::Online => self.on_online(),
             Command::Renegotiated => self.shard.shared.metrics.count(Counter::Renegotiations),

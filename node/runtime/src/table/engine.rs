@@ -328,7 +328,7 @@ impl TableEngine {
                 tunnel: *tunnel,
                 session: *session,
             };
-            self.shards[tunnel.shard(self.shards.len())].send(input);
+            self.shard_of(*tunnel).send(input);
         }
     }
 
@@ -369,7 +369,7 @@ impl TableEngine {
         if ours {
             for (tunnel, _) in self.replica.table().tunnels_of(group) {
                 match is_epoch_used {
-                    true => self.shards[tunnel.shard(self.shards.len())].send(ShardInput::Reclaim { tunnel }),
+                    true => self.shard_of(tunnel).send(ShardInput::Reclaim { tunnel }),
                     false => self.bear(tunnel),
                 }
             }
@@ -387,7 +387,7 @@ impl TableEngine {
             if let Some(stale) = stale.filter(|stale| self.published.owns(*stale)) {
                 tracing::info!(%stale, "the LAC has restarted; dropping its stale tunnel");
                 self.metrics.count(Counter::TunnelsReplaced);
-                self.shards[stale.shard(self.shards.len())].send(ShardInput::Tunnel {
+                self.shard_of(stale).send(ShardInput::Tunnel {
                     tunnel: stale,
                     order: TunnelOrder::Abandon,
                 });
@@ -414,12 +414,16 @@ impl TableEngine {
         image.map(Box::new)
     }
 
+    fn shard_of(&self, tunnel: TunnelId) -> &ShardSender {
+        &self.shards[tunnel.shard(self.shards.len())]
+    }
+
     fn bear(&self, tunnel: TunnelId) {
         let image = self.image(tunnel);
         if image.is_none() {
             return;
         }
-        self.shards[tunnel.shard(self.shards.len())].send(ShardInput::Birth {
+        self.shard_of(tunnel).send(ShardInput::Birth {
             tunnel,
             image,
             refusal: None,
@@ -479,7 +483,7 @@ impl TableEngine {
                 )
             }
         };
-        self.shards[tunnel.shard(self.shards.len())].send(input);
+        self.shard_of(tunnel).send(input);
     }
 }
 

@@ -109,11 +109,7 @@ impl SessionEngine {
                 self.follow_earlier((number, serial), request, settling, next);
             }
             stage @ Stage::AtRadius { .. } => {
-                self.login = Some(Box::new(Login {
-                    number,
-                    serial,
-                    stage,
-                }));
+                self.keep_login((number, serial), stage);
                 self.shard.emit(Output::InspectRadius(self.ids(), number));
             }
         }
@@ -180,12 +176,16 @@ impl SessionEngine {
         self.shard.has_session(self.ids()).then_some(*login)
     }
 
-    fn wait(&mut self, (number, serial): (u64, u32), stage: Stage, delay: Duration) {
+    fn keep_login(&mut self, (number, serial): (u64, u32), stage: Stage) {
         self.login = Some(Box::new(Login {
             number,
             serial,
             stage,
         }));
+    }
+
+    fn wait(&mut self, (number, serial): (u64, u32), stage: Stage, delay: Duration) {
+        self.keep_login((number, serial), stage);
         let mail = Mail::Session(self.ids(), SessionInput::LoginTimer(number));
         self.shard.emit(Output::Later(delay, mail));
     }
@@ -242,12 +242,7 @@ impl SessionEngine {
         match next {
             Next::Wait(delay) => self.wait(login, Stage::Settling(request, settling), delay),
             Next::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
-                let ((number, serial), stage) = (login, Stage::Settling(request, settling));
-                self.login = Some(Box::new(Login {
-                    number,
-                    serial,
-                    stage,
-                }));
+                self.keep_login(login, Stage::Settling(request, settling));
             }
             Next::CheckStop(_) | Next::Settled => self.check_credentials(login, request),
         }

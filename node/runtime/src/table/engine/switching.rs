@@ -59,7 +59,7 @@ impl TableEngine {
     fn tell_caller(&self, caller: SessionIds, attempt: u32, outcome: Result<SessionIds, Arc<Reason>>) {
         if self.published.owns(caller.0) {
             let order = SessionOrder::Onwards(Box::new(Onwards { attempt, outcome }));
-            self.shards[caller.0.shard(self.shards.len())].send(ShardInput::Session {
+            self.shard_of(caller.0).send(ShardInput::Session {
                 tunnel: caller.0,
                 session: caller.1,
                 order,
@@ -70,7 +70,7 @@ impl TableEngine {
     fn clear_call(&self, (tunnel, session): SessionIds, reason: Option<Arc<Reason>>) {
         if self.published.owns(tunnel) {
             let order = TunnelOrder::ClearBrought(session, reason);
-            self.shards[tunnel.shard(self.shards.len())].send(ShardInput::Tunnel { tunnel, order });
+            self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
         }
     }
 }
