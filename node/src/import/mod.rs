@@ -2,7 +2,7 @@
 //!
 //! This module does no I/O: it gets the first file as bytes, and a closure that finds the files that it refers to. One
 //! reader per format ([`l2tpns`], [`accel_ppp`]) fills a [`draft::Draft`], whose values record their source lines. The
-//! normal configuration validation then checks the draft, and rejected values are removed and listed ([`mend`]), so no
+//! normal configuration validation then checks the draft, and rejected values are removed and listed ([`validate`]), so no
 //! range or rule is duplicated here. The output is therefore valid, or the result names the values that the operator
 //! must still fill in.
 
@@ -11,11 +11,11 @@ mod addresses;
 mod dae;
 mod draft;
 pub mod l2tpns;
-mod mend;
 pub mod notes;
 pub mod source;
 #[cfg(test)]
 mod tests;
+mod validate;
 mod write;
 
 use std::path::Path;
@@ -83,7 +83,7 @@ pub fn import(
         Format::AccelPpp => accel_ppp::read(&mut files, &mut draft)?,
     }
     let names = files.into_names();
-    let missing = mend::mend(&mut draft, format, &names, target);
+    let missing = validate::remove_rejected(&mut draft, format, &names, target);
     let beside = draft.beside();
     let text = write::file(&draft, format, &names);
     let notes = Notes::new(names, draft.into_left());

@@ -123,7 +123,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "sim",
-        about: "cluster simulation with a few hundred new seeds",
+        about: "cluster simulation with new seeds, for a limited time",
         load: Load::Computes,
         after: None,
         run: commands::sim,

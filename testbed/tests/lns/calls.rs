@@ -201,7 +201,7 @@ fn a_sequenced_session_reserves_numbers_at_its_iccn_and_once_for_each_time_it_is
     assert_eq!(reserved(&world), 4096, "a block with the ICCN");
     // A successor starts behind the block and asks for one of its own, with both packet threads at once.
     world.restart(InFlight::Lost);
-    let (tunnel, id) = *world.sessions().first().expect("born again");
+    let (tunnel, id) = *world.sessions().first().expect("restored from its row");
     world.at_session(tunnel, id, |core, now| core.reserve_sequence(now));
     world.at_session(tunnel, id, |core, now| core.reserve_sequence(now));
     world.run_for(seconds(1));

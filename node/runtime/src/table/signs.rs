@@ -9,7 +9,7 @@ use holdfast_protocol::SessionIds;
 pub struct SignsOfLife(DashMap<SessionIds, bool>);
 
 impl SignsOfLife {
-    /// Awaits a sign of life, until [`Self::forget`].
+    /// Waits for an echo reply, until [`Self::forget`].
     pub fn expect(&self, ids: SessionIds) {
         self.0.insert(ids, false);
     }
@@ -21,12 +21,12 @@ impl SignsOfLife {
         }
     }
 
-    /// Whether the awaited sign has come.
+    /// Whether the echo reply has arrived.
     pub fn has_come(&self, ids: SessionIds) -> bool {
         self.0.get(&ids).is_some_and(|has_come| *has_come)
     }
 
-    /// The sign is no longer awaited.
+    /// Stops waiting for the echo reply.
     pub fn forget(&self, ids: SessionIds) {
         self.0.remove(&ids);
     }

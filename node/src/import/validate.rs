@@ -54,7 +54,7 @@ enum Taken {
 }
 
 /// Returns what only the user can fill in.
-pub fn mend(draft: &mut Draft, format: Format, names: &[String], target: &Path) -> Vec<Mistake> {
+pub fn remove_rejected(draft: &mut Draft, format: Format, names: &[String], target: &Path) -> Vec<Mistake> {
     let mut rounds = 0;
     loop {
         draft.sort_left();
