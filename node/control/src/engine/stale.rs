@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::io::Inbound;
-use crate::io::inbound::{SETUP_LIFE, is_echo, is_terminate_request};
+use crate::io::inbound::{SETUP_LIFE, is_setup_frame};
 
 /// Tracks the stalls of a shard's thread, and the packets that arrived during them.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl StalePackets {
 fn is_setup(packet: &Inbound, keeps_sccrqs: bool) -> bool {
     match packet {
         Inbound::Control { tunnel, .. } => *tunnel == 0 && !keeps_sccrqs,
-        Inbound::Ppp { frame, .. } => !is_echo(frame) && !is_terminate_request(frame),
+        Inbound::Ppp { frame, .. } => is_setup_frame(frame),
         Inbound::Relayed { message, .. } => is_setup(message, keeps_sccrqs),
         Inbound::Disconnect { .. } | Inbound::SequenceLow { .. } => false,
     }

@@ -70,8 +70,13 @@ pub fn is_terminate_request(frame: &[u8]) -> bool {
     frame.starts_with(&[0xc0, 0x21, 5])
 }
 
+/// Whether an old copy of this PPP frame could restart or disturb a negotiation.
+pub fn is_setup_frame(frame: &[u8]) -> bool {
+    !is_echo(frame) && !is_terminate_request(frame)
+}
+
 /// Whether a PPP frame is an LCP Echo-Request or Echo-Reply.
-pub fn is_echo(frame: &[u8]) -> bool {
+fn is_echo(frame: &[u8]) -> bool {
     let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
     matches!(frame, [0xc0, 0x21, 9 | 10, ..])
 }

@@ -20,7 +20,8 @@ use super::limits::{HANDSHAKES_MAX, SETUP_TIMEOUT};
 use super::refusal::Refusal;
 use super::revoked;
 use super::stream::{self, Ended, Shown};
-use super::{Frame, Hello, PeerEvents};
+use super::{Frame, Hello, PeerEvents, StreamPauses};
+use crate::io::clock;
 use crate::metrics::{Counter, Limit};
 
 /// Octets read from one that is refused; a Hello is much shorter.
@@ -277,10 +278,16 @@ impl Acceptor {
     }
 
     async fn read(&self, node: NodeId, stream: &mut TlsStream<TcpStream>) -> Ended {
-        let mut assembly = Assembly::default();
+        let (mut assembly, mut pauses) = (Assembly::default(), StreamPauses::default());
         loop {
-            match stream::read(stream).await {
+            let received = stream::read(stream).await;
+            pauses.note_frame(clock::since_boot());
+            match received {
                 Ok(Received::Beat) => {}
+                Ok(Received::Frame(Frame::Relay(relay))) if pauses.is_stale(&relay) => {
+                    self.shared.metrics.count(Counter::SetupStale);
+                    self.shared.metrics.count(Counter::PeersFramesReceived);
+                }
                 Ok(Received::Part(part, last)) => match assembly.add(part, last) {
                     Ok(None) => {}
                     Ok(Some(frame)) => {

@@ -23,6 +23,7 @@ mod frame;
 mod handle;
 pub mod issue;
 pub mod limits;
+mod pauses;
 mod refusal;
 pub mod revoked;
 mod stream;
@@ -46,6 +47,7 @@ use self::revoked::Fingerprint;
 
 pub use frame::{Frame, Passed, Relay};
 pub use handle::{Peers, PeersHandle};
+pub use pauses::StreamPauses;
 pub use tls::Identity;
 
 /// The messages of proto/peers.proto.

@@ -14,6 +14,7 @@ use holdfast::traffic::{Reports, Totals};
 use holdfast_cluster::commands::Assign;
 use holdfast_cluster::liveness::{self, View};
 use holdfast_cluster::{NodeId, Timers};
+use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 
 use super::process::{Out, Process};
@@ -120,7 +121,13 @@ impl Relayable {
 impl Process {
     /// A message from another node.
     pub fn on_wire(&mut self, from: u64, wire: Wire) {
+        let pauses = self.pauses.entry(from).or_default();
+        if wire.is_stream() {
+            pauses.note_frame(self.now);
+        }
         match wire {
+            Wire::Beat => return,
+            Wire::Relay(relay) if pauses.is_stale(&relay) => return,
             Wire::Raft(octets) => self.inbox.push_back(super::table::Input::Message(octets)),
             Wire::Probe(probe) | Wire::StreamProbe(probe) => {
                 // A malformed probe is dropped.
@@ -139,12 +146,13 @@ impl Process {
     }
 
     fn on_relay(&mut self, relay: Relay) {
-        let message = relay.octets.clone();
+        let (message, epoch) = (relay.octets.clone(), relay.epoch);
         let packet = relayed::from_relay(relay).expect("a node has encoded it");
         let published = self.runtime.shared.table.published();
+        let will_own = |tunnel: TunnelId| epoch > u64::from(published.epoch(tunnel.group()).get());
         // An SCCRQ that turns out to be a retransmission goes on to the owner of its tunnel.
         if relayed::tunnel_of(&packet)
-            .is_none_or(|tunnel| published.owns(tunnel) || !self.runtime.has_groups())
+            .is_none_or(|tunnel| published.owns(tunnel) || will_own(tunnel) || !self.runtime.has_groups())
         {
             self.relayable.note(&message);
         }

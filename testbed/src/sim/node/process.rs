@@ -1,6 +1,6 @@
 //! One process of a node. It feeds the daemon's engines, and turns what they do into packets for the world and facts for the invariants.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use holdfast::config::Config;
 use holdfast::members::remote_orders::RemoteOrder;
 use holdfast::metrics::Metrics;
+use holdfast::peers::StreamPauses;
 use holdfast::table::ReplyTo;
 use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::liveness::Liveness;
@@ -95,6 +96,8 @@ pub struct Process {
     /// CoA and Disconnect requests that this process has received and not answered yet.
     pub(super) orders: Vec<RemoteOrder>,
     pub(super) relayable: Relayable,
+    /// Of the stream from each other node.
+    pub(super) pauses: BTreeMap<u64, StreamPauses>,
     pub(super) dice: Dice,
     /// This node's clock.
     pub(super) now: Duration,
@@ -161,6 +164,7 @@ impl Process {
             radius: Radius::new(now, &installed.config, own_dice(1 << 60), setup.troubled),
             orders: Vec::new(),
             relayable: Relayable::default(),
+            pauses: BTreeMap::new(),
             dice,
             now,
             unix: Duration::ZERO,

@@ -10,6 +10,8 @@ pub enum Wire {
     Probe(Vec<u8>),
     /// The same on the stream.
     StreamProbe(Vec<u8>),
+    /// The stream is alive, and has nothing else to say.
+    Beat,
     /// What the sender has forwarded itself.
     Counters(Vec<u8>),
 }
@@ -29,6 +31,7 @@ impl Wire {
             | Self::StreamProbe(octets)
             | Self::Counters(octets) => octets,
             Self::Relay(relay) => &relay.octets,
+            Self::Beat => &[],
         }
     }
 }

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use holdfast::config::Config;
 use holdfast::metrics::Metrics;
+use holdfast::peers::limits::BEAT;
 use holdfast_cluster::replica::Members;
 use holdfast_cluster::{NodeId, Table};
 use holdfast_planted_bugs::{Bug, plant};
@@ -117,8 +118,9 @@ pub struct World {
     far_timers: Vec<Option<Duration>>,
     network: Network,
     links: Links,
-    /// When the last message of each connection between nodes arrives: from whom, which process of it, to whom.
-    streams: BTreeMap<(u64, u64, u64), Duration>,
+    /// When the last message of each connection between nodes arrives, and the last one that is not skipped. The key is
+    /// the sender, its process and the receiver.
+    streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
     /// When the datagram of the probe arrives whose copy on the stream is sent next.
     sooner: Option<Duration>,
     dice: Dice,
@@ -492,24 +494,26 @@ impl World {
             stream,
         );
         for after in copies {
-            let mut at = self.now + after;
+            let (mut at, mut wire) = (self.now + after, wire.clone());
             if stream {
                 // One connection keeps the order.
-                let last = self.streams.entry((from, boot, to)).or_default();
+                let (last, delivered) = self.streams.entry((from, boot, to)).or_default();
                 at = at.max(*last);
                 *last = at;
-            }
-            // The second copy of a probe changes nothing, and half of all that is sent would be such copies.
-            if sooner.is_some_and(|sooner| sooner <= at) {
-                continue;
+                // The second copy of a probe only shows that the stream is alive, and half of all that is sent would be
+                // such copies.
+                if sooner.is_some_and(|sooner| sooner <= at) {
+                    if at < *delivered + BEAT {
+                        continue;
+                    }
+                    wire = Wire::Beat;
+                }
+                *delivered = at;
             }
             if matches!(wire, Wire::Probe(_)) {
                 self.sooner = Some(self.sooner.map_or(at, |sooner| sooner.min(at)));
             }
-            let arrival = Arrival::Wire {
-                from,
-                wire: wire.clone(),
-            };
+            let arrival = Arrival::Wire { from, wire };
             if self.machines.get(&to).is_some_and(|machine| !machine.is_dead()) {
                 self.agenda.at(at, Happening::AtNode { node: to, arrival });
             }
