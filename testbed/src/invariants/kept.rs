@@ -34,7 +34,8 @@ impl Invariant for Kept {
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
         let knew = |lac: &usize| {
             let given_up = self.given_up.get(lac);
-            given_up.is_some_and(|at| *at + CYCLE + CALM > world.now())
+            // An idle peer finds out when its next HELLO gets no answer.
+            given_up.is_some_and(|at| *at + far::HELLO_INTERVAL + CYCLE + ROUND_TRIP > world.now())
         };
         match fact {
             Fact::Effect {

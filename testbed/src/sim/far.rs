@@ -19,6 +19,8 @@ use crate::caller;
 const FIRST: u8 = 200;
 /// How long a tunnel that is over goes on acknowledging (RFC 2661 §5.7).
 const MOURNING: Duration = Duration::from_secs(31);
+/// A silent tunnel gets a HELLO after this time. No LAC waits longer.
+pub const HELLO_INTERVAL: Duration = Duration::from_secs(15);
 /// Between its echoes, and from the last of so many that got no answer to the end of the link.
 pub const ECHO_INTERVAL: Duration = Duration::from_secs(20);
 pub const ECHO_FAILURES: u32 = 3;
@@ -132,7 +134,7 @@ impl Far {
 
     fn open(&mut self, now: Duration, sccrq: &Sccrq) {
         let settings = Settings {
-            hello_interval: Duration::from_secs(15),
+            hello_interval: HELLO_INTERVAL,
             ..Settings::default()
         };
         let local = TunnelId::new(self.dice.below(0xffff) as u16 + 1).expect("not zero");
