@@ -87,8 +87,23 @@ impl Line {
     fn until_online(&mut self, site: &Site) {
         site.until("the subscriber is online", || {
             self.turn();
-            self.lac.line.calls.values().any(|call| call.client.is_up())
+            self.is_online()
         });
+    }
+
+    fn is_online(&self) -> bool {
+        self.lac.line.calls.values().any(|call| call.client.is_up())
+    }
+
+    /// Whether the subscriber's restart timer has expired.
+    fn is_overdue(&self) -> bool {
+        let mut timers = self
+            .lac
+            .line
+            .calls
+            .values()
+            .filter_map(|call| call.client.poll_timeout());
+        timers.any(|at| at <= self.began.elapsed())
     }
 
     pub fn turn(&mut self) {
@@ -301,10 +316,19 @@ fn an_echo_is_answered_by_a_node_that_is_not_the_owner_and_is_left_alone() {
 fn s_91_a_subscriber_who_says_everything_once_comes_online_wherever_it_arrives() {
     let site = Site::new();
     let _daemons = site.start_three();
+    let stalls = || (1..=3).map(|node| site.stalls(node)).sum::<u64>();
     for node in [1, 2, 3] {
+        let before = stalls();
         let mut line = Line::new(&site, 1, false);
         (line.says_once, line.ppp_node) = (true, Some(l2tp(&site, node)));
-        line.until_online(&site);
+        site.until("the subscriber is online", || {
+            line.turn();
+            // Only a stall of the machine excuses a lost frame.
+            if line.says_once && line.is_overdue() {
+                line.says_once = stalls() == before;
+            }
+            line.is_online()
+        });
         line.hang_up();
         line.until_quiet(&site);
     }

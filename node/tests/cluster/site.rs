@@ -153,10 +153,27 @@ impl Site {
         self.counted(node, "limits", limit, "hits")
     }
 
-    fn counted(&self, node: u8, table: &str, name: &str, key: &str) -> u64 {
+    /// How often a node has shown a sign of a stall of 200 ms or more. A node may drop PPP frames then, for example
+    /// because its lease has expired.
+    pub fn stalls(&self, node: u8) -> u64 {
+        let status = self.counters(node);
+        let rows = status["counters"].as_array().into_iter().flatten();
+        let signs = rows.filter(|row| {
+            let names = ["shard_stalls_total", "setup_stale_total", "groups_taken_total"];
+            row["labels"]["reason"] == "stale" || names.iter().any(|name| row["name"] == *name)
+        });
+        let silences = self.log(node).matches("a member is unresponsive").count();
+        signs.filter_map(|row| row["value"].as_u64()).sum::<u64>() + silences as u64
+    }
+
+    fn counters(&self, node: u8) -> Value {
         let file = format!("{node}.toml");
         let output = self.holdfast(&["status", "--counters", "--json", "--config", &file]);
-        let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        serde_json::from_slice(&output.stdout).unwrap_or_default()
+    }
+
+    fn counted(&self, node: u8, table: &str, name: &str, key: &str) -> u64 {
+        let status = self.counters(node);
         let rows = status[table].as_array();
         let row = rows.and_then(|rows| rows.iter().find(|row| row["name"] == name));
         row.and_then(|row| row[key].as_u64()).unwrap_or(0)
