@@ -34,10 +34,10 @@ pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
 fn idle(input: Input) -> (Action, State) {
     match input {
         Input::Dial => (Action::Nothing, State::WaitTunnel),
-        Input::IccnAcceptable | Input::IccnRefused | Input::Icrp | Input::IcrpRefused | Input::Cdn => {
+        Input::ConnectedAcceptable | Input::ConnectedRefused | Input::Reply | Input::ReplyRefused | Input::Cdn => {
             (Action::CleanUp, State::Idle)
         }
-        Input::IcrqAcceptable | Input::IcrqRefused | Input::Close | Input::TunnelOpen => {
+        Input::RequestAcceptable | Input::RequestRefused | Input::Close | Input::TunnelOpen | Input::Answered => {
             (Action::Nothing, State::Idle)
         }
     }
@@ -46,40 +46,41 @@ fn idle(input: Input) -> (Action, State) {
 fn wait_tunnel(input: Input) -> (Action, State) {
     match input {
         Input::Close => (Action::CleanUp, State::Idle),
-        Input::TunnelOpen => (Action::SendIcrq, State::WaitReply),
+        Input::TunnelOpen => (Action::SendRequest, State::WaitReply),
         Input::Dial
-        | Input::IcrqAcceptable
-        | Input::IcrqRefused
-        | Input::Icrp
-        | Input::IcrpRefused
-        | Input::IccnAcceptable
-        | Input::IccnRefused
+        | Input::Answered
+        | Input::RequestAcceptable
+        | Input::RequestRefused
+        | Input::Reply
+        | Input::ReplyRefused
+        | Input::ConnectedAcceptable
+        | Input::ConnectedRefused
         | Input::Cdn => (Action::Nothing, State::WaitTunnel),
     }
 }
 
 fn wait_reply(input: Input) -> (Action, State) {
     match input {
-        Input::Icrp => (Action::SendIccn, State::Established),
-        Input::IcrpRefused | Input::IcrqAcceptable | Input::IcrqRefused | Input::Close => {
+        Input::Reply => (Action::SendConnected, State::Established),
+        Input::ReplyRefused | Input::RequestAcceptable | Input::RequestRefused | Input::Close => {
             (Action::SendCdn, State::Idle)
         }
-        Input::Cdn | Input::IccnAcceptable | Input::IccnRefused => (Action::CleanUp, State::Idle),
-        Input::Dial | Input::TunnelOpen => (Action::Nothing, State::WaitReply),
+        Input::Cdn | Input::ConnectedAcceptable | Input::ConnectedRefused => (Action::CleanUp, State::Idle),
+        Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::WaitReply),
     }
 }
 
 fn established(input: Input) -> (Action, State) {
     match input {
         Input::Cdn => (Action::CleanUp, State::Idle),
-        Input::IcrqAcceptable
-        | Input::IcrqRefused
-        | Input::Icrp
-        | Input::IcrpRefused
-        | Input::IccnAcceptable
-        | Input::IccnRefused
+        Input::RequestAcceptable
+        | Input::RequestRefused
+        | Input::Reply
+        | Input::ReplyRefused
+        | Input::ConnectedAcceptable
+        | Input::ConnectedRefused
         | Input::Close => (Action::SendCdn, State::Idle),
-        Input::Dial | Input::TunnelOpen => (Action::Nothing, State::Established),
+        Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::Established),
     }
 }
 
@@ -128,7 +129,7 @@ mod tests {
             none,
             (CleanUp, Idle),
             none,
-            (SendIcrq, WaitReply),
+            (SendRequest, WaitReply),
         ];
         assert_eq!(row(WaitTunnel), expected);
     }
@@ -141,7 +142,7 @@ mod tests {
         let expected = [
             cdn,
             cdn,
-            (SendIccn, Established),
+            (SendConnected, Established),
             cdn,
             clean,
             clean,

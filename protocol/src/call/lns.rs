@@ -13,7 +13,7 @@
 //! | any | CDN | clean up | idle |
 //! | wait-connect, established | local close | send CDN, clean up | idle |
 //!
-//! A message of an outgoing call that names this session is as much out of place as an ICRP, and counts as one.
+//! An OCRP or OCCN for an incoming call counts as an ICRP that is not acceptable.
 
 use super::{CallAction as Action, CallInput as Input, CallState as State};
 
@@ -30,38 +30,38 @@ pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
 
 fn idle(input: Input) -> (Action, State) {
     match input {
-        Input::IcrqAcceptable => (Action::SendIcrp, State::WaitConnect),
-        Input::IcrqRefused | Input::Icrp | Input::IcrpRefused => (Action::SendCdn, State::Idle),
-        Input::IccnAcceptable | Input::IccnRefused | Input::Cdn => (Action::CleanUp, State::Idle),
-        Input::Close | Input::Dial | Input::TunnelOpen => (Action::Nothing, State::Idle),
+        Input::RequestAcceptable => (Action::SendReply, State::WaitConnect),
+        Input::RequestRefused | Input::Reply | Input::ReplyRefused => (Action::SendCdn, State::Idle),
+        Input::ConnectedAcceptable | Input::ConnectedRefused | Input::Cdn => (Action::CleanUp, State::Idle),
+        Input::Close | Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::Idle),
     }
 }
 
 fn wait_connect(input: Input) -> (Action, State) {
     match input {
-        Input::IccnAcceptable => (Action::Connect, State::Established),
-        Input::IccnRefused
-        | Input::IcrqAcceptable
-        | Input::IcrqRefused
-        | Input::Icrp
-        | Input::IcrpRefused
+        Input::ConnectedAcceptable => (Action::Connect, State::Established),
+        Input::ConnectedRefused
+        | Input::RequestAcceptable
+        | Input::RequestRefused
+        | Input::Reply
+        | Input::ReplyRefused
         | Input::Close => (Action::SendCdn, State::Idle),
         Input::Cdn => (Action::CleanUp, State::Idle),
-        Input::Dial | Input::TunnelOpen => (Action::Nothing, State::WaitConnect),
+        Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::WaitConnect),
     }
 }
 
 fn established(input: Input) -> (Action, State) {
     match input {
-        Input::IcrqAcceptable
-        | Input::IcrqRefused
-        | Input::Icrp
-        | Input::IcrpRefused
-        | Input::IccnAcceptable
-        | Input::IccnRefused
+        Input::RequestAcceptable
+        | Input::RequestRefused
+        | Input::Reply
+        | Input::ReplyRefused
+        | Input::ConnectedAcceptable
+        | Input::ConnectedRefused
         | Input::Close => (Action::SendCdn, State::Idle),
         Input::Cdn => (Action::CleanUp, State::Idle),
-        Input::Dial | Input::TunnelOpen => (Action::Nothing, State::Established),
+        Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::Established),
     }
 }
 
@@ -84,7 +84,7 @@ mod tests {
         assert_eq!(
             row(Idle),
             [
-                (SendIcrp, WaitConnect),
+                (SendReply, WaitConnect),
                 cdn,
                 cdn,
                 cdn,

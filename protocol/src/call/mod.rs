@@ -1,10 +1,10 @@
-//! Calls of one tunnel (RFC 2661 §7.4): their state machines, and the table that finds them.
+//! Calls of one tunnel (RFC 2661 §7.4 and §7.5): their state machines, and the table that finds them.
 //!
-//! A machine decides; the connection sends what it decided. An outgoing call is never accepted (S-81), so it has
-//! no machine.
+//! A state machine only decides; the connection sends the messages.
 
 mod lac;
 mod lns;
+mod outgoing;
 mod table;
 
 pub(crate) use table::Calls;
@@ -12,15 +12,24 @@ pub(crate) use table::Calls;
 use std::time::Duration;
 
 use crate::ids::SessionId;
-use crate::message::{Iccn, Icrq};
+use crate::message::{Iccn, Icrq, Ocrq};
 
 /// Which end of the call this is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallRole {
-    /// The peer brings the call.
+    /// This side answers incoming calls and requests outgoing calls.
     Lns,
-    /// This side brings the call.
+    /// This side requests incoming calls and answers outgoing calls.
     Lac,
+}
+
+/// Which messages set a call up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    /// ICRQ, ICRP and ICCN.
+    Incoming,
+    /// OCRQ, OCRP and OCCN.
+    Outgoing,
 }
 
 /// Where a call stands.
@@ -28,51 +37,59 @@ pub enum CallRole {
 pub enum CallState {
     /// No call: not yet, or no longer.
     Idle,
-    /// LAC: the tunnel is not open yet.
+    /// The request waits for the tunnel to open.
     WaitTunnel,
-    /// LAC: ICRQ sent.
+    /// The ICRQ or OCRQ is sent.
     WaitReply,
-    /// LNS: ICRP sent.
+    /// The ICRP or OCRP is sent or received, and the ICCN or OCCN is yet to follow.
     WaitConnect,
     /// Data may flow.
     Established,
 }
 
-/// What happens to a call.
+/// What happens to a call. The request is its ICRQ or OCRQ, the reply its ICRP or OCRP, and "connected" its ICCN or OCCN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallInput {
-    IcrqAcceptable,
-    IcrqRefused,
-    Icrp,
-    IcrpRefused,
-    IccnAcceptable,
-    IccnRefused,
+    RequestAcceptable,
+    RequestRefused,
+    Reply,
+    ReplyRefused,
+    ConnectedAcceptable,
+    ConnectedRefused,
     Cdn,
     /// An operator, a timer, or a message at fault.
     Close,
-    /// LAC: there is a call to bring.
+    /// This side wants to request a call.
     Dial,
     TunnelOpen,
+    /// The called party of an outgoing call has answered.
+    Answered,
 }
 
 /// What is to be done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallAction {
     Nothing,
-    SendIcrq,
-    SendIcrp,
-    SendIccn,
+    SendRequest,
+    SendReply,
+    SendConnected,
     SendCdn,
     /// Data may flow from now on.
     Connect,
     CleanUp,
 }
 
-/// The decision of the machine of this role.
-pub(crate) fn transition(role: CallRole, state: CallState, input: CallInput) -> (CallAction, CallState) {
-    match role {
-        CallRole::Lns => lns::transition(state, input),
-        CallRole::Lac => lac::transition(state, input),
+/// The decision of the state machine for this direction and role.
+pub(crate) fn transition(
+    (direction, role): (Direction, CallRole),
+    state: CallState,
+    input: CallInput,
+) -> (CallAction, CallState) {
+    match (direction, role) {
+        (Direction::Incoming, CallRole::Lns) => lns::transition(state, input),
+        (Direction::Incoming, CallRole::Lac) => lac::transition(state, input),
+        (Direction::Outgoing, CallRole::Lns) => outgoing::at_lns(state, input),
+        (Direction::Outgoing, CallRole::Lac) => outgoing::at_lac(state, input),
     }
 }
 
@@ -91,28 +108,82 @@ pub struct Dial {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
     pub(crate) peer: Option<SessionId>,
+    pub(crate) direction: Direction,
     pub(crate) role: CallRole,
     pub(crate) state: CallState,
     /// When an unfinished call is given up.
     pub(crate) deadline: Option<Duration>,
-    /// LAC: kept until the ICCN has been queued.
-    pub(crate) dial: Option<Box<Dial>>,
+    /// What this side has yet to send of a call that it requests.
+    pub(crate) request: Option<Box<Request>>,
+}
+
+/// A call that this side requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Request {
+    Incoming(Box<Dial>),
+    Outgoing(Ocrq),
 }
 
 impl Call {
+    /// A call in the state that `input` leads to from idle.
+    pub(crate) fn new(machine: (Direction, CallRole), input: CallInput) -> Self {
+        Self {
+            peer: None,
+            direction: machine.0,
+            role: machine.1,
+            state: transition(machine, CallState::Idle, input).1,
+            deadline: None,
+            request: None,
+        }
+    }
+
+    pub(crate) fn transition(&self, input: CallInput) -> (CallAction, CallState) {
+        transition((self.direction, self.role), self.state, input)
+    }
+
     pub(crate) fn snapshot(&self, local: SessionId) -> CallSnapshot {
         CallSnapshot {
             local,
             peer: self.peer,
             role: self.role,
-            state: self.state,
+            state: match (self.direction, self.role, self.state) {
+                (Direction::Outgoing, CallRole::Lns, CallState::WaitConnect) => CallState::WaitReply,
+                (_, _, state) => state,
+            },
             deadline: self.deadline,
-            dial: self.dial.clone(),
+            dial: match self.request.as_deref() {
+                Some(Request::Incoming(dial)) => Some(dial.clone()),
+                Some(Request::Outgoing(_)) | None => None,
+            },
+        }
+    }
+
+    pub(crate) fn restore(snapshot: &CallSnapshot) -> Self {
+        let (direction, state) = match (snapshot.role, snapshot.state) {
+            (CallRole::Lns, CallState::WaitReply) if snapshot.peer.is_some() => {
+                (Direction::Outgoing, CallState::WaitConnect)
+            }
+            (CallRole::Lns, state @ (CallState::WaitTunnel | CallState::WaitReply))
+            | (CallRole::Lac, state @ CallState::WaitConnect) => (Direction::Outgoing, state),
+            // Once a call is established, both directions behave alike.
+            (_, state) => (Direction::Incoming, state),
+        };
+        Self {
+            peer: snapshot.peer,
+            direction,
+            role: snapshot.role,
+            state,
+            deadline: snapshot.deadline,
+            request: snapshot.dial.clone().map(|dial| Box::new(Request::Incoming(dial))),
         }
     }
 }
 
 /// A call as the session's row keeps it.
+///
+/// Role and state tell an outgoing call from an incoming one. For that reason, an LNS that waits for an OCCN appears in
+/// [`CallState::WaitReply`], with `peer` set. An OCRQ that waits for its tunnel is not kept: after a restore, that call
+/// is closed when the tunnel opens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallSnapshot {
     /// Our session id.
@@ -133,14 +204,14 @@ pub struct CallSnapshot {
 mod tests {
     use super::*;
 
-    /// In the order of the variants.
+    /// The inputs of incoming calls, in the order of the variants.
     pub(super) const INPUTS: [CallInput; 10] = [
-        CallInput::IcrqAcceptable,
-        CallInput::IcrqRefused,
-        CallInput::Icrp,
-        CallInput::IcrpRefused,
-        CallInput::IccnAcceptable,
-        CallInput::IccnRefused,
+        CallInput::RequestAcceptable,
+        CallInput::RequestRefused,
+        CallInput::Reply,
+        CallInput::ReplyRefused,
+        CallInput::ConnectedAcceptable,
+        CallInput::ConnectedRefused,
         CallInput::Cdn,
         CallInput::Close,
         CallInput::Dial,

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Call, CallSnapshot, CallState};
+use super::{Call, CallSnapshot, CallState, Direction};
 use crate::ids::SessionId;
 
 /// All calls of a tunnel, and the requests that the caller has not answered yet.
@@ -14,7 +14,7 @@ pub(crate) struct Calls {
     by_local: BTreeMap<SessionId, Call>,
     by_peer: BTreeMap<SessionId, SessionId>,
     deadlines: BTreeSet<(Duration, SessionId)>,
-    requests: BTreeSet<SessionId>,
+    requests: BTreeMap<SessionId, Direction>,
 }
 
 impl Calls {
@@ -48,7 +48,7 @@ impl Calls {
         self.by_peer.get(&peer).copied()
     }
 
-    /// LAC: the peer named the call. Only its first name counts.
+    /// Notes the peer's ID for a call that this side has requested. Only the first one counts.
     pub(crate) fn learn_peer(&mut self, local: SessionId, peer: SessionId) {
         if let Some(call) = self.by_local.get_mut(&local).filter(|call| call.peer.is_none()) {
             call.peer = Some(peer);
@@ -79,13 +79,18 @@ impl Calls {
             .collect()
     }
 
-    pub(crate) fn add_request(&mut self, peer: SessionId) {
-        self.requests.insert(peer);
+    pub(crate) fn add_request(&mut self, peer: SessionId, direction: Direction) {
+        self.requests.insert(peer, direction);
+    }
+
+    /// The direction of the peer's request, if that is still unanswered.
+    pub(crate) fn request(&self, peer: SessionId) -> Option<Direction> {
+        self.requests.get(&peer).copied()
     }
 
     /// Whether the peer's request was still unanswered.
     pub(crate) fn take_request(&mut self, peer: SessionId) -> bool {
-        self.requests.remove(&peer)
+        self.requests.remove(&peer).is_some()
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
@@ -109,13 +114,6 @@ impl Calls {
     }
 
     pub(crate) fn restore(&mut self, snapshot: &CallSnapshot) {
-        let call = Call {
-            peer: snapshot.peer,
-            role: snapshot.role,
-            state: snapshot.state,
-            deadline: snapshot.deadline,
-            dial: snapshot.dial.clone(),
-        };
-        self.insert(snapshot.local, call);
+        self.insert(snapshot.local, Call::restore(snapshot));
     }
 }

@@ -1,4 +1,5 @@
 //! The calls of a tunnel: the owner's verbs, and what the peer's messages mean for them (RFC 2661 §7.4).
+//! What only outgoing calls need is in `outgoing.rs`.
 
 use std::time::Duration;
 
@@ -6,41 +7,47 @@ use super::event::{CallEnd, CallError};
 use super::state::State;
 use super::{Connection, Event};
 use crate::avp::{Accm, CallErrors, Fault, Hiding, ResultCode};
-use crate::call::{Call, CallAction, CallInput, CallRole, CallState, Dial, transition};
+use crate::call::{Call, CallAction, CallInput, CallRole, CallState, Dial, Direction, Request};
 use crate::iana::{MessageType, attribute, call_result, error_code};
 use crate::ids::SessionId;
-use crate::message::{Cdn, Iccn, Icrp, Icrq, Message, Ocrq, Proxy, Sli, Wen};
+use crate::message::{Cdn, Iccn, Icrp, Icrq, Message, Proxy, Sli, Wen};
 
 /// The owner's verbs.
 impl Connection {
     /// LNS: takes the call that the peer offered as `peer`, as our session `local`.
     pub fn accept_call(&mut self, now: Duration, peer: SessionId, local: SessionId) -> Result<(), CallError> {
+        let icrp = Message::Icrp(Icrp {
+            assigned_session_id: local,
+        });
+        self.accept_request(now, (Direction::Incoming, CallRole::Lns), (peer, local), &icrp)
+    }
+
+    /// Answers the peer's ICRQ or OCRQ with `reply`.
+    pub(super) fn accept_request(
+        &mut self,
+        now: Duration,
+        machine: (Direction, CallRole),
+        (peer, local): (SessionId, SessionId),
+        reply: &Message,
+    ) -> Result<(), CallError> {
         if self.calls.get(local).is_some() {
             return Err(CallError::InUse);
         }
-        if !self.calls.take_request(peer) {
+        if self.calls.request(peer) != Some(machine.0) {
             return Err(CallError::Unknown);
         }
-        let (_, state) = transition(CallRole::Lns, CallState::Idle, CallInput::IcrqAcceptable);
-        self.send(
-            Some(peer),
-            &Message::Icrp(Icrp {
-                assigned_session_id: local,
-            }),
-        )?;
-        let deadline = Some(now + self.settings.connect_timeout);
+        self.calls.take_request(peer);
+        self.send(Some(peer), reply)?;
         let call = Call {
             peer: Some(peer),
-            role: CallRole::Lns,
-            state,
-            deadline,
-            dial: None,
+            deadline: Some(now + self.settings.connect_timeout),
+            ..Call::new(machine, CallInput::RequestAcceptable)
         };
         self.calls.insert(local, call);
         Ok(())
     }
 
-    /// LNS: refuses the call that the peer offered as `peer`.
+    /// Refuses the incoming or outgoing call that the peer requested as `peer`.
     pub fn reject_call(&mut self, _now: Duration, peer: SessionId, cdn: Cdn) -> Result<(), CallError> {
         if !self.calls.take_request(peer) {
             return Err(CallError::Unknown);
@@ -52,7 +59,7 @@ impl Connection {
     /// Ends a call. No event follows. If the CDN finds no room the call stays.
     pub fn close_call(&mut self, _now: Duration, local: SessionId, cdn: Cdn) -> Result<(), CallError> {
         let call = self.calls.get(local).ok_or(CallError::Unknown)?;
-        let (action, _) = transition(call.role, call.state, CallInput::Close);
+        let (action, _) = call.transition(CallInput::Close);
         let peer = call.peer;
         if action == CallAction::SendCdn {
             self.send(
@@ -69,6 +76,10 @@ impl Connection {
 
     /// LAC: brings a call, as soon as the tunnel is open.
     pub fn place_call(&mut self, now: Duration, local: SessionId, dial: Dial) -> Result<(), CallError> {
+        self.request_call(now, local, Request::Incoming(Box::new(dial)))
+    }
+
+    pub(super) fn request_call(&mut self, now: Duration, local: SessionId, request: Request) -> Result<(), CallError> {
         match self.state {
             State::Idle | State::Closing | State::Closed => return Err(CallError::NotOpen),
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {}
@@ -76,18 +87,15 @@ impl Connection {
         if self.calls.get(local).is_some() {
             return Err(CallError::InUse);
         }
-        let (_, state) = transition(CallRole::Lac, CallState::Idle, CallInput::Dial);
-        let dial = Some(Box::new(dial));
-        self.calls.insert(
-            local,
-            Call {
-                peer: None,
-                role: CallRole::Lac,
-                state,
-                deadline: None,
-                dial,
-            },
-        );
+        let machine = match request {
+            Request::Incoming(_) => (Direction::Incoming, CallRole::Lac),
+            Request::Outgoing(_) => (Direction::Outgoing, CallRole::Lns),
+        };
+        let call = Call {
+            request: Some(Box::new(request)),
+            ..Call::new(machine, CallInput::Dial)
+        };
+        self.calls.insert(local, call);
         if self.state == State::Established {
             self.step_call(now, local, CallInput::TunnelOpen, CallEnd::Peer(None));
         }
@@ -120,37 +128,63 @@ impl Connection {
     pub(super) fn on_icrq(&mut self, now: Duration, icrq: Icrq) {
         let peer = icrq.assigned_session_id;
         self.replace(now, peer);
-        self.calls.add_request(peer);
-        self.events.push_back(Event::CallRequested {
+        self.calls.add_request(peer, Direction::Incoming);
+        self.tell(Event::CallRequested {
             peer,
             icrq: Box::new(icrq),
         });
     }
 
-    pub(super) fn on_icrp(&mut self, now: Duration, session: Option<SessionId>, icrp: &Icrp) {
-        let Some(local) = self.named(session) else { return };
-        let peer = icrp.assigned_session_id;
+    /// An ICRP or OCRP, in which the peer names the call `peer`.
+    pub(super) fn on_reply(
+        &mut self,
+        now: Duration,
+        session: Option<SessionId>,
+        message: MessageType,
+        peer: SessionId,
+    ) {
+        let Some(local) = self.addressed(now, session, message) else {
+            return;
+        };
         if self.calls.by_peer(peer).is_some_and(|other| other != local) {
             let result = general(error_code::INVALID_SESSION, "session ID already in use");
-            self.step_call(now, local, CallInput::IcrpRefused, CallEnd::Local(result));
+            self.step_call(now, local, CallInput::ReplyRefused, CallEnd::Local(result));
             return;
         }
-        let end = self.misplaced(local, MessageType::Icrp);
+        let end = self.misplaced(local, message);
         self.calls.learn_peer(local, peer);
-        self.step_call(now, local, CallInput::Icrp, end);
+        self.step_call(now, local, CallInput::Reply, end);
     }
 
     pub(super) fn on_iccn(&mut self, now: Duration, session: Option<SessionId>, iccn: Box<Iccn>) {
-        let Some(local) = self.named(session) else { return };
-        let end = self.misplaced(local, MessageType::Iccn);
-        self.step_call(now, local, CallInput::IccnAcceptable, end);
-        if self
-            .calls
-            .get(local)
-            .is_some_and(|call| call.state == CallState::Established)
-        {
-            self.events.push_back(Event::CallConnected { local, iccn });
+        if let Some((local, _)) = self.on_connected(now, session, MessageType::Iccn) {
+            self.tell(Event::CallConnected { local, iccn });
         }
+    }
+
+    /// An ICCN or OCCN. Returns our ID and the peer's if it has established the call.
+    pub(super) fn on_connected(
+        &mut self,
+        now: Duration,
+        session: Option<SessionId>,
+        message: MessageType,
+    ) -> Option<(SessionId, SessionId)> {
+        let local = self.addressed(now, session, message)?;
+        let end = self.misplaced(local, message);
+        self.step_call(now, local, CallInput::ConnectedAcceptable, end);
+        Some((local, self.connected(local).ok()??))
+    }
+
+    /// The call that a setup message is for. A message of the other direction ends the call instead.
+    fn addressed(&mut self, now: Duration, session: Option<SessionId>, message: MessageType) -> Option<SessionId> {
+        let local = session?;
+        let is_outgoing = matches!(message, MessageType::Ocrp | MessageType::Occn);
+        if is_outgoing == (self.calls.get(local)?.direction == Direction::Outgoing) {
+            return Some(local);
+        }
+        let end = self.misplaced(local, message);
+        self.step_call(now, local, CallInput::ReplyRefused, end);
+        None
     }
 
     /// A header's id is trusted over the AVP's; without one, the AVP finds the call. `cdn` is `None` if it was
@@ -174,22 +208,9 @@ impl Connection {
         }
     }
 
-    /// We dial for nobody.
-    pub(super) fn on_ocrq(&mut self, now: Duration, ocrq: &Ocrq) {
-        let result = general(error_code::VENDOR_SPECIFIC, "outgoing calls are not supported");
-        self.refuse(now, ocrq.assigned_session_id, result);
-    }
-
-    /// A message of an outgoing call, of which there is none.
-    pub(super) fn on_foreign(&mut self, now: Duration, session: Option<SessionId>, message: MessageType) {
-        let Some(local) = self.named(session) else { return };
-        let end = self.misplaced(local, message);
-        self.step_call(now, local, CallInput::IcrpRefused, end);
-    }
-
     pub(super) fn on_wen(&mut self, session: Option<SessionId>, errors: CallErrors) {
         if let Some(local) = self.named(session) {
-            self.events.push_back(Event::WanErrors { local, errors });
+            self.tell(Event::WanErrors { local, errors });
         }
     }
 
@@ -201,7 +222,7 @@ impl Connection {
             .get(local)
             .is_some_and(|call| call.role == CallRole::Lac)
         {
-            self.events.push_back(Event::SetLinkInfo { local, accm });
+            self.tell(Event::SetLinkInfo { local, accm });
         }
     }
 
@@ -214,18 +235,17 @@ impl Connection {
         result: ResultCode,
     ) {
         match (fault.message, fault.assigned_session) {
-            (Some(MessageType::Icrq), Some(peer)) => {
+            (Some(MessageType::Icrq | MessageType::Ocrq), Some(peer)) => {
                 self.replace(now, peer);
                 self.refuse(now, peer, result);
             }
-            (Some(MessageType::Ocrq), Some(peer)) => self.refuse(now, peer, result),
             // Nobody to answer: the peer did not say by which id it knows the call.
             (Some(MessageType::Icrq | MessageType::Ocrq), None) => {}
             (message, _) => {
                 let Some(local) = self.named(session) else { return };
                 let input = match message {
-                    Some(MessageType::Iccn) => CallInput::IccnRefused,
-                    Some(MessageType::Icrp) => CallInput::IcrpRefused,
+                    Some(MessageType::Iccn) => CallInput::ConnectedRefused,
+                    Some(MessageType::Icrp) => CallInput::ReplyRefused,
                     _ => CallInput::Close,
                 };
                 self.step_call(now, local, input, CallEnd::Local(result));
@@ -241,18 +261,19 @@ impl Connection {
         let Some(mut call) = self.calls.remove(local) else {
             return;
         };
-        let (action, next) = transition(call.role, call.state, input);
+        let (action, next) = call.transition(input);
         call.state = next;
         match action {
             CallAction::Nothing => self.calls.insert(local, call),
-            // Sent by `accept_call`: no call is in the table before its ICRQ was accepted.
-            CallAction::SendIcrp => {}
+            // Sent by `accept_request`: no call is in the table before its request was accepted.
+            CallAction::SendReply => {}
             CallAction::Connect => {
                 call.deadline = None;
                 self.calls.insert(local, call);
             }
-            CallAction::SendIcrq => self.offer(now, local, call),
-            CallAction::SendIccn => self.connect(now, local, call),
+            CallAction::SendRequest => self.send_request(now, local, call),
+            // `connect_outgoing_call` sends the OCCN itself.
+            CallAction::SendConnected => self.send_iccn(now, local, call),
             CallAction::SendCdn => {
                 self.closed(Some(local), call.peer, end.clone());
                 self.send_cdn(now, local, call.peer, end);
@@ -278,22 +299,35 @@ impl Connection {
         self.send_or_close(now, session, &Message::Cdn(cdn));
     }
 
-    fn offer(&mut self, now: Duration, local: SessionId, mut call: Call) {
-        let Some(dial) = &mut call.dial else { return };
-        dial.icrq.assigned_session_id = local;
-        let icrq = Message::Icrq(dial.icrq.clone());
+    fn send_request(&mut self, now: Duration, local: SessionId, mut call: Call) {
+        let request = match call.request.as_deref_mut() {
+            Some(Request::Incoming(dial)) => {
+                dial.icrq.assigned_session_id = local;
+                Message::Icrq(dial.icrq.clone())
+            }
+            Some(Request::Outgoing(ocrq)) => {
+                let ocrq = self.fit_to_peer(local, ocrq.clone());
+                call.request = None;
+                Message::Ocrq(ocrq)
+            }
+            None => {
+                let result = general(error_code::NO_RESOURCES, "the request was lost in a restart");
+                return self.closed(Some(local), None, CallEnd::Local(result));
+            }
+        };
         call.deadline = Some(now + self.settings.connect_timeout);
         self.calls.insert(local, call);
-        self.send_or_close(now, None, &icrq);
+        self.send_or_close(now, None, &request);
     }
 
-    fn connect(&mut self, now: Duration, local: SessionId, mut call: Call) {
-        let (Some(mut dial), Some(peer)) = (call.dial.take(), call.peer) else {
+    fn send_iccn(&mut self, now: Duration, local: SessionId, mut call: Call) {
+        let request = call.request.take().map(|request| *request);
+        let (Some(Request::Incoming(mut dial)), Some(peer)) = (request, call.peer) else {
             return;
         };
         call.deadline = None;
         self.calls.insert(local, call);
-        self.events.push_back(Event::CallAnswered { local, peer });
+        self.tell(Event::CallAnswered { local, peer });
         if dial.random_vector.is_some() && self.settings.secret.is_none() {
             // What was to be hidden is not said at all.
             dial.iccn.proxy = Proxy::default();
@@ -314,12 +348,12 @@ impl Connection {
     }
 
     /// The peer gives `peer` to a new call: what it named before is lost on its side (S-72).
-    fn replace(&mut self, now: Duration, peer: SessionId) {
+    pub(super) fn replace(&mut self, now: Duration, peer: SessionId) {
         if self.calls.take_request(peer) {
             self.closed(None, Some(peer), CallEnd::Replaced);
         }
         if let Some(local) = self.calls.by_peer(peer) {
-            self.step_call(now, local, CallInput::IcrqAcceptable, CallEnd::Replaced);
+            self.step_call(now, local, CallInput::RequestAcceptable, CallEnd::Replaced);
         }
     }
 
@@ -329,18 +363,16 @@ impl Connection {
     }
 
     fn closed(&mut self, local: Option<SessionId>, peer: Option<SessionId>, reason: CallEnd) {
-        self.events.push_back(Event::CallClosed { local, peer, reason });
+        self.tell(Event::CallClosed { local, peer, reason });
     }
 
-    fn refuse(&mut self, now: Duration, peer: SessionId, result: ResultCode) {
+    pub(super) fn refuse(&mut self, now: Duration, peer: SessionId, result: ResultCode) {
         let refusal = self.refusal(Cdn::new(result));
         self.send_or_close(now, Some(peer), &refusal);
     }
 
     /// A CDN must name a session of ours: any that is free will do for a call that never was.
     fn refusal(&self, cdn: Cdn) -> Message {
-        let (action, _) = transition(CallRole::Lns, CallState::Idle, CallInput::IcrqRefused);
-        debug_assert_eq!(action, CallAction::SendCdn);
         let assigned_session_id = cdn.assigned_session_id.or_else(|| self.calls.free_id());
         Message::Cdn(Cdn {
             assigned_session_id,
@@ -364,6 +396,6 @@ impl Connection {
     }
 }
 
-fn general(error: u16, text: &str) -> ResultCode {
+pub(super) fn general(error: u16, text: &str) -> ResultCode {
     ResultCode::with_error(call_result::GENERAL_ERROR, error, text)
 }

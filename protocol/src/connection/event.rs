@@ -5,7 +5,7 @@ use thiserror::Error;
 use crate::avp::{Accm, CallErrors, Fault, ResultCode};
 use crate::channel::QueueFull;
 use crate::ids::SessionId;
-use crate::message::{Cdn, Iccn, Icrq};
+use crate::message::{Cdn, Iccn, Icrq, Occn, Ocrq};
 
 /// Something the owner must know. Drained after every input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum Event {
         /// What the peer tells of the call.
         iccn: Box<Iccn>,
     },
-    /// LAC: the peer takes the call; data may flow.
+    /// The peer has taken a call that this side requested; data may flow.
     CallAnswered {
         /// Our session id.
         local: SessionId,
@@ -64,6 +64,31 @@ pub enum Event {
     },
     /// For the log and the counters: a message was at fault. What had to be done about it was done.
     Fault(Fault),
+}
+
+/// An [`Event`], or one of the events that were added later. `Event` is exhaustive and cannot gain variants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ExtendedEvent {
+    /// An event of the tunnel, of an incoming call, or of any call.
+    Basic(Event),
+    /// LAC: the peer asks for an outgoing call. Answer with `accept_outgoing_call` or `reject_call` before the progress is
+    /// proposed, since a restored connection no longer knows of it.
+    OutgoingCallRequested {
+        /// The peer's session id.
+        peer: SessionId,
+        /// The number to dial, and how.
+        ocrq: Box<Ocrq>,
+    },
+    /// LNS: the called party has answered; data may flow.
+    OutgoingCallConnected {
+        /// Our session id.
+        local: SessionId,
+        /// The peer's session id.
+        peer: SessionId,
+        /// The line's speeds, and whether data must carry sequence numbers.
+        occn: Occn,
+    },
 }
 
 /// Why a tunnel ended.

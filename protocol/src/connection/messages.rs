@@ -47,12 +47,12 @@ impl Connection {
             // A HELLO asks for its acknowledgement alone; what is unknown was sent with M clear.
             Message::Hello | Message::Unknown(_) => {}
             Message::Icrq(icrq) => self.on_icrq(now, icrq),
-            Message::Icrp(icrp) => self.on_icrp(now, session, &icrp),
+            Message::Icrp(icrp) => self.on_reply(now, session, MessageType::Icrp, icrp.assigned_session_id),
             Message::Iccn(iccn) => self.on_iccn(now, session, iccn),
             Message::Cdn(cdn) => self.on_cdn(now, session, cdn.assigned_session_id, Some(cdn)),
-            Message::Ocrq(ocrq) => self.on_ocrq(now, &ocrq),
-            Message::Ocrp(_) => self.on_foreign(now, session, MessageType::Ocrp),
-            Message::Occn(_) => self.on_foreign(now, session, MessageType::Occn),
+            Message::Ocrq(ocrq) => self.on_ocrq(now, ocrq),
+            Message::Ocrp(ocrp) => self.on_reply(now, session, MessageType::Ocrp, ocrp.assigned_session_id),
+            Message::Occn(occn) => self.on_occn(now, session, occn),
             Message::Wen(wen) => self.on_wen(session, wen.errors),
             Message::Sli(sli) => self.on_sli(session, sli.accm),
         }
@@ -133,7 +133,7 @@ impl Connection {
     }
 
     fn handle_fault(&mut self, now: Duration, session: Option<SessionId>, fault: Fault) {
-        self.events.push_back(Event::Fault(fault.clone()));
+        self.tell(Event::Fault(fault.clone()));
         match fault.reaction() {
             Reaction::Drop => {}
             Reaction::StopTunnel(result) => {

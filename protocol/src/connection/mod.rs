@@ -14,6 +14,7 @@
 mod calls;
 mod event;
 mod messages;
+mod outgoing;
 mod refusal;
 mod settings;
 mod snapshot;
@@ -25,7 +26,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
-pub use event::{CallEnd, CallError, CloseReason, Event};
+pub use event::{CallEnd, CallError, CloseReason, Event, ExtendedEvent};
 pub use refusal::Refusal;
 pub use settings::{Peer, Settings};
 pub use snapshot::Snapshot;
@@ -60,7 +61,9 @@ pub struct Connection {
     deadline: Option<Duration>,
     /// When the peer was last heard.
     silent_since: Duration,
-    events: VecDeque<Event>,
+    /// Whether the owner decides about OCRQs.
+    reports_outgoing_calls: bool,
+    events: VecDeque<ExtendedEvent>,
 }
 
 /// Without the queues: a message of the peer may hold a password.
@@ -117,6 +120,7 @@ impl Connection {
             peer_challenge: None,
             deadline,
             silent_since: now,
+            reports_outgoing_calls: false,
             events: VecDeque::new(),
         }
     }
@@ -197,9 +201,23 @@ impl Connection {
         self.silent_since = now;
     }
 
-    /// The next event. To be drained after every input.
+    /// The next event. To be drained after every input. An outgoing call that has connected appears as
+    /// [`Event::CallAnswered`].
     pub fn poll_event(&mut self) -> Option<Event> {
+        std::iter::from_fn(|| self.events.pop_front()).find_map(|event| match event {
+            ExtendedEvent::Basic(event) => Some(event),
+            ExtendedEvent::OutgoingCallConnected { local, peer, .. } => Some(Event::CallAnswered { local, peer }),
+            ExtendedEvent::OutgoingCallRequested { .. } => None,
+        })
+    }
+
+    /// The next event, including those of outgoing calls. Use it instead of [`Self::poll_event`].
+    pub fn poll_extended_event(&mut self) -> Option<ExtendedEvent> {
         self.events.pop_front()
+    }
+
+    fn tell(&mut self, event: Event) {
+        self.events.push_back(ExtendedEvent::Basic(event));
     }
 
     /// Closes the tunnel and all its calls with a StopCCN.
@@ -285,7 +303,7 @@ impl Connection {
     /// The tunnel is up: calls that waited for it are offered to the peer.
     fn open(&mut self, now: Duration) {
         self.deadline = None;
-        self.events.push_back(Event::Established);
+        self.tell(Event::Established);
         for local in self.calls.in_state(CallState::WaitTunnel) {
             self.step_call(now, local, CallInput::TunnelOpen, CallEnd::Peer(None));
         }
@@ -322,13 +340,13 @@ impl Connection {
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {
                 self.calls.clear();
                 self.deadline = Some(now + RETENTION);
-                self.events.push_back(Event::Closed(reason));
+                self.tell(Event::Closed(reason));
             }
             State::Idle | State::Closing | State::Closed => {}
         }
         if self.is_finished() {
             self.deadline = None;
-            self.events.push_back(Event::Finished);
+            self.tell(Event::Finished);
         }
     }
 

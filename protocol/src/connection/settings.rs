@@ -36,11 +36,11 @@ pub struct Settings {
     pub max_retransmits: u32,
     /// How long a tunnel may take to come up.
     pub setup_timeout: Duration,
-    /// How long a call may wait for its ICCN (LNS) or ICRP (LAC).
+    /// How long a call may take from its request until it is established.
     pub connect_timeout: Duration,
     /// Our Framing Capabilities.
     pub framing: u32,
-    /// Our Bearer Capabilities; 0, as an LNS that cannot dial out has, is not sent.
+    /// Our Bearer Capabilities, which tell the peer that we answer outgoing calls; 0 is not sent.
     pub bearer: u32,
     /// Tolerate what the RFC calls for closing a tunnel or call over: unknown mandatory AVPs of vendors, and a
     /// missing framing or speed.

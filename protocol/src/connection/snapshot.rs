@@ -92,6 +92,7 @@ impl Connection {
             peer_challenge: None,
             deadline: snapshot.deadline,
             silent_since,
+            reports_outgoing_calls: false,
             events: VecDeque::new(),
         }
     }
