@@ -38,6 +38,9 @@ pub const SITES_FROM: u32 = 9;
 /// From this version on nodes hand each other frames that another LNS has sent for a LAC that demands numbers.
 pub const NUMBERED_ONWARD_FROM: u32 = 9;
 
+/// From this version on a site's session may be an outgoing call, and may share the tunnel of a LAC.
+pub const OUTGOING_CALLS_FROM: u32 = 10;
+
 /// From this version on the table stores the failure timeout and the lease ([`crate::Timers`]).
 pub const TIMERS_FROM: u32 = 10;
 

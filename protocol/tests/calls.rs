@@ -217,7 +217,7 @@ fn s_80_the_header_is_trusted_over_the_avp() {
 }
 
 #[test]
-fn s_81_an_outgoing_call_is_refused() {
+fn s_81_an_outgoing_call_is_refused_unless_the_owner_asks_for_it() {
     let mut lns = Scripted::open();
     let ocrq = Ocrq {
         assigned_session_id: session(0x3003),

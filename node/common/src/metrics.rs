@@ -67,12 +67,14 @@ counters! {
     PppUnknownSession => "ppp_unknown_session_total",
         "PPP control frames dropped because their session is unknown or the buffer for early frames was \
          full.";
-    CallsReceived => "calls_received_total", "ICRQs received.";
+    CallsReceived => "calls_received_total", "ICRQs and OCRQs received.";
+    OutgoingCallsReceived => "outgoing_calls_received_total", "OCRQs received.";
     CallsRefused => "calls_refused_total",
-        "Calls refused because a limit was reached, resources were lacking or the node was shutting down.";
+        "Calls refused because a limit was reached, resources were lacking, the node was shutting down or \
+         the LAC's profile did not allow them.";
     CallsHeld => "calls_held_total",
         "Calls delayed by up to one second because their tunnel group was being handed over.";
-    CallsAbandoned => "calls_abandoned_total", "Calls that ended before their ICCN.";
+    CallsAbandoned => "calls_abandoned_total", "Calls that ended before their ICCN or OCCN.";
     SessionsOpened => "sessions_opened_total", "Sessions that completed PPP negotiation.";
     SessionsClosed => "sessions_closed_total",
         "Sessions closed, including those that never completed PPP negotiation.";

@@ -80,6 +80,11 @@ section! {
         /// marked mandatory, and accept an SCCRQ without Framing Capabilities or an ICCN without Tx Connect
         /// Speed or Framing Type.
         permissive: bool = value().default(false),
+        /// Whether Holdfast answers [outgoing calls](outgoing-calls.md) (OCRQ) from these LACs.
+        outgoing_calls: bool = value().default(true),
+        /// Patterns, at most 1,024, of which the called number of an outgoing call must match one; `*` and `?` are
+        /// wildcards. Incoming calls are not checked.
+        called_numbers: Vec<Pattern> = list().example("0800*").default("*"),
         /// Authentication methods for the sessions of this profile. Overrides `[ppp] auth`.
         auth: Option<Vec<AuthMethod>> = list().described_as_text().example("pap").optional("as in `[ppp]`"),
         /// Whether to accept proxy LCP and proxy authentication from these LACs. Overrides `[ppp]
@@ -122,6 +127,9 @@ impl LacConfig {
     }
 }
 
+/// Patterns in `called_numbers`; each outgoing call is compared with all of them.
+const CALLED_NUMBERS_MAX: usize = 1_024;
+
 pub(super) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
     if !s.is_set("host_name") && lac.addresses.is_empty() {
         s.mistake(
@@ -135,6 +143,12 @@ pub(super) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
         s.mistake(
             "require_challenge",
             "needs a secret to verify the LAC's challenge response",
+        );
+    }
+    if !(1..=CALLED_NUMBERS_MAX).contains(&lac.called_numbers.len()) {
+        s.mistake(
+            "called_numbers",
+            "must list from 1 to 1,024 patterns; to allow no number, set outgoing_calls = false",
         );
     }
     if let Some(methods) = &lac.auth {

@@ -24,8 +24,13 @@ section! {
     pub struct SiteConfig {
         /// Name of the site. It must be unique among `[[site]]` and `[[forward]]` sections.
         name: String = name::<64>().example("berlin").required(),
-        /// 1 to 16 addresses or DNS names of the remote site.
-        endpoints: Vec<Endpoint> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere(),
+        /// 1 to 16 addresses or DNS names of the remote site. Required unless `lac` is set.
+        endpoints: Vec<Endpoint> = list().example("198.51.100.1, 198.51.100.2:1701").default(""),
+        /// Reach the site by an [outgoing call](outgoing-calls.md#call-a-site) to this number.
+        call_number: Option<String> = name::<64>().example("030123456").optional("none"),
+        /// Place the outgoing call through a tunnel that a LAC of this `[[lac]]` has opened, instead of opening a tunnel to
+        /// `endpoints`.
+        lac: Option<String> = name::<64>().example("carrier").optional("none"),
         /// The tunnel secret shared with the remote site. Both ends authenticate each other with it.
         secret: Option<Secret> = secret("secret_file", "berlin", "tunnel secret")
             .example("a long random secret").optional("none"),
@@ -61,7 +66,9 @@ section! {
 }
 
 pub(super) fn site_rules(config: &mut SiteConfig, s: &Section<'_>) {
-    if !(1..=ENDPOINTS_MAX).contains(&config.endpoints.len()) {
+    if config.lac.is_some() {
+        lac_rules(config, s);
+    } else if !(1..=ENDPOINTS_MAX).contains(&config.endpoints.len()) {
         s.mistake("endpoints", "must list from 1 to 16 addresses of the remote site");
     }
     if config.password.expose().len() > PASSWORD_MAX {
@@ -84,6 +91,25 @@ pub(super) fn site_rules(config: &mut SiteConfig, s: &Section<'_>) {
     }
 }
 
+/// A site behind a LAC uses that LAC's tunnel, so the keys for a tunnel of its own would have no effect.
+fn lac_rules(config: &SiteConfig, s: &Section<'_>) {
+    if config.call_number.is_none() {
+        s.mistake("lac", "requires call_number, the number that the LAC must dial");
+    }
+    let of_own_tunnel = [
+        ("endpoints", !config.endpoints.is_empty()),
+        ("secret", config.secret.is_some()),
+        ("host_name", config.host_name.is_some()),
+        ("source", config.source.is_some()),
+    ];
+    for (key, _) in of_own_tunnel.into_iter().filter(|(_, is_set)| *is_set) {
+        s.mistake(
+            key,
+            "cannot be used with lac, because the LAC opens the tunnel; remove one of the two",
+        );
+    }
+}
+
 /// Notes what single values cannot show.
 pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
     if config.sites.len() > SITES_MAX {
@@ -94,6 +120,7 @@ pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
     }
     let forwards: HashSet<&String> = config.forwards.iter().map(|forward| &forward.name).collect();
     let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
+    let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
     let listen: HashSet<_> = config.node.listen.iter().collect();
     for (index, site) in config.sites.iter().enumerate() {
         let mistake = |key: &str, text: String| reader.mistake(&format!("site[{index}].{key}"), text);
@@ -109,6 +136,9 @@ pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
         let addresses = || site.endpoints.iter().filter_map(Endpoint::address);
         if let Some(own) = addresses().find(|end| listen.contains(end)) {
             mistake("endpoints", format!("{own} is this node's own listen address"));
+        }
+        if let Some(name) = site.lac.as_ref().filter(|name| !lacs.contains(name)) {
+            mistake("lac", format!("there is no [[lac]] named \"{name}\""));
         }
         let policy = site.policy.as_ref();
         if let Some(name) = policy.filter(|name| !policies.contains(name)) {
@@ -174,6 +204,15 @@ mod tests {
             (
                 format!("name = \"taken\"\n{end}"),
                 "is already used by a [[forward]]",
+            ),
+            ("name = \"a\"\nlac = \"x\"\n".to_owned(), "requires call_number"),
+            (
+                "name = \"a\"\nlac = \"x\"\ncall_number = \"1\"\n".to_owned(),
+                "there is no [[lac]]",
+            ),
+            (
+                format!("name = \"a\"\nlac = \"x\"\ncall_number = \"1\"\n{end}"),
+                "cannot be used with lac",
             ),
             (format!("name = \"radius:x\"\n{end}"), "RADIUS servers request"),
             (

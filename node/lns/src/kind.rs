@@ -10,6 +10,9 @@
 //! | switched, inbound leg | peer, LNS | relay |
 //! | switched, outbound leg | local, LAC | relay |
 //! | site | local, LAC | client |
+//! | site with a number to call | local, LNS | client |
+//!
+//! An outgoing call that we have answered is connected in its first row, and counts as an incoming call from then on.
 //!
 //! Match these enums without wildcards, or use a method here that does, so that a new kind fails to compile wherever it needs a
 //! decision. They are not in `cluster` because that library may not add variants to its enums.
@@ -43,7 +46,7 @@ pub enum Leg<'a> {
 pub struct L2tpCall {
     /// Which side has requested the call.
     pub initiator: Initiator,
-    /// Which state machine of RFC 2661 §7.4 this side runs.
+    /// Which state machine of RFC 2661 §7.4 or §7.5 this side runs.
     pub role: CallRole,
 }
 
@@ -131,11 +134,20 @@ impl L2tpCall {
             SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {
                 (Initiator::Peer, CallRole::Lns)
             }
+            SessionKind::Site(_) if !row.called_number.is_empty() => (Initiator::Local, CallRole::Lns),
             SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Site(_) => {
                 (Initiator::Local, CallRole::Lac)
             }
         };
         Self { initiator, role }
+    }
+
+    /// Whether this is an outgoing call: one that the LNS has requested.
+    pub fn is_outgoing(self) -> bool {
+        matches!(
+            (self.initiator, self.role),
+            (Initiator::Local, CallRole::Lns) | (Initiator::Peer, CallRole::Lac)
+        )
     }
 }
 

@@ -169,6 +169,28 @@ pub fn of_own_call(end: &CallEnd) -> Reason {
     reason
 }
 
+/// For an outgoing call to a site that has ended before its OCCN.
+pub fn of_unanswered_call(end: &CallEnd) -> Reason {
+    let result = match end {
+        CallEnd::Peer(Some(cdn)) => &cdn.result,
+        CallEnd::Local(result) if result.result == call_result::NOT_ESTABLISHED_IN_TIME => {
+            return of(Why::SiteSilent, "no answer within [l2tp] connect_timeout");
+        }
+        CallEnd::Peer(None) | CallEnd::Local(_) | CallEnd::Replaced => return of_own_call(end),
+    };
+    let (why, outcome) = match result.result {
+        call_result::BUSY => (Why::SiteCleared, "the number is busy"),
+        call_result::NO_CARRIER | call_result::NOT_ESTABLISHED_IN_TIME => (Why::SiteSilent, "no answer"),
+        call_result::NO_DIAL_TONE => (Why::SiteSilent, "no dial tone"),
+        call_result::INVALID_DESTINATION => (Why::SiteCleared, "invalid number"),
+        _ => (Why::SiteCleared, "the call was refused"),
+    };
+    of(
+        why,
+        [outcome.as_bytes(), b", ", &said_by_lac(result, &result.text)].concat(),
+    )
+}
+
 /// For the sessions of a tunnel that ended; `own` is what we said of it if the end is ours.
 pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
     match end {

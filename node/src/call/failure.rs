@@ -104,6 +104,11 @@ impl Failure {
                 }
                 _ => "check the LNS's log for this call",
             },
+            (Reason::Call(CallEnd::Peer(Some(cdn))), Step::Session)
+                if cdn.result.result == call_result::INVALID_DESTINATION =>
+            {
+                "check the number, and which numbers the peer lets this LAC call"
+            }
             (Reason::Link(ClientFailure::Refused(_)), _) => {
                 "check the user name and password, and the logs of the LNS and its RADIUS server"
             }

@@ -10,9 +10,11 @@ use holdfast_ppp::iana::protocol;
 use holdfast_ppp::{Client, ClientEvent, Random, Seed};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::{self, DataHeader, Packet};
-use holdfast_protocol::iana::{call_result, framing, stop_result};
-use holdfast_protocol::message::{Cdn, Iccn, Icrq};
-use holdfast_protocol::{Connection, Dial, Event, Secret, SessionId, Settings, State, TunnelId};
+use holdfast_protocol::iana::{bearer, call_result, framing, stop_result};
+use holdfast_protocol::message::{Cdn, Iccn, Icrq, Ocrq};
+use holdfast_protocol::{
+    Connection, Dial, Event, ExtendedEvent, Secret, SessionId, Settings, State, TunnelId,
+};
 
 use super::ping::{Next, Pings};
 use super::{Achievement, Done, ECHOES, Failure, Plan, Reason, Step};
@@ -53,6 +55,8 @@ pub struct Call {
     session: SessionId,
     /// The LNS's, once it has taken the call, and while it has it.
     peer: Option<SessionId>,
+    /// The next Ns of a data message, if the OCCN has asked for sequence numbers.
+    data_ns: Option<u16>,
     client: Option<Client>,
     pings: Option<Pings>,
     /// What is under way, and since when.
@@ -89,6 +93,7 @@ impl Call {
             connection: Connection::initiate(settings, now, tunnel),
             session,
             peer: None,
+            data_ns: None,
             client: None,
             pings: None,
             step: Step::Tunnel,
@@ -179,8 +184,15 @@ impl Call {
     /// Lets everything that has happened take effect.
     fn settle(&mut self, now: Duration) {
         loop {
-            while let Some(event) = self.connection.poll_event() {
-                self.handle_tunnel_event(now, event);
+            while let Some(event) = self.connection.poll_extended_event() {
+                match event {
+                    ExtendedEvent::Basic(event) => self.handle_tunnel_event(now, event),
+                    ExtendedEvent::OutgoingCallConnected { local, peer, occn } => {
+                        self.data_ns = occn.sequencing_required.then_some(0);
+                        self.handle_tunnel_event(now, Event::CallAnswered { local, peer });
+                    }
+                    _ => {}
+                }
             }
             // Before any frame of the subscriber's, so that the LNS knows the session.
             self.transmit(now);
@@ -218,9 +230,14 @@ impl Call {
             Event::Established => {
                 let lns = self.connection.peer().host_name.clone();
                 self.advance(now, Step::Session, Some(Achievement::Tunnel { lns }));
-                let dial = self.offer();
                 // Refused where a StopCCN came along: that is the next event.
-                let _ = self.connection.place_call(now, self.session, dial);
+                let _ = match self.plan.outgoing.clone() {
+                    Some(number) => {
+                        self.connection
+                            .place_outgoing_call(now, self.session, self.request(number))
+                    }
+                    None => self.connection.place_call(now, self.session, self.offer()),
+                };
             }
             Event::CallAnswered { peer, .. } => {
                 self.peer = Some(peer);
@@ -242,6 +259,19 @@ impl Call {
             | Event::WanErrors { .. }
             | Event::SetLinkInfo { .. }
             | Event::Fault(_) => {}
+        }
+    }
+
+    fn request(&self, called_number: Vec<u8>) -> Ocrq {
+        Ocrq {
+            assigned_session_id: self.session,
+            call_serial: 1,
+            minimum_bps: 0,
+            maximum_bps: SPEED,
+            bearer_type: bearer::DIGITAL | bearer::ANALOG,
+            framing_type: framing::SYNCHRONOUS | framing::ASYNCHRONOUS,
+            called_number,
+            sub_address: None,
         }
     }
 
@@ -314,7 +344,15 @@ impl Call {
 
     fn send_frame(&mut self, frame: &[u8]) {
         let ids = self.connection.peer().tunnel.zip(self.peer);
-        let datagram = ids.and_then(|(tunnel, session)| DataHeader::short(tunnel, session).message(frame));
+        let ns = self.data_ns;
+        self.data_ns = ns.map(|ns| ns.wrapping_add(1));
+        let datagram = ids.and_then(|(tunnel, session)| {
+            DataHeader {
+                ns,
+                ..DataHeader::short(tunnel, session)
+            }
+            .message(frame)
+        });
         self.outputs
             .extend(datagram.map(|datagram| Output::Send(Secret::new(datagram))));
     }

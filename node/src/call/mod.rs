@@ -45,6 +45,8 @@ pub struct Plan {
     pub login: Login,
     /// The subscriber's line.
     pub calling_number: Option<Vec<u8>>,
+    /// Request an outgoing call to this number, instead of an incoming call.
+    pub outgoing: Option<Vec<u8>>,
     /// What to ping, at most [`MAX_TARGETS`]. Empty: the LNS's own address inside the session.
     pub targets: Vec<Ipv4Addr>,
     /// When the attempt is given up. To end it properly takes some seconds more at worst.

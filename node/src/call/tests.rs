@@ -28,6 +28,7 @@ fn plan() -> Plan {
         secret: None,
         login: Login::new(*b"ada", holdfast_ppp::Secret::new(*b"hunter2")).expect("short"),
         calling_number: None,
+        outgoing: None,
         targets: Vec::new(),
         timeout: Duration::from_secs(30),
     }

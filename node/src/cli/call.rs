@@ -48,6 +48,9 @@ pub struct CallArgs {
     /// Send this as the calling number (Calling Number AVP)
     #[arg(long, value_name = "NUMBER", value_parser = parse_name)]
     calling_number: Option<String>,
+    /// Request an outgoing call (OCRQ) to this number, instead of an incoming call
+    #[arg(long, value_name = "NUMBER", value_parser = parse_name, conflicts_with = "calling_number")]
+    outgoing: Option<String>,
     /// Give up after this time, from 1s to 10m
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_timeout)]
     timeout: Duration,
@@ -165,6 +168,7 @@ fn plan(args: CallArgs) -> Result<Plan, CliError> {
         secret: secret.filter(|secret| !secret.is_empty()).map(Secret::new),
         login: login.map_err(|error| CliError::Usage(error.to_string()))?,
         calling_number: args.calling_number.map(String::into_bytes),
+        outgoing: args.outgoing.map(String::into_bytes),
         targets: args.ping,
         timeout: args.timeout,
     })

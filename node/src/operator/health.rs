@@ -123,7 +123,9 @@ const fn refusal(why: CallRefusal) -> &'static str {
         CallRefusal::DiskFull => {
             "the disk of the data directory is full, so this node refuses calls; free some space"
         }
-        CallRefusal::NotAllowed => "a LAC is not allowed",
+        CallRefusal::NotAllowed | CallRefusal::OutgoingCallsOff | CallRefusal::NumberNotAllowed => {
+            "a LAC is not allowed"
+        }
         CallRefusal::ProfileSessions | CallRefusal::TunnelSessions | CallRefusal::NoSessionId => {
             "a LAC has reached one of its limits"
         }

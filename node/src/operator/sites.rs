@@ -5,18 +5,18 @@ use holdfast_cluster::records::SessionRow;
 use crate::actors::context::Shared;
 use crate::api::SiteInfo;
 use crate::config::SiteConfig;
-use crate::engine::sites;
+use crate::engine::sites::{self, CallableTunnels};
 use crate::lns::kind::SessionKind;
 use crate::lns::{ipv6, rows};
 use crate::support::words;
 
 /// The lines that the configuration has, in its order.
 pub fn tell(shared: &Shared, elapsed_ms: u64) -> Vec<SiteInfo> {
-    let config = shared.config.load();
+    let (config, callable) = (shared.config.load(), CallableTunnels::default());
     config
         .sites
         .iter()
-        .map(|site| info(shared, site, elapsed_ms))
+        .map(|site| info(shared, site, &callable, elapsed_ms))
         .collect()
 }
 
@@ -25,7 +25,7 @@ pub fn is_reached(info: &SiteInfo) -> bool {
     matches!(info.state.as_str(), "up" | "called")
 }
 
-fn info(shared: &Shared, site: &SiteConfig, elapsed_ms: u64) -> SiteInfo {
+fn info(shared: &Shared, site: &SiteConfig, callable: &CallableTunnels, elapsed_ms: u64) -> SiteInfo {
     let directory = &shared.directory;
     let line = directory.lines().get(&site.name);
     let session = line
@@ -35,12 +35,13 @@ fn info(shared: &Shared, site: &SiteConfig, elapsed_ms: u64) -> SiteInfo {
     let state = match &session {
         Some((_, facts)) if facts.row.is_open() => "up",
         _ if sites::is_called_by_peer(&shared.engine, site) => "called",
-        _ if tunnels.is_empty() => "down",
+        _ if tunnels.is_empty() && line.sessions.is_empty() => "down",
         _ => "dialling",
     };
-    let hindrance = (state == "down").then(|| sites::not_dialled(&shared.engine, site));
+    let hindrance = (state == "down").then(|| sites::not_dialled(&shared.engine, site, callable));
     let (hindrance, last) = (hindrance.flatten(), line.last_end);
     let endpoint = tunnels.first().map(|(_, endpoint)| *endpoint);
+    let endpoint = endpoint.or_else(|| Some(directory.tunnel(line.session?.0)?.peer));
     let endpoint = endpoint.or_else(|| last.as_ref().and_then(|last| last.endpoint));
     let info = SiteInfo {
         name: site.name.clone(),

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::limits::{ONWARD_FROM, ORDERS_FROM, SITES_FROM};
+use holdfast_cluster::limits::{ONWARD_FROM, ORDERS_FROM, OUTGOING_CALLS_FROM, SITES_FROM};
 
 use crate::config::Config;
 use crate::table::Common;
@@ -47,6 +47,11 @@ fn early(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
         ("IPv6 in [[pool]]", ORDERS_FROM, config.pools.iter().any(ipv6)),
         ("[[forward]]", ONWARD_FROM, !config.forwards.is_empty()),
         ("[[site]]", SITES_FROM, !config.sites.is_empty()),
+        (
+            "call_number in [[site]]",
+            OUTGOING_CALLS_FROM,
+            config.sites.iter().any(|site| site.call_number.is_some()),
+        ),
     ];
     let early = sections
         .into_iter()

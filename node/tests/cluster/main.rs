@@ -17,6 +17,7 @@ mod login;
 mod mistakes;
 mod names;
 mod orders;
+mod outgoing;
 mod privacy;
 #[path = "../process_common/mod.rs"]
 mod process;

@@ -160,3 +160,31 @@ fn s_211_s_215_one_line_is_enough_and_a_wrong_password_is_said() {
     assert!(!text(&site.holdfast(&["sites", "--config", "1.toml"]).stdout).contains("pw"));
     stop_all(cluster, Signal::SIGTERM);
 }
+
+#[test]
+fn a_site_is_reached_by_an_outgoing_call_and_a_refusal_is_explained() {
+    let site = Site::new();
+    for node in 1..=3 {
+        site.configure(
+            node,
+            &[1, 2, 3],
+            POOL,
+            &line(&site, "pw", "call_number = \"0900\"\n"),
+        );
+    }
+    let _far = start_far(&site, "");
+    site.edit(4, |text| {
+        text.replace("[[user]]", "called_numbers = [\"08*\"]\n[[user]]")
+    });
+    let cluster = site.start_three();
+    site.until("the refusal is shown", || {
+        let last_end = shown(&site, 1)["last_end"].to_string();
+        last_end.contains("invalid number, result 6: this LAC may not call this number")
+    });
+    for node in 1..=3 {
+        site.edit(node, |text| text.replace("0900", "0800"));
+    }
+    site.until("the site is up", || shown(&site, 1)["state"] == "up");
+    assert!(site.counter(4, "outgoing_calls_received_total") >= 2);
+    stop_all(cluster, Signal::SIGTERM);
+}

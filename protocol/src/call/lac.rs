@@ -34,12 +34,16 @@ pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
 fn idle(input: Input) -> (Action, State) {
     match input {
         Input::Dial => (Action::Nothing, State::WaitTunnel),
-        Input::ConnectedAcceptable | Input::ConnectedRefused | Input::Reply | Input::ReplyRefused | Input::Cdn => {
-            (Action::CleanUp, State::Idle)
-        }
-        Input::RequestAcceptable | Input::RequestRefused | Input::Close | Input::TunnelOpen | Input::Answered => {
-            (Action::Nothing, State::Idle)
-        }
+        Input::ConnectedAcceptable
+        | Input::ConnectedRefused
+        | Input::Reply
+        | Input::ReplyRefused
+        | Input::Cdn => (Action::CleanUp, State::Idle),
+        Input::RequestAcceptable
+        | Input::RequestRefused
+        | Input::Close
+        | Input::TunnelOpen
+        | Input::Answered => (Action::Nothing, State::Idle),
     }
 }
 

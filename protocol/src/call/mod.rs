@@ -174,7 +174,10 @@ impl Call {
             role: snapshot.role,
             state,
             deadline: snapshot.deadline,
-            request: snapshot.dial.clone().map(|dial| Box::new(Request::Incoming(dial))),
+            request: snapshot
+                .dial
+                .clone()
+                .map(|dial| Box::new(Request::Incoming(dial))),
         }
     }
 }

@@ -19,7 +19,9 @@ pub(super) fn at_lac(state: State, input: Input) -> (Action, State) {
         (State::Idle, Input::RequestAcceptable) => (Action::SendReply, State::WaitConnect),
         (State::Idle, Input::RequestRefused | Input::Reply | Input::ReplyRefused) => DISCONNECT,
         (State::Idle, Input::ConnectedAcceptable | Input::ConnectedRefused | Input::Cdn) => CLEAN_UP,
-        (State::Idle, Input::Close | Input::Dial | Input::TunnelOpen | Input::Answered) => (Action::Nothing, state),
+        (State::Idle, Input::Close | Input::Dial | Input::TunnelOpen | Input::Answered) => {
+            (Action::Nothing, state)
+        }
         (State::WaitConnect, Input::Answered) => (Action::SendConnected, State::Established),
         (State::WaitConnect | State::Established, _) => unexpected(state, input),
         // Only the LNS has these states.
@@ -104,7 +106,12 @@ mod tests {
     fn every_cell_at_the_lac() {
         use {Action::*, State::*};
         assert_row(at_lac, Idle, b">DDDccc----", Some((SendReply, WaitConnect)));
-        assert_row(at_lac, WaitConnect, b"DDDDDDcD-->", Some((SendConnected, Established)));
+        assert_row(
+            at_lac,
+            WaitConnect,
+            b"DDDDDDcD-->",
+            Some((SendConnected, Established)),
+        );
         assert_row(at_lac, Established, b"DDDDDDcD---", None);
         assert_row(at_lac, WaitTunnel, b"ccccccccccc", None);
         assert_row(at_lac, WaitReply, b"ccccccccccc", None);

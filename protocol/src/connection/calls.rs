@@ -7,7 +7,7 @@ use super::event::{CallEnd, CallError};
 use super::state::State;
 use super::{Connection, Event};
 use crate::avp::{Accm, CallErrors, Fault, Hiding, ResultCode};
-use crate::call::{Call, CallAction, CallInput, CallRole, CallState, Dial, Direction, Request};
+use crate::call::{Call, CallAction, CallInput, CallRole, CallState, Dial, Direction, Request, transition};
 use crate::iana::{MessageType, attribute, call_result, error_code};
 use crate::ids::SessionId;
 use crate::message::{Cdn, Iccn, Icrp, Icrq, Message, Proxy, Sli, Wen};
@@ -79,7 +79,12 @@ impl Connection {
         self.request_call(now, local, Request::Incoming(Box::new(dial)))
     }
 
-    pub(super) fn request_call(&mut self, now: Duration, local: SessionId, request: Request) -> Result<(), CallError> {
+    pub(super) fn request_call(
+        &mut self,
+        now: Duration,
+        local: SessionId,
+        request: Request,
+    ) -> Result<(), CallError> {
         match self.state {
             State::Idle | State::Closing | State::Closed => return Err(CallError::NotOpen),
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {}
@@ -176,7 +181,12 @@ impl Connection {
     }
 
     /// The call that a setup message is for. A message of the other direction ends the call instead.
-    fn addressed(&mut self, now: Duration, session: Option<SessionId>, message: MessageType) -> Option<SessionId> {
+    fn addressed(
+        &mut self,
+        now: Duration,
+        session: Option<SessionId>,
+        message: MessageType,
+    ) -> Option<SessionId> {
         let local = session?;
         let is_outgoing = matches!(message, MessageType::Ocrp | MessageType::Occn);
         if is_outgoing == (self.calls.get(local)?.direction == Direction::Outgoing) {
@@ -373,6 +383,12 @@ impl Connection {
 
     /// A CDN must name a session of ours: any that is free will do for a call that never was.
     fn refusal(&self, cdn: Cdn) -> Message {
+        let (action, _) = transition(
+            (Direction::Incoming, CallRole::Lns),
+            CallState::Idle,
+            CallInput::RequestRefused,
+        );
+        debug_assert_eq!(action, CallAction::SendCdn);
         let assigned_session_id = cdn.assigned_session_id.or_else(|| self.calls.free_id());
         Message::Cdn(Cdn {
             assigned_session_id,

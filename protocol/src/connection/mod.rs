@@ -206,7 +206,9 @@ impl Connection {
     pub fn poll_event(&mut self) -> Option<Event> {
         std::iter::from_fn(|| self.events.pop_front()).find_map(|event| match event {
             ExtendedEvent::Basic(event) => Some(event),
-            ExtendedEvent::OutgoingCallConnected { local, peer, .. } => Some(Event::CallAnswered { local, peer }),
+            ExtendedEvent::OutgoingCallConnected { local, peer, .. } => {
+                Some(Event::CallAnswered { local, peer })
+            }
             ExtendedEvent::OutgoingCallRequested { .. } => None,
         })
     }

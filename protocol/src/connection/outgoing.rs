@@ -17,7 +17,12 @@ impl Connection {
     ///
     /// The connection sets the session ID, and clears the bearer and framing types that the peer has not announced. The
     /// call is cleared with result 10 if the OCCN does not arrive within [`crate::Settings::connect_timeout`].
-    pub fn place_outgoing_call(&mut self, now: Duration, local: SessionId, ocrq: Ocrq) -> Result<(), CallError> {
+    pub fn place_outgoing_call(
+        &mut self,
+        now: Duration,
+        local: SessionId,
+        ocrq: Ocrq,
+    ) -> Result<(), CallError> {
         self.request_call(now, local, Request::Outgoing(ocrq))
     }
 
@@ -29,7 +34,12 @@ impl Connection {
 
     /// LAC: sends the OCRP for the call that the peer requested as `peer`, which becomes our session `local`. Continue with
     /// [`Self::connect_outgoing_call`], or with [`Self::close_call`] if the number is busy or does not answer.
-    pub fn accept_outgoing_call(&mut self, now: Duration, peer: SessionId, local: SessionId) -> Result<(), CallError> {
+    pub fn accept_outgoing_call(
+        &mut self,
+        now: Duration,
+        peer: SessionId,
+        local: SessionId,
+    ) -> Result<(), CallError> {
         let ocrp = Message::Ocrp(Ocrp {
             assigned_session_id: local,
             physical_channel: None,
@@ -59,12 +69,14 @@ impl Connection {
         }
         self.calls.add_request(peer, Direction::Outgoing);
         let ocrq = Box::new(ocrq);
-        self.events.push_back(ExtendedEvent::OutgoingCallRequested { peer, ocrq });
+        self.events
+            .push_back(ExtendedEvent::OutgoingCallRequested { peer, ocrq });
     }
 
     pub(super) fn on_occn(&mut self, now: Duration, session: Option<SessionId>, occn: Occn) {
         if let Some((local, peer)) = self.on_connected(now, session, MessageType::Occn) {
-            self.events.push_back(ExtendedEvent::OutgoingCallConnected { local, peer, occn });
+            self.events
+                .push_back(ExtendedEvent::OutgoingCallConnected { local, peer, occn });
         }
     }
 

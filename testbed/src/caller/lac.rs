@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::DataHeader;
-use holdfast_protocol::message::{Cdn, Iccn, Icrq};
+use holdfast_protocol::message::{Cdn, Iccn, Icrq, Ocrq};
 use holdfast_protocol::{CallEnd, Connection, Dial, SessionId, Settings, TunnelId};
 
 use super::Client;
@@ -36,6 +36,8 @@ pub struct Lac {
     pub sequencing: bool,
     /// The calling number of its next ICRQs; `None`: another one for each call.
     pub calling_number: Option<Vec<u8>>,
+    /// If set, its next calls are outgoing calls to this number.
+    pub called_number: Option<Vec<u8>>,
     /// What its next ICRQs say about the access line.
     pub vendor_avps: Vec<holdfast_protocol::avp::VendorAvp>,
 }
@@ -48,12 +50,33 @@ impl Lac {
             calls: BTreeMap::new(),
             sequencing: false,
             calling_number: None,
+            called_number: None,
             vendor_avps: Vec::new(),
         }
     }
 
     /// Offers a call. `false`: the tunnel takes none now.
     pub fn place_call(&mut self, now: Duration, local: SessionId, serial: u32, client: Client) -> bool {
+        let placed = match self.called_number.clone() {
+            Some(number) => self
+                .connection
+                .place_outgoing_call(now, local, ocrq(local, serial, number)),
+            None => self.connection.place_call(now, local, self.dial(local, serial)),
+        };
+        if placed.is_ok() {
+            let call = Call {
+                serial,
+                client,
+                peer: None,
+                over: false,
+                end: None,
+            };
+            self.calls.insert(local, call);
+        }
+        placed.is_ok()
+    }
+
+    fn dial(&self, local: SessionId, serial: u32) -> Dial {
         let icrq = Icrq {
             assigned_session_id: local,
             call_serial: serial,
@@ -74,29 +97,31 @@ impl Lac {
             sequencing_required: self.sequencing,
             ..Iccn::default()
         };
-        let dial = Dial {
+        Dial {
             icrq,
             iccn,
             random_vector: None,
-        };
-        let is_placed = self.connection.place_call(now, local, dial).is_ok();
-        if is_placed {
-            let call = Call {
-                serial,
-                client,
-                peer: None,
-                over: false,
-                end: None,
-            };
-            self.calls.insert(local, call);
         }
-        is_placed
     }
 
     /// The subscriber's line is gone: CDN. `false`: there is no such call any more.
     pub fn clear_call(&mut self, now: Duration, session: SessionId) -> bool {
         let cdn = Cdn::new(ResultCode::new(1));
         self.connection.close_call(now, session, cdn).is_ok()
+    }
+}
+
+/// A request for an outgoing call that accepts any line.
+pub fn ocrq(local: SessionId, call_serial: u32, called_number: Vec<u8>) -> Ocrq {
+    Ocrq {
+        assigned_session_id: local,
+        call_serial,
+        minimum_bps: 0,
+        maximum_bps: 100_000_000,
+        bearer_type: 3,
+        framing_type: 3,
+        called_number,
+        sub_address: None,
     }
 }
 

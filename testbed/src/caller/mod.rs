@@ -6,5 +6,5 @@ mod lac;
 mod scripted;
 
 pub use client::{Client, Event, Fall};
-pub use lac::{Call, Lac, data_message};
+pub use lac::{Call, Lac, data_message, ocrq};
 pub use scripted::ScriptedLac;

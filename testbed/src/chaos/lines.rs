@@ -23,8 +23,13 @@ const POLL: Duration = Duration::from_millis(50);
 /// What the nodes of the cluster say of them.
 pub fn sections() -> String {
     let line = |number: usize| {
+        let outgoing = if number.is_multiple_of(2) {
+            "call_number = \"0800\"\n"
+        } else {
+            ""
+        };
         format!(
-            "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\n\n"
+            "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\n{outgoing}\n"
         )
     };
     (1..=LINES).map(line).collect()

@@ -108,6 +108,7 @@ impl Stage {
             tunnels: setting.tunnels,
             sessions: setting.sessions + EXTRA.max(setting.tunnels),
             sequencing: setting.sequencing,
+            outgoing: !setting.sequencing,
             seed: setting.seed,
             ..bed.plan()
         };

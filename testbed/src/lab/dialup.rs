@@ -96,6 +96,17 @@ impl<'a> Client<'a> {
             .map(drop)
     }
 
+    /// Tells xl2tpd to request an outgoing call to a number.
+    pub fn call(&mut self, number: &str) -> Result<()> {
+        self.since = self.guest.journal_length();
+        // For such a call, xl2tpd ignores `pppoptfile` and reads a file that is named after the number.
+        let script = format!(
+            "mkdir -p /var/l2tp; cp /share/ppp.options /var/l2tp/{number}.options\n\
+             echo 'o holdfast {number}' >/run/xl2tpd/control"
+        );
+        self.guest.check(&script).map(drop)
+    }
+
     /// Waits for the interface of the last dialling.
     pub fn wait_up(&self) -> Result<Interface> {
         self.guest

@@ -56,6 +56,9 @@ pub struct Plan {
     /// Require sequence numbers in data messages
     #[arg(long)]
     pub sequencing: bool,
+    /// Make every eighth subscriber request an outgoing call, without proxy LCP or sequence numbers
+    #[arg(long, conflicts_with_all = ["proxy", "sequencing"])]
+    pub outgoing: bool,
     /// Start LCP as soon as the call is up, instead of waiting one second for the LNS to start
     #[arg(long)]
     pub eager: bool,
@@ -103,6 +106,7 @@ impl Default for Plan {
             host_name: "lac%".into(),
             proxy: false,
             sequencing: false,
+            outgoing: false,
             eager: false,
             mru: None,
             ipv6: false,
@@ -117,6 +121,11 @@ impl Default for Plan {
 }
 
 impl Plan {
+    /// Whether this subscriber requests outgoing calls.
+    pub fn is_outgoing(&self, subscriber: u32) -> bool {
+        self.outgoing && subscriber % 8 == 7
+    }
+
     /// The credentials and wishes of one subscriber.
     pub fn login(&self, subscriber: u32) -> Login {
         let number = subscriber.to_string();

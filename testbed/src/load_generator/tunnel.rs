@@ -11,7 +11,7 @@ use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::challenge;
 use holdfast_protocol::header::ControlPacket;
 use holdfast_protocol::iana::{MessageType, bearer, framing, stop_result};
-use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Scccn, Sccrp, Sccrq, StopCcn};
+use holdfast_protocol::message::{Cdn, Iccn, Icrp, Icrq, Message, Ocrp, Scccn, Sccrp, Sccrq, StopCcn};
 use holdfast_protocol::{Secret, SessionId, TunnelId};
 
 use super::channel::{Channel, Departure, Incoming, Outgoing, Tag};
@@ -195,10 +195,15 @@ impl Tunnel {
         subscribers
     }
 
-    /// Sends an ICRQ; `None` when all session ids are in use.
-    pub fn place_call(&mut self, subscriber: u32, serial: u32) -> Option<SessionId> {
+    /// Sends an ICRQ or an OCRQ; `None` when all session ids are in use.
+    pub fn place_call(&mut self, subscriber: u32, serial: u32, is_outgoing: bool) -> Option<SessionId> {
         let session = self.unused_session()?;
         self.calls.insert(session, subscriber);
+        if is_outgoing {
+            let ocrq = crate::caller::ocrq(session, serial, b"100".to_vec());
+            self.send(&Message::Ocrq(ocrq), None, Tag::Call(subscriber));
+            return Some(session);
+        }
         let icrq = Icrq {
             assigned_session_id: session,
             call_serial: serial,
@@ -328,8 +333,16 @@ impl Tunnel {
                 let reason = format!("StopCCN {:?}", stop.result);
                 self.end(reason, happenings);
             }
-            (State::Established, Message::Icrp(icrp)) => {
-                let peer = icrp.assigned_session_id;
+            (
+                State::Established,
+                Message::Icrp(Icrp {
+                    assigned_session_id: peer,
+                })
+                | Message::Ocrp(Ocrp {
+                    assigned_session_id: peer,
+                    ..
+                }),
+            ) => {
                 if let Some((session, subscriber)) = self.call_of(incoming.session) {
                     happenings.push(Happening::CallTaken {
                         subscriber,
@@ -345,7 +358,8 @@ impl Tunnel {
                     happenings.push(Happening::CallEnded { subscriber, reason });
                 }
             }
-            (_, Message::Hello | Message::Sli(_) | Message::Unknown(_)) => {}
+            // The PPP client starts with the OCRP, and the OCCN follows at once.
+            (_, Message::Hello | Message::Occn(_) | Message::Sli(_) | Message::Unknown(_)) => {}
             // Late answers to a tunnel that is going down or has gone.
             (State::Closing | State::Idle, _) => {}
             (State::WaitReply | State::Established, message) => {

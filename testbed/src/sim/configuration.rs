@@ -51,9 +51,12 @@ pub fn of(setup: &Setup) -> Config {
     }
     for line in 0..setup.lines {
         let (far, login) = (far::address(line), "user = 'we'\npassword = 'line'");
+        let number = if line == 1 { "call_number = '0800'" } else { "" };
         section(
             "[[site]]",
-            &format!("name = 'line{line}'\nendpoints = ['{far}']\n{login}\nipv6 = false\nkeepalive = '10m'"),
+            &format!(
+                "name = 'line{line}'\nendpoints = ['{far}']\n{login}\nipv6 = false\nkeepalive = '10m'\n{number}"
+            ),
         );
     }
     // One more LAC dials when the faults are over.

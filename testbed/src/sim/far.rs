@@ -8,8 +8,8 @@ use holdfast_ppp::{AuthMethod, Cause, IpcpConfig, Link, LinkConfig, Output, Secr
 use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::iana::call_result;
-use holdfast_protocol::message::{Cdn, Message, Sccrq};
-use holdfast_protocol::{CloseReason, Connection, Event, SessionId, Settings, TunnelId};
+use holdfast_protocol::message::{Cdn, Message, Occn, Sccrq};
+use holdfast_protocol::{CloseReason, Connection, Event, ExtendedEvent, SessionId, Settings, TunnelId};
 
 use super::dice::Dice;
 use super::facts::{Fact, Loss};
@@ -138,7 +138,8 @@ impl Far {
             ..Settings::default()
         };
         let local = TunnelId::new(self.dice.below(0xffff) as u16 + 1).expect("not zero");
-        if let Ok(connection) = Connection::respond(settings, now, local, sccrq) {
+        if let Ok(mut connection) = Connection::respond(settings, now, local, sccrq) {
+            connection.report_outgoing_calls();
             self.tunnels.push(Tunnel {
                 connection,
                 calls: Vec::new(),
@@ -192,10 +193,23 @@ impl Far {
         });
         for tunnel in &mut self.tunnels {
             let mut lost = Vec::new();
-            while let Some(event) = tunnel.connection.poll_event() {
+            while let Some(event) = tunnel.connection.poll_extended_event() {
                 let seed = self.dice.seed();
-                self.taken += u32::from(matches!(event, Event::CallRequested { .. }));
-                lost.extend(tunnel.on_event(now, event, &link, (seed, self.taken)));
+                match event {
+                    ExtendedEvent::Basic(event) => {
+                        self.taken += u32::from(matches!(event, Event::CallRequested { .. }));
+                        lost.extend(tunnel.on_event(now, event, &link, (seed, self.taken)));
+                    }
+                    ExtendedEvent::OutgoingCallRequested { peer, .. } => {
+                        self.taken += 1;
+                        tunnel.answer(
+                            now,
+                            Call::new(peer, self.taken),
+                            Link::start(now, link.clone(), None, seed),
+                        );
+                    }
+                    other => panic!("the far end places no calls: {other:?}"),
+                }
             }
             let (links, line) = (tunnel.settle_links(now, self.serves, &mut self.out), self.line);
             if links.contains(&Loss::GaveUp) {
@@ -212,7 +226,38 @@ impl Far {
     }
 }
 
+impl Call {
+    fn new(peer: SessionId, number: u32) -> Self {
+        Self {
+            local: SessionId::new(number as u16 | 1 << 15).expect("not zero"),
+            peer,
+            address: Ipv4Addr::from(0x0a09_0000 + (number & 0xffff)),
+            link: None,
+        }
+    }
+}
+
 impl Tunnel {
+    /// Connects an outgoing call at once.
+    fn answer(&mut self, now: Duration, call: Call, link: Link) {
+        let occn = Occn {
+            tx_speed: 64_000,
+            framing_type: 1,
+            rx_speed: None,
+            sequencing_required: false,
+        };
+        let accepted = self.connection.accept_outgoing_call(now, call.peer, call.local);
+        if accepted
+            .and_then(|()| self.connection.connect_outgoing_call(call.local, occn))
+            .is_ok()
+        {
+            self.calls.push(Call {
+                link: Some(link),
+                ..call
+            });
+        }
+    }
+
     /// Why open links are over, if any are. `number` is that of the latest call.
     fn on_event(
         &mut self,
@@ -223,15 +268,9 @@ impl Tunnel {
     ) -> Vec<Loss> {
         match event {
             Event::CallRequested { peer, .. } => {
-                let local = SessionId::new(number as u16 | 1 << 15).expect("not zero");
-                if self.connection.accept_call(now, peer, local).is_ok() {
-                    let address = Ipv4Addr::from(0x0a09_0000 + (number & 0xffff));
-                    self.calls.push(Call {
-                        local,
-                        peer,
-                        address,
-                        link: None,
-                    });
+                let call = Call::new(peer, number);
+                if self.connection.accept_call(now, peer, call.local).is_ok() {
+                    self.calls.push(call);
                 }
                 Vec::new()
             }

@@ -14,6 +14,9 @@ use super::dice::Dice;
 use super::facts::{About, Attempt, CallNumber, Fact, Loss};
 use crate::caller::{self, Client};
 
+/// The subscriber of each LAC that requests outgoing calls.
+const OUTGOING: usize = 3;
+
 /// How long a LAC goes on acknowledging in a tunnel that is over (RFC 2661 §5.7).
 const MOURNING: Duration = Duration::from_secs(31);
 
@@ -423,6 +426,7 @@ impl Lac {
         let mut client = Client::new(&user.to_string(), 0x5000_0000 | serial);
         client.wants_ipv6 = !subscriber.is_multiple_of(3);
         self.line.calling_number = Some(format!("030{user}").into_bytes());
+        self.line.called_number = (subscriber == OUTGOING).then(|| b"0800".to_vec());
         if !self.line.place_call(now, local, serial, client) {
             self.subscribers[subscriber] = Subscriber::Waiting {
                 until: now + Duration::from_secs(1),

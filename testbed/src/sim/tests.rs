@@ -46,6 +46,7 @@ fn nothing_is_found_in_what_is_right() {
         Counter::RelaysReplayed,
         Counter::SessionsPassedOn,
         Counter::SitesDialled,
+        Counter::OutgoingCallsReceived,
         Counter::SessionActorRestarts,
         Counter::TunnelActorRestarts,
         Counter::ArbiterRestarts,

@@ -29,7 +29,7 @@ fn icrq(id: u16) -> Message {
 }
 
 /// What the LAC was told when its call was refused or cleared: result and error.
-fn told(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
+pub fn told(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
     match &world.lacs[lac].line.calls[&session(id)].end {
         Some(CallEnd::Peer(Some(cdn))) => {
             let Cdn { result, .. } = &**cdn;

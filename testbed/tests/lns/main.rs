@@ -7,6 +7,7 @@ mod gate;
 mod handover;
 mod load;
 mod neighbours;
+mod outgoing;
 mod setup;
 mod world;
 

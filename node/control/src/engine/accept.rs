@@ -10,6 +10,7 @@ use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::{AuthMethod, LinkConfig};
+use holdfast_protocol::iana::bearer;
 use holdfast_protocol::{Group, Refusal, Settings, Tie, TunnelId, resolve_tie};
 
 use super::{Output, ShardContext, SharedState, relay, traced};
@@ -467,6 +468,10 @@ pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> 
         setup_timeout: config.l2tp.setup_timeout,
         connect_timeout: config.l2tp.connect_timeout,
         permissive: lac.is_some_and(|lac| lac.permissive),
+        bearer: match lac.is_none_or(|lac| lac.outgoing_calls) {
+            true => bearer::DIGITAL | bearer::ANALOG,
+            false => 0,
+        },
         ..Settings::default()
     }
 }

@@ -186,6 +186,7 @@ fn settings(config: &Config, (secret, host_name): Offer, challenge: Option<[u8; 
         challenge: challenge.filter(|_| secret.is_some()),
         secret,
         permissive: true,
+        bearer: 0,
         ..accept::settings(config, "", None)
     }
 }

@@ -16,6 +16,7 @@ mod context;
 mod dialler;
 pub mod goodbye;
 mod login_rules;
+mod numbers;
 pub mod orders;
 mod output;
 pub mod prefixes;

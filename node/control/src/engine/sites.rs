@@ -4,11 +4,13 @@
 //! has none. The tunnel places the call, and the session is the far end's PPP client. Tunnel and session are restored
 //! from the table, so a new owner does not dial again. The owner of a tunnel closes it when it is no longer needed.
 
+mod behind_lac;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdfast_cluster::limits::SITES_FROM;
+use holdfast_cluster::limits::{OUTGOING_CALLS_FROM, SITES_FROM};
 use holdfast_cluster::records::{Site, Why};
 use holdfast_ppp::{Calling, LinkConfig, Login, Secret};
 use holdfast_protocol::{Group, TunnelId};
@@ -18,13 +20,15 @@ use super::dialler::{self, Target};
 use super::{ShardContext, SharedState};
 use crate::config::{Config, SiteConfig};
 use crate::lns::endpoint::Endpoint;
-use crate::lns::fnv1a;
 use crate::lns::kind::SessionKind;
 use crate::lns::patience::Patience;
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Service};
 use crate::lns::session::{Denial, Grant};
+use crate::lns::tunnel::Tunnel;
+use crate::lns::{Now, fnv1a};
 use crate::messages::TunnelOrder;
 use crate::metrics::Counter;
+pub use behind_lac::CallableTunnels;
 
 /// How often the sites are checked.
 const LOOK: Duration = Duration::from_millis(200);
@@ -55,16 +59,18 @@ pub fn look(shard: &ShardContext) {
     }
     sites.next_look = now + LOOK;
     let config = shared.config.load();
+    let callable = CallableTunnels::default();
     for site in &config.sites {
         let tunnels = shared.directory.dialled_for(&site.name);
-        if tunnels.is_empty() && is_looked_after_by(shard, &site.name) {
-            let attempts = sites.attempts.entry(site.name.clone()).or_default();
-            see_to(shard, site, attempts);
+        let sessions = shared.directory.lines().get(&site.name).sessions;
+        if tunnels.is_empty() && sessions.is_empty() {
+            sites.dial(shard, site, &callable);
         } else if let Some(attempts) = sites.attempts.get_mut(&site.name)
             && open_session(shared, &site.name).is_some()
         {
             attempts.patience.note_up(now);
         }
+        behind_lac::clear_surplus(shard, site, sessions.into_iter());
         for (tunnel, _) in &tunnels {
             if is_surplus(shared, site, *tunnel, &tunnels) {
                 close(shard, *tunnel);
@@ -74,8 +80,26 @@ pub fn look(shard: &ShardContext) {
     let names: BTreeSet<&str> = config.sites.iter().map(|site| site.name.as_str()).collect();
     let is_known = |name: &str| names.contains(name);
     sites.attempts.retain(|name, _| is_known(name));
-    for tunnel in shared.directory.orphaned_lines(is_known) {
-        close(shard, tunnel);
+    for ids in shared.directory.orphaned_lines(is_known) {
+        behind_lac::end(shard, ids);
+    }
+}
+
+impl Sites {
+    /// Dials a site that has neither a tunnel nor a session, if that is up to this shard.
+    fn dial(&mut self, shard: &ShardContext, site: &SiteConfig, callable: &CallableTunnels) {
+        let all = &mut self.attempts;
+        match &site.lac {
+            Some(lac) => {
+                if let Some(tunnel) = callable.current(&shard.shared, lac) {
+                    behind_lac::call(shard, site, tunnel, all.entry(site.name.clone()).or_default());
+                }
+            }
+            None if is_looked_after_by(shard, &site.name) => {
+                see_to(shard, site, all.entry(site.name.clone()).or_default())
+            }
+            None => {}
+        }
     }
 }
 
@@ -94,7 +118,7 @@ fn home(name: &str) -> Group {
 fn see_to(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts) {
     let shared = &shard.shared;
     let now = shard.now().monotonic;
-    if hindrance(shared).is_some() || is_called_by_peer(shared, site) {
+    if hindrance(shared, site).is_some() || is_called_by_peer(shared, site) {
         return;
     }
     let Some(targets) = targets(shard, site) else {
@@ -160,18 +184,30 @@ fn next_endpoint(all: &[SocketAddr], last: Option<SocketAddr>) -> Option<SocketA
 }
 
 /// Why this node dials no site at all.
-fn hindrance(shared: &SharedState) -> Option<&'static str> {
+fn hindrance(shared: &SharedState, site: &SiteConfig) -> Option<&'static str> {
     if shared.table.published().version() < SITES_FROM {
         return Some("a cluster member runs an older version that does not support site-to-site tunnels");
+    }
+    if site.call_number.is_some() && shared.table.published().version() < OUTGOING_CALLS_FROM {
+        return Some("a cluster member runs an older version that does not support outgoing calls");
     }
     let is_closed = shared.all_calls_refused().next().is_some();
     is_closed.then_some("this node does not accept calls; see \"holdfast status\"")
 }
 
 /// Why this site is not dialled, if this node is responsible for it.
-pub fn not_dialled(shared: &SharedState, site: &SiteConfig) -> Option<String> {
+pub fn not_dialled(shared: &SharedState, site: &SiteConfig, callable: &CallableTunnels) -> Option<String> {
+    if let Some(lac) = &site.lac {
+        let Some(tunnel) = callable.current(shared, lac) else {
+            return Some(format!(
+                "no LAC of [[lac]] {lac} has a tunnel and announces Bearer Capabilities"
+            ));
+        };
+        let refused = || shared.calls_refused(tunnel, lac).map(|why| why.text());
+        return hindrance(shared, site).or_else(refused).map(str::to_owned);
+    }
     shared.table.published().own_epoch(home(&site.name))?;
-    hindrance(shared)
+    hindrance(shared, site)
         .map(str::to_owned)
         .or_else(|| unresolved(shared, site))
 }
@@ -205,30 +241,41 @@ fn is_surplus(
     if endpoint.is_some_and(|endpoint| !site.endpoints.contains(&endpoint)) || chosen != Some(tunnel) {
         return true;
     }
-    // If both ends have dialled successfully, the session with the lower user name stays. Case is ignored, because the
-    // two ends may spell the names differently.
+    gives_way_to_peer(shared, site, open.is_some())
+}
+
+/// If both ends have dialled successfully, the session with the lower user name stays. Case is ignored, because the two ends
+/// may spell the names differently.
+fn gives_way_to_peer(shared: &SharedState, site: &SiteConfig, is_open: bool) -> bool {
     let lower = |name: &str| name.to_ascii_lowercase();
     let is_lower = |peer: &String| lower(peer) < lower(&site.user);
-    let gives_way = open.is_none() || site.peer_user.as_ref().is_some_and(is_lower);
+    let gives_way = !is_open || site.peer_user.as_ref().is_some_and(is_lower);
     gives_way && is_called_by_peer(shared, site)
 }
 
 /// Closes the tunnel if it belongs to this shard and is not being closed already.
 fn close(shard: &ShardContext, tunnel: TunnelId) {
-    let shared = &shard.shared;
-    if shared.table.published().owns(tunnel) && tunnel.shard(shared.shards.len()) == shard.index {
-        let order = TunnelOrder::CloseSpare;
-        shared.order_tunnel(tunnel, order);
+    if is_here(shard, tunnel) {
+        shard.shared.order_tunnel(tunnel, TunnelOrder::CloseSpare);
     }
 }
 
-/// The site that a tunnel of this profile must call, if the profile is a `[[site]]`.
-pub fn call_of(config: &Config, profile: &str) -> Option<Site> {
-    config.site(profile).map(|site| Site {
+fn is_here(shard: &ShardContext, tunnel: TunnelId) -> bool {
+    let shared = &shard.shared;
+    shared.table.published().owns(tunnel) && tunnel.shard(shared.shards.len()) == shard.index
+}
+
+/// Has a tunnel place the call to a site: an outgoing call if the site has a number, and otherwise an incoming call.
+pub(super) fn place_call(core: &mut Tunnel, now: Now, site: &SiteConfig) {
+    let stored = Site {
         name: site.name.clone(),
         wants_prefix: site.prefix,
         delegated: None,
-    })
+    };
+    match &site.call_number {
+        Some(number) => core.call_site(now, stored, number.as_bytes()),
+        None => core.dial_out(now, stored),
+    }
 }
 
 /// The site's name in session lists, where it appears among user names.

@@ -22,7 +22,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use super::goodbye::{self, Goodbye};
 use super::shard::reclaim_tunnel;
 use super::supervision::{PanicHistory, contain};
-use super::{Mail, Output, ShardContext, SharedState, TimerKey, accept, dialler, session};
+use super::{Mail, Output, ShardContext, SharedState, TimerKey, accept, dialler, session, sites};
 use crate::dataplane::TunnelShared;
 use crate::lns::reason::{self, End};
 use crate::lns::tunnel::{Command, SessionRequest, Tunnel};
@@ -435,6 +435,22 @@ impl TunnelEngine {
             TunnelOrder::Bring(bring) => self.run(|core, now| core.bring(now, *bring)),
             TunnelOrder::GiveUpBrought(caller) => self.run(|core, now| core.give_up_brought(now, caller)),
             TunnelOrder::ClearBrought(session, reason) => self.clear_brought(session, reason.as_deref()),
+            TunnelOrder::CallSite(name) => {
+                let config = self.shard.shared.config.load_full();
+                if let Some(site) = config
+                    .site(&name)
+                    .filter(|site| site.lac.as_ref() == Some(&self.profile))
+                {
+                    self.run(|core, now| sites::place_call(core, now, site));
+                }
+            }
+            TunnelOrder::ClearSite(session) => {
+                let end = End {
+                    terminate_cause: terminate_cause::ADMIN_RESET,
+                    reason: reason::of(Why::SiteSpare, ""),
+                };
+                self.clear(session, "the call is no longer needed", end);
+            }
             TunnelOrder::Cross(sccrq) => self.run(|core, now| core.cross(now, &sccrq)),
             // The operator may have stopped waiting.
             TunnelOrder::Describe(answer) => {

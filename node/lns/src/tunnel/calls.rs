@@ -1,13 +1,13 @@
-//! Calls that the peer brings, and the ids of all.
+//! Incoming calls that the peer requests, and the ids of all.
 
 use std::sync::Arc;
 
 use holdfast_protocol::avp::ResultCode;
-use holdfast_protocol::iana::call_result;
 use holdfast_protocol::message::{Cdn, Iccn, Icrq};
 use holdfast_protocol::{CallEnd, SessionId};
 
 use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel, dialled, put};
+use crate::kind::L2tpCall;
 use crate::reason::{self, End};
 use crate::{Now, rows, terminate_cause};
 
@@ -27,20 +27,15 @@ impl Tunnel {
 
     pub(super) fn on_call_requested(&mut self, now: Now, peer: SessionId, icrq: &Icrq) {
         self.count(Occurrence::CallReceived);
-        let full = (self.sessions.len() >= self.max_sessions).then_some(CallRefusal::TunnelSessions);
-        let foreign = match self.purpose {
-            Purpose::Access => None,
-            // The peer of these tunnels is an LNS, which places no incoming calls.
-            Purpose::Switching | Purpose::Site => Some(CallRefusal::NotAllowed),
+        let accepted = match self.call_refusal() {
+            Some(why) => Err(why),
+            None => (self.draw_session_id())
+                .filter(|session| self.connection.accept_call(now.monotonic, peer, *session).is_ok())
+                .ok_or(CallRefusal::NoSessionId),
         };
-        if let Some(why) = foreign.or(self.calls_refused).or(full) {
-            return self.refuse_call(now, peer, why);
-        }
-        let session = self.draw_session_id();
-        let accepted =
-            session.filter(|session| self.connection.accept_call(now.monotonic, peer, *session).is_ok());
-        let Some(session) = accepted else {
-            return self.refuse_call(now, peer, CallRefusal::NoSessionId);
+        let session = match accepted {
+            Ok(session) => session,
+            Err(why) => return self.refuse_call(now, peer, why, why.incoming_result()),
         };
         let row = rows::session_from_icrq(self.id, session, icrq, self.accounting_id(), now.table_ms);
         self.sessions.insert(session);
@@ -48,9 +43,19 @@ impl Tunnel {
         self.changes.push_back(put(row, None));
     }
 
-    fn refuse_call(&mut self, now: Now, peer: SessionId, why: CallRefusal) {
-        let (code, text) = why.answer();
-        let cdn = Cdn::new(ResultCode::with_error(call_result::GENERAL_ERROR, code, text));
+    /// Why the peer gets no further call now, whether incoming or outgoing.
+    pub(super) fn call_refusal(&self) -> Option<CallRefusal> {
+        let full = (self.sessions.len() >= self.max_sessions).then_some(CallRefusal::TunnelSessions);
+        let foreign = match self.purpose {
+            Purpose::Access => None,
+            // No `[[lac]]` has admitted the peer of these tunnels.
+            Purpose::Switching | Purpose::Site => Some(CallRefusal::NotAllowed),
+        };
+        foreign.or(self.calls_refused).or(full)
+    }
+
+    pub(super) fn refuse_call(&mut self, now: Now, peer: SessionId, why: CallRefusal, result: ResultCode) {
+        let cdn = Cdn::new(result);
         // A full queue keeps the CDN back; the LAC clears the call when its own timers run out.
         let _ = self.connection.reject_call(now.monotonic, peer, cdn);
         self.count(Occurrence::CallRefused(why));
@@ -92,7 +97,10 @@ impl Tunnel {
         if !was_connected {
             self.count(Occurrence::CallAbandoned);
         }
+        let is_outgoing = |row| L2tpCall::of(row).is_outgoing();
         let reason = match self.purpose {
+            _ if self.waiting.get(&session).is_some_and(is_outgoing) => reason::of_unanswered_call(how),
+            Purpose::Access if self.site_calls.contains_key(&session) => reason::of_own_call(how),
             Purpose::Access => reason::of_call(how, was_connected),
             Purpose::Switching => dialled::reason_of_outbound_leg(how),
             Purpose::Site => reason::of_own_call(how),

@@ -17,10 +17,10 @@ use holdfast_cluster::records::{
 use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{CONTROL_HEADER_LEN, ControlHeader};
 use holdfast_protocol::iana::{call_result, error_code, framing, stop_result};
-use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Sccrq};
+use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Ocrq, Sccrq};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Dial, SessionId, SessionIds, Settings, TunnelId};
 
-use super::{Command, Occurrence, Purpose, Tunnel, put};
+use super::{Command, Occurrence, Purpose, Tunnel, outgoing, put};
 use crate::endpoint::Endpoint;
 use crate::kind::{L2tpCall, Leg, SessionKind};
 use crate::reason::{self, End};
@@ -36,7 +36,7 @@ const STALLED: Duration = Duration::from_secs(4);
 const STALLED_HALF_OPEN: Duration = Duration::from_secs(10);
 
 /// What a line of our own claims to carry, bit/s: it is as fast as the way there.
-const SPEED: u32 = 1_000_000_000;
+pub(super) const SPEED: u32 = 1_000_000_000;
 
 /// A call to be brought.
 #[derive(Clone, Debug)]
@@ -45,6 +45,13 @@ pub struct Bring {
     pub caller: Caller,
     /// What the other LNS is told.
     pub dial: Dial,
+}
+
+/// A call that this side requests.
+#[derive(Debug)]
+pub(super) enum OwnCall {
+    Incoming(Box<Dial>),
+    Outgoing(Ocrq),
 }
 
 /// The state that only a dialled tunnel needs.
@@ -158,7 +165,12 @@ impl Tunnel {
     /// [`Command::NotBrought`].
     pub fn bring(&mut self, now: Now, bring: Bring) {
         let Bring { caller, dial } = bring;
-        if !self.place(now, dial, |row| row.caller = Some(caller)) {
+        if self
+            .place(now, OwnCall::Incoming(Box::new(dial)), |row| {
+                row.caller = Some(caller)
+            })
+            .is_none()
+        {
             // It has just been filled or closed, and whoever wanted it asks again at once.
             let reason = Reason::default();
             self.commands.push_back(Command::NotBrought { caller, reason });
@@ -169,15 +181,28 @@ impl Tunnel {
     /// Brings the call of a line of our own, unless it is there. The tunnel is closed with it.
     pub fn dial_out(&mut self, now: Now, site: Site) {
         if self.is_up() && self.sessions.is_empty() {
+            let dial = own_call(self.entropy.next_u64() as u32);
+            self.place_for_site(now, OwnCall::Incoming(Box::new(dial)), site);
+        }
+    }
+
+    pub(super) fn place_for_site(&mut self, now: Now, call: OwnCall, site: Site) {
+        self.note_site();
+        let name = site.name.clone();
+        let placed = self.place(now, call, |row| row.site = Some(Box::new(site)));
+        self.site_calls.extend(placed.map(|session| (session, name)));
+        self.settle(now);
+    }
+
+    /// The tunnel carries a site's call. If we have opened the tunnel, that is all it is for.
+    pub(super) fn note_site(&mut self) {
+        if self.dialling.is_some() {
             self.purpose = Purpose::Site;
-            let serial = self.entropy.next_u64() as u32;
-            self.place(now, own_call(serial), |row| row.site = Some(Box::new(site)));
-            self.settle(now);
         }
     }
 
     /// Whether the tunnel is open, or may be yet.
-    fn is_up(&self) -> bool {
+    pub(super) fn is_up(&self) -> bool {
         matches!(self.state_now(), TunnelState::HalfOpen | TunnelState::Established)
     }
 
@@ -187,29 +212,33 @@ impl Tunnel {
         self.settle(now);
     }
 
-    /// Whether there was room for the call. `mark` says in its row whose it is.
-    fn place(&mut self, now: Now, dial: Dial, mark: impl FnOnce(&mut SessionRow)) -> bool {
+    /// Returns the session's ID, if there was room for the call. `mark` says in its row whose it is.
+    fn place(&mut self, now: Now, call: OwnCall, mark: impl FnOnce(&mut SessionRow)) -> Option<SessionId> {
         let has_room = self.sessions.len() < self.max_sessions;
-        let id = has_room.then(|| self.draw_session_id()).flatten();
-        let row = id.map(|id| {
-            let acct_session_id = self.accounting_id();
-            let row = rows::session_from_icrq(self.id, id, &dial.icrq, acct_session_id, now.table_ms);
-            let mut row = SessionRow {
-                peer_session_id: 0,
-                ..row
-            };
-            mark(&mut row);
-            (id, row)
-        });
-        let placed = row.filter(|(id, _)| self.connection.place_call(now.monotonic, *id, dial).is_ok());
-        let Some((id, row)) = placed else { return false };
+        let id = has_room.then(|| self.draw_session_id())??;
+        let (icrq, placed) = match call {
+            OwnCall::Incoming(dial) => (
+                dial.icrq.clone(),
+                self.connection.place_call(now.monotonic, id, *dial),
+            ),
+            OwnCall::Outgoing(ocrq) => (
+                outgoing::as_icrq(&ocrq),
+                self.connection.place_outgoing_call(now.monotonic, id, ocrq),
+            ),
+        };
+        placed.ok()?;
+        let mut row = SessionRow {
+            peer_session_id: 0,
+            ..rows::session_from_icrq(self.id, id, &icrq, self.accounting_id(), now.table_ms)
+        };
+        mark(&mut row);
         self.sessions.insert(id);
         match self.state {
             TunnelState::Established => self.changes.push_back(put(row.clone(), None)),
             _ => _ = self.unsaid.insert(id),
         }
         self.waiting.insert(id, row);
-        true
+        Some(id)
     }
 
     /// A line of our own is over, and so is its tunnel: it is dialled anew from the beginning, perhaps to another address.

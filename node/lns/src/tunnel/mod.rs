@@ -22,7 +22,9 @@ use holdfast_ppp::Seed;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
-use holdfast_protocol::{CloseReason, Connection, Event, Progress, SessionId, Settings, TunnelId};
+use holdfast_protocol::{
+    CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Settings, TunnelId,
+};
 
 use super::entropy::Entropy;
 use super::kind::{Leg, SessionKind};
@@ -32,6 +34,7 @@ use super::{Now, ending, rows, terminate_cause};
 
 mod calls;
 mod dialled;
+mod outgoing;
 mod refused;
 #[cfg(test)]
 mod tests;
@@ -40,6 +43,7 @@ mod vocabulary;
 
 use dialled::Dialling;
 pub use dialled::{Bring, dialled_endpoint, first_row, note_endpoint, tie_breaker};
+pub use outgoing::NumberPolicy;
 use refused::Interruption;
 use under_way::UnderWay;
 pub use vocabulary::{CallRefusal, Command, Occurrence, RefusedSession, SessionRequest};
@@ -50,7 +54,7 @@ const SESSION_ID_REST: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_T
 /// Which calls a tunnel carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
-    /// The calls of a LAC's subscribers.
+    /// The calls of a LAC's subscribers, and our calls to sites behind that LAC.
     Access,
     /// Outbound legs of switched sessions. The row does not tell a site's tunnel apart, so that one begins like this too.
     Switching,
@@ -122,6 +126,9 @@ pub struct Tunnel {
     purpose: Purpose,
     /// `None` if the peer has opened the tunnel.
     dialling: Option<Dialling>,
+    numbers: Option<Box<dyn NumberPolicy>>,
+    /// The sessions that belong to a `[[site]]`, with its name.
+    site_calls: BTreeMap<SessionId, String>,
     /// When it is closed if no call comes, as one of ours without any.
     idle_until: Option<Duration>,
     /// Calls of ours that wait for the tunnel: the table has no row of them yet.
@@ -140,7 +147,8 @@ impl Tunnel {
         let id = birth.row.id().expect("a row in the table has a tunnel id");
         let connect_timeout = settings.connect_timeout;
         let snapshot = rows::snapshot(birth.row, birth.sessions, now, connect_timeout);
-        let connection = Connection::restore(settings, now.monotonic, &snapshot);
+        let mut connection = Connection::restore(settings, now.monotonic, &snapshot);
+        connection.report_outgoing_calls();
         let (purpose, dialling) = match birth.row.initiator() {
             Initiator::Peer => (Purpose::Access, None),
             Initiator::Local => (Purpose::Switching, Some(Dialling::new(birth.row))),
@@ -176,6 +184,8 @@ impl Tunnel {
             },
             purpose,
             dialling,
+            numbers: None,
+            site_calls: BTreeMap::new(),
             idle_until: None,
             unsaid: BTreeSet::new(),
             ending: BTreeMap::new(),
@@ -195,6 +205,9 @@ impl Tunnel {
             let session = row.id().expect("a row in the table has a session id");
             self.sessions.insert(session);
             self.under_way.adopt(session, row);
+            let site = SessionKind::of(row).site();
+            self.site_calls
+                .extend(site.map(|site| (session, site.name.clone())));
             self.ending
                 .extend(ending::terminate_cause(row).map(|cause| (session, cause.into())));
             match row.state() {
@@ -215,7 +228,7 @@ impl Tunnel {
             SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
             // The session of the inbound leg acts for both.
             SessionKind::Switched(Leg::Outbound(_)) => return None,
-            SessionKind::Site(_) => self.purpose = Purpose::Site,
+            SessionKind::Site(_) => self.note_site(),
         }
         let proxy = None;
         Some(Command::StartSession { session, row, proxy })
@@ -425,13 +438,9 @@ impl Tunnel {
 
     /// Turns what the input left behind into events, at most a few changes, and datagrams that may leave.
     fn settle(&mut self, now: Now) {
-        while let Some(event) = self.connection.poll_event() {
-            self.on_event(now, event);
-        }
+        self.handle_events(now);
         self.close_with_call(now);
-        while let Some(event) = self.connection.poll_event() {
-            self.on_event(now, event);
-        }
+        self.handle_events(now);
         self.propose(now);
         self.watch_idle(now);
         if self.abandoned {
@@ -445,6 +454,22 @@ impl Tunnel {
         if self.state == TunnelState::Closing && !self.heard && progress.acknowledged == progress.queued {
             self.heard = true;
             self.commands.push_back(Command::Heard);
+        }
+    }
+
+    fn handle_events(&mut self, now: Now) {
+        while let Some(event) = self.connection.poll_extended_event() {
+            match event {
+                ExtendedEvent::Basic(event) => self.on_event(now, event),
+                ExtendedEvent::OutgoingCallRequested { peer, ocrq } => {
+                    self.on_outgoing_call_requested(now, peer, &ocrq)
+                }
+                ExtendedEvent::OutgoingCallConnected { local, peer, occn } => {
+                    self.on_outgoing_call_connected(local, peer, &occn)
+                }
+                // The connection reports later kinds of event only to an owner that asks for them.
+                _ => {}
+            }
         }
     }
 
@@ -492,6 +517,7 @@ impl Tunnel {
             self.held.push(Command::StopSession(session));
         }
         self.waiting.clear();
+        self.site_calls.clear();
         self.beginning_anew.clear();
         self.ending.clear();
         self.refusals.clear();
@@ -528,6 +554,7 @@ impl Tunnel {
     fn forget_session(&mut self, now: Now, session: SessionId, end: impl Into<End>) {
         self.ending.remove(&session);
         self.refusals.remove(&session);
+        self.site_calls.remove(&session);
         if self.sessions.remove(&session) {
             self.resting.insert(session, now.monotonic + SESSION_ID_REST);
             self.waiting.remove(&session);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use holdfast_cluster::Refusal;
 use holdfast_cluster::commands::{ChangeTunnel, SessionKey};
 use holdfast_cluster::records::{Caller, Reason, SessionRow};
-use holdfast_protocol::iana::error_code;
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::{Cdn, Proxy};
 use holdfast_protocol::{CloseReason, SessionId};
 
@@ -93,6 +94,8 @@ pub enum Occurrence {
     ControlRetransmitted,
     /// A call is offered.
     CallReceived,
+    /// That call is an outgoing call.
+    OutgoingCallReceived,
     /// A call is refused.
     CallRefused(CallRefusal),
     /// The answer to a call is held back: its group is about to go to another node.
@@ -122,6 +125,10 @@ pub enum CallRefusal {
     TunnelSessions,
     /// No session id is free (S-82).
     NoSessionId,
+    /// The LAC's profile allows no outgoing calls.
+    OutgoingCallsOff,
+    /// The LAC's profile allows no outgoing calls to this number.
+    NumberNotAllowed,
 }
 
 impl CallRefusal {
@@ -130,8 +137,28 @@ impl CallRefusal {
         self.answer().1
     }
 
+    /// The result code that refuses an ICRQ.
+    pub(super) fn incoming_result(self) -> ResultCode {
+        let (error, text) = self.answer();
+        ResultCode::with_error(call_result::GENERAL_ERROR, error, text)
+    }
+
+    /// The result code that refuses an OCRQ (RFC 2661 §4.4.2). A limit on sessions is reported as a busy line.
+    pub(super) fn outgoing_result(self) -> ResultCode {
+        let result = match self {
+            Self::NodeSessions | Self::ProfileSessions | Self::TunnelSessions | Self::NoSessionId => {
+                call_result::BUSY
+            }
+            Self::ShuttingDown | Self::NoTun | Self::DiskFull => call_result::NO_FACILITIES_TEMPORARY,
+            Self::NotAllowed => call_result::ADMINISTRATIVE,
+            Self::OutgoingCallsOff => call_result::NO_FACILITIES_PERMANENT,
+            Self::NumberNotAllowed => call_result::INVALID_DESTINATION,
+        };
+        ResultCode::with_error(result, error_code::NONE, self.text())
+    }
+
     /// Error code (with result 2) and text for the LAC.
-    pub(super) const fn answer(self) -> (u16, &'static str) {
+    const fn answer(self) -> (u16, &'static str) {
         match self {
             Self::ShuttingDown => (error_code::TRY_ANOTHER, "shutting down"),
             Self::NoTun => (error_code::TRY_ANOTHER, "no route to the core"),
@@ -144,6 +171,8 @@ impl CallRefusal {
             Self::ProfileSessions => (error_code::NO_RESOURCES, "session limit of the LAC reached"),
             Self::TunnelSessions => (error_code::NO_RESOURCES, "session limit of the tunnel reached"),
             Self::NoSessionId => (error_code::NO_RESOURCES, "no free session ID"),
+            Self::OutgoingCallsOff => (error_code::NONE, "outgoing calls from this LAC are switched off"),
+            Self::NumberNotAllowed => (error_code::NONE, "this LAC may not call this number"),
         }
     }
 }

@@ -188,6 +188,8 @@ fn lac_text(lac: &LacConfig) -> String {
         secret,
         require_challenge,
         permissive,
+        outgoing_calls,
+        called_numbers,
         auth,
         accept_proxy,
         radius,
@@ -196,10 +198,16 @@ fn lac_text(lac: &LacConfig) -> String {
         max_sessions,
         path_mtu: _,
     } = lac;
+    // Only where it is set, so that a node of a version without these keys agrees.
+    let is_default = *outgoing_calls && called_numbers.iter().map(|pattern| pattern.as_str()).eq(["*"]);
+    let outgoing = match is_default {
+        true => String::new(),
+        false => format!(" outgoing {outgoing_calls} {called_numbers:?}"),
+    };
     format!(
         "LacConfig {{ name: {name:?}, host_name: {host_name:?}, addresses: {addresses:?}, allowed: {allowed:?}, secret: {secret:?}, \
          require_challenge: {require_challenge:?}, permissive: {permissive:?}, auth: {auth:?}, accept_proxy: {accept_proxy:?}, \
-         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}"
+         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}{outgoing}"
     )
 }
 
@@ -625,6 +633,7 @@ mod tests {
         assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
         assert_eq!(Agreement::of(&plain), Agreement::of(&narrow));
         let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
+        let said_before = said_before.replace(", outgoing_calls: true, called_numbers: [Pattern(\"*\")]", "");
         let said_before = said_before.replace(&format!(", pools: {:?}", DefaultPools::default()), "");
         assert_eq!(lac_text(&plain.lacs[0]), said_before);
     }

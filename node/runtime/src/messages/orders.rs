@@ -43,6 +43,10 @@ pub enum TunnelOrder {
     ClearBrought(SessionId, Option<Arc<Reason>>),
     /// The peer is opening a tunnel to this node at the same time, and this tunnel has not won the tie break.
     Cross(Box<Sccrq>),
+    /// Place an outgoing call to the site with this name.
+    CallSite(String),
+    /// Clear a site's session in a LAC's tunnel, because the site is gone or has another session.
+    ClearSite(SessionId),
     /// Answer with [`crate::lns::tunnel::Tunnel::unacknowledged`].
     Describe(oneshot::Sender<(u16, u16)>),
     /// Panic, to test that the panic is contained.

@@ -50,6 +50,8 @@ pub struct TunnelFacts {
     pub endpoint: Option<Endpoint>,
     /// What we have said in its SCCRQ, if both ends may open one.
     pub tie_breaker: Option<u64>,
+    /// Whether the peer has announced Bearer Capabilities, which means that it answers outgoing calls.
+    pub answers_calls: bool,
     /// Whether the LAC has acknowledged our StopCCN.
     pub heard: bool,
     /// Shared with the packet threads.
@@ -330,11 +332,29 @@ impl Directory {
         tunnels.collect()
     }
 
-    /// Tunnels of lines of our own whose sites are none any more.
-    pub fn orphaned_lines(&self, is_known: impl Fn(&str) -> bool) -> Vec<TunnelId> {
+    /// The established tunnels of LACs that answer outgoing calls, by profile and in the order of their IDs. Looks at all tunnels.
+    pub fn callable_tunnels(&self) -> BTreeMap<Arc<str>, Vec<TunnelId>> {
+        let mut callable = BTreeMap::<_, Vec<_>>::new();
+        for facts in self.tunnels.iter() {
+            if facts.answers_calls
+                && facts.initiator == Initiator::Peer
+                && facts.state == TunnelState::Established
+            {
+                callable
+                    .entry(facts.profile.clone())
+                    .or_default()
+                    .push(*facts.key());
+            }
+        }
+        callable.values_mut().for_each(|tunnels| tunnels.sort_unstable());
+        callable
+    }
+
+    /// The sessions of sites that are no longer configured.
+    pub fn orphaned_lines(&self, is_known: impl Fn(&str) -> bool) -> Vec<SessionIds> {
         self.lines.forget(&is_known);
         let unknown = |site: &str| !is_known(site);
-        self.lines.sessions(unknown).map(|(tunnel, _)| tunnel).collect()
+        self.lines.sessions(unknown).collect()
     }
 
     /// The tunnel that we are opening to this address, with our tie breaker.
@@ -520,6 +540,7 @@ impl Directory {
             initiator,
             endpoint: dialled_endpoint(row),
             tie_breaker: tie_breaker(row),
+            answers_calls: row.bearer != 0,
             heard: known.as_ref().is_some_and(|facts| facts.heard),
             shared: known.map_or_else(Arc::default, |facts| facts.shared),
         };

@@ -168,6 +168,7 @@ impl Forwarding {
     pub fn replace(&mut self, now: Duration, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
         let is_there = |(tunnel, session)| table.session(tunnel, session).is_some();
+        self.directory.lines().retain(is_there);
         for caller in self.directory.forget_calls(is_there) {
             self.packets.update(TableUpdate::Onward(caller, None));
         }
@@ -228,9 +229,6 @@ impl Forwarding {
         self.sequenced.remove(&ids);
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
-            if let Some(site) = SessionKind::of(&facts.row).site() {
-                self.directory.lines().forget_session(&site.name, ids);
-            }
             self.directory.depart(facts, self.applied);
         }
         let had = facts.as_ref().map(|facts| of_row(&facts.row)).unwrap_or_default();
@@ -309,6 +307,10 @@ impl Forwarding {
     fn put_session(&mut self, tunnel: TunnelId, session: SessionId, row: &Arc<SessionRow>) {
         let ids = (tunnel, session);
         self.follow_call(ids, row);
+        // Before the peer has answered, so that a number that still rings is not called a second time.
+        if let Some(site) = SessionKind::of(row).site() {
+            self.directory.lines().put(&site.name, ids);
+        }
         let Some(peer_session) = u16::try_from(row.peer_session_id).ok().and_then(SessionId::new) else {
             return;
         };
@@ -318,10 +320,7 @@ impl Forwarding {
             SessionKind::Terminated => {}
             // `join` pairs the legs once the packet threads know both.
             SessionKind::Switched(_) => {}
-            SessionKind::Site(site) => {
-                self.directory.lines().put(&site.name, ids);
-                shared.set_line(rows::ends(row));
-            }
+            SessionKind::Site(_) => shared.set_line(rows::ends(row)),
         }
         let newly_sequenced = row.sequencing_required && self.sequenced.insert(ids, shared.clone()).is_none();
         if newly_sequenced && self.numbered[tunnel.group().index()] {

@@ -1,7 +1,7 @@
 //! The status of each site-to-site tunnel, by the name of its `[[site]]`: the current session, and why the last one
 //! ended. The status is derived from the session table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -13,8 +13,20 @@ use holdfast_protocol::SessionIds;
 pub struct SiteStatus {
     /// Its session, from the call on.
     pub session: Option<SessionIds>,
+    /// All its sessions. There are several only until the spare ones are closed.
+    pub sessions: BTreeSet<SessionIds>,
     /// How the last one ended, or the last attempt.
     pub last_end: Option<LastEnd>,
+}
+
+impl SiteStatus {
+    fn retain(&mut self, is_kept: impl Fn(SessionIds) -> bool) {
+        self.sessions.retain(|ids| is_kept(*ids));
+        self.session = self
+            .session
+            .filter(|ids| is_kept(*ids))
+            .or(self.sessions.first().copied());
+    }
 }
 
 /// See [`SiteStatus::last_end`].
@@ -41,7 +53,10 @@ impl SiteStatuses {
     }
 
     pub(super) fn put(&self, site: &str, session: SessionIds) {
-        self.lock().entry(site.to_owned()).or_default().session = Some(session);
+        let mut lines = self.lock();
+        let line = lines.entry(site.to_owned()).or_default();
+        line.session = Some(session);
+        line.sessions.insert(session);
     }
 
     /// A session is over, or (`None`) a tunnel in which there never was one.
@@ -49,25 +64,19 @@ impl SiteStatuses {
         let mut lines = self.lock();
         let line = lines.entry(site.to_owned()).or_default();
         line.last_end = Some(end);
-        if session.is_some() && line.session == session {
-            line.session = None;
-        }
+        line.retain(|ids| Some(ids) != session);
     }
 
-    /// A session is gone, whoever knows why.
-    pub(super) fn forget_session(&self, site: &str, session: SessionIds) {
-        if let Some(line) = self.lock().get_mut(site)
-            && line.session == Some(session)
-        {
-            line.session = None;
-        }
+    /// Forgets the sessions that are not in a table that has replaced the earlier one.
+    pub(super) fn retain(&self, is_there: impl Fn(SessionIds) -> bool) {
+        self.lock().values_mut().for_each(|line| line.retain(&is_there));
     }
 
     /// The sessions of all lines whose sites are meant.
     pub fn sessions(&self, is_meant: impl Fn(&str) -> bool) -> impl Iterator<Item = SessionIds> {
         let lines = self.lock();
         let meant = lines.iter().filter(|(site, _)| is_meant(site));
-        let sessions: Vec<_> = meant.filter_map(|(_, line)| line.session).collect();
+        let sessions: Vec<_> = meant.flat_map(|(_, line)| &line.sessions).copied().collect();
         sessions.into_iter()
     }
 

@@ -190,7 +190,9 @@ impl Fleet {
         } else {
             call.client = Some(Client::start(&mut ctx, eager));
         }
-        self.tunnels[tunnel as usize].connect_call(peer, iccn);
+        if !self.plan.is_outgoing(index) {
+            self.tunnels[tunnel as usize].connect_call(peer, iccn);
+        }
         // The ICCN goes first, or the client's first word would be for nobody.
         self.flush_tunnel(now, tunnel);
         for frame in frames.drain(..) {

@@ -5,6 +5,7 @@ mod fast;
 mod forwarded;
 mod garden;
 mod ipv6;
+mod outgoing;
 mod protected;
 mod radius;
 mod redial;
@@ -66,6 +67,11 @@ const TESTS: &[LabTest] = &[
         name: "FreeRADIUS: walled garden, switched by CoA",
         guests: 1,
         run: garden::switched,
+    },
+    LabTest {
+        name: "an outgoing call: FreeRADIUS gets the number, and tshark decodes the messages",
+        guests: 1,
+        run: outgoing::from_xl2tpd,
     },
     LabTest {
         name: "tunnel secret right",

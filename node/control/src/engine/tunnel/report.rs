@@ -99,7 +99,9 @@ impl TunnelEngine {
                 CallRefusal::ShuttingDown
                 | CallRefusal::DiskFull
                 | CallRefusal::NoTun
-                | CallRefusal::NotAllowed => None,
+                | CallRefusal::NotAllowed
+                | CallRefusal::OutgoingCallsOff
+                | CallRefusal::NumberNotAllowed => None,
             };
             if let Some(limit) = limit {
                 metrics.hit(limit);
@@ -113,6 +115,7 @@ impl TunnelEngine {
             Occurrence::ControlDropped => Counter::ControlDropped,
             Occurrence::ControlRetransmitted => Counter::ControlRetransmitted,
             Occurrence::CallReceived => Counter::CallsReceived,
+            Occurrence::OutgoingCallReceived => Counter::OutgoingCallsReceived,
             Occurrence::CallRefused(_) => Counter::CallsRefused,
             Occurrence::CallHeld => Counter::CallsHeld,
             Occurrence::CallAbandoned => Counter::CallsAbandoned,

@@ -12,6 +12,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 
 use super::{TunnelEngine, stop_sessions};
+use crate::engine::numbers::ConfiguredNumbers;
 use crate::engine::shard::reclaim_tunnel;
 use crate::engine::supervision::contain;
 use crate::engine::{TimerKey, accept, dialler, sites};
@@ -113,7 +114,11 @@ impl TunnelEngine {
             .collect();
         let now = self.shard.now();
         match contain(|| Box::new(Tunnel::born(now, settings, &birth))) {
-            Some(core) => self.core = Some(core),
+            Some(mut core) => {
+                let (shared, tunnel) = (self.shard.shared.clone(), self.id);
+                core.set_number_policy(Box::new(ConfiguredNumbers { shared, tunnel }));
+                self.core = Some(core);
+            }
             // Every new core panics. Retry slowly, so that neither the log nor the disk is flooded.
             None if self.give_up => {
                 self.shard.shared.metrics.count(Counter::PanicLoops);
@@ -156,9 +161,10 @@ impl TunnelEngine {
                 self.clear_brought(session, None);
             }
         }
-        let line = sites::call_of(&self.shard.shared.config.load(), &self.profile);
-        if let Some(line) = line.filter(|_| self.initiator == Initiator::Local) {
-            self.run(|core, now| core.dial_out(now, line));
+        let config = self.shard.shared.config.load_full();
+        let site = config.site(&self.profile).filter(|site| site.lac.is_none());
+        if let Some(site) = site.filter(|_| self.initiator == Initiator::Local) {
+            self.run(|core, now| sites::place_call(core, now, site));
         }
         for order in std::mem::take(&mut self.waiting) {
             self.carry_out_order(order);

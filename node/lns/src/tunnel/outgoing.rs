@@ -1,0 +1,138 @@
+//! Outgoing calls (RFC 2661 §7.5): those that a LAC requests from us, and those that we request to reach a site.
+//!
+//! A peer that sends an OCRQ wants a session with us, so there is no line to dial. The OCRP and the OCCN leave together,
+//! and the session's first row is already connected. From then on nothing tells it from the session of an incoming call.
+
+use std::fmt::Debug;
+
+use holdfast_cluster::records::{Site, TunnelState};
+use holdfast_protocol::SessionId;
+use holdfast_protocol::iana::{bearer, framing};
+use holdfast_protocol::message::{Iccn, Icrq, Occn, Ocrq};
+
+use super::dialled::{OwnCall, SPEED};
+use super::{CallRefusal, Occurrence, Purpose, Tunnel};
+use crate::{Now, rows};
+
+/// Decides which numbers a tunnel's peer may call.
+pub trait NumberPolicy: Debug {
+    /// Why a call to this number is refused, if it is.
+    fn refusal(&self, number: &[u8]) -> Option<CallRefusal>;
+}
+
+impl Tunnel {
+    /// Without a policy, the tunnel refuses all outgoing calls.
+    pub fn set_number_policy(&mut self, policy: Box<dyn NumberPolicy>) {
+        self.numbers = Some(policy);
+    }
+
+    pub(super) fn on_outgoing_call_requested(&mut self, now: Now, peer: SessionId, ocrq: &Ocrq) {
+        self.count(Occurrence::CallReceived);
+        self.count(Occurrence::OutgoingCallReceived);
+        let forbidden = match &self.numbers {
+            Some(numbers) => numbers.refusal(&ocrq.called_number),
+            None => Some(CallRefusal::OutgoingCallsOff),
+        };
+        let answered = match forbidden.or_else(|| self.call_refusal()) {
+            Some(why) => Err(why),
+            None => self.answer(now, peer, ocrq).ok_or(CallRefusal::NoSessionId),
+        };
+        if let Err(why) = answered {
+            self.refuse_call(now, peer, why, why.outgoing_result());
+        }
+    }
+
+    /// `None` if there is no session ID, or no room for the messages. A call that has only got its OCRP times out.
+    fn answer(&mut self, now: Now, peer: SessionId, ocrq: &Ocrq) -> Option<()> {
+        let (session, occn) = (self.draw_session_id()?, answer_to(ocrq));
+        self.connection
+            .accept_outgoing_call(now.monotonic, peer, session)
+            .ok()?;
+        self.connection
+            .connect_outgoing_call(session, occn.clone())
+            .ok()?;
+        let row = rows::session_from_icrq(
+            self.id,
+            session,
+            &as_icrq(ocrq),
+            self.accounting_id(),
+            now.table_ms,
+        );
+        self.sessions.insert(session);
+        self.waiting.insert(session, row);
+        self.on_call_connected(session, &as_iccn(&occn));
+        Some(())
+    }
+
+    /// Calls a site's number, unless the tunnel has a call for that site. A tunnel that we have opened for the site is closed
+    /// with the call.
+    pub fn call_site(&mut self, now: Now, site: Site, number: &[u8]) {
+        let may_call = match self.purpose {
+            Purpose::Access => self.state == TunnelState::Established && self.calls_refused.is_none(),
+            Purpose::Switching | Purpose::Site => self.sessions.is_empty(),
+        };
+        if may_call && self.is_up() && !self.site_calls.values().any(|name| *name == site.name) {
+            let ocrq = request(self.entropy.next_u64() as u32, number);
+            self.place_for_site(now, OwnCall::Outgoing(ocrq), site);
+        }
+    }
+
+    pub(super) fn on_outgoing_call_connected(&mut self, session: SessionId, peer: SessionId, occn: &Occn) {
+        if let Some(row) = self.waiting.get_mut(&session) {
+            rows::add_iccn(row, &as_iccn(occn));
+        }
+        self.on_call_answered(session, peer);
+    }
+}
+
+/// Any speed, bearer and framing will do.
+fn request(call_serial: u32, number: &[u8]) -> Ocrq {
+    Ocrq {
+        // Set by the connection.
+        assigned_session_id: SessionId::new(1).expect("not zero"),
+        call_serial,
+        minimum_bps: 0,
+        maximum_bps: SPEED,
+        bearer_type: bearer::DIGITAL | bearer::ANALOG,
+        framing_type: framing::SYNCHRONOUS | framing::ASYNCHRONOUS,
+        called_number: number.to_vec(),
+        sub_address: None,
+    }
+}
+
+/// The call is connected at the highest speed that the peer accepts.
+fn answer_to(ocrq: &Ocrq) -> Occn {
+    Occn {
+        tx_speed: ocrq.maximum_bps.max(ocrq.minimum_bps),
+        framing_type: match ocrq.framing_type {
+            framing::ASYNCHRONOUS => framing::ASYNCHRONOUS,
+            _ => framing::SYNCHRONOUS,
+        },
+        rx_speed: None,
+        sequencing_required: false,
+    }
+}
+
+/// What a session's row keeps of an OCRQ.
+pub(super) fn as_icrq(ocrq: &Ocrq) -> Icrq {
+    Icrq {
+        assigned_session_id: ocrq.assigned_session_id,
+        call_serial: ocrq.call_serial,
+        bearer_type: Some(ocrq.bearer_type),
+        physical_channel: None,
+        calling_number: None,
+        called_number: Some(ocrq.called_number.clone()),
+        sub_address: ocrq.sub_address.clone(),
+        vendor_avps: Vec::new(),
+    }
+}
+
+fn as_iccn(occn: &Occn) -> Iccn {
+    Iccn {
+        tx_speed: occn.tx_speed,
+        framing_type: occn.framing_type,
+        rx_speed: occn.rx_speed,
+        sequencing_required: occn.sequencing_required,
+        ..Iccn::default()
+    }
+}

@@ -1,0 +1,78 @@
+//! Outgoing calls that a LAC requests: answered, refused, and interrupted by a crash.
+
+use std::path::Path;
+
+use holdfast::config::Config;
+
+use crate::calls::told;
+use crate::seconds;
+use crate::world::{Crash, InFlight, World};
+
+/// Has a LAC request an outgoing call to each number, and gives them time to come online.
+fn call(world: &mut World, numbers: &[&str]) {
+    let lac = world.add_lac(0x1001, 0);
+    world.run_until(seconds(60), |world| world.lacs[lac].established);
+    for (session, number) in (1..).zip(numbers) {
+        world.at_lac(lac, |lac, now| {
+            lac.line.called_number = Some(number.as_bytes().to_vec());
+            lac.place_call(now, session);
+        });
+    }
+    world.run_for(seconds(40));
+}
+
+fn online(world: &World) -> usize {
+    let calls = world.lacs[0].line.calls.values();
+    calls
+        .filter(|call| (call.client.ups, call.client.downs) == (1, 0))
+        .count()
+}
+
+#[test]
+fn s_81_an_outgoing_call_comes_online_whenever_the_lns_crashes() {
+    let mut calm = World::new(1);
+    call(&mut calm, &["0800"]);
+    assert_eq!(calm.lacs[0].line.connection.peer().bearer, Some(3));
+    let tunnel = calm.table().tunnel(calm.tunnel()).expect("a tunnel");
+    let numbers: Vec<_> = tunnel
+        .sessions()
+        .map(|(_, row)| row.called_number.clone())
+        .collect();
+    assert_eq!(numbers, [b"0800"]);
+    for after in 0..calm.steps {
+        for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
+            let crash = Crash {
+                after,
+                says_it: true,
+                in_flight,
+            };
+            let mut world = World::new(1);
+            world.crash = Some(crash);
+            call(&mut world, &["0800"]);
+            assert_eq!(
+                (online(&world), world.table().session_count()),
+                (1, 1),
+                "{crash:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_refusal_has_its_result_code_and_spares_the_other_calls() {
+    for (keys, result, others) in [
+        ("outgoing_calls = false", 5, 0),
+        ("called_numbers = ['08*']", 6, 1),
+        ("[l2tp]\nmax_sessions_per_tunnel = 1", 8, 1),
+    ] {
+        let text = format!(
+            "[[pool]]\nname = 'p'\nprefixes = ['100.64.0.0/24']\n[[lac]]\nname = 'any'\nhost_name = '*'\n{keys}"
+        );
+        let parsed = Config::parse(Path::new("test.toml"), &text, []).expect("a valid configuration");
+        let mut world = World::new(1);
+        world.configure(|config| (config.lacs, config.l2tp) = (parsed.lacs, parsed.l2tp));
+        call(&mut world, &["0800", "0900"]);
+        assert_eq!(told(&world, 0, 2), Some((result, Some(0))));
+        assert_eq!((online(&world), world.table().session_count()), (others, others));
+    }
+}
