@@ -41,6 +41,9 @@ pub const NUMBERED_ONWARD_FROM: u32 = 9;
 /// From this version on a site's session may be an outgoing call, and may share the tunnel of a LAC.
 pub const OUTGOING_CALLS_FROM: u32 = 10;
 
+/// From this version on a tunnel's row may say that the tunnel uses IPsec.
+pub const IPSEC_FROM: u32 = 10;
+
 /// From this version on the table stores the failure timeout and the lease ([`crate::Timers`]).
 pub const TIMERS_FROM: u32 = 10;
 

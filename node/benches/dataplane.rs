@@ -47,6 +47,8 @@ fn table(sessions: u32) -> ForwardingTable {
         let (tunnel, id) = ids(session);
         if session % SESSIONS_PER_TUNNEL == 0 {
             table.apply(TableUpdate::Tunnel(TunnelEntry {
+                ipsec: None,
+                is_dialled: false,
                 tunnel,
                 peer: lac(),
                 local: None,

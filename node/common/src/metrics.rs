@@ -42,6 +42,8 @@ counters! {
     SccrqHalfOpenDropped => "sccrq_half_open_dropped_total",
         "SCCRQs dropped because too many tunnels were half-open.";
     LacRefused => "lac_refused_total", "Tunnels refused because no [[lac]] section allows the LAC.";
+    IpsecRefused => "ipsec_refused_total",
+        "Tunnels refused or not opened because IPsec could not be enforced for them.";
     TunnelSecretWrong => "tunnel_secret_wrong_total",
         "Tunnels refused for a wrong or missing challenge response.";
     TunnelsOpened => "tunnels_opened_total", "Tunnels established.";

@@ -13,7 +13,7 @@ use ipnet::{IpNet, Ipv4Net};
 use super::prefixes;
 use super::read::Reader;
 use super::{ClusterConfig, Config, PoolConfig, TunMode};
-use super::{addresses, cluster, coa, filter, forward, pem, policy, radius, site};
+use super::{addresses, cluster, coa, filter, forward, ipsec, pem, policy, radius, site};
 use crate::networks::{NetIndex, Own};
 
 mod shadowed;
@@ -73,6 +73,7 @@ pub fn check(config: &Config, reader: &Reader) {
     prefixes::check(config, reader);
     shadowed::check(&config.lacs, reader);
     anycast(config, reader);
+    ipsec::check(config, reader);
     policy::check(config, reader);
     filter::check(config, reader);
     users(config, reader);

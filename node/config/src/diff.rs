@@ -63,6 +63,7 @@ struct Report {
 impl Report {
     fn subscriber_settings(&mut self, old: &Config, new: &mut Config) {
         self.each_key("l2tp", &old.l2tp, &mut new.l2tp);
+        self.each_key("ipsec", &old.ipsec, &mut new.ipsec);
         self.each_key("ppp", &old.ppp, &mut new.ppp);
         self.as_a_whole("login", &old.login, &mut new.login);
         self.each_key("aaa", &old.aaa, &mut new.aaa);

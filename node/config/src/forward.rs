@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::keys::{keys_of, list, name, secret, section, value};
 use super::read::{Raw, Reader, Scalar, Section};
-use super::{Config, Pattern, Secret};
+use super::{Config, Pattern, PeerIpsec, Secret};
 use crate::lns::endpoint::{BadEndpoint, Endpoint};
 use crate::lns::passing::Told;
 
@@ -36,6 +36,8 @@ section! {
         /// Source address of the tunnels to the next LNS. The default comes from `[anycast] addresses`, or
         /// else from `[node] listen`.
         source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial"),
+        /// With `"routed"`, new tunnels to the next LNS use only an [IPsec interface](ipsec.md#routed-mode).
+        ipsec: PeerIpsec = value().default("off"),
         /// The details of a call that are sent to the next LNS.
         told: Told = keys_of!(Told {
             /// Whether to send the Calling Number and Called Number AVPs to the next LNS.

@@ -8,9 +8,9 @@ use ipnet::IpNet;
 
 use super::{
     AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, FilterConfig,
-    ForwardConfig, HistoryConfig, HttpConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig, MemberConfig,
-    NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, RadiusConfig, RealmConfig, SiteConfig,
-    TunConfig, UserConfig,
+    ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig,
+    MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, RadiusConfig, RealmConfig,
+    SiteConfig, TunConfig, UserConfig,
 };
 
 /// All that an operator can set.
@@ -30,6 +30,8 @@ pub struct Config {
     pub members: Vec<MemberConfig>,
     /// Tunnels and calls.
     pub l2tp: L2tpConfig,
+    /// IPsec for tunnels.
+    pub ipsec: IpsecConfig,
     /// Sessions.
     pub ppp: PppConfig,
     /// Who judges subscribers.

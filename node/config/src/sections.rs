@@ -5,9 +5,9 @@ use crate::keys::{Declared, KeyInfo};
 use crate::read::Section;
 use crate::{
     AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, Config, FilterConfig,
-    ForwardConfig, HistoryConfig, HttpConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig, MemberConfig,
-    NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, RadiusConfig, RateAttribute, RealmConfig,
-    SiteConfig, TunConfig, UserConfig,
+    ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig,
+    MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, RadiusConfig,
+    RateAttribute, RealmConfig, SiteConfig, TunConfig, UserConfig,
 };
 use crate::{
     accounting, attribute_settings, cluster, coa, filter, forward, l2tp, login, node, policy, pool, ppp,
@@ -29,6 +29,7 @@ pub const SECTIONS: &[SectionInfo] = &[
     single::<ApiConfig>("api"),
     single::<ClusterConfig>("cluster"),
     single::<L2tpConfig>("l2tp"),
+    single::<IpsecConfig>("ipsec"),
     single::<PppConfig>("ppp"),
     single::<LoginConfig>("login"),
     single::<AaaConfig>("aaa"),
@@ -99,6 +100,7 @@ pub fn read(mut root: Section<'_>) -> Config {
         cluster: root.optional_section("cluster"),
         members: root.each("member", |_, _| {}),
         l2tp: root.section("l2tp").read(),
+        ipsec: root.section("ipsec").read(),
         ppp: root.section("ppp").read_with(ppp::ppp_rules),
         login: root.section("login").read_with(login::login_rules),
         pools: root.each("pool", pool::pool_rules),

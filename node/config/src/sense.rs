@@ -84,7 +84,8 @@ impl Config {
         ))
     }
 
-    fn is_witness(&self) -> bool {
+    /// Whether this node only votes.
+    pub fn is_witness(&self) -> bool {
         let mut members = self.members.iter();
         members.any(|member| member.id == self.node.id && member.witness)
     }
@@ -205,7 +206,8 @@ impl Config {
 
     /// LAC profiles that anybody fits who can send us packets.
     fn open_to_all(&self) -> Option<String> {
-        let open = |lac: &&super::LacConfig| lac.allowed && lac.secret.is_none() && lac.addresses.is_empty();
+        let is_open = |lac: &super::LacConfig| lac.secret.is_none() && lac.addresses.is_empty();
+        let open = |lac: &&super::LacConfig| lac.allowed && is_open(lac) && lac.ipsec.mode().is_none();
         let lac = self.lacs.iter().find(open)?;
         Some(format!(
             "the [[lac]] \"{}\" has neither secret nor addresses: any host that reaches the L2TP port can \

@@ -4,13 +4,13 @@ use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use super::Secret;
 use super::duration::{MINUTE, SECOND};
 use super::forward::ENDPOINTS_MAX;
 use super::keys::{duration, list, name, secret, section, value};
 use super::model::Config;
 use super::networks::{Own, ROUTES_MAX};
 use super::read::{Reader, Section};
+use super::{PeerIpsec, Secret};
 use crate::lns::endpoint::Endpoint;
 use crate::lns::profile::Route;
 
@@ -53,6 +53,8 @@ section! {
         routes: Vec<Route> = list().example("10.20.0.0/16 1").default(""),
         /// The `[[policy]]` for the traffic of this site.
         policy: Option<String> = value().example("fibre").optional("none"),
+        /// With `"routed"`, a new tunnel to the remote site uses only an [IPsec interface](ipsec.md#routed-mode).
+        ipsec: PeerIpsec = value().default("off"),
         /// Whether the site-to-site tunnel carries IPv4.
         ipv4: bool = value().default(true),
         /// Whether the site-to-site tunnel carries IPv6.
@@ -101,6 +103,7 @@ fn lac_rules(config: &SiteConfig, s: &Section<'_>) {
         ("secret", config.secret.is_some()),
         ("host_name", config.host_name.is_some()),
         ("source", config.source.is_some()),
+        ("ipsec", config.ipsec != PeerIpsec::Off),
     ];
     for (key, _) in of_own_tunnel.into_iter().filter(|(_, is_set)| *is_set) {
         s.mistake(

@@ -26,6 +26,8 @@ pub fn peer() -> SocketAddr {
 
 pub fn tunnel(id: u16) -> TunnelEntry {
     TunnelEntry {
+        ipsec: None,
+        is_dialled: false,
         tunnel: tunnel_id(id),
         peer: peer(),
         local: Some("198.51.100.1:1701".parse().expect("an address")),

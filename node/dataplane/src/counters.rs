@@ -131,6 +131,10 @@ drop_reasons! {
     /// The kernel had no room for it in a socket of ours: this thread was slower than the LACs. The kernel counts a large
     /// message of many datagrams once, and tells with the next message that arrives.
     SocketFull = "socket_full",
+    /// A datagram that had to be encrypted, while this node had no IPsec SA or no IPsec route for its tunnel.
+    NoIpsec = "no_ipsec",
+    /// A datagram that did not arrive through IPsec, although its LAC must use IPsec.
+    ClearText = "clear_text",
 }
 
 impl DropReason {
@@ -653,6 +657,7 @@ pub struct TunnelShared {
     last_received_ms: AtomicU64,
     path_mtu: AtomicU16,
     awaits_answer: AtomicBool,
+    channel: AtomicU32,
 }
 
 impl Default for TunnelShared {
@@ -661,11 +666,23 @@ impl Default for TunnelShared {
             last_received_ms: AtomicU64::new(NEVER),
             path_mtu: AtomicU16::new(UNLIMITED),
             awaits_answer: AtomicBool::new(false),
+            channel: AtomicU32::new(0),
         }
     }
 }
 
 impl TunnelShared {
+    /// With IPsec in transport mode, the mark of the SA through which the peer was last heard. In routed mode, the IPsec
+    /// interface of the route to the peer. 0 if there is none.
+    pub fn channel(&self) -> u32 {
+        self.channel.load(Relaxed)
+    }
+
+    /// Sets [`Self::channel`].
+    pub fn set_channel(&self, channel: u32) {
+        self.channel.store(channel, Relaxed);
+    }
+
     /// Whether we have dialled the peer and do not know yet from which port it answers.
     pub fn awaits_answer(&self) -> bool {
         self.awaits_answer.load(Relaxed)

@@ -8,6 +8,7 @@ use super::filter::Direction;
 use super::header::{self, DATA_HEADER, SEQUENCED_DATA_HEADER};
 use super::icmp;
 use super::ip::View;
+use super::ipsec::Payload;
 use super::mss;
 use super::sequence::Drawn;
 use super::table::{ForwardingTable, Session};
@@ -49,6 +50,12 @@ pub enum Downlink {
 /// bit of the entry.
 pub fn is_numbered_elsewhere(session: &Session) -> bool {
     session.sequencing && !session.shared.sequence.is_here()
+}
+
+/// Whether this node lacks the IPsec SA or route for a session. The session's owner may have it.
+pub fn lacks_ipsec(table: &ForwardingTable, session: &Session) -> bool {
+    let ipsec = table.ipsec();
+    ipsec.is_in_use() && ipsec.egress(table.tunnel_of(session), Payload::Data).is_none()
 }
 
 /// Which other shard of this node numbers the data messages of `session`: that of its tunnel does, if it has numbers.

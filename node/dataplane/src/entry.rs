@@ -8,6 +8,7 @@ use ipnet::IpNet;
 
 use super::counters::{SessionShared, TunnelShared};
 use super::filter::FilterSet;
+use super::ipsec::{Channels, Mode, Rules};
 use super::lcp_echo::Magics;
 use super::protect::Protected;
 use super::rate::Limits;
@@ -24,6 +25,10 @@ pub struct TunnelEntry {
     pub local: Option<SocketAddr>,
     /// The LAC's id for the tunnel.
     pub peer_tunnel: TunnelId,
+    /// The IPsec mode in which the tunnel was opened.
+    pub ipsec: Option<Mode>,
+    /// This side has opened the tunnel, so the IPsec rules for LACs do not apply to it.
+    pub is_dialled: bool,
     /// Where the shard notes when it last heard from the peer, and finds what the way to it takes.
     pub shared: Arc<TunnelShared>,
 }
@@ -102,6 +107,10 @@ pub enum TableUpdate {
     Filters(u16, Arc<FilterSet>),
     /// What no subscriber reaches from now on.
     Protected(Arc<Protected>),
+    /// Which LACs must use IPsec from now on.
+    IpsecRules(Arc<Rules>),
+    /// The IPsec SAs and interfaces that exist from now on.
+    IpsecChannels(Arc<Channels>),
     /// A new tunnel, or new values of a known one; its sessions stay.
     Tunnel(TunnelEntry),
     /// The way to the tunnel's peer takes more or less than before ([`TunnelShared::path_mtu`]).

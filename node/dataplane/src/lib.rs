@@ -27,6 +27,7 @@ pub mod gateway;
 pub mod header;
 pub mod icmp;
 pub mod ip;
+pub mod ipsec;
 pub mod lcp_echo;
 pub mod ledger;
 mod link_scope;

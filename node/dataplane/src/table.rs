@@ -15,6 +15,7 @@ use ipnet::IpNet;
 use super::counters::{SessionShared, TunnelShared};
 use super::entry::{SessionEntry, TableUpdate, TunnelEntry};
 use super::filter::FilterSet;
+use super::ipsec::{Ipsec, Mode, Protection, Rules};
 use super::lcp_echo::Magics;
 use super::path;
 use super::protect::Protected;
@@ -44,7 +45,20 @@ pub struct Tunnel {
     pub peer_tunnel: TunnelId,
     /// See [`TunnelEntry::shared`].
     pub shared: Arc<TunnelShared>,
+    /// What IPsec demands of its datagrams.
+    pub protection: Protection,
+    ipsec: Option<Mode>,
+    is_dialled: bool,
     sessions: Vec<u32>,
+}
+
+impl Tunnel {
+    fn apply_rules(&mut self, rules: &Rules) {
+        self.protection = match self.is_dialled {
+            true => self.ipsec.into(),
+            false => rules.protection(self.ipsec, self.local, self.peer),
+        };
+    }
 }
 
 /// A session as forwarding sees it.
@@ -160,6 +174,7 @@ pub struct ForwardingTable {
     endpoints: Endpoints,
     filters: AssignedMap<u32, Arc<FilterSet>>,
     protected: Arc<Protected>,
+    ipsec: Ipsec,
     /// Key and index of the session that was last looked up for a datagram: a burst of one session costs one look-up.
     last: Option<(u32, u32)>,
 }
@@ -183,6 +198,7 @@ impl ForwardingTable {
             endpoints,
             filters: AssignedMap::default(),
             protected: Arc::default(),
+            ipsec: Ipsec::default(),
             last: None,
         }
     }
@@ -195,6 +211,8 @@ impl ForwardingTable {
                 self.filters.insert(number.into(), set);
             }
             TableUpdate::Protected(protected) => self.protected = protected,
+            TableUpdate::IpsecRules(rules) => self.set_ipsec_rules(rules),
+            TableUpdate::IpsecChannels(channels) => self.ipsec.channels = channels,
             TableUpdate::Tunnel(entry) => self.put_tunnel(entry),
             TableUpdate::Path(tunnel) => self.follow_path(tunnel.get()),
             TableUpdate::RemoveTunnel(tunnel) => self.remove_tunnel(tunnel),
@@ -289,6 +307,11 @@ impl ForwardingTable {
         &self.protected
     }
 
+    /// The IPsec rules, SAs and interfaces.
+    pub fn ipsec(&self) -> &Ipsec {
+        &self.ipsec
+    }
+
     /// Whether packets from `source` may come from this session (S-99). Where a network behind one subscriber holds the address of another,
     /// it is the other's alone.
     pub fn may_send_from(&self, session: &Session, source: IpAddr) -> bool {
@@ -318,6 +341,16 @@ impl ForwardingTable {
         (self.tunnels.len(), self.sessions.len())
     }
 
+    fn set_ipsec_rules(&mut self, rules: Arc<Rules>) {
+        for index in self.tunnel_index.iter().filter(|index| **index != NONE) {
+            if let Some(tunnel) = self.tunnels.get_mut(*index) {
+                tunnel.apply_rules(&rules);
+            }
+        }
+        self.ipsec.is_in_use |= *rules != Rules::default();
+        self.ipsec.rules = rules;
+    }
+
     fn put_tunnel(&mut self, entry: TunnelEntry) {
         if let Some(local) = entry.local {
             self.endpoints.add(local.ip());
@@ -328,24 +361,33 @@ impl ForwardingTable {
             peer,
             local,
             peer_tunnel,
+            ipsec,
+            is_dialled,
             shared,
         } = entry;
+        self.ipsec.is_in_use |= ipsec.is_some();
         if let Some(known) = self.tunnels.get_mut(index) {
             let old = std::mem::replace(&mut known.local, local);
             (known.peer, known.peer_tunnel, known.shared) = (peer, peer_tunnel, shared);
+            (known.ipsec, known.is_dialled) = (ipsec, is_dialled);
+            known.apply_rules(&self.ipsec.rules);
             if let Some(old) = old {
                 self.endpoints.remove(old.ip());
             }
             return self.follow_path(id.get());
         }
-        let tunnel = Tunnel {
+        let mut tunnel = Tunnel {
             id,
             peer,
             local,
             peer_tunnel,
             shared,
+            protection: Protection::Conflict,
+            ipsec,
+            is_dialled,
             sessions: Vec::new(),
         };
+        tunnel.apply_rules(&self.ipsec.rules);
         self.tunnel_index[usize::from(id.get())] = self.tunnels.insert(tunnel);
     }
 

@@ -19,6 +19,7 @@ pub mod entropy;
 pub mod granted;
 pub mod handover;
 pub mod inherited;
+pub mod ipsec;
 pub mod ipv6;
 pub mod kind;
 pub mod names;

@@ -15,6 +15,7 @@ mod human;
 mod import;
 mod in_turn;
 mod init;
+mod ipsec;
 mod keeper;
 mod kubernetes;
 mod list;
@@ -110,6 +111,9 @@ enum Command {
     /// Generate BIRD's configuration for the anycast address, or watch for a frozen daemon
     #[command(subcommand)]
     Anycast(AnycastCommand),
+    /// Generate strongSwan's configuration for L2TP/IPsec
+    #[command(subcommand)]
+    Ipsec(ipsec::IpsecCommand),
     /// Keep the fast path (XDP) forwarding while the daemon is down (normally started for you)
     ///
     /// The package runs the keeper as holdfast-keeper.service, and a node that you start manually starts its
@@ -391,6 +395,7 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Anycast(AnycastCommand::BirdConfig { config, log, output })) => {
             anycast::bird_config(&config, log, output.as_deref())
         }
+        Some(Command::Ipsec(command)) => ipsec::run(&command),
         Some(Command::Keeper(args)) => keeper::run(&args),
         Some(Command::Radius(args)) => radius::run(&args),
         Some(Command::Call(args)) => call::run(args),

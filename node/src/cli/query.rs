@@ -31,6 +31,7 @@ pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
         ("UNACKED", Right),
         ("WINDOW", Right),
         ("AGE", Right),
+        ("IPSEC", Left),
     ]);
     let pick = |reply| match reply {
         Reply::Tunnel(info) => Some(info),
@@ -44,7 +45,7 @@ pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     )
 }
 
-fn tunnel_row(info: &TunnelInfo) -> [String; 12] {
+fn tunnel_row(info: &TunnelInfo) -> [String; 13] {
     [
         info.tunnel_id.to_string(),
         info.peer.clone(),
@@ -58,6 +59,9 @@ fn tunnel_row(info: &TunnelInfo) -> [String; 12] {
         info.unacknowledged.to_string(),
         info.peer_window.to_string(),
         human::duration(info.age_seconds),
+        info.ipsec
+            .as_ref()
+            .map_or_else(String::new, |ipsec| ipsec.text.clone()),
     ]
 }
 

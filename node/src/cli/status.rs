@@ -66,6 +66,9 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
             output.line(format_args!("keeper     {}", fast.keeper))?;
         }
     }
+    if let Some(ipsec) = &report.ipsec {
+        output.line(format_args!("ipsec      {}", super::ipsec::summary(ipsec)))?;
+    }
     output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
     output.line(format_args!("sessions   {}", states(&report.sessions)))?;
     report

@@ -215,6 +215,15 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
         false => "no current fault was found, but see the notes above",
     };
     let mut story = Story::new(headline, findings, otherwise);
+    let ipsec = session
+        .diagnosis
+        .as_ref()
+        .and_then(|diagnosis| diagnosis.ipsec.as_ref());
+    if let Some(ipsec) = ipsec.filter(|ipsec| !ipsec.is_missing && report.sessions_total <= 1) {
+        story
+            .notes
+            .push(format!("IPsec protects the tunnel: {}.", ipsec.text));
+    }
     let is_idle = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) == (Some(0), Some(0));
     if is_idle && report.sessions_total <= 1 {
         story.notes.push("There is no traffic at the moment.".to_owned());

@@ -12,8 +12,8 @@ use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::mpsc;
 
 use super::{
-    ConfigSource, Stop, cluster_orders, counters, disconnect, fast_path, reload, session_info, sites, trace,
-    why,
+    ConfigSource, Stop, cluster_orders, counters, disconnect, fast_path, ipsec, reload, session_info, sites,
+    trace, why,
 };
 use crate::aaa::Filters;
 use crate::aaa::radius::client::ServerState;
@@ -193,6 +193,7 @@ impl NodeBackend {
         // Without a device the text on that says all.
         let said = |one: &Hindrance| !self.process.has_tun && *one == Hindrance::NoWayToCore;
         warnings.extend(hindrances.filter(|one| !said(one)).map(|one| one.text()));
+        warnings.extend(ipsec::warnings(shared));
         warnings.extend(self.process.unsupervised());
         warnings.extend(health::unwatched(&self.process.pulses));
         warnings.extend(shared.engine.subscribers.unknown_names().warning());
@@ -257,6 +258,7 @@ impl Backend for NodeBackend {
                 .collect(),
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
+            ipsec: ipsec::status(shared),
             fast_path: fast_path::tell(&shared.dataplane, self.process.deposit.as_deref()),
             tun: TunStatus {
                 name: config.tun.name.clone(),
@@ -284,7 +286,7 @@ impl Backend for NodeBackend {
     }
 
     async fn tunnels(&self, after: Option<Target>, limit: usize) -> Result<Page<TunnelInfo>, ApiError> {
-        let shards = self.shared.engine.shards.len();
+        let (shared, shards) = (self.shared.clone(), self.shared.engine.shards.len());
         self.ask(move |table| {
             let rest = table
                 .tunnels()
@@ -295,6 +297,7 @@ impl Backend for NodeBackend {
                     let owner = table.ownership(id.group()).owner;
                     TunnelInfo {
                         owner,
+                        ipsec: ipsec::of_tunnel(&shared, id),
                         ..tunnel_info(id, entry.row(), entry.session_count(), shards, table.now_ms())
                     }
                 })
@@ -579,6 +582,7 @@ fn tunnel_info(id: TunnelId, row: &TunnelRow, sessions: usize, shards: usize, no
         state: tunnel_state(row.state()).into(),
         // Not a matter of the row.
         owner: NodeId::NONE,
+        ipsec: None,
         sessions: sessions as u32,
         shard: id.shard(shards) as u32,
         ns: row.ns as u16,

@@ -116,6 +116,11 @@ fn merged(info: &SessionInfo, observed: &[&Observation]) -> Diagnosis {
         is_shaped: observed.iter().any(|one| one.is_shaped),
         unacknowledged: most(|one| one.unacknowledged),
         unacknowledged_by_next_lns: most(|one| one.unacknowledged_by_next_lns),
+        ipsec: observed.iter().find_map(|one| one.ipsec.clone()).map(Into::into),
+        ipsec_to_next_lns: observed
+            .iter()
+            .find_map(|one| one.ipsec_to_next_lns.clone())
+            .map(Into::into),
         ..Diagnosis::default()
     }
 }

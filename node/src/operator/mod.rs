@@ -22,6 +22,7 @@ mod exported;
 mod fast_path;
 pub mod handover;
 mod health;
+mod ipsec;
 pub mod leader_orders;
 pub mod link_resets;
 pub mod membership;

@@ -150,6 +150,10 @@ async fn observe(shared: &Shared, sessions: &[SessionIds]) -> Vec<Observation> {
     )
     .await;
     let overdue = |ids: SessionIds| overdue.get(&ids.0).copied().map_or(0, u32::from);
+    let ipsec = |(tunnel, _): SessionIds| {
+        let state = super::ipsec::of_tunnel(shared, tunnel);
+        state.filter(|_| is_ours(&tunnel)).map(Into::into)
+    };
     let observe = |ids: &SessionIds| {
         let (next, progress) = (directory.onward(*ids), progress.remove(ids));
         // What the next LNS sends is counted on the outgoing leg.
@@ -163,6 +167,8 @@ async fn observe(shared: &Shared, sessions: &[SessionIds]) -> Vec<Observation> {
             user: progress.map(|known| known.user).unwrap_or_default(),
             unacknowledged: overdue(*ids),
             unacknowledged_by_next_lns: next.map_or(0, overdue),
+            ipsec: ipsec(*ids),
+            ipsec_to_next_lns: next.and_then(ipsec),
         }
     };
     sessions.iter().map(observe).collect()

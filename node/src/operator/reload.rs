@@ -95,6 +95,7 @@ pub fn apply(
         }
     }
     too_early::warn(shared, &config);
+    shared.ipsec.configure(&config);
     shared.config.store(Arc::new(config));
     shared.engine.subscribers.link_configs.clear();
     shared.engine.publish_limits();

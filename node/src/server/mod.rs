@@ -47,7 +47,7 @@ use crate::operator::{
 use crate::watchers::health::HealthMonitor;
 use crate::watchers::own_files::Seen;
 use crate::watchers::ways::Device;
-use crate::watchers::{certificate, disk_space, path_mtu, removed, serving, too_early, ways};
+use crate::watchers::{certificate, disk_space, ipsec, path_mtu, removed, serving, too_early, ways};
 
 /// Runs a node until it is told to stop. `leash` leads to the parent process, if there is one.
 ///
@@ -152,6 +152,7 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
         tokio::spawn(serving::keep(process.sources(shared))),
         tokio::spawn(handover::comeback::keep(shared.clone(), process.pulses.clone())),
         tokio::spawn(path_mtu::keep(common())),
+        tokio::spawn(ipsec::keep(shared.clone())),
         tokio::spawn(disk_space::keep(
             process.space.clone(),
             folder,

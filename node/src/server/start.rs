@@ -27,6 +27,7 @@ use crate::history::{self, History};
 use crate::http::HttpError;
 use crate::io::coa::CoaSocket;
 use crate::io::fast::FastPath;
+use crate::io::ipsec;
 use crate::io::netlink::Untracked;
 use crate::io::radius::Radius;
 use crate::io::supervisor::is_supervised;
@@ -124,7 +125,7 @@ impl Node {
         let metrics = Arc::new(Metrics::default());
         let boot = rand::random();
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
-        let (senders, receivers) = inbound::channels(count);
+        let (senders, mut receivers) = inbound::channels(count);
         let call = (!is_tried_out(&config)).then(Call::place).unwrap_or_default();
         let log = DiskLog::open(&config.node.data_dir)?;
         history::expire(&config);
@@ -163,7 +164,15 @@ impl Node {
             has_tun,
             std::mem::take(&mut claim.succession),
         );
+        let ipsec = ipsec::Monitor::start(&dataplane, &config)?;
+        if ipsec.view().rules != Arc::default() {
+            // The packet threads did not know the IPsec rules when they received these.
+            receivers
+                .iter_mut()
+                .for_each(|inbox| while inbox.try_recv().is_ok() {});
+        }
         let common = Common {
+            ipsec,
             config: Arc::new(ArcSwap::from_pointee(config.clone())),
             table,
             directory: Arc::new(Directory::new(count)),
@@ -178,6 +187,7 @@ impl Node {
             Box::new(PacketThreads(
                 dataplane.clone(),
                 Paths::new(common.config.clone()),
+                common.ipsec.clone(),
             )),
             Reach::new(PoolNetworks::of(&config), routes, presence.is_some()),
             filters.clone(),

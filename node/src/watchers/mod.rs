@@ -4,6 +4,7 @@
 pub mod certificate;
 pub mod disk_space;
 pub mod health;
+pub mod ipsec;
 pub mod own_files;
 pub mod path_mtu;
 pub mod protect;

@@ -76,6 +76,6 @@ fn say(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
         "the path to this LAC limits subscriber packets to {room} bytes, less than [ppp] mtu = {wanted}: \
          larger packets are fragmented, or their sender gets an ICMP error; a path MTU of {} would avoid \
          this",
-        u32::from(wanted) + u32::from(overhead)
+        u32::from(wanted) + u32::from(overhead + Paths::esp_overhead(tunnel))
     );
 }

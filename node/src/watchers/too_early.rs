@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::limits::{ONWARD_FROM, ORDERS_FROM, OUTGOING_CALLS_FROM, SITES_FROM};
+use holdfast_cluster::limits::{IPSEC_FROM, ONWARD_FROM, ORDERS_FROM, OUTGOING_CALLS_FROM, SITES_FROM};
 
 use crate::config::Config;
 use crate::table::Common;
@@ -46,6 +46,11 @@ fn early(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
         ("[[filter]]", ORDERS_FROM, !config.filters.is_empty()),
         ("IPv6 in [[pool]]", ORDERS_FROM, config.pools.iter().any(ipv6)),
         ("[[forward]]", ONWARD_FROM, !config.forwards.is_empty()),
+        (
+            "ipsec",
+            IPSEC_FROM,
+            config.uses_routed_ipsec() || config.uses_transport_ipsec(),
+        ),
         ("[[site]]", SITES_FROM, !config.sites.is_empty()),
         (
             "call_number in [[site]]",

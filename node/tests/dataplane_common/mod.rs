@@ -77,6 +77,8 @@ impl Lns {
 
     pub fn add_tunnel(&self, id: u16, peer: SocketAddr, local: SocketAddr) {
         let entry = TunnelEntry {
+            ipsec: None,
+            is_dialled: false,
             tunnel: tunnel_id(id),
             peer,
             local: Some(local),

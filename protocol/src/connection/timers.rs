@@ -48,6 +48,13 @@ impl Connection {
         }
     }
 
+    /// Sends a HELLO now, unless a message waits for its acknowledgement and so asks the same question.
+    pub fn probe(&mut self, now: Duration) {
+        if self.state == State::Established && self.channel.is_idle() {
+            self.send_or_close(now, None, &Message::Hello);
+        }
+    }
+
     /// A HELLO is due after an interval without a sign of life. While anything waits for its acknowledgement the
     /// retransmissions ask the same question.
     fn hello_due(&self) -> Option<Duration> {

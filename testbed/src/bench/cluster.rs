@@ -74,6 +74,7 @@ impl fmt::Display for ClusterResult {
 pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std::error::Error>> {
     chaos::prepare()?;
     let bed = Bed::build(&chaos::Settings {
+        ipsec: false,
         program: setting.program.clone(),
         next_program: None,
         nodes: NODES,

@@ -27,7 +27,7 @@ use super::next_lns;
 use super::node::{Common, Node, View};
 use super::relay::Relay;
 use super::router::{Router, Routers, Side};
-use super::scenarios::radius;
+use super::scenarios::{ipsec, radius};
 use super::wall;
 use crate::lab::freeradius::FreeRadius;
 use crate::lab::namespace::Namespace;
@@ -69,6 +69,8 @@ pub struct Settings {
     pub radius: bool,
     /// All sessions are passed on to an LNS in the core.
     pub onward: bool,
+    /// The LACs must use IPsec in routed mode.
+    pub ipsec: bool,
     /// The nodes dial out themselves.
     pub lines: bool,
     pub seed: u64,
@@ -186,9 +188,11 @@ impl Bed {
                 bfd_ms: settings.bfd_ms,
                 ailments: ailments::compile(&folder)?,
                 ipv6,
+                ipsec: settings.ipsec,
                 sections: [
                     (settings.radius, radius::sections as fn() -> String),
                     (settings.onward, next_lns::sections),
+                    (settings.ipsec, ipsec::sections),
                     (settings.lines, lines::sections),
                 ]
                 .into_iter()

@@ -147,22 +147,13 @@ impl Options {
             None
         };
         let mut verdicts = Vec::new();
-        for kind in [
-            BedKind::Standing,
-            BedKind::Upgraded,
-            BedKind::Apart,
-            BedKind::WithWitness,
-            BedKind::WithRadius,
-            BedKind::WithNextLns,
-        ] {
+        let kinds = chosen.iter().map(|scenario| BedKind::of(scenario.needs));
+        for kind in std::collections::BTreeSet::from_iter(kinds) {
             let fit: Vec<_> = chosen
                 .iter()
                 .filter(|scenario| BedKind::of(scenario.needs) == kind)
                 .copied()
                 .collect();
-            if fit.is_empty() {
-                continue;
-            }
             let setting = match kind {
                 BedKind::WithRadius => setting.small(),
                 _ => setting,
@@ -200,6 +191,7 @@ impl Options {
             bfd_ms: self.bfd_ms,
             radius: kind == BedKind::WithRadius,
             onward: kind == BedKind::WithNextLns,
+            ipsec: kind == BedKind::WithIpsec,
             lines: true,
             seed,
         }
@@ -239,7 +231,7 @@ pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
 }
 
 /// Scenarios that share a bed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum BedKind {
     Standing,
     Upgraded,
@@ -247,6 +239,7 @@ enum BedKind {
     WithWitness,
     WithRadius,
     WithNextLns,
+    WithIpsec,
 }
 
 impl BedKind {
@@ -258,6 +251,7 @@ impl BedKind {
             Needs::Witness => Self::WithWitness,
             Needs::Radius => Self::WithRadius,
             Needs::Onward => Self::WithNextLns,
+            Needs::Ipsec => Self::WithIpsec,
         }
     }
 }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::ailments::{self, Ailment};
 use super::bed::{ANYCAST, POOL, router6};
 use super::error::{Error, Result};
-use super::scenarios::site;
+use super::scenarios::{ipsec, site};
 use super::speaker::{NODES_AS, ROUTERS_AS, Speaker};
 use crate::daemon::Daemon;
 use crate::lab::http::get;
@@ -49,6 +49,8 @@ pub struct Common {
     pub ailments: PathBuf,
     /// The pool has prefixes, and the router towards the core is told of them.
     pub ipv6: bool,
+    /// See [`ipsec`].
+    pub ipsec: bool,
     /// Further sections of every node's configuration.
     pub sections: String,
 }
@@ -61,9 +63,13 @@ impl Common {
             true => format!(", \"{}\"", router6(id)),
             false => String::new(),
         };
+        let for_ipsec = match self.ipsec {
+            true => format!(", \"{}\"", ipsec::ADDRESS),
+            false => String::new(),
+        };
         format!(
             r#"[anycast]
-addresses = ["{ANYCAST}"]
+addresses = ["{ANYCAST}"{for_ipsec}]
 local_as = {NODES_AS}
 neighbour_as = {ROUTERS_AS}
 neighbours = ["10.1.{id}.1", "10.2.{id}.1"{neighbour6}]
@@ -161,7 +167,11 @@ impl Node {
     pub fn new(id: u8, namespace: Namespace, common: &Common, sections: &str, witness: bool) -> Result<Self> {
         let folder = common.folder.join(format!("node{id}"));
         fs::create_dir_all(&folder)?;
-        let own = if witness { Ipv4Addr::LOCALHOST } else { ANYCAST };
+        let own = match (witness, common.ipsec) {
+            (true, _) => Ipv4Addr::LOCALHOST,
+            (false, true) => Ipv4Addr::UNSPECIFIED,
+            (false, false) => ANYCAST,
+        };
         let address = (own, 1701).into();
         let config = folder.join("holdfast.toml");
         let arguments = arguments(&namespace, &common.program, &config);
@@ -215,6 +225,11 @@ impl Node {
             id: u64::from(self.id),
             shards: 1,
             tun: "always",
+            lac: if self.common.ipsec {
+                ipsec::LAC
+            } else {
+                Settings::default().lac
+            },
             pool: POOL,
             pool_lines: match self.common.ipv6 {
                 true => {

@@ -1,6 +1,7 @@
 //! What is done to the cluster, by the numbers of what it must show.
 
 mod half_dead;
+pub mod ipsec;
 mod ipv6;
 mod kill;
 mod links;
@@ -44,6 +45,8 @@ pub enum Needs {
     Radius,
     /// Several nodes that pass all sessions on to another LNS in the core.
     Onward,
+    /// Several nodes whose LACs must use IPsec.
+    Ipsec,
 }
 
 /// All of them, in the order in which `--all` plays them.
@@ -322,6 +325,12 @@ pub const ALL: &[Scenario] = &[
         about: "tunnel switching: kill -9 all nodes at once and restart them",
         needs: Needs::Onward,
         play: restart::power,
+    },
+    Scenario {
+        name: "ipsec",
+        about: "routed IPsec: kill -9 the node that announces the IPsec address, then cut the owner's IPsec interface",
+        needs: Needs::Ipsec,
+        play: ipsec::kill_holder_and_cut_owner,
     },
     Scenario {
         name: "radius-kill",

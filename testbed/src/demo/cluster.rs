@@ -79,6 +79,7 @@ impl Show {
             sequencing: false,
         };
         let bed = Bed::build(&chaos::Settings {
+            ipsec: false,
             program: program.to_owned(),
             next_program: None,
             nodes: NODES,

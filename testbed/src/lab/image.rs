@@ -46,6 +46,24 @@ const ROOT_PACKAGES: &[&str] = &[
     "libunistring2",
     "libzstd1",
 ];
+/// What the image for IPsec has in addition: strongSwan, iproute2, and the libraries that they and Holdfast load.
+const IPSEC_PACKAGES: &[&str] = &[
+    "iproute2",
+    "libstrongswan",
+    "libstrongswan-standard-plugins",
+    "strongswan-charon",
+    "strongswan-libcharon",
+    "strongswan-swanctl",
+    "libbpf1",
+    "libbsd0",
+    "libelf1",
+    "libgcc-s1",
+    "libgmp10",
+    "libmd0",
+    "libmnl0",
+    "netbase",
+    "zlib1g",
+];
 const KERNEL_PACKAGE: &str = "user-mode-linux";
 /// The programs the tests call; all must find their libraries in the tree.
 const PROGRAMS: &[&str] = &[
@@ -95,16 +113,25 @@ pub struct Image {
 impl Image {
     /// Returns the image of this recipe, making it first if the cache lacks it (seconds, and a 45 MB download).
     pub fn prepare() -> Result<Self> {
+        Self::prepare_with("image", &[])
+    }
+
+    /// The same with strongSwan, and with iproute2's `ip` instead of busybox's.
+    pub fn prepare_for_ipsec() -> Result<Self> {
+        Self::prepare_with("ipsec", IPSEC_PACKAGES)
+    }
+
+    fn prepare_with(name: &str, more_packages: &[&str]) -> Result<Self> {
         let cache = cache_folder();
         fs::create_dir_all(&cache).map_err(|source| LabError::io(&cache, source))?;
-        let folder = cache.join(format!("image-{}", recipe_hash()));
+        let folder = cache.join(format!("{name}-{}", recipe_hash()));
         let lock_path = cache.join("lock");
         let lock = File::create(&lock_path).map_err(|source| LabError::io(&lock_path, source))?;
         lock.lock().map_err(|source| LabError::io(&lock_path, source))?;
         if !folder.is_dir() {
             let unfinished = cache.join("unfinished");
             let _ = fs::remove_dir_all(&unfinished);
-            build(&cache.join("packages"), &unfinished)?;
+            build(&cache.join("packages"), more_packages, &unfinished)?;
             fs::rename(&unfinished, &folder).map_err(|source| LabError::io(&folder, source))?;
         }
         Ok(Self { folder })
@@ -163,7 +190,7 @@ pub fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// Makes an image in `folder`.
-fn build(packages: &Path, folder: &Path) -> Result<()> {
+fn build(packages: &Path, more_packages: &[&str], folder: &Path) -> Result<()> {
     println!(
         "making the image of the real clients in {}",
         folder.parent().unwrap_or(folder).display()
@@ -174,7 +201,7 @@ fn build(packages: &Path, folder: &Path) -> Result<()> {
         attempt(fs::create_dir_all(root.join("usr").join(name)))?;
         attempt(symlink(format!("usr/{name}"), root.join(name)))?;
     }
-    for package in apt::download(packages, ROOT_PACKAGES)? {
+    for package in apt::download(packages, &[ROOT_PACKAGES, more_packages].concat())? {
         unpack(&package, &root)?;
     }
     for name in [

@@ -15,6 +15,7 @@
 
 pub mod apt;
 pub mod behind;
+pub mod capture;
 pub mod cleanup;
 pub mod debian;
 pub mod dhcp6;

@@ -25,7 +25,7 @@ pub fn of(setup: &Setup) -> Config {
         l2tp = {{ hello_interval = "20s" }}
         ppp = {{ auth = ["pap"], echo_interval = "{echoes}s" }}
         pool = [{{ name = "pool", prefixes = {prefixes:?}, link_prefixes = ["2001:db8:100::/48"], delegated_prefixes = ["2001:db8:200::/40"] }}]
-        lac = [{{ name = "first", addresses = ["{first}/32"] }}, {{ name = "others", host_name = "*" }}]
+        lac = [{{ name = "first", addresses = ["{first}/32"], ipsec = "routed" }}, {{ name = "others", host_name = "*" }}]
         "#,
         shards = setup.shards,
         echoes = if setup.echoes { 20 } else { 0 },
@@ -46,7 +46,7 @@ pub fn of(setup: &Setup) -> Config {
         let next = far::address(setup.lines);
         section(
             "[[forward]]",
-            &format!("name = 'onward'\nlacs = ['first']\nendpoints = ['{next}']"),
+            &format!("name = 'onward'\nlacs = ['first']\nendpoints = ['{next}']\nipsec = 'routed'"),
         );
     }
     for line in 0..setup.lines {

@@ -89,6 +89,7 @@ pub fn chaos(context: &Context) -> Outcome {
         "radius-orders",
         "ipv6",
         "forwarded",
+        "ipsec",
         "--sessions",
         "200",
     ];

@@ -8,6 +8,7 @@ pub mod commands;
 mod dependencies;
 mod image;
 mod install;
+pub mod ipsec;
 mod keeper;
 mod kernel;
 mod kubernetes;
@@ -176,6 +177,13 @@ pub const ALL: &[Suite] = &[
         load: Load::Waits,
         after: None,
         run: realclient::run,
+    },
+    Suite {
+        name: "ipsec",
+        about: "L2TP/IPsec with strongSwan at both ends",
+        load: Load::Waits,
+        after: None,
+        run: ipsec::run,
     },
     Suite {
         name: "faults",

@@ -22,8 +22,8 @@ pub use listener::{BindError, Listener};
 pub use server::{Backend, serve};
 pub use site::SiteInfo;
 pub use types::{
-    ApiError, Envelope, ErrorCode, FastPathStatus, Fault, Page, PoolStatus, PrefixPoolStatus, RadiusStatus,
-    ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus, StateCount, StatusReport,
-    TableStatus, Target, TunStatus, TunnelInfo, VERSION,
+    ApiError, Envelope, ErrorCode, FastPathStatus, Fault, IpsecStatus, Page, PoolStatus, PrefixPoolStatus,
+    RadiusStatus, ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus, StateCount,
+    StatusReport, TableStatus, Target, TunStatus, TunnelInfo, TunnelIpsec, VERSION,
 };
 pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, WhyReport};

@@ -247,6 +247,9 @@ pub struct StatusReport {
     /// What the kernel forwards by itself, if it is to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fast_path: Option<FastPathStatus>,
+    /// Only if this node uses IPsec.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipsec: Option<IpsecStatus>,
     /// Tunnels by state.
     pub tunnels: Vec<StateCount>,
     /// Sessions by state.
@@ -433,6 +436,34 @@ pub struct PrefixPoolStatus {
     pub exhausted: u64,
 }
 
+/// The IPsec state of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IpsecStatus {
+    /// The tunnels of the whole cluster that use IPsec.
+    pub tunnels: u64,
+    /// Those for which this node should have an SA or a route, and has none.
+    pub tunnels_without_sa: u64,
+    /// The usable transport-mode SAs of this node.
+    pub associations: u64,
+    /// The interfaces for routed mode.
+    pub interfaces: Vec<String>,
+    /// In a cluster, the node that announces `[ipsec] addresses`.
+    pub holder: Option<NodeId>,
+}
+
+/// The IPsec state of a tunnel on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TunnelIpsec {
+    /// `required`, `routed`, or `conflict` if the node's configuration demands another mode than the tunnel has.
+    pub mode: String,
+    /// The node cannot send to the tunnel's peer.
+    pub is_missing: bool,
+    /// The SA or interface, or what is missing.
+    pub text: String,
+}
+
 /// `holdfast tunnels`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -471,6 +502,9 @@ pub struct TunnelInfo {
     pub unacknowledged: u32,
     /// Since it was created.
     pub age_seconds: u64,
+    /// Only if it uses IPsec.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipsec: Option<TunnelIpsec>,
 }
 
 /// `holdfast sessions`.

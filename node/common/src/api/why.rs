@@ -82,6 +82,12 @@ pub struct Diagnosis {
     pub unacknowledged: u32,
     /// The same for the next LNS of a switched session.
     pub unacknowledged_by_next_lns: u32,
+    /// The IPsec state of the session's tunnel on its owner, if it uses IPsec.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipsec: Option<super::TunnelIpsec>,
+    /// The same for the tunnel to the next LNS of a switched session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipsec_to_next_lns: Option<super::TunnelIpsec>,
     /// Whether the session is online with IPv6 only, although it has an IPv4 address.
     pub is_ipcp_down: bool,
     /// The filters that have a portal.

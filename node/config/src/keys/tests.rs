@@ -14,6 +14,7 @@ const SAMPLE: &str = r#"
 [log]
 [api]
 [l2tp]
+[ipsec]
 [ppp]
 [login]
 [aaa]

@@ -72,12 +72,12 @@ impl Shell {
                 Output::Later(..) | Output::Restart => own(output),
                 // The packet thread counts what it cannot take.
                 Output::Control {
+                    tunnel,
                     local,
                     peer,
                     datagram,
-                    ..
                 } => {
-                    let _ = node.dataplane.queue_control(index, local, peer, datagram);
+                    let _ = node.dataplane.queue_control(index, tunnel, local, peer, datagram);
                     self.wake_soon();
                 }
                 Output::Frame {

@@ -13,11 +13,13 @@ use holdfast_ppp::{AuthMethod, LinkConfig};
 use holdfast_protocol::iana::bearer;
 use holdfast_protocol::{Group, Refusal, Settings, Tie, TunnelId, resolve_tie};
 
-use super::{Output, ShardContext, SharedState, relay, traced};
+use super::{Output, ShardContext, SharedState, ipsec, relay, traced};
 use crate::config::{self, Config, LacConfig};
+use crate::dataplane::ipsec::Mode;
 use crate::io::Inbound;
 use crate::lns::acceptor::{self, Candidate, First, LacProfile, NoRoom, Rejection};
 use crate::lns::admission::{Admission, Judgement, OverCap};
+use crate::lns::ipsec::note_mode;
 use crate::lns::reason;
 use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::waiting::Waiter;
@@ -174,8 +176,10 @@ fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
     let shared = &shard.shared;
     let config = shared.config.load();
     let mut place = shared.directory.place();
-    let Some(local) = draw_tunnel_id(shard, &mut place) else {
-        if relayed || shared.cluster.is_none() {
+    let mode = config.ipsec_mode(to.ip(), from.ip());
+    let Some(local) = draw_tunnel_id(shard, &mut place, mode) else {
+        // No other node has the SA of a client in transport mode.
+        if relayed || shared.cluster.is_none() || mode == Some(Mode::Transport) {
             shared.metrics.hit(Limit::Tunnels);
         } else {
             relay::sccrq(shard, from, to, datagram);
@@ -255,9 +259,17 @@ fn on_candidate(
         answer(shard, from, to, &acceptor::refuse(local, candidate, why));
         return false;
     }
+    let mode = match ipsec::admit(shared, config, &candidate.profile.name, (from, to)) {
+        Ok(mode) => mode,
+        Err(why) => {
+            refuse_for_ipsec(shard, (from, to), local, candidate, why);
+            return false;
+        }
+    };
     let settings = settings(config, &candidate.profile.name, Some(shard.random_block()));
     match acceptor::first_row(shared.now(), settings, local, candidate, from, to) {
-        Ok(row) => {
+        Ok(mut row) => {
+            note_mode(&mut row, mode);
             let claim = Known::claimed(local, candidate.hash, row.created_ms);
             let claimed = shared.directory.claim(key, claim);
             if claimed {
@@ -283,6 +295,19 @@ fn on_candidate(
             false
         }
     }
+}
+
+fn refuse_for_ipsec(
+    shard: &ShardContext,
+    (from, to): (SocketAddr, SocketAddr),
+    local: TunnelId,
+    candidate: &Candidate,
+    why: ipsec::Refusal,
+) {
+    shard.shared.metrics.count(Counter::IpsecRefused);
+    throttled!(of Some(from.ip()) => warn, %from, "LAC refused: {}", why.text());
+    let refusal = acceptor::refuse(local, candidate, NoRoom::Limit(why.answer()));
+    answer(shard, from, to, &refusal);
 }
 
 /// Whether the peer may open a tunnel while this node is opening one to the same peer. If both ends want a single
@@ -343,14 +368,23 @@ fn no_room(shared: &SharedState, config: &Config, profile: &str) -> Option<(Limi
 
 /// Picks an unpredictable free ID on the reserved shard, in a group that this node owns. If few IDs are free, it takes
 /// the first one after a random ID.
-pub(super) fn draw_tunnel_id(shard: &ShardContext, place: &mut TunnelReservation<'_>) -> Option<TunnelId> {
-    let wanted = place.shard();
-    let shards = shard.shared.shards.len();
+pub(super) fn draw_tunnel_id(
+    shard: &ShardContext,
+    place: &mut TunnelReservation<'_>,
+    ipsec: Option<Mode>,
+) -> Option<TunnelId> {
     // Skip the groups that are about to be handed over.
     let groups = shard.shared.table.published().own_groups();
     let groups: Vec<Group> = groups
         .filter(|group| !shard.shared.gate.departures.is_going(*group))
         .collect();
+    let tiers = ipsec::preferred_groups(&shard.shared.config.load(), ipsec, groups);
+    tiers.iter().find_map(|groups| draw_from(shard, place, groups))
+}
+
+fn draw_from(shard: &ShardContext, place: &mut TunnelReservation<'_>, groups: &[Group]) -> Option<TunnelId> {
+    let wanted = place.shard();
+    let shards = shard.shared.shards.len();
     let now_ms = shard.now().table_ms;
     let mut entropy = shard.entropy.borrow_mut();
     let drawn = (0..TUNNEL_ID_DRAWS)
@@ -368,7 +402,7 @@ pub(super) fn draw_tunnel_id(shard: &ShardContext, place: &mut TunnelReservation
         let ids = shard.shared.directory.ids();
         let random = entropy.next_u16();
         // Another shard may take the ID first. The search then continues.
-        std::iter::from_fn(|| ids.find(&groups, random, now_ms, |id| id.shard(shards) == wanted))
+        std::iter::from_fn(|| ids.find(groups, random, now_ms, |id| id.shard(shards) == wanted))
             .find(|id| place.draw(*id, now_ms))
     })
 }

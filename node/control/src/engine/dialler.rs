@@ -13,10 +13,10 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::{CloseReason, NOT_IN_TIME, Settings, TunnelId};
 
-use super::accept;
-use super::{ShardContext, SharedState};
+use super::{ShardContext, SharedState, accept, ipsec};
 use crate::config::Config;
 use crate::lns::endpoints::{Destination, Endpoints, Offer};
+use crate::lns::ipsec::note_mode;
 use crate::lns::tunnel::{first_row, note_endpoint};
 use crate::lns::{passing, reason};
 use crate::logging::Escaped;
@@ -118,10 +118,14 @@ fn open(
 ) {
     let (shared, now) = (&shard.shared, shard.now());
     let config = shared.config.load();
+    let mode = config.ipsec_mode_of_peer(&target.name);
+    if mode.is_some() && !ipsec::is_supported(shared) {
+        return shared.metrics.count(Counter::IpsecRefused);
+    }
     // The reservation is released on return. The table thread counts the tunnel once its row exists, and rejects an ID
     // that is in use by then.
     let mut place = shared.directory.place();
-    let Some(local) = accept::draw_tunnel_id(shard, &mut place) else {
+    let Some(local) = accept::draw_tunnel_id(shard, &mut place, mode) else {
         return;
     };
     let destination = Destination::new(&target.name, address, &target.offer);
@@ -133,6 +137,7 @@ fn open(
     let ends = (source(&config, target, address), address);
     let mut row = first_row(now, settings, local, &target.name, ends);
     note_endpoint(&mut row, &target.endpoint);
+    note_mode(&mut row, mode);
     if let Some(epoch) = shared.table.published().own_epoch(local.group()) {
         let create = CreateTunnel {
             life: Life::first_of(epoch).get(),
@@ -155,7 +160,7 @@ fn source(config: &Config, target: &Target, to: SocketAddr) -> Option<SocketAddr
     let own = target
         .source
         .into_iter()
-        .chain(own_addresses(config))
+        .chain(own_addresses(config).filter(|own| !config.ipsec.addresses.contains(own)))
         .find(is_fit);
     own.map(|own| SocketAddr::new(own, port))
 }

@@ -15,6 +15,7 @@ pub mod claims;
 mod context;
 mod dialler;
 pub mod goodbye;
+mod ipsec;
 mod login_rules;
 mod numbers;
 pub mod orders;

@@ -416,6 +416,7 @@ impl TunnelEngine {
             TunnelOrder::Close(result, cause) => self.close(result, cause),
             TunnelOrder::CloseSpare => self.run(|core, now| core.close_spare(now)),
             TunnelOrder::GiveWay => self.run(|core, now| core.give_way(now)),
+            TunnelOrder::Probe => self.run(|core, now| core.probe(now)),
             TunnelOrder::Abandon => self.run(|core, now| core.abandon(now)),
             TunnelOrder::ClearReplaced(session) => self.clear_replaced(session),
             TunnelOrder::BearSession(session) => self.bear_session(session),

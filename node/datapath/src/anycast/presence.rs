@@ -85,7 +85,9 @@ impl Presence {
             .map(|leash| Heartbeat::start(leash, link.clone(), pulses.clone()))
             .transpose()?;
         let restored = heart.as_ref().map_or_else(Default::default, Heartbeat::restored);
-        let addresses = bird::addresses(config);
+        let mut addresses = bird::addresses(config);
+        // Only one node announces these, among its slices.
+        addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
         let announcer = BirdTable::open(link.clone(), anycast.table, addresses, restored.clone())?;
         let wishes = Arc::new(WishBox::default());
         wishes.wish().announcement.wholes = config.networks().into_iter().collect();

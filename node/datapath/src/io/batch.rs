@@ -16,8 +16,8 @@ pub(crate) use send::{Destination, SendBatch};
 /// Datagrams in one system call.
 pub(crate) const BATCH: usize = 64;
 
-/// Room for the control messages of one datagram with their headers: IPv6 PKTINFO and three more of four octets.
-const CONTROL: usize = 112;
+/// Room for the control messages of one datagram with their headers: IPv6 PKTINFO and four more of four octets.
+const CONTROL: usize = 136;
 
 /// Aligned as `cmsghdr` must be.
 #[derive(Clone, Copy)]

@@ -110,6 +110,7 @@ impl CoaSocket {
         let place = AT..AT + octets.len();
         self.send.slot()[place.clone()].copy_from_slice(octets);
         let destination = Destination {
+            via: crate::dataplane::ipsec::Via::Plain,
             socket: 0,
             to,
             source: Some(from).filter(|from| !from.is_unspecified()),

@@ -283,18 +283,20 @@ impl Dataplane {
         peer: SocketAddr,
         datagram: Vec<u8>,
     ) -> Result<(), SendError> {
-        let queued = self.queue_control(shard, local, peer, datagram);
+        let queued = self.queue_control(shard, None, local, peer, datagram);
         self.wake(shard);
         queued
     }
 
-    /// As [`Self::send_control`], for whoever has more to send and calls [`Self::wake`] then.
+    /// As [`Self::send_control`], for whoever has more to send and calls [`Self::wake`] then. The message gets the IPsec
+    /// protection of its `tunnel`.
     ///
     /// # Errors
     /// The message is dropped then.
     pub fn queue_control(
         &self,
         shard: usize,
+        tunnel: Option<TunnelId>,
         local: Option<SocketAddr>,
         peer: SocketAddr,
         datagram: Vec<u8>,
@@ -302,6 +304,7 @@ impl Dataplane {
         self.queue(
             shard,
             Outgoing::Control {
+                tunnel,
                 local,
                 peer,
                 datagram,

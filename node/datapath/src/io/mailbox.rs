@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
+use holdfast_protocol::TunnelId;
 
 use super::batch::Segments;
 use super::handle::PppRoute;
 use super::wake::Wake;
 use crate::dataplane::TableUpdate;
+use crate::dataplane::ipsec::Via;
 
 /// Table updates that may wait for a shard; whoever has more waits.
 pub const UPDATE_CAPACITY: usize = 16_384;
@@ -27,6 +29,7 @@ pub const PASSED_CAPACITY: usize = 4096;
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     Control {
+        tunnel: Option<TunnelId>,
         local: Option<SocketAddr>,
         peer: SocketAddr,
         datagram: Vec<u8>,
@@ -49,6 +52,7 @@ pub(crate) struct HandedOver {
     pub(crate) segment: usize,
     /// TOS or Traffic Class of the IP header.
     pub(crate) tos: u8,
+    pub(crate) via: Via,
 }
 
 impl HandedOver {

@@ -23,6 +23,7 @@ pub mod handle;
 pub mod helper;
 pub mod host;
 pub mod inbound;
+pub mod ipsec;
 pub mod kernel_routes;
 pub mod local;
 pub mod mailbox;

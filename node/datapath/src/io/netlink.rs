@@ -8,7 +8,7 @@ mod addresses;
 mod dump;
 mod firewall;
 mod host;
-mod ipsec;
+pub(in crate::io) mod ipsec;
 mod links;
 mod lookup;
 mod neighbours;

@@ -38,6 +38,7 @@ use super::stall::StallDetector;
 use super::tap::Tap;
 use super::tun::{TunQueue, WriteRing};
 use super::{MAX_DATAGRAM, clock};
+use crate::dataplane::ipsec::Mode;
 use crate::dataplane::offload::Coalescer;
 use crate::dataplane::rate::Shaper;
 use crate::dataplane::uplink::Policy;
@@ -141,6 +142,8 @@ struct Worker {
     passed: Allowance,
     lcp_echoes: Allowance,
     early: Allowance,
+    /// Log lines about datagrams that should have been encrypted.
+    clear_text: Allowance,
     tapping: Tapping,
     stall: StallDetector,
     /// Set while the backlog of a stall is cleared.
@@ -186,6 +189,7 @@ impl Worker {
             passed: Allowance::default(),
             lcp_echoes: Allowance::default(),
             early: Allowance::default(),
+            clear_text: Allowance::default(),
             tapping: Tapping::new(Arc::clone(&shard.tap)),
             stall: StallDetector::new(now),
             clearing: None,
@@ -266,6 +270,13 @@ impl Worker {
                 && entry.limits.down.is_some()
             {
                 self.shaper.prepare();
+            }
+            if matches!(&update, TableUpdate::IpsecRules(rules) if rules.demand(Mode::Transport)) {
+                // Without marks, all datagrams count as clear text. The IPsec monitor reports the cause.
+                self.shard
+                    .sockets
+                    .iter()
+                    .for_each(|socket| _ = socket.report_marks());
             }
             self.table.apply(update);
         }

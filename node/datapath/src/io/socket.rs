@@ -18,6 +18,9 @@ use super::steering;
 /// What a socket's queues are asked to hold, octets: some ten milliseconds at 4 Gb/s.
 const BUFFER: usize = 4 << 20;
 
+/// asm-generic/socket.h
+const SO_RCVMARK: c_int = 75;
+
 /// Why the sockets could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum SocketError {
@@ -75,6 +78,11 @@ impl ShardSocket {
     /// How many messages the kernel had no room for since it last told; `total` is what it tells now.
     pub(crate) fn newly_dropped(&self, total: u32) -> u64 {
         u64::from(total.wrapping_sub(self.dropped.replace(total)))
+    }
+
+    /// See [`report_marks`].
+    pub(crate) fn report_marks(&self) -> io::Result<()> {
+        report_marks(&self.socket)
     }
 }
 
@@ -292,6 +300,11 @@ fn set_options(socket: &Socket, ipv6: bool) -> io::Result<()> {
         socket.set_send_buffer_size(BUFFER)?;
     }
     Ok(())
+}
+
+/// Has the kernel report the packet mark of each received message. This needs Linux 5.19.
+pub(super) fn report_marks(socket: &Socket) -> io::Result<()> {
+    set_option(socket, libc::SOL_SOCKET, SO_RCVMARK, 1)
 }
 
 /// Gives the group of `socket` its program. Until the last socket has joined the kernel spreads by hash what the program

@@ -4,8 +4,8 @@
 //!   TableUpdate --> Plan --> write a slot | name it | take a name away | retire a slot
 //! ```
 //!
-//! It takes open sessions, and those that are passed on to another LNS. Who has numbers or is a line of our own goes the slow way, which
-//! serves everybody.
+//! It takes open sessions, and those that are passed on to another LNS. Sequenced sessions, sites and tunnels with IPsec use the slow
+//! path, which serves all sessions.
 //!
 //! A slot is written before anything names it and never changed while something does: who changes gets another one. So no packet sees half
 //! a session.
@@ -218,7 +218,13 @@ impl Plan {
             }
             TableUpdate::Tunnel(entry) => self.sessions_of(entry.tunnel),
             TableUpdate::Path(tunnel) | TableUpdate::RemoveTunnel(tunnel) => self.sessions_of(*tunnel),
-            TableUpdate::Filters(..) | TableUpdate::Protected(_) => BTreeSet::new(),
+            TableUpdate::IpsecRules(_) => {
+                let tunnels = (1..=u16::MAX).filter_map(TunnelId::new);
+                tunnels.flat_map(|tunnel| self.sessions_of(tunnel)).collect()
+            }
+            TableUpdate::Filters(..) | TableUpdate::Protected(_) | TableUpdate::IpsecChannels(_) => {
+                BTreeSet::new()
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use holdfast_protocol::SessionIds;
 
+use crate::ipsec::Protection;
 use crate::path;
 use crate::rate::{Limit, Tariff};
 use crate::table::{ForwardingTable, Session};
@@ -87,7 +88,7 @@ impl Ways {
             return None;
         }
         let tunnel = table.tunnel_of(session);
-        let local = tunnel.local?;
+        let local = tunnel.local.filter(|_| tunnel.protection == Protection::Plain)?;
         if local.port() != port || local.ip().is_unspecified() {
             return None;
         }

@@ -379,6 +379,12 @@ impl Tunnel {
         self.settle(now);
     }
 
+    /// Asks the peer for a sign of life.
+    pub fn probe(&mut self, now: Now) {
+        self.connection.probe(now.monotonic);
+        self.settle(now);
+    }
+
     /// Gives up on a LAC that has not answered yet, as if its time were over.
     pub fn give_way(&mut self, now: Now) {
         if self.state == TunnelState::HalfOpen {

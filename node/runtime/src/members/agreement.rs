@@ -188,6 +188,7 @@ fn lac_text(lac: &LacConfig) -> String {
         secret,
         require_challenge,
         permissive,
+        ipsec,
         outgoing_calls,
         called_numbers,
         auth,
@@ -204,10 +205,13 @@ fn lac_text(lac: &LacConfig) -> String {
         true => String::new(),
         false => format!(" outgoing {outgoing_calls} {called_numbers:?}"),
     };
+    let ipsec = ipsec
+        .mode()
+        .map_or_else(String::new, |mode| format!(" ipsec {mode:?}"));
     format!(
         "LacConfig {{ name: {name:?}, host_name: {host_name:?}, addresses: {addresses:?}, allowed: {allowed:?}, secret: {secret:?}, \
          require_challenge: {require_challenge:?}, permissive: {permissive:?}, auth: {auth:?}, accept_proxy: {accept_proxy:?}, \
-         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}{outgoing}"
+         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}{outgoing}{ipsec}"
     )
 }
 
@@ -633,7 +637,10 @@ mod tests {
         assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
         assert_eq!(Agreement::of(&plain), Agreement::of(&narrow));
         let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
-        let said_before = said_before.replace(", outgoing_calls: true, called_numbers: [Pattern(\"*\")]", "");
+        let said_before = said_before.replace(
+            ", ipsec: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
+            "",
+        );
         let said_before = said_before.replace(&format!(", pools: {:?}", DefaultPools::default()), "");
         assert_eq!(lac_text(&plain.lacs[0]), said_before);
     }

@@ -9,6 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
 use prost::Message;
+
+use crate::api::TunnelIpsec;
 use tokio::sync::mpsc;
 
 const QUESTION: u8 = 0xe0;
@@ -58,6 +60,53 @@ pub struct Observation {
     pub unacknowledged: u32,
     #[prost(uint32, tag = "8")]
     pub unacknowledged_by_next_lns: u32,
+    #[prost(message, optional, tag = "9")]
+    pub ipsec: Option<IpsecState>,
+    #[prost(message, optional, tag = "10")]
+    pub ipsec_to_next_lns: Option<IpsecState>,
+}
+
+/// See [`TunnelIpsec`].
+#[derive(Clone, PartialEq, Message)]
+pub struct IpsecState {
+    #[prost(string, tag = "1")]
+    mode: String,
+    #[prost(bool, tag = "2")]
+    is_missing: bool,
+    #[prost(string, tag = "3")]
+    text: String,
+}
+
+impl From<TunnelIpsec> for IpsecState {
+    fn from(
+        TunnelIpsec {
+            mode,
+            is_missing,
+            text,
+        }: TunnelIpsec,
+    ) -> Self {
+        Self {
+            mode,
+            is_missing,
+            text,
+        }
+    }
+}
+
+impl From<IpsecState> for TunnelIpsec {
+    fn from(
+        IpsecState {
+            mode,
+            is_missing,
+            text,
+        }: IpsecState,
+    ) -> Self {
+        Self {
+            mode,
+            is_missing,
+            text,
+        }
+    }
 }
 
 /// The packets that were dropped for one reason.

@@ -27,6 +27,8 @@ pub enum TunnelOrder {
     Abandon,
     /// Close the tunnel if its LAC has not answered yet, because queued SCCRQs need its half-open slot.
     GiveWay,
+    /// Send a HELLO, so that the peer answers through its new IPsec SA.
+    Probe,
     /// Clear a session that a newer session of the same user has replaced.
     ClearReplaced(SessionId),
     /// Restore a session from its row, for example after its core has panicked.

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use super::TableHandle;
 use super::directory::Directory;
 use crate::config::Config;
-use crate::io::{Dataplane, clock};
+use crate::io::{Dataplane, clock, ipsec};
 use crate::lns::Now;
 use crate::members::Members;
 use crate::metrics::Metrics;
@@ -24,6 +24,8 @@ pub struct Common {
     pub directory: Arc<Directory>,
     /// The way to the packet threads.
     pub dataplane: Arc<Dataplane>,
+    /// The kernel's IPsec state.
+    pub ipsec: Arc<ipsec::Monitor>,
     /// The other members of the cluster; `None` for a node alone.
     pub members: Option<Arc<Members>>,
     /// Counters and limits.

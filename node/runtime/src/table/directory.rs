@@ -15,13 +15,14 @@ use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use crate::aaa::coa::identify::{self, Name};
+use crate::dataplane::ipsec::Mode;
 use crate::dataplane::path::UNLIMITED;
 use crate::dataplane::{SessionShared, SessionTotals, TunnelShared};
 use crate::lns::endpoint::Endpoint;
 use crate::lns::kind::{Leg, SessionKind};
 use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
-use crate::lns::{onward, rows};
+use crate::lns::{ipsec, onward, rows};
 use crate::names;
 use crate::table::lines::SiteStatuses;
 use crate::table::names::Names;
@@ -52,6 +53,8 @@ pub struct TunnelFacts {
     pub tie_breaker: Option<u64>,
     /// Whether the peer has announced Bearer Capabilities, which means that it answers outgoing calls.
     pub answers_calls: bool,
+    /// The IPsec mode in which the tunnel was opened.
+    pub ipsec: Option<Mode>,
     /// Whether the LAC has acknowledged our StopCCN.
     pub heard: bool,
     /// Shared with the packet threads.
@@ -101,6 +104,7 @@ pub struct Directory {
     peers: DashMap<PeerKey, Known>,
     tunnels: DashMap<TunnelId, TunnelFacts>,
     ids: TunnelIds,
+    ipsec: Mutex<BTreeSet<(Mode, TunnelId)>>,
     sessions: DashMap<SessionIds, SessionFacts>,
     addresses: DashMap<Ipv4Addr, SessionIds>,
     reserved: DashMap<SessionIds, Ipv4Addr>,
@@ -188,6 +192,7 @@ impl Directory {
             peers: DashMap::new(),
             tunnels: DashMap::new(),
             ids: TunnelIds::default(),
+            ipsec: Mutex::default(),
             sessions: DashMap::new(),
             addresses: DashMap::new(),
             reserved: DashMap::new(),
@@ -348,6 +353,20 @@ impl Directory {
         }
         callable.values_mut().for_each(|tunnels| tunnels.sort_unstable());
         callable
+    }
+
+    /// The tunnels that use IPsec in this mode, unless they are closed.
+    pub fn ipsec_tunnels(&self, mode: Mode) -> Vec<(TunnelId, TunnelFacts)> {
+        let [first, last] = [1, u16::MAX].map(|id| (mode, TunnelId::new(id).expect("not zero")));
+        let ids: Vec<_> = self.lock_ipsec().range(first..=last).map(|(_, id)| *id).collect();
+        let tunnels = ids.into_iter().filter_map(|id| Some((id, self.tunnel(id)?)));
+        tunnels
+            .filter(|(_, facts)| facts.state != TunnelState::Closed)
+            .collect()
+    }
+
+    fn lock_ipsec(&self) -> MutexGuard<'_, BTreeSet<(Mode, TunnelId)>> {
+        self.ipsec.lock().expect("nothing panics with the index locked")
     }
 
     /// The sessions of sites that are no longer configured.
@@ -541,6 +560,7 @@ impl Directory {
             endpoint: dialled_endpoint(row),
             tie_breaker: tie_breaker(row),
             answers_calls: row.bearer != 0,
+            ipsec: ipsec::mode(row),
             heard: known.as_ref().is_some_and(|facts| facts.heard),
             shared: known.map_or_else(Arc::default, |facts| facts.shared),
         };
@@ -550,6 +570,9 @@ impl Directory {
             facts
                 .shared
                 .set_awaits_answer(facts.state == TunnelState::HalfOpen);
+        }
+        if let Some(mode) = facts.ipsec {
+            self.lock_ipsec().insert((mode, tunnel));
         }
         self.tunnels.insert(tunnel, facts);
         self.note_key(key, tunnel, row);
@@ -578,6 +601,9 @@ impl Directory {
                 self.note_dialled(tunnel, &facts, false);
             }
             self.disclaim(&(facts.peer, facts.peer_tunnel), tunnel);
+            if let Some(mode) = facts.ipsec {
+                self.lock_ipsec().remove(&(mode, tunnel));
+            }
             if facts.state != TunnelState::Closed {
                 self.unload(tunnel);
                 self.tunnel_count_changed(&facts.profile, facts.initiator, false);

@@ -22,6 +22,7 @@ use crate::aaa::prefixes::{Pair, of_row};
 use crate::aaa::{Filters, Pools, Prefixes};
 use crate::anycast::Networks;
 use crate::config::Config;
+use crate::dataplane::ipsec::{Interface, Mode};
 use crate::dataplane::ledger::Ledger;
 use crate::dataplane::rate::Limits;
 use crate::dataplane::sequence::SendSequence;
@@ -269,7 +270,13 @@ impl Forwarding {
             if let Some(mtu) = self.packets.path_mtu(&facts) {
                 facts.shared.set_path_mtu(mtu);
             }
+            if facts.ipsec == Some(Mode::Routed) {
+                let interface = self.packets.ipsec_interface(&facts);
+                facts.shared.set_channel(interface.map_or(0, Interface::get));
+            }
             self.packets.update(TableUpdate::Tunnel(TunnelEntry {
+                ipsec: facts.ipsec,
+                is_dialled: facts.initiator == Initiator::Local,
                 tunnel,
                 peer: facts.peer,
                 local: facts.local,

@@ -19,6 +19,7 @@ pub mod filter_sets;
 pub mod forwarding;
 pub mod handle;
 pub mod incoming;
+pub mod ipsec_holder;
 mod isolation;
 pub mod lines;
 mod name_servers;

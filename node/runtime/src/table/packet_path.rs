@@ -6,7 +6,9 @@ use std::sync::Arc;
 use super::directory::TunnelFacts;
 use super::path_mtu::Paths;
 use crate::dataplane::TableUpdate;
+use crate::dataplane::ipsec::Interface;
 use crate::io::Dataplane;
+use crate::io::ipsec::Monitor;
 
 /// The data plane, as [`super::forwarding::Forwarding`] sees it.
 pub trait PacketPath: Debug + Send {
@@ -18,11 +20,14 @@ pub trait PacketPath: Debug + Send {
 
     /// The largest IP packet, in bytes, that reaches the tunnel's peer, if that is known.
     fn path_mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16>;
+
+    /// The IPsec interface that the route to the tunnel's peer uses, if any.
+    fn ipsec_interface(&self, tunnel: &TunnelFacts) -> Option<Interface>;
 }
 
 /// The daemon's packet threads, and the kernel's routes.
 #[derive(Debug)]
-pub struct PacketThreads(pub Arc<Dataplane>, pub Paths);
+pub struct PacketThreads(pub Arc<Dataplane>, pub Paths, pub Arc<Monitor>);
 
 impl PacketPath for PacketThreads {
     fn shards(&self) -> usize {
@@ -42,5 +47,10 @@ impl PacketPath for PacketThreads {
 
     fn path_mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16> {
         self.1.mtu(tunnel)
+    }
+
+    fn ipsec_interface(&self, tunnel: &TunnelFacts) -> Option<Interface> {
+        let local = tunnel.local.map(|local| local.ip());
+        self.2.interface_to(local, tunnel.peer.ip()).ok()?
     }
 }

@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 
 use super::directory::TunnelFacts;
 use crate::config::Config;
+use crate::dataplane::ipsec::{ESP_OVERHEAD, Mode};
 use crate::io::path::PathProbe;
 
 /// See the module.
@@ -43,6 +44,15 @@ impl Paths {
         let config = self.config.load();
         let profile = config.lacs.iter().find(|lac| *lac.name == *tunnel.profile);
         let known = profile.and_then(|profile| profile.path_mtu);
-        routed.into_iter().chain(known).min()
+        let outer = routed.into_iter().chain(known).min()?;
+        Some(outer.saturating_sub(Self::esp_overhead(tunnel)))
+    }
+
+    /// The bytes that IPsec adds without the route's MTU showing it.
+    pub fn esp_overhead(tunnel: &TunnelFacts) -> u16 {
+        match tunnel.ipsec {
+            Some(Mode::Transport) => ESP_OVERHEAD,
+            Some(Mode::Routed) | None => 0,
+        }
     }
 }

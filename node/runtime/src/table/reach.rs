@@ -10,6 +10,7 @@ use ipnet::{IpNet, Ipv6Net};
 
 use super::directory::{Directory, SessionFacts};
 use super::forwarding::address;
+use super::ipsec_holder::HOLDER_GROUP;
 use crate::aaa::prefixes::{Pair, of_row};
 use crate::anycast::{Networks, Outside, Slices};
 use crate::config::Config;
@@ -23,6 +24,8 @@ pub struct PoolNetworks {
     all: Vec<IpNet>,
     /// Those of IPv6, with the length of the prefixes that subscribers get.
     units: Vec<(Ipv6Net, u8)>,
+    /// `[ipsec] addresses`, which one node announces.
+    ipsec: Vec<IpNet>,
 }
 
 impl PoolNetworks {
@@ -31,6 +34,12 @@ impl PoolNetworks {
         Self {
             all: config.networks(),
             units: config.prefix_units().collect(),
+            ipsec: config
+                .ipsec
+                .addresses
+                .iter()
+                .map(|address| IpNet::from(*address))
+                .collect(),
         }
     }
 }
@@ -42,6 +51,7 @@ pub struct Reach {
     /// Addresses in use by slice, where the routers are told.
     slices: Option<Slices>,
     slices_changed: bool,
+    ipsec: Vec<IpNet>,
     /// Without a device nothing is routed to it.
     kernel: Option<KernelRoutes>,
 }
@@ -54,6 +64,7 @@ impl Reach {
             slices: announces.then(slices),
             outside: Outside::new(pools.all),
             slices_changed: false,
+            ipsec: pools.ipsec,
             kernel,
         }
     }
@@ -115,6 +126,7 @@ impl Reach {
         let slices = self.slices.as_ref().filter(|_| changed || anyway || moved)?;
         let mut ours = slices.announced(&owned);
         ours.extend(self.outside.owned(&owned));
+        ours.extend(self.ipsec.iter().filter(|_| owned(HOLDER_GROUP)));
         Some(Networks {
             wholes: self.outside.wholes(),
             slices: ours,

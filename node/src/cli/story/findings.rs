@@ -1,7 +1,7 @@
 //! Diagnoses the problems of a session that is online or connecting. This module does no I/O.
 
 use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
-use crate::api::{Diagnosis, DropCount, ReportedKind, SessionInfo};
+use crate::api::{Diagnosis, DropCount, ReportedKind, SessionInfo, TunnelIpsec};
 use crate::cli::human;
 use crate::cli::sessions::bit_rate;
 
@@ -74,7 +74,7 @@ pub fn of(session: &SessionInfo) -> Vec<Finding> {
     findings
 }
 
-/// Peers that do not acknowledge control messages.
+/// Peers that lack their IPsec SA, or do not acknowledge control messages.
 pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     let first = match session.kind() {
         ReportedKind::Terminated | ReportedKind::Switched => {
@@ -86,6 +86,11 @@ pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> 
         ),
     };
     let next = (format!("The next LNS ({})", session.onward), "the next LNS");
+    let protected = [(&diagnosis.ipsec, &first), (&diagnosis.ipsec_to_next_lns, &next)];
+    let mut findings: Vec<_> = protected
+        .into_iter()
+        .filter_map(|(ipsec, (peer, _))| without_ipsec(peer, ipsec.as_ref()?))
+        .collect();
     let peers = [
         (diagnosis.unacknowledged, first),
         (diagnosis.unacknowledged_by_next_lns, next),
@@ -102,7 +107,29 @@ pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> 
             "Check that this peer's address is reachable from the LNS, and contact the peer's operator.",
         )
     };
-    overdue.map(finding).collect()
+    findings.extend(overdue.map(finding));
+    findings
+}
+
+fn without_ipsec(peer: &str, ipsec: &TunnelIpsec) -> Option<Finding> {
+    let (state, remedy) = match ipsec.mode.as_str() {
+        _ if !ipsec.is_missing => return None,
+        "required" => (
+            "has no IPsec SA",
+            "The client must set up IPsec again. \"swanctl --list-sas\" and strongSwan's log show the attempts, \
+             and \"holdfast status\" warns of an SA that cannot be used.",
+        ),
+        "routed" => (
+            "has no route through an IPsec interface",
+            "Check the IPsec tunnel with \"swanctl --list-sas\", and the route with \"ip route get\".",
+        ),
+        _ => (
+            "opened its tunnel with another IPsec setting than the one in force",
+            "Give all nodes the same ipsec settings. The peer must open a new tunnel.",
+        ),
+    };
+    let text = format!("{peer} {state}, so Holdfast sends it nothing.");
+    Some(Finding::fault(text, "IPsec", remedy))
 }
 
 pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = Finding> {

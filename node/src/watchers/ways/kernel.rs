@@ -3,12 +3,15 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use holdfast_cluster::ways::Sample;
 
 use super::judge::{Look, Routes};
 use crate::anycast::speaker::{Routers, Speaker};
 use crate::config::Config;
+use crate::dataplane::ipsec::Mode;
+use crate::io::ipsec::Monitor;
 use crate::io::netlink::{INTERNET, INTERNET6, Netlink};
 
 /// A BIRD that is silent is asked at each so many looks, once a second.
@@ -20,6 +23,7 @@ pub struct Kernel {
     /// Opened anew after an error: an answer that came too late would be read as the next one's.
     netlink: Option<Netlink>,
     speaker: Option<Speaker>,
+    ipsec: Arc<Monitor>,
     /// The device through which subscribers are reached.
     tun: Option<u32>,
     /// Somebody whom a subscriber's packet could come from.
@@ -31,10 +35,11 @@ pub struct Kernel {
 
 impl Kernel {
     /// As configured. `tun`: the device, if there is one.
-    pub fn new(config: &Config, tun: Option<u32>) -> Self {
+    pub fn new(config: &Config, tun: Option<u32>, ipsec: Arc<Monitor>) -> Self {
         let anycast = config.anycast.as_ref();
         Self {
             netlink: None,
+            ipsec,
             speaker: anycast
                 .and_then(|anycast| anycast.speaker())
                 .map(|socket| Speaker::new(socket.to_owned())),
@@ -86,9 +91,21 @@ impl Kernel {
         };
         // A wildcard is no source; the kernel chooses one then, as it does when we send.
         let source = |own: IpAddr| Some(own).filter(|own| !own.is_unspecified());
+        let rules = self.ipsec.view().rules.clone();
+        // A route that would leave in clear text is of no use for a LAC behind IPsec.
+        let is_usable = |lac, own| match rules.mode(Some(own), lac) {
+            Some(Mode::Routed) => self
+                .ipsec
+                .interface_to(Some(own), lac)
+                .map(|found| found.is_some()),
+            Some(Mode::Transport) | None => Ok(true),
+        };
         let lacs = lacs
             .iter()
-            .map(|(lac, own)| Ok((lac, netlink.find_route(source(own), lac)?)))
+            .map(|(lac, own)| match is_usable(lac, own)? {
+                true => Ok((lac, netlink.find_route(source(own), lac)?)),
+                false => Ok((lac, None)),
+            })
             .collect::<io::Result<Routes>>()?;
         let core = match self.subscriber.zip(self.tun) {
             None => Routes::new(),
@@ -140,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_kernel_is_asked_again_and_again_by_one_socket() {
-        let mut kernel = Kernel::new(&config(""), None);
+        let mut kernel = Kernel::new(&config(""), None, Arc::default());
         let home: IpAddr = Ipv4Addr::LOCALHOST.into();
         let mut sample = Sample::default();
         sample.renew([(home, home)], false);
@@ -161,7 +178,7 @@ mod tests {
             "[anycast]\naddresses = [\"192.0.2.1\"]\nbird_socket = \"{}\"\n",
             nobody.display()
         );
-        let mut kernel = Kernel::new(&config(&anycast), None);
+        let mut kernel = Kernel::new(&config(&anycast), None, Arc::default());
         let (look, silent) = kernel.look(&Sample::default());
         assert!(look.is_ok_and(|look| look.routers.is_none()));
         assert!(silent.is_some());

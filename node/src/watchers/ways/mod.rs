@@ -70,7 +70,7 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
     let me = config.node.id;
     let members = common.members.as_ref();
     let mut watch = Watch::new(&config, device, common.metrics.clone(), members.is_some());
-    let mut kernel = Kernel::new(&config, watch.tun);
+    let mut kernel = Kernel::new(&config, watch.tun, common.ipsec.clone());
     let mut sample = Sample::default();
     let mut needs_none = false;
     let mut ticks = tokio::time::interval(Duration::from_millis(WAY_LOOK_INTERVAL_MS));
@@ -99,7 +99,7 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
             needs_none = sample.is_empty() && common.table.published().caught_up();
         }
         let (asked, look, silent) = ask(kernel, sample.clone()).await;
-        kernel = asked.unwrap_or_else(|| Kernel::new(&config, watch.tun));
+        kernel = asked.unwrap_or_else(|| Kernel::new(&config, watch.tun, common.ipsec.clone()));
         let others_have_core = members.is_some_and(|members| members.others_reach_core(me));
         let mut ways = watch.handle_look(&look, others_have_core);
         if needs_none && ways.lacs == Way::Unknown {

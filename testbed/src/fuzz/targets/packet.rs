@@ -172,6 +172,8 @@ fn table() -> ForwardingTable {
     let mut table = ForwardingTable::new(&["192.0.2.9:1701".parse().expect("an address")]);
     let id = |number| TunnelId::new(number).expect("not zero");
     let tunnel = TunnelEntry {
+        ipsec: None,
+        is_dialled: false,
         tunnel: id(0x2002),
         peer: SocketAddr::from(LAC),
         local: None,

@@ -11,15 +11,14 @@ mod actors;
 mod packets;
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast::aaa::Filters;
 use holdfast::aaa::radius::client::Ask;
 use holdfast::config::Config;
-use holdfast::dataplane::ForwardingTable;
 use holdfast::engine::{Clock, Restore, SessionEngine, SharedState, Surroundings, TunnelEngine};
 use holdfast::io::Inbound;
 use holdfast::io::radius::Taker;
@@ -147,7 +146,7 @@ impl Runtime {
             metrics: start.metrics,
         };
         let shared = Arc::new(SharedState::new(surroundings, replica.table(), true));
-        let packets = Packets(Arc::new(Mutex::new(ForwardingTable::new(&config.node.listen))));
+        let packets = Packets::new(&config);
         let reach = Reach::new(PoolNetworks::of(&config), None, false);
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
         let mut forwarding = shared.forwarding(Box::new(packets.clone()), reach, filters);
@@ -255,6 +254,7 @@ impl Runtime {
     }
 
     pub fn take_events(&mut self) -> Vec<Event> {
+        self.events.retain(|event| self.packets.lets_leave(event));
         std::mem::take(&mut self.events)
     }
 

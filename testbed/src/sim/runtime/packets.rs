@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
+use holdfast::config::Config;
+use holdfast::dataplane::ipsec::{self, Channels, Interface, Payload};
 use holdfast::dataplane::uplink::{self, Policy, Uplink};
 use holdfast::dataplane::{ForwardingTable, TableUpdate, lcp_echo};
 use holdfast::engine::SharedState;
@@ -24,6 +26,9 @@ const POLICY: Policy = Policy {
     has_tun: true,
 };
 
+/// Every node has one interface, which encrypts.
+const INTERFACE: Interface = Interface::MIN;
+
 #[derive(Clone, Debug)]
 pub(super) struct Packets(pub(super) Arc<Mutex<ForwardingTable>>);
 
@@ -39,9 +44,33 @@ impl PacketPath for Packets {
     fn path_mtu(&mut self, _: &TunnelFacts) -> Option<u16> {
         None
     }
+
+    fn ipsec_interface(&self, _: &TunnelFacts) -> Option<Interface> {
+        Some(INTERFACE)
+    }
 }
 
 impl Packets {
+    pub(super) fn new(config: &Config) -> Self {
+        let mut table = ForwardingTable::new(&config.node.listen);
+        let channels = Channels::new(vec![(INTERFACE, "ipsec0".to_owned())], Vec::new());
+        table.apply(TableUpdate::IpsecRules(Arc::new(config.ipsec_rules())));
+        table.apply(TableUpdate::IpsecChannels(Arc::new(channels)));
+        Self(Arc::new(Mutex::new(table)))
+    }
+
+    /// Whether a packet thread would send this. It blocks a tunnel whose row has lost its IPsec mode.
+    pub(super) fn lets_leave(&self, event: &Event) -> bool {
+        let tunnel = match event {
+            Event::Control { tunnel, .. } => *tunnel,
+            Event::Frame { ids: (tunnel, _), .. } => Some(*tunnel),
+            _ => None,
+        };
+        let table = self.0.lock().expect("one thread");
+        let tunnel = tunnel.and_then(|id| table.tunnel(id.get()));
+        tunnel.is_none_or(|tunnel| table.ipsec().egress(tunnel, Payload::Data).is_some())
+    }
+
     /// Answers an LCP echo or switches a frame. Returns what is for the control side.
     pub(super) fn classify(
         &self,
@@ -57,10 +86,15 @@ impl Packets {
             session,
             frame: frame.to_vec(),
         };
+        let to = shared.config.load().node.listen[0];
+        let arrival = table.ipsec().arrival(from, to.ip(), 0, INTERFACE.get());
+        if !ipsec::admits(table, arrival, to.ip(), &octets) {
+            return None;
+        }
         match uplink::classify(table, &POLICY, from, &mut octets, now_ms) {
             Uplink::Control { tunnel, end } => Some(Inbound::Control {
                 from,
-                to: shared.config.load().node.listen[0],
+                to,
                 tunnel,
                 datagram: octets[..end].to_vec(),
             }),

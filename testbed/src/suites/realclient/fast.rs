@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::traffic::expect_transfers;
 use super::{connect, explain, ping_host_behind};
+use crate::lab::capture::retry;
 use crate::lab::dialup::Dialup;
 use crate::lab::error::{Result, expect_that};
 use crate::lab::image::Image;
@@ -61,7 +62,28 @@ pub fn path(image: &Image) -> Result<()> {
     expect_that(fast["on"] == true && packets > LEAST, || {
         format!("{fast}\n{}\n{}", status["counters"], server.log())
     })?;
+    follow_ipsec_policies(&lab, &server)?;
+    explain(&server, ping_host_behind(&guest))?;
     client.expect_undisturbed()
+}
+
+/// A policy for marked packets, as for `ipsec = "required"`, leaves the fast path on. Any other policy stops it.
+fn follow_ipsec_policies(lab: &Lab, server: &Server) -> Result<()> {
+    let policy = "src 198.18.0.0/24 dst 198.19.0.0/24";
+    lab.lns
+        .ip(&format!("xfrm policy add {policy} dir out mark 7 action block"))?;
+    for direction in ["in", "out"] {
+        lab.lns
+            .ip(&format!("xfrm policy add {policy} dir {direction} action block"))?;
+        retry(|| {
+            let fast = server.ask(&["status", "--json"])?["fast_path"].to_string();
+            expect_that(fast.contains("IPsec policies"), || fast.clone())
+        })?;
+        lab.lns
+            .ip(&format!("xfrm policy delete {policy} dir {direction}"))?;
+        wait_for_cards(server)?;
+    }
+    Ok(())
 }
 
 /// Nobody tells it which they are.

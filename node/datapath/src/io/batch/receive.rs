@@ -46,6 +46,9 @@ pub(crate) struct Received {
     pub(crate) to: Option<IpAddr>,
     /// TOS or Traffic Class of the IP header; the kernel joins none that differ.
     pub(crate) tos: u8,
+    /// The packet mark, if the socket reports it, and the index of the interface on which the message arrived.
+    pub(crate) mark: u32,
+    pub(crate) interface: u32,
     /// It was longer than the buffer.
     pub(crate) truncated: bool,
     /// Its datagrams, in [`ReceiveBatch::octets`].
@@ -140,6 +143,8 @@ impl ReceiveBatch {
             from,
             to: controls.to,
             tos: controls.tos,
+            mark: controls.mark,
+            interface: controls.interface,
             truncated: header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0,
             segments: Segments::new(start..start + length, controls.segment.unwrap_or(length)),
         })
@@ -200,6 +205,10 @@ fn read_address(name: &sockaddr_storage, length: socklen_t) -> Option<SocketAddr
 struct Controls {
     /// Of IP_PKTINFO or IPV6_PKTINFO: the destination address.
     to: Option<IpAddr>,
+    /// Of the same: the arrival interface.
+    interface: u32,
+    /// Of SO_RCVMARK.
+    mark: u32,
     /// Of IP_TOS or IPV6_TCLASS.
     tos: u8,
     /// Of UDP_GRO: octets of each datagram but the last.
@@ -221,10 +230,12 @@ impl Controls {
                     (libc::IPPROTO_IP, libc::IP_PKTINFO) => {
                         let info = data.cast::<libc::in_pktinfo>().read_unaligned();
                         controls.to = Some(IpAddr::from(info.ipi_addr.s_addr.to_ne_bytes()));
+                        controls.interface = info.ipi_ifindex as u32;
                     }
                     (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO) => {
                         let info = data.cast::<libc::in6_pktinfo>().read_unaligned();
                         controls.to = Some(IpAddr::from(info.ipi6_addr.s6_addr));
+                        controls.interface = info.ipi6_ifindex;
                     }
                     // One octet for IPv4, an int for IPv6.
                     (libc::IPPROTO_IP, libc::IP_TOS) => controls.tos = data.read(),
@@ -235,6 +246,7 @@ impl Controls {
                         let octets = usize::try_from(data.cast::<c_int>().read_unaligned()).ok();
                         controls.segment = octets.filter(|octets| *octets > 0);
                     }
+                    (libc::SOL_SOCKET, libc::SO_MARK) => controls.mark = data.cast::<u32>().read_unaligned(),
                     (libc::SOL_SOCKET, libc::SO_RXQ_OVFL) => {
                         controls.dropped = Some(data.cast::<u32>().read_unaligned());
                     }

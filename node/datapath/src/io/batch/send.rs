@@ -19,7 +19,7 @@
 //! the datagram size. Its datagrams are then sent one by one, so that each has the same outcome as without batching.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Once;
@@ -30,6 +30,7 @@ use socket2::SockAddr;
 
 use super::{CONTROL, ControlBuffer, put_control};
 use crate::dataplane::downlink::{DATA_LEAD, HEADROOM};
+use crate::dataplane::ipsec::Via;
 use crate::dataplane::offload::Split;
 use crate::dataplane::offload::vnet::VNET_HEADER;
 use crate::io::MAX_DATAGRAM;
@@ -174,8 +175,16 @@ impl SendBatch {
     pub(crate) fn push(&mut self, destination: &Destination, octets: Range<usize>, in_order: bool) {
         let piece = self.used + octets.start..self.used + octets.end;
         self.used = piece.end;
-        let segments = self.sockets[destination.socket].segments;
+        let segments = self.segments(destination);
         self.bursts.add(destination, &[piece], segments, in_order);
+    }
+
+    /// The most datagrams in one burst. IPsec refuses bursts, and its refusals would turn them off for all LACs.
+    fn segments(&self, destination: &Destination) -> usize {
+        match destination.via {
+            Via::Plain => self.sockets[destination.socket].segments,
+            Via::Sa(_) | Via::Interface(_) => 1,
+        }
     }
 
     /// Keeps the large packet of `length` octets that was read where it is, whatever is sent meanwhile. Until
@@ -214,7 +223,7 @@ impl SendBatch {
         self.headers = header.end;
         let length = split.headers() + payload.len();
         let payload = at + payload.start..at + payload.end;
-        let segments = self.sockets[destination.socket].segments;
+        let segments = self.segments(destination);
         let pieces = [header, payload];
         let count = if pieces[1].is_empty() { 1 } else { 2 };
         self.bursts.add(destination, &pieces[..count], segments, false);
@@ -452,17 +461,28 @@ fn vector(data: &[u8]) -> iovec {
     }
 }
 
-/// Writes TOS and source address; returns how many octets they take.
+/// Writes the mark, the TOS, the source address and the interface; returns how many octets they take.
 fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> usize {
     let tos = c_int::from(destination.tos);
+    let (used, interface) = match destination.via {
+        Via::Plain => (0, 0),
+        Via::Sa(mark) => (
+            put_control(control, 0, libc::SOL_SOCKET, libc::SO_MARK, &mark.get()),
+            0,
+        ),
+        Via::Interface(interface) => (0, interface.get()),
+    };
     match destination.to {
         SocketAddr::V4(_) => {
-            let used = put_control(control, 0, libc::IPPROTO_IP, libc::IP_TOS, &tos);
-            let Some(IpAddr::V4(source)) = destination.source else {
-                return used;
+            let used = put_control(control, used, libc::IPPROTO_IP, libc::IP_TOS, &tos);
+            let source = match destination.source {
+                Some(IpAddr::V4(source)) => source,
+                _ if interface != 0 => Ipv4Addr::UNSPECIFIED,
+                _ => return used,
             };
             let info = libc::in_pktinfo {
-                ipi_ifindex: 0,
+                // The kernel uses this interface even if it has no route there.
+                ipi_ifindex: interface as c_int,
                 ipi_spec_dst: libc::in_addr {
                     s_addr: u32::from_ne_bytes(source.octets()),
                 },
@@ -471,7 +491,7 @@ fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> us
             put_control(control, used, libc::IPPROTO_IP, libc::IP_PKTINFO, &info)
         }
         SocketAddr::V6(_) => {
-            let used = put_control(control, 0, libc::IPPROTO_IPV6, libc::IPV6_TCLASS, &tos);
+            let used = put_control(control, used, libc::IPPROTO_IPV6, libc::IPV6_TCLASS, &tos);
             let Some(IpAddr::V6(source)) = destination.source else {
                 return used;
             };

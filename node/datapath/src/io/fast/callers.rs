@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::dataplane::ForwardingTable;
+use crate::dataplane::ipsec::Protection;
+use crate::dataplane::table::Tunnel;
 
 /// LACs whose routes are asked for at each look. Beyond them there is hardly one behind another card; if there is, its packets are counted as
 /// `port`.
@@ -27,7 +29,9 @@ impl Callers {
         let mut callers = Self::default();
         let (mut of_ipv4, mut of_ipv6) = (None, None);
         for id in 1..=u16::MAX {
-            let Some(tunnel) = table.tunnel(id) else {
+            // The fast path leaves out tunnels with IPsec, whose routes may use an interface that it cannot.
+            let is_plain = |tunnel: &&Tunnel| tunnel.protection == Protection::Plain;
+            let Some(tunnel) = table.tunnel(id).filter(is_plain) else {
                 continue;
             };
             if callers.lacs.len() < LACS_MAX {

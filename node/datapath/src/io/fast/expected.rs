@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use crate::config::Config;
+use crate::config::{Config, LacIpsec};
 
 /// Bounds the route lookups of each poll.
 const PREFIXES_MAX: usize = 1024;
@@ -22,7 +22,10 @@ pub struct Expected {
 impl Expected {
     /// Collects them.
     pub fn of(config: &Config) -> Self {
-        let allowed = config.lacs.iter().filter(|lac| lac.allowed);
+        let allowed = config
+            .lacs
+            .iter()
+            .filter(|lac| lac.allowed && lac.ipsec == LacIpsec::Off);
         let prefixes = allowed.flat_map(|lac| &lac.addresses).take(PREFIXES_MAX);
         let listen = config.node.listen.iter().map(|address| address.ip());
         let lac_side = prefixes.filter_map(|prefix| prefix.hosts().next()).chain(listen);

@@ -122,6 +122,8 @@ struct Shared {
     awaits_deposit: AtomicBool,
     /// See [`FastPath::suspend`].
     is_suspended: AtomicBool,
+    /// See [`FastPath::note_ipsec_policies`]. `None` if the operator has listed the interfaces, and accepts the bypass.
+    bypasses_ipsec: Option<AtomicBool>,
     forward_until_ms: Arc<AtomicU64>,
     linger: Duration,
     tap: Arc<Tap>,
@@ -183,6 +185,7 @@ impl FastPath {
             holds_back: succession.is_at_work.into(),
             awaits_deposit: succession.awaits_deposit.into(),
             is_suspended: false.into(),
+            bypasses_ipsec: config.interfaces.is_empty().then(AtomicBool::default),
             forward_until_ms,
             linger: succession.linger,
             tap,
@@ -300,6 +303,16 @@ impl FastPath {
         self.renew();
     }
 
+    /// Ends the lease at once while the host has IPsec policies that the program would bypass. A poll finds them too, but
+    /// may be busy with a NIC's test.
+    pub(super) fn note_ipsec_policies(&self, are_bypassed: bool) {
+        let bypasses = self.shared.bypasses_ipsec.as_ref();
+        if bypasses.is_some_and(|flag| flag.swap(are_bypassed, Ordering::Relaxed) != are_bypassed) {
+            self.renew();
+            self.wake();
+        }
+    }
+
     /// For whoever has changed the time until which packets may be forwarded.
     pub(super) fn renew(&self) {
         self.shared.renew();
@@ -403,7 +416,8 @@ impl Shared {
         let Some(mut state) = self.state() else { return };
         let own = Duration::from_millis(self.forward_until_ms.load(Ordering::Relaxed));
         let rests = [&self.is_suspended, &self.holds_back, &self.awaits_deposit];
-        let rests = rests.iter().any(|is_so| is_so.load(Ordering::Relaxed));
+        let mut rests = rests.into_iter().chain(&self.bypasses_ipsec);
+        let rests = rests.any(|is_so| is_so.load(Ordering::Relaxed));
         let until = match state.is_broken || rests {
             true => Duration::ZERO,
             false => own.min(clock::since_boot() + self.linger + LEASE),

@@ -4,6 +4,7 @@
 use std::io;
 
 use crate::io::netlink::Netlink;
+use crate::io::netlink::ipsec::Policy;
 
 /// The first that is found. The rules for the interface `tun` are our own.
 ///
@@ -21,7 +22,8 @@ pub fn find(tun: &str) -> io::Result<Option<String>> {
         ));
     }
     let policies = ask(libc::NETLINK_XFRM, Netlink::ipsec_policies)?.unwrap_or_default();
-    Ok((policies > 0).then(|| "the host has IPsec policies".to_owned()))
+    let is_bypassed = policies.iter().any(Policy::applies_to_plain_traffic);
+    Ok(is_bypassed.then(|| "the host has IPsec policies without a mark or an interface ID".to_owned()))
 }
 
 /// `None`: this kernel lacks it.

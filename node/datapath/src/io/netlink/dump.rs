@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use super::{HEADER, Netlink, Request};
 
 /// The kernel never sends more at once.
-const ANSWER_MAX: usize = 32 << 10;
+pub(super) const ANSWER_MAX: usize = 32 << 10;
 
 impl Netlink {
     /// Asks, and hands over the kind of each message that answers, and what stands behind its header.
@@ -36,7 +36,7 @@ impl Netlink {
 }
 
 /// The messages of one answer, each from its header on.
-struct Messages<'a>(&'a [u8]);
+pub(super) struct Messages<'a>(pub(super) &'a [u8]);
 
 impl<'a> Iterator for Messages<'a> {
     type Item = &'a [u8];

@@ -210,6 +210,7 @@ pub(super) mod tests {
             }
             send(core.as_raw_fd(), b"old", MsgFlags::empty()).expect("there is room");
             let handed_over = HandedOver {
+                via: Default::default(),
                 from,
                 to: worker.shard.sockets[0].address,
                 octets: b"old".to_vec(),
@@ -219,6 +220,7 @@ pub(super) mod tests {
             remote.handed_over.try_send(handed_over).expect("there is room");
             remote.passed.try_send(b"old".to_vec()).expect("there is room");
             let outgoing = Outgoing::Control {
+                tunnel: None,
                 local: None,
                 peer: from,
                 datagram: b"new".to_vec(),

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use super::Worker;
 use crate::dataplane::DropReason;
+use crate::dataplane::ipsec::Via;
 use crate::io::MAX_DATAGRAM;
 use crate::io::batch::{BATCH, Segments};
 use crate::io::mailbox::HandedOver;
@@ -24,6 +25,8 @@ pub(super) struct Origin {
     pub(super) segment: usize,
     /// TOS or Traffic Class of the IP header.
     pub(super) tos: u8,
+    /// The IPsec SA or interface through which it came.
+    pub(super) via: Via,
 }
 
 impl Worker {
@@ -58,6 +61,7 @@ impl Worker {
             octets,
             segment: origin.segment,
             tos: origin.tos,
+            via: origin.via,
         };
         if neighbour.handed_over.try_send(message).is_ok() {
             neighbour.wake.notify();
@@ -82,6 +86,7 @@ impl Worker {
                 to: message.to,
                 segment: message.segment,
                 tos: message.tos,
+                via: message.via,
             };
             self.handle_message(origin, segments, &mut message.octets);
             self.write_coalesced(&mut message.octets);

@@ -1,7 +1,7 @@
 //! Answers LCP Echo-Requests, pings and Neighbour Solicitations in the packet thread, whichever node owns the session.
 
 use super::Worker;
-use super::egress::{CONTROL_TOS, destination};
+use super::egress::CONTROL_TOS;
 use crate::dataplane::downlink::{self, HEADROOM};
 use crate::dataplane::ip::View;
 use crate::dataplane::{DropReason, gateway, header, icmp, lcp_echo};
@@ -20,7 +20,7 @@ impl Worker {
         }
         let session = self.table.session(session);
         let tunnel = self.table.tunnel_of(session);
-        let destination = match destination(&self.shard.sockets, tunnel.local, tunnel.peer, CONTROL_TOS) {
+        let destination = match self.destination_of(tunnel, CONTROL_TOS) {
             Ok(destination) => destination,
             Err(reason) => return self.shard.counters.count_drop(reason),
         };

@@ -9,6 +9,8 @@ use super::Worker;
 use crate::dataplane::downlink::{self, Downlink, HEADROOM};
 use crate::dataplane::fragment::Fragments;
 use crate::dataplane::ip::View;
+use crate::dataplane::ipsec::{Payload, Protection, Via};
+use crate::dataplane::table::Tunnel;
 use crate::dataplane::{DropReason, SessionShared, header};
 use crate::io::batch::{BATCH, Destination};
 use crate::io::handle::PppRoute;
@@ -35,10 +37,11 @@ impl Worker {
             };
             let result = match message {
                 Outgoing::Control {
+                    tunnel,
                     local,
                     peer,
                     datagram,
-                } => self.send_control(local, peer, &datagram),
+                } => self.send_control(tunnel, local, peer, &datagram),
                 Outgoing::Ppp {
                     route,
                     frame,
@@ -60,13 +63,39 @@ impl Worker {
         }
     }
 
+    /// Where a data message of a tunnel goes.
+    pub(super) fn destination_of(&self, tunnel: &Tunnel, tos: u8) -> Result<Destination, DropReason> {
+        let egress = self.table.ipsec().egress(tunnel, Payload::Data);
+        destination(&self.shard.sockets, tunnel.local, egress, tos)
+    }
+
+    /// The peer and the IPsec channel for a message of the control plane, whose tunnel may not be in the table.
+    fn egress(
+        &self,
+        tunnel: Option<TunnelId>,
+        (local, peer): (Option<SocketAddr>, SocketAddr),
+        payload: Payload,
+    ) -> Option<(SocketAddr, Via)> {
+        match tunnel.and_then(|id| self.table.tunnel(id.get())) {
+            Some(tunnel) if tunnel.protection == Protection::Plain => Some((peer, Via::Plain)),
+            Some(tunnel) => {
+                let (to, via) = self.table.ipsec().egress(tunnel, payload)?;
+                // An LNS that we dial may have answered from another port, which the table does not have yet.
+                Some((if matches!(via, Via::Sa(_)) { to } else { peer }, via))
+            }
+            None => self.table.ipsec().stray_egress(local, peer, payload),
+        }
+    }
+
     fn send_control(
         &mut self,
+        tunnel: Option<TunnelId>,
         local: Option<SocketAddr>,
         peer: SocketAddr,
         datagram: &[u8],
     ) -> Result<(), DropReason> {
-        let destination = destination(&self.shard.sockets, local, peer, CONTROL_TOS)?;
+        let egress = self.egress(tunnel, (local, peer), Payload::Control);
+        let destination = destination(&self.shard.sockets, local, egress, CONTROL_TOS)?;
         self.free_slot()
             .get_mut(..datagram.len())
             .ok_or(DropReason::Oversize)?
@@ -92,7 +121,8 @@ impl Worker {
         } else {
             CONTROL_TOS
         };
-        let destination = destination(&self.shard.sockets, route.local, route.peer, tos)?;
+        let egress = self.egress(Some(route.tunnel), (route.local, route.peer), Payload::Data);
+        let destination = destination(&self.shard.sockets, route.local, egress, tos)?;
         let mut ns = None;
         if route.sequencing {
             let number = downlink::number(&route.shared, self.shard.policy.shard);
@@ -115,9 +145,10 @@ impl Worker {
     }
 
     /// Sends the packet in the free slot to a session, or to the node or the shard that numbers the session's packets.
+    /// A node that lacks the session's IPsec SA passes the packet to the owner too.
     pub(super) fn deliver(&mut self, session: u32, view: View) {
         let entry = self.table.session(session);
-        if downlink::is_numbered_elsewhere(entry) {
+        if downlink::is_numbered_elsewhere(entry) || downlink::lacks_ipsec(&self.table, entry) {
             return self.pass(session, view.length);
         }
         match downlink::numbering_shard(&self.table, entry, &self.shard.policy) {
@@ -154,6 +185,9 @@ impl Worker {
         };
         match dropped {
             Ok(()) => self.shard.counters.count_passed_on(),
+            Err(DropReason::NoOwner) if !downlink::is_numbered_elsewhere(session) => {
+                self.shard.counters.count_drop(DropReason::NoIpsec);
+            }
             Err(reason) => self.count_drops_of(index, reason, 1),
         }
     }
@@ -197,7 +231,7 @@ impl Worker {
         let session = self.table.session(session);
         let tunnel = self.table.tunnel_of(session);
         let tos = if session.sequencing { NUMBERED_TOS } else { tos };
-        let destination = match destination(&self.shard.sockets, tunnel.local, tunnel.peer, tos) {
+        let destination = match self.destination_of(tunnel, tos) {
             Ok(destination) => destination,
             Err(reason) => return self.shard.counters.count_drop(reason),
         };
@@ -276,12 +310,13 @@ impl Worker {
 
 /// By which socket and from which address a datagram to `peer` leaves: from where the peer sends to (RFC 2661 §8.1), or
 /// if that is not known, or no longer listened at, from the first socket of its family.
-pub(super) fn destination(
+fn destination(
     sockets: &[ShardSocket],
     local: Option<SocketAddr>,
-    peer: SocketAddr,
+    egress: Option<(SocketAddr, Via)>,
     tos: u8,
 ) -> Result<Destination, DropReason> {
+    let (peer, via) = egress.ok_or(DropReason::NoIpsec)?;
     let local = local.filter(|local| local.is_ipv4() == peer.is_ipv4());
     let listens = |socket: &ShardSocket, local: SocketAddr| {
         let address = socket.address;
@@ -301,6 +336,7 @@ pub(super) fn destination(
         to: peer,
         source,
         tos,
+        via,
     })
 }
 
@@ -401,7 +437,7 @@ pub(super) mod tests {
         numbered.shared = std::sync::Arc::new(SessionShared::new(1, SendSequence::new(0, 4096)));
         worker.table.apply(TableUpdate::Session(numbered.clone()));
 
-        let sent = worker.send_control(None, lac.address, &[0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0]);
+        let sent = worker.send_control(None, None, lac.address, &[0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(sent, Ok(()));
         worker.flush();
         let echoed = worker.table.find_session(4, 11).expect("it exists");

@@ -7,7 +7,6 @@
 use nix::errno::Errno;
 
 use super::Worker;
-use super::egress::destination;
 use super::onward;
 use crate::dataplane::DropReason;
 use crate::dataplane::downlink::{self, DATA_LEAD, HEADROOM};
@@ -103,13 +102,17 @@ impl Worker {
         }
     }
 
+    fn leaves_as_it_is(&self, session: u32, length: usize) -> bool {
+        let session = self.table.session(session);
+        downlink::is_plain(session, length) && !downlink::lacks_ipsec(&self.table, session)
+    }
+
     fn take_whole(&mut self, header: &VnetHeader, session: u32, view: View) {
         let octets = VNET_HEADER..VNET_HEADER + view.length;
         if let Err(reason) = finish_checksum(header, &mut self.send.read_room()[octets.clone()]) {
             return self.shard.counters.count_drop(reason);
         }
-        let plain = downlink::is_plain(self.table.session(session), view.length);
-        if plain && self.passes(session, view.length) {
+        if self.leaves_as_it_is(session, view.length) && self.passes(session, view.length) {
             let packet = &mut self.send.read_room()[octets];
             downlink::clamp_mss(self.table.session(session), packet, &view);
             self.depart(session, DATA_LEAD, view.length, view.dscp_bits);
@@ -122,8 +125,7 @@ impl Worker {
     /// All packets of a large one have one destination, one session and, but for the last, one size: they are judged once.
     fn take_large(&mut self, split: &Split, session: u32, view: View) {
         let at = self.send.hold(view.length);
-        let plain = downlink::is_plain(self.table.session(session), split.largest());
-        if plain && self.passes(session, split.octets()) {
+        if self.leaves_as_it_is(session, split.largest()) && self.passes(session, split.octets()) {
             self.depart_parts(split, session, &view, at);
         } else {
             self.deliver_parts(split, session, at);
@@ -134,7 +136,7 @@ impl Worker {
     fn depart_parts(&mut self, split: &Split, session: u32, view: &View, at: usize) {
         let entry = self.table.session(session);
         let tunnel = self.table.tunnel_of(entry);
-        let destination = destination(&self.shard.sockets, tunnel.local, tunnel.peer, view.dscp_bits);
+        let destination = self.destination_of(tunnel, view.dscp_bits);
         let destination = match destination {
             Ok(destination) => destination,
             Err(reason) => return self.shard.counters.count_drops(reason, split.packets() as u64),

@@ -10,11 +10,13 @@ use super::Worker;
 use super::cross_shard::Origin;
 use crate::dataplane::DropReason;
 use crate::dataplane::ecn::{self, ECN};
+use crate::dataplane::ipsec::{self, Via};
 use crate::dataplane::uplink::{self, Uplink};
 use crate::io::MAX_DATAGRAM;
 use crate::io::batch::{ReceiveBatch, Segments};
 use crate::io::inbound::{Inbound, is_terminate_request};
 use crate::io::tun::{LEAST_WRITES, Written};
+use crate::throttled;
 
 /// PPP frames of unknown sessions that a shard shows to the control side in one second at most; more are dropped and counted as
 /// `unknown_session`.
@@ -52,9 +54,15 @@ impl Worker {
                     .count_drops(DropReason::Truncated, message.segments.datagrams() as u64);
                 continue;
             }
+            let (to, ipsec) = (message.to.unwrap_or(listen.ip()), self.table.ipsec());
+            let (from, via) = match ipsec.is_in_use() {
+                true => ipsec.arrival(message.from, to, message.mark, message.interface),
+                false => (message.from, Via::Plain),
+            };
             let origin = Origin {
-                from: message.from,
-                to: SocketAddr::new(message.to.unwrap_or(listen.ip()), listen.port()),
+                from,
+                via,
+                to: SocketAddr::new(to, listen.port()),
                 segment: message.segments.size(),
                 tos: message.tos,
             };
@@ -89,6 +97,7 @@ impl Worker {
             to,
             segment,
             tos: 0,
+            via: Via::Plain,
         };
         self.handle_message(origin, Segments::new(0..octets.len(), segment), octets);
         self.write_coalesced(octets);
@@ -140,7 +149,13 @@ impl Worker {
             self.shard.counters.count_drop(DropReason::Truncated);
             return None;
         }
-        let Origin { from, to, tos, .. } = origin;
+        let Origin {
+            from, to, tos, via, ..
+        } = origin;
+        if self.table.ipsec().is_in_use() && !ipsec::admits(&self.table, (from, via), to.ip(), octets) {
+            self.drop_clear_text(from);
+            return None;
+        }
         let policy = &self.shard.policy;
         let judged = uplink::classify(&mut self.table, policy, from, octets, self.now.as_millis() as u64);
         if self.clearing.is_some_and(|keep| !keep.covers(&judged, octets)) {
@@ -226,6 +241,20 @@ impl Worker {
             Uplink::Drop(reason) => self.shard.counters.count_drop(reason),
         }
         None
+    }
+
+    #[cold]
+    fn drop_clear_text(&mut self, from: SocketAddr) {
+        self.shard.counters.count_drop(DropReason::ClearText);
+        // The log's own rate limit takes a lock, so a flood must not reach it.
+        if self.clear_text.take(self.now, 1) {
+            throttled!(
+                of Some(from.ip()) => warn,
+                %from,
+                "dropped an L2TP datagram that did not arrive through IPsec as the configuration demands; \
+                 check the LAC's IPsec settings, and compare strongSwan's with \"holdfast ipsec swanctl-config\""
+            );
+        }
     }
 
     /// See [`is_terminate_request`]. A lost copy costs only the exact terminate cause.
@@ -528,6 +557,7 @@ mod tests {
             worker.shard.sockets[0].address,
         );
         let handed_over = HandedOver {
+            via: Via::Plain,
             from,
             to,
             octets: data(4, 4, 1),

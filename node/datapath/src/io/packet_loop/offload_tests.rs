@@ -183,6 +183,7 @@ fn uplink(steps: &[(Step, Option<Odd>)]) {
     let (mut octets, messages) = messages(&datagrams);
     for (place, segment) in messages {
         let origin = Origin {
+            via: Default::default(),
             from,
             to,
             segment,

@@ -8,7 +8,7 @@
 use holdfast_protocol::SessionIds;
 
 use super::Worker;
-use super::egress::{NUMBERED_TOS, destination};
+use super::egress::NUMBERED_TOS;
 use crate::dataplane::downlink::{self, HEADROOM};
 use crate::dataplane::header::{self, DATA_HEADER, Header, SEQUENCED_DATA_HEADER};
 use crate::dataplane::{DropReason, path};
@@ -46,7 +46,8 @@ impl Worker {
         let to = self.table.find_session(tunnel.get(), session.get());
         let to = to.ok_or(DropReason::UnknownSession)?;
         let entry = self.table.session(to);
-        let is_elsewhere = downlink::is_numbered_elsewhere(entry);
+        let is_elsewhere =
+            downlink::is_numbered_elsewhere(entry) || downlink::lacks_ipsec(&self.table, entry);
         let shard = downlink::numbering_shard(&self.table, entry, &self.shard.policy);
         if !is_elsewhere && shard.is_none() {
             return self.send_frame(to, frame, tos);
@@ -99,7 +100,7 @@ impl Worker {
             true => (NUMBERED_TOS, SEQUENCED_DATA_HEADER),
             false => (tos, DATA_HEADER),
         };
-        let destination = destination(&self.shard.sockets, way.local, way.peer, tos)?;
+        let destination = self.destination_of(way, tos)?;
         if is_numbered {
             let number = downlink::number(&entry.shared, shard);
             let (Ok((_, ask)) | Err(ask)) = number;

@@ -17,6 +17,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 
+use crate::dataplane::ipsec::Via;
+
 /// Messages of one system call.
 pub(super) const MESSAGES: usize = 64;
 /// Ranges of all messages. One large packet and its like fill a quarter of it.
@@ -43,6 +45,8 @@ pub(crate) struct Destination {
     pub(crate) source: Option<IpAddr>,
     /// TOS or Traffic Class of the outer header.
     pub(crate) tos: u8,
+    /// The IPsec SA or interface through which it must leave.
+    pub(crate) via: Via,
 }
 
 /// Datagrams that leave as one message.
@@ -269,6 +273,7 @@ mod tests {
 
     fn to(port: u16, tos: u8) -> Destination {
         Destination {
+            via: Via::Plain,
             socket: 0,
             to: ([192, 0, 2, 1], port).into(),
             source: None,

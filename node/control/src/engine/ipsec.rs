@@ -1,0 +1,79 @@
+//! Decides whether a tunnel that uses IPsec may be opened, and in which groups.
+
+use std::net::SocketAddr;
+
+use holdfast_cluster::limits::IPSEC_FROM;
+use holdfast_protocol::Group;
+
+use super::SharedState;
+use crate::config::Config;
+use crate::dataplane::ipsec::Mode;
+use crate::table::ipsec_holder::{HOLDER_GROUP, tiers};
+
+/// Why a LAC's tunnel is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// The LAC's profile demands IPsec, but the addresses of this tunnel do not.
+    Unprotected,
+    /// A member of an older release would send the tunnel's packets in clear text.
+    OldMember,
+    /// Another node announces the IPsec addresses.
+    NotHolder,
+}
+
+impl Refusal {
+    /// The text of the StopCCN.
+    pub(super) const fn answer(self) -> &'static str {
+        match self {
+            Self::Unprotected => "IPsec is required",
+            Self::OldMember | Self::NotHolder => "IPsec is temporarily unavailable",
+        }
+    }
+
+    /// The cause and the remedy, for the log.
+    pub(super) const fn text(self) -> &'static str {
+        match self {
+            Self::Unprotected => {
+                "its [[lac]] requires IPsec, but it did not dial one of the [ipsec] addresses, or an earlier \
+                 [[lac]] sets another mode for its address"
+            }
+            Self::OldMember => "IPsec needs session table version 10; upgrade all members",
+            Self::NotHolder => "another node holds the [ipsec] addresses; check the routers' routes to them",
+        }
+    }
+}
+
+/// Whether all members enforce IPsec.
+pub(super) fn is_supported(shared: &SharedState) -> bool {
+    shared.table.published().version() >= IPSEC_FROM
+}
+
+/// The mode of a LAC's new tunnel. The packet threads have already enforced it on the SCCRQ.
+pub(super) fn admit(
+    shared: &SharedState,
+    config: &Config,
+    profile: &str,
+    (from, to): (SocketAddr, SocketAddr),
+) -> Result<Option<Mode>, Refusal> {
+    let mode = config.ipsec_mode(to.ip(), from.ip());
+    let profile = config.lacs.iter().find(|lac| lac.name == profile);
+    let demanded = profile.and_then(|lac| lac.ipsec.mode());
+    let published = shared.table.published();
+    match mode {
+        _ if demanded.is_some() && demanded != mode => Err(Refusal::Unprotected),
+        Some(_) if !is_supported(shared) => Err(Refusal::OldMember),
+        Some(Mode::Transport) if published.owner(HOLDER_GROUP) != published.me() => Err(Refusal::NotHolder),
+        mode => Ok(mode),
+    }
+}
+
+/// The groups for a new tunnel, in tiers from the best to the worst.
+pub(super) fn preferred_groups(config: &Config, mode: Option<Mode>, own: Vec<Group>) -> Vec<Vec<Group>> {
+    match mode {
+        Some(Mode::Transport) => {
+            let members: Vec<_> = config.members.iter().map(|member| member.id).collect();
+            tiers(&own, &members)
+        }
+        Some(Mode::Routed) | None => vec![own],
+    }
+}

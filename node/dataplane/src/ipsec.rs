@@ -1,0 +1,296 @@
+//! Keeps the datagrams of a tunnel that requires IPsec (RFC 3193) from being accepted or sent in clear text. The kernel
+//! encrypts; this module only decides whether a datagram came through IPsec, and how one must leave.
+//!
+//! * In transport mode, each security association (SA) has its own packet mark. The kernel sets the mark on what it has
+//!   decrypted, and selects the SA for an outgoing datagram by it.
+//! * In routed mode, a datagram must arrive and leave on an IPsec interface.
+//!
+//! Clients behind one NAT usually all send from port 1701. The rest of the daemon therefore sees such a client under the
+//! NAT's port for its ESP packets, which is unique, and this module translates between the two ports.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
+
+use ipnet::IpNet;
+
+use super::header;
+use super::table::{ForwardingTable, Tunnel};
+
+#[cfg(test)]
+mod tests;
+
+/// The most bytes that ESP adds in transport mode: UDP 8, header 8, IV 16, padding 15, trailer 2, and 32 for SHA-512.
+pub const ESP_OVERHEAD: u16 = 81;
+
+/// How IPsec protects a tunnel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mode {
+    /// By a transport-mode SA with the peer.
+    Transport,
+    /// By a tunnel-mode SA behind an interface.
+    Routed,
+}
+
+/// The packet mark of an SA.
+pub type Mark = NonZeroU32;
+
+/// The index of a network interface.
+pub type Interface = NonZeroU32;
+
+/// Which LACs must use IPsec, according to the configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    /// The local addresses on which every LAC must use transport mode.
+    pub addresses: Vec<IpAddr>,
+    /// For the other local addresses. The first prefix that contains the LAC's address decides.
+    pub peers: Vec<(IpNet, Option<Mode>)>,
+}
+
+/// What the packet path demands of a tunnel's datagrams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protection {
+    /// Nothing.
+    Plain,
+    /// IPsec.
+    Ipsec(Mode),
+    /// The tunnel was opened in another mode than this node's configuration demands, so no datagram passes.
+    Conflict,
+}
+
+/// A pair of transport-mode SAs with one client.
+#[derive(Clone, Debug)]
+pub struct Association {
+    /// Selects the outbound SA, and is set by the inbound SA.
+    pub mark: Mark,
+    /// The client's address, or that of its NAT.
+    pub peer: IpAddr,
+    /// The port from which ESP in UDP arrives, if the client is behind a NAT.
+    pub nat_port: Option<u16>,
+    /// The client's own L2TP port. Its datagrams update it, because the policy may allow any port.
+    pub port: Arc<AtomicU16>,
+    /// The SPI and the cipher, for the operator.
+    pub description: String,
+}
+
+/// The SAs and interfaces that this node has right now.
+#[derive(Debug, Default)]
+pub struct Channels {
+    interfaces: Vec<(Interface, String)>,
+    by_mark: HashMap<(Mark, IpAddr), Association>,
+    newest: HashMap<(IpAddr, Option<u16>), Mark>,
+}
+
+/// The channel through which a datagram has arrived or must leave.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Via {
+    /// In clear text, as far as Holdfast knows.
+    #[default]
+    Plain,
+    /// A transport-mode SA.
+    Sa(Mark),
+    /// An IPsec interface.
+    Interface(Interface),
+}
+
+/// What a datagram carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Payload {
+    /// An L2TP control message.
+    Control,
+    /// A PPP frame. It uses a new SA only once the tunnel's peer has been heard through that SA, because another client
+    /// may have got the same address and port.
+    Data,
+}
+
+/// The IPsec state of one forwarding table.
+#[derive(Debug, Default)]
+pub struct Ipsec {
+    pub(super) rules: Arc<Rules>,
+    pub(super) channels: Arc<Channels>,
+    /// Set for good by the first rule or protected tunnel. Until then, no datagram needs a check.
+    pub(super) is_in_use: bool,
+}
+
+impl Rules {
+    /// The mode that a LAC must use for datagrams to `local`.
+    pub fn mode(&self, local: Option<IpAddr>, lac: IpAddr) -> Option<Mode> {
+        if local.is_some_and(|local| self.addresses.contains(&local)) {
+            return Some(Mode::Transport);
+        }
+        self.peers.iter().find(|(net, _)| net.contains(&lac))?.1
+    }
+
+    /// Whether any LAC must use this mode.
+    pub fn demand(&self, mode: Mode) -> bool {
+        let by_address = mode == Mode::Transport && !self.addresses.is_empty();
+        by_address || self.peers.iter().any(|(_, demanded)| *demanded == Some(mode))
+    }
+
+    /// The protection of a LAC's tunnel that was opened in mode `opened`.
+    pub fn protection(&self, opened: Option<Mode>, local: Option<SocketAddr>, lac: SocketAddr) -> Protection {
+        match self.mode(local.map(|local| local.ip()), lac.ip()) == opened {
+            true => opened.into(),
+            false => Protection::Conflict,
+        }
+    }
+}
+
+impl From<Option<Mode>> for Protection {
+    fn from(mode: Option<Mode>) -> Self {
+        mode.map_or(Self::Plain, Self::Ipsec)
+    }
+}
+
+impl Channels {
+    /// `associations` must be ordered from the oldest to the newest. Each interface comes with its name.
+    pub fn new(interfaces: Vec<(Interface, String)>, associations: Vec<Association>) -> Self {
+        let newest = associations.iter().map(|sa| ((sa.peer, sa.nat_port), sa.mark));
+        Self {
+            interfaces,
+            newest: newest.collect(),
+            by_mark: associations
+                .into_iter()
+                .map(|sa| ((sa.mark, sa.peer), sa))
+                .collect(),
+        }
+    }
+
+    /// The IPsec interfaces and their names.
+    pub fn interfaces(&self) -> &[(Interface, String)] {
+        &self.interfaces
+    }
+
+    /// The IPsec interface with this index, and its name.
+    pub fn interface(&self, index: u32) -> Option<(Interface, &str)> {
+        let (interface, name) = self.interfaces.iter().find(|(known, _)| known.get() == index)?;
+        Some((*interface, name))
+    }
+
+    /// All transport-mode SAs, in no order.
+    pub fn associations(&self) -> impl ExactSizeIterator<Item = &Association> {
+        self.by_mark.values()
+    }
+
+    /// The SA with this mark to this address.
+    pub fn marked(&self, mark: u32, address: IpAddr) -> Option<&Association> {
+        self.by_mark.get(&(Mark::new(mark)?, address))
+    }
+
+    /// The SA with this mark, if it belongs to this peer.
+    pub fn confirmed(&self, mark: u32, peer: SocketAddr) -> Option<&Association> {
+        let sa = self.marked(mark, peer.ip())?;
+        sa.nat_port.is_none_or(|port| port == peer.port()).then_some(sa)
+    }
+
+    /// The newest SA with this peer.
+    pub fn newest(&self, peer: SocketAddr) -> Option<&Association> {
+        let find = |nat_port| self.newest.get(&(peer.ip(), nat_port));
+        let mark = find(Some(peer.port())).or_else(|| find(None))?;
+        self.by_mark.get(&(*mark, peer.ip()))
+    }
+}
+
+impl Association {
+    fn egress(&self, peer: SocketAddr) -> (SocketAddr, Via) {
+        let port = self.nat_port.map_or(peer.port(), |_| self.port.load(Relaxed));
+        (SocketAddr::new(peer.ip(), port), Via::Sa(self.mark))
+    }
+}
+
+impl Ipsec {
+    /// Whether datagrams must be checked with [`admits`].
+    pub fn is_in_use(&self) -> bool {
+        self.is_in_use
+    }
+
+    /// The sender of a datagram as the rest of the daemon knows it, and the channel that the datagram came through.
+    /// `mark` and `interface` are what the kernel reports.
+    pub fn arrival(&self, from: SocketAddr, to: IpAddr, mark: u32, interface: u32) -> (SocketAddr, Via) {
+        let sa = self.channels.marked(mark, from.ip());
+        if let Some(sa) = sa.filter(|_| self.rules.mode(Some(to), from.ip()) == Some(Mode::Transport)) {
+            sa.port.store(from.port(), Relaxed);
+            let port = sa.nat_port.unwrap_or(from.port());
+            return (SocketAddr::new(from.ip(), port), Via::Sa(sa.mark));
+        }
+        let interface = self.channels.interface(interface);
+        (
+            from,
+            interface.map_or(Via::Plain, |(index, _)| Via::Interface(index)),
+        )
+    }
+
+    /// The destination and the channel for a datagram of a tunnel. `None` means that it must not be sent.
+    pub fn egress(&self, tunnel: &Tunnel, payload: Payload) -> Option<(SocketAddr, Via)> {
+        match tunnel.protection {
+            Protection::Plain => Some((tunnel.peer, Via::Plain)),
+            Protection::Conflict => None,
+            Protection::Ipsec(mode) => {
+                self.secure_egress(mode, tunnel.peer, tunnel.shared.channel(), payload)
+            }
+        }
+    }
+
+    /// As [`Self::egress`], for a peer that has no tunnel in the table, such as a LAC that is refused.
+    pub fn stray_egress(
+        &self,
+        local: Option<SocketAddr>,
+        peer: SocketAddr,
+        payload: Payload,
+    ) -> Option<(SocketAddr, Via)> {
+        let Some(mode) = self.rules.mode(local.map(|local| local.ip()), peer.ip()) else {
+            return Some((peer, Via::Plain));
+        };
+        // Without a tunnel the route is not known, and another interface may lead to another carrier.
+        let channel = match (mode, self.channels.interfaces()) {
+            (Mode::Routed, [(only, _)]) => only.get(),
+            _ => 0,
+        };
+        self.secure_egress(mode, peer, channel, payload)
+    }
+
+    fn secure_egress(
+        &self,
+        mode: Mode,
+        peer: SocketAddr,
+        channel: u32,
+        payload: Payload,
+    ) -> Option<(SocketAddr, Via)> {
+        match mode {
+            Mode::Transport => {
+                let newest = || self.channels.newest(peer).filter(|_| payload == Payload::Control);
+                let sa = self.channels.confirmed(channel, peer).or_else(newest)?;
+                Some(sa.egress(peer))
+            }
+            // For IPv6, Linux takes a datagram's interface only as a preference, and could use the default route.
+            Mode::Routed if peer.is_ipv6() => None,
+            Mode::Routed => Some((peer, Via::Interface(self.channels.interface(channel)?.0))),
+        }
+    }
+}
+
+/// Whether a datagram may be processed, given the result of [`Ipsec::arrival`]. Notes the SA through which a tunnel's peer
+/// is heard. Datagrams that are dropped for another reason anyway are admitted.
+pub fn admits(table: &ForwardingTable, (from, via): (SocketAddr, Via), to: IpAddr, datagram: &[u8]) -> bool {
+    let Ok(header) = header::parse(datagram) else {
+        return true;
+    };
+    let tunnel = table.tunnel(header.tunnel());
+    let protection = match tunnel {
+        Some(tunnel) => tunnel.protection,
+        None if header.tunnel() == 0 => table.ipsec().rules.mode(Some(to), from.ip()).into(),
+        None => return true,
+    };
+    match (protection, via) {
+        (Protection::Plain, _) | (Protection::Ipsec(Mode::Routed), Via::Interface(_)) => true,
+        (Protection::Ipsec(Mode::Transport), Via::Sa(mark)) => {
+            if let Some(tunnel) = tunnel.filter(|tunnel| tunnel.peer == from) {
+                tunnel.shared.set_channel(mark.get());
+            }
+            true
+        }
+        (Protection::Ipsec(_) | Protection::Conflict, _) => false,
+    }
+}

@@ -1,0 +1,62 @@
+//! Decides which node serves the clients that use IPsec in transport mode. This module is pure.
+//!
+//! Only one node can hold a client's SA, and that node must own the client's tunnel. The owner of one fixed group
+//! therefore announces the IPsec addresses, and opens these tunnels in groups that move together with that group.
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::table::preferred_owner;
+use holdfast_protocol::Group;
+
+/// The group whose owner announces `[ipsec] addresses`.
+pub const HOLDER_GROUP: Group = Group::new(0);
+
+/// Sorts groups into tiers by how long they follow [`HOLDER_GROUP`] when its owners fail one after another. The groups of
+/// the first tier always follow it.
+pub fn tiers(groups: &[Group], members: &[NodeId]) -> Vec<Vec<Group>> {
+    let mut tiers = vec![Vec::new(); members.len() + 1];
+    for group in groups {
+        let mut left = members.to_vec();
+        let owner = |group, left: &[NodeId]| preferred_owner(group, left.iter().copied());
+        while let Some(holder) = owner(HOLDER_GROUP, &left).filter(|node| owner(*group, &left) == Some(*node))
+        {
+            left.retain(|node| *node != holder);
+        }
+        tiers[left.len()].push(*group);
+    }
+    tiers.retain(|tier| !tier.is_empty());
+    tiers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_tier_has_the_holder_as_its_owner_whichever_nodes_are_up() {
+        let groups: Vec<_> = Group::all().collect();
+        // The manual gives the capacity that follows from these numbers.
+        for (count, size) in [(0, 256), (3, 37), (5, 3)] {
+            let members: Vec<_> = (1..=count).map(NodeId::new).collect();
+            let tiers = tiers(&groups, &members);
+            assert_eq!(
+                (tiers[0].len(), tiers.concat().len()),
+                (size, 256),
+                "{count} members"
+            );
+            for up in 0..1_u64 << count {
+                let up = || {
+                    members
+                        .iter()
+                        .copied()
+                        .filter(|node| up >> (node.get() - 1) & 1 == 1)
+                };
+                let holder = preferred_owner(HOLDER_GROUP, up());
+                assert!(
+                    tiers[0]
+                        .iter()
+                        .all(|group| preferred_owner(*group, up()) == holder)
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Keeps the channel of each tunnel with IPsec current: the interface of its route in routed mode, and its SA in
+//! transport mode.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::MissedTickBehavior;
+
+use crate::actors::context::Shared;
+use crate::dataplane::ipsec::{Channels, Interface, Mode};
+use crate::messages::TunnelOrder;
+
+/// A changed route or SA is noticed within this time.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// Tunnels in transport mode are checked this rarely while no SA changes, for those that this node has taken over.
+const TICKS_PER_CHECK: u32 = 10;
+
+/// To be spawned; ends with its task.
+pub async fn keep(shared: Arc<Shared>) {
+    let mut ticks = tokio::time::interval(INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut seen = Arc::default();
+    for tick in (0..TICKS_PER_CHECK).cycle() {
+        ticks.tick().await;
+        let channels = shared.ipsec.view().channels.clone();
+        let has_changed = !Arc::ptr_eq(&std::mem::replace(&mut seen, channels.clone()), &channels);
+        if has_changed || tick == 0 {
+            confirm_associations(&shared, &channels);
+        }
+        if has_changed || !channels.interfaces().is_empty() {
+            let shared = shared.clone();
+            // The kernel can be slow while another process changes many routes.
+            let _ = spawn_blocking(move || follow_routes(&shared)).await;
+        }
+    }
+}
+
+/// A new SA carries data only after the peer has answered through it, so an idle peer needs a HELLO.
+fn confirm_associations(shared: &Shared, channels: &Channels) {
+    for (id, tunnel) in shared.directory.ipsec_tunnels(Mode::Transport) {
+        if channels.confirmed(tunnel.shared.channel(), tunnel.peer).is_some() {
+            continue;
+        }
+        // Another client's SA may get the same mark later.
+        tunnel.shared.set_channel(0);
+        if channels.newest(tunnel.peer).is_some() && shared.table.published().owns(id) {
+            shared.engine.order_tunnel(id, TunnelOrder::Probe);
+        }
+    }
+}
+
+fn follow_routes(shared: &Shared) {
+    let mut routes = HashMap::new();
+    for (_, tunnel) in shared.directory.ipsec_tunnels(Mode::Routed) {
+        let (local, peer) = (tunnel.local.map(|local| local.ip()), tunnel.peer.ip());
+        let route = routes.entry((local, peer));
+        // If the kernel does not answer, the last interface is still a safe one.
+        if let Ok(interface) = route.or_insert_with(|| shared.ipsec.interface_to(local, peer)) {
+            tunnel.shared.set_channel(interface.map_or(0, Interface::get));
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! LACs with `ipsec = "routed"`, and the address for transport mode, which one node announces.
+//!
+//! The link to the LACs' router stands in for the IPsec interface, because the host's kernel may lack ESP. A datagram that
+//! reaches the core's router has therefore left in clear text. The suite `ipsec` has real SAs.
+
+use std::net::Ipv4Addr;
+
+use super::super::bed::{ANYCAST, CORE, FIRST_LAC};
+use super::super::error::Result;
+use super::super::stage::Stage;
+use crate::lab::capture::{Capture, retry};
+use crate::lab::error::{LabError, expect_that};
+
+/// The address for clients in transport mode.
+pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
+/// The keys of the `[[lac]]`.
+pub const LAC: &str = "addresses = [\"10.10.0.0/16\"]\nipsec = \"routed\"";
+
+pub fn sections() -> String {
+    format!("[ipsec]\naddresses = [\"{ADDRESS}\"]\ninterfaces = [\"r1\"]\n\n")
+}
+
+pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
+    let filter = format!("udp and (src {ANYCAST} and dst net 10.10.1.0/28 or port 9)");
+    let capture = Capture::start(&stage.bed.router(2).namespace, "any", &filter, stage.bed.folder())?;
+    let holder = wait_for_holder(stage, None)?;
+    stage.note(format!("node {holder}"));
+    stage.event(|bed| bed.node(holder)?.kill())?;
+    wait_for_holder(stage, Some(holder))?;
+    stage.restore()?;
+
+    // The owner's default route still leads to the LACs, through the core.
+    let owner = stage.owner()?;
+    stage.event(|bed| bed.set_router_link(1, owner, false))?;
+    stage.bed.set_router_link(1, owner, true)?;
+    stage.restore()?;
+    wait_for_holder(stage, None)?;
+
+    let last = || std::net::UdpSocket::bind((CORE, 0))?.send_to(b"end", (FIRST_LAC, 9));
+    stage.bed.core.enter(last)??;
+    let ports = retry(|| {
+        let ports = capture.fields(&["udp.dstport"])?;
+        expect_that(ports.lines().any(|port| port == "9"), || {
+            "the capture does not end".to_owned()
+        })?;
+        Ok(ports)
+    })?;
+    let clear = ports.lines().filter(|port| *port != "9").count();
+    Ok(expect_that(clear == 0, || {
+        format!("{clear} datagrams left in clear text")
+    })?)
+}
+
+/// Waits until exactly one node announces the address, other than `former`.
+fn wait_for_holder(stage: &Stage, former: Option<u8>) -> Result<u8> {
+    Ok(retry(|| {
+        match stage.bed.router(1).nodes_for(&ADDRESS.to_string()) {
+            Ok(nodes) if nodes.len() == 1 && Some(nodes[0]) != former => Ok(nodes[0]),
+            other => Err(LabError::unmet(format!(
+                "the IPsec address is announced by {other:?}"
+            ))),
+        }
+    })?)
+}

@@ -1,0 +1,264 @@
+//! Guests with strongSwan, Holdfast in such a guest, and the check of what went over the wire.
+
+use std::net::Ipv4Addr;
+use std::process::Stdio;
+
+use serde_json::Value;
+
+use crate::lab::capture::{Capture, retry};
+use crate::lab::dialup::{Client, Dialup};
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::guest::Guest;
+use crate::lab::image::{Image, System};
+use crate::lab::process::{ProcessGroup, own_program, run};
+use crate::lab::{BEHIND_ADDRESS, LNS_ADDRESS as ROUTER, Lab};
+
+/// The address that LACs dial.
+pub const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+pub const POOL: &str = "100.64.0.0/24";
+pub const SECRETS: &str = "secrets {\n ike {\n secret = only-for-this-test\n }\n}\n";
+
+/// Kills the daemon and waits until only its zombie is left.
+const KILL: &str = "for pid in $(pidof holdfast); do
+    kill -9 $pid; while [ $(ls /proc/$pid/task 2>/dev/null | wc -l) -gt 1 ]; do sleep 0.05; done
+done";
+
+const STRONGSWAN_CONF: &str = "charon {
+    load = random nonce aes sha1 sha2 md5 hmac gcm gmp kdf openssl kernel-netlink socket-default vici
+    install_routes = no
+    threads = 8
+    filelog {
+        log {
+            path = /share/charon.log
+            flush_line = yes
+        }
+    }
+}
+swanctl {
+    load = random
+}
+";
+
+/// Boots a guest that has a default route to the router.
+pub fn boot(lab: &Lab, image: &Image) -> Result<Guest> {
+    let guest = lab.boot_system(&System {
+        memory: "512M",
+        ..image.client()
+    })?;
+    guest.check(&format!(
+        "echo 0 >/proc/sys/net/ipv4/conf/eth0/accept_redirects; echo 0 >/proc/sys/net/ipv4/conf/all/accept_redirects
+        ip link set eth0 mtu 1500 up; ip route add default via {ROUTER}"
+    ))?;
+    Ok(guest)
+}
+
+/// Starts charon and loads these connections.
+pub fn start_charon(guest: &Guest, connections: &str) -> Result<()> {
+    guest.write("strongswan.conf", STRONGSWAN_CONF)?;
+    guest.write("swanctl.conf", &format!("{connections}{SECRETS}"))?;
+    guest.check(
+        "echo /usr/bin/modprobe >/proc/sys/kernel/modprobe; modprobe -a xfrm_user esp4
+        cp /share/strongswan.conf /etc/; rm -f /run/charon.*
+        /usr/lib/ipsec/charon >/dev/null 2>&1 &
+        until swanctl --stats >/dev/null 2>&1; do sleep 0.1; done
+        swanctl --load-creds --file /share/swanctl.conf && swanctl --load-conns --file /share/swanctl.conf",
+    )?;
+    Ok(())
+}
+
+/// Starts charon as a client in transport mode. With IKEv1 it asks for what Windows can use.
+pub fn start_client_charon(guest: &Guest, ike_version: u8) -> Result<()> {
+    let (ike, esp) = match ike_version {
+        1 => ("aes256-sha1-modp2048", "aes256-sha1"),
+        _ => ("aes256-sha256-ecp256", "aes128gcm16"),
+    };
+    let lines = format!(
+        "connections {{;l2tp {{;version = {ike_version};remote_addrs = {LNS};proposals = {ike};mobike = no;\
+         local {{;auth = psk;}};remote {{;auth = psk;}};children {{;l2tp {{;mode = transport;\
+         local_ts = dynamic[udp/1701];remote_ts = dynamic[udp/1701];esp_proposals = {esp};}};}};}};}};"
+    );
+    start_charon(guest, &lines.replace(';', "\n"))
+}
+
+/// Has a client's charon set up its SA. The kernel's first SA can take many seconds, for modules and entropy.
+pub fn initiate(guest: &Guest) -> Result<()> {
+    guest
+        .check("swanctl --initiate --child l2tp --timeout 55")
+        .map(drop)
+}
+
+/// Starts xl2tpd and dials, without waiting. The core is reachable only through PPP.
+pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Client<'g>> {
+    guest.check(&format!("ip route replace unreachable {BEHIND_ADDRESS} metric 9"))?;
+    let dialup = Dialup {
+        mru: 1492,
+        ..Dialup::new(LNS, user, user)
+    };
+    let mut client = Client::start(guest, &dialup)?;
+    client.dial()?;
+    Ok(client)
+}
+
+/// Waits until a client is online, and returns its address.
+pub fn wait_online(client: &Client<'_>) -> Result<Ipv4Addr> {
+    let interface = client.wait_up()?;
+    let route = format!("ip route replace {BEHIND_ADDRESS} dev {}", interface.name);
+    client.guest.check(&route)?;
+    Ok(interface.local)
+}
+
+/// Pings a subscriber from the core with packets that have to be fragmented inside the tunnel.
+pub fn ping(lab: &Lab, subscriber: Ipv4Addr) -> Result<()> {
+    let options = ["-c", "1", "-W", "1", "-s", "1450", "-M", "dont"];
+    run(lab
+        .behind
+        .command("ping")
+        .args(options)
+        .arg(subscriber.to_string()))
+    .map(drop)
+}
+
+/// Keeps packets flowing from the core to a subscriber, so that a gap in the protection would show.
+pub fn keep_pinging(lab: &Lab, subscriber: Ipv4Addr) -> Result<ProcessGroup> {
+    let mut ping = lab.behind.command("ping");
+    ping.args(["-q", "-i", "0.02", "-w", "600", &subscriber.to_string()]);
+    ProcessGroup::spawn(
+        ping.stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null()),
+    )
+}
+
+/// Captures the UDP and ESP packets of the guest behind a tap.
+pub fn capture(lab: &Lab, tap: &str) -> Result<Capture> {
+    Capture::start(&lab.lns, tap, "udp or esp", lab.directory())
+}
+
+/// As [`expect_no_clear_text`], for a node that must have sent ESP.
+pub fn expect_only_esp(lab: &Lab, capture: &Capture, node: &Guest, esp_source: Ipv4Addr) -> Result<()> {
+    let encrypted = expect_no_clear_text(lab, capture, node, esp_source)?;
+    expect_that(encrypted > 0, || "the capture has no ESP from the LNS".to_owned())
+}
+
+/// Fails if the node has sent an L2TP datagram in clear text, or a fragment. Returns the number of its ESP packets.
+pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_source: Ipv4Addr) -> Result<u32> {
+    // The capture is complete once it has this datagram.
+    let last = lab
+        .lns
+        .enter(|| std::net::UdpSocket::bind("0.0.0.0:0")?.send_to(b"end", (node.address, 9)))?;
+    last.map_err(|source| LabError::io("a UDP socket", source))?;
+    let packets = retry(|| {
+        let packets = capture.fields(&["ip.src", "udp.srcport", "udp.dstport", "esp.spi", "ip.flags.mf"])?;
+        expect_that(packets.contains("\t9\t"), || {
+            "the capture does not end".to_owned()
+        })
+        .map(|()| packets)
+    })?;
+    let (lns, esp_source) = (LNS.to_string(), esp_source.to_string());
+    let mut encrypted = 0;
+    for packet in packets.lines() {
+        let [source, port, _, spi, more_fragments] = packet.split('\t').collect::<Vec<_>>()[..] else {
+            continue;
+        };
+        let is_ours = source == lns || source == esp_source;
+        let is_wrong = is_ours && (port == "1701" || ["1", "True"].contains(&more_fragments));
+        expect_that(!is_wrong, || {
+            format!("the LNS sent clear text or a fragment: {packet}")
+        })?;
+        encrypted += u32::from(source == esp_source && !spi.is_empty());
+    }
+    Ok(encrypted)
+}
+
+/// Holdfast in a guest.
+pub struct Node {
+    pub guest: Guest,
+}
+
+impl Node {
+    /// Boots a guest and writes the configuration, to which `sections` adds. Each user's password is the user's name.
+    pub fn boot(lab: &Lab, image: &Image, id: u8, sections: &str) -> Result<Self> {
+        let guest = boot(lab, image)?;
+        guest.put(&own_program().with_file_name("holdfast"))?;
+        let user = |name| format!("[[user]]\nname = '{name}'\npassword = '{name}'\n");
+        let users = ["ada", "bob", "eve"].map(user).concat();
+        guest.write(
+            "holdfast.toml",
+            &format!(
+                "[node]\nid = {id}\ndata_dir = '/var/lib/holdfast'\nshards = 1\n[tun]\nfast_path = []\n\
+                 [[pool]]\nname = 'default'\nprefixes = ['{POOL}']\n{users}{sections}"
+            ),
+        )?;
+        guest.check(&format!(
+            "modprobe tun; mkdir -p /run/holdfast; ip addr add {LNS}/32 dev lo
+            echo 1 >/proc/sys/net/ipv4/ip_forward"
+        ))?;
+        Ok(Self { guest })
+    }
+
+    /// Has the router send the packets for a prefix to this node.
+    pub fn attract(&self, lab: &Lab, prefix: impl std::fmt::Display) -> Result<()> {
+        lab.lns
+            .ip(&format!("route replace {prefix} via {}", self.guest.address))
+            .map(drop)
+    }
+
+    pub fn start(&self) -> Result<()> {
+        let run = "/share/holdfast run --config /share/holdfast.toml >>/share/holdfast.log 2>&1 &";
+        self.guest.check(run).map(drop)
+    }
+
+    pub fn wait_ready(&self) -> Result<()> {
+        retry(|| self.json("status")).map(drop)
+    }
+
+    pub fn kill_and_restart(&self) -> Result<()> {
+        self.guest.check(KILL)?;
+        self.start()?;
+        self.wait_ready()
+    }
+
+    /// Runs a command of Holdfast's, whatever its exit status.
+    pub fn ask(&self, command: &str) -> Result<String> {
+        let output = self.guest.run(&format!(
+            "/share/holdfast {command} --config /share/holdfast.toml"
+        ))?;
+        Ok(output.stdout + &output.stderr)
+    }
+
+    pub fn json(&self, command: &str) -> Result<Value> {
+        let text = self.ask(&format!("{command} --json"))?;
+        serde_json::from_str(&text).map_err(|_| LabError::unmet(format!("holdfast {command}: {text}")))
+    }
+
+    /// Waits until the output of a command contains a text.
+    pub fn expect(&self, command: &str, text: &str) -> Result<()> {
+        retry(|| {
+            let said = self.ask(command)?;
+            expect_that(said.contains(text), || {
+                format!("holdfast {command} does not say {text:?}:\n{said}")
+            })
+        })
+    }
+
+    /// Waits until the node has dropped a packet for this reason.
+    pub fn expect_drop(&self, reason: &str) -> Result<()> {
+        retry(|| {
+            let status = self.json("status --counters")?;
+            let mut rows = status["counters"].as_array().into_iter().flatten();
+            let has_it = rows.any(|row| row["labels"]["reason"] == reason && row["value"] != 0);
+            expect_that(has_it, || format!("no packet was dropped as {reason}"))
+        })
+    }
+
+    /// Adds the logs to a failure.
+    pub fn explain<T>(&self, result: Result<T>) -> Result<T> {
+        result.map_err(|error| {
+            let charon = self.guest.read("charon.log");
+            let charon: Vec<_> = charon.lines().collect();
+            let charon = charon[charon.len().saturating_sub(30)..].join("\n");
+            let holdfast = self.guest.read("holdfast.log");
+            LabError::unmet(format!("{error}\n-- charon\n{charon}\n-- holdfast\n{holdfast}"))
+        })
+    }
+}

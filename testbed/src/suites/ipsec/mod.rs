@@ -1,0 +1,44 @@
+//! L2TP/IPsec with strongSwan at both ends. Holdfast runs in a guest too, because the host's kernel may lack ESP.
+//!
+//! The lab's namespace `lns` is only a router here, and the NAT of some clients.
+
+mod bed;
+mod cluster;
+mod routed;
+mod transport;
+
+use super::parallel::{LabTest, run_all};
+use super::{Context, Outcome};
+use crate::lab::apt;
+use crate::lab::image::Image;
+
+const TESTS: &[LabTest] = &[
+    LabTest {
+        name: "transport mode: IKEv1 and IKEv2 behind one NAT, and no clear text through the loss of SA, charon or daemon",
+        guests: 4,
+        run: transport::one_node,
+    },
+    LabTest {
+        name: "routed mode: a LAC and a site, and no clear text through the loss of route, SA or daemon",
+        guests: 2,
+        run: routed::one_node,
+    },
+];
+
+const LONG_TESTS: &[LabTest] = &[LabTest {
+    name: "transport mode in a cluster: one node holds the address, and another takes it over",
+    guests: 4,
+    run: cluster::holder_dies,
+}];
+
+pub fn run(context: &Context) -> Outcome {
+    let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
+    let prepare = || {
+        apt::install_missing(&[("nft", "nftables"), ("ping", "iputils-ping")])?;
+        Image::prepare_for_ipsec()
+    };
+    context.with_node(|_| match prepare() {
+        Ok(image) => run_all(&image, &tests, &context.filter),
+        Err(error) => Outcome::single("image", Err(error.to_string())),
+    })
+}
