@@ -17,6 +17,8 @@ const CYCLE: Duration = Duration::from_secs(31);
 const CALM: Duration = Duration::from_secs(10);
 /// The same where some are lost.
 const CALM_LOSSY: Duration = Duration::from_secs(26);
+/// No node, LAC or far end is silent for longer before it sends a HELLO.
+const LONGEST_HELLO: Duration = Duration::from_secs(20);
 /// How long an echo and its answer may be under way.
 const ROUND_TRIP: Duration = Duration::from_secs(1);
 
@@ -28,6 +30,13 @@ pub(super) struct Kept {
     disconnected: BTreeSet<CallNumber>,
 }
 
+impl Kept {
+    fn note_given_up(&mut self, peer: usize, at: Duration) {
+        let latest = self.given_up.entry(peer).or_default();
+        *latest = at.max(*latest);
+    }
+}
+
 impl Invariant for Kept {
     const NAME: &'static str = "kept";
 
@@ -35,18 +44,25 @@ impl Invariant for Kept {
         let knew = |lac: &usize| {
             let given_up = self.given_up.get(lac);
             // An idle peer finds out when its next HELLO gets no answer.
-            given_up.is_some_and(|at| *at + far::HELLO_INTERVAL + CYCLE + ROUND_TRIP > world.now())
+            given_up.is_some_and(|at| *at + LONGEST_HELLO + CYCLE + ROUND_TRIP > world.now())
         };
         match fact {
             Fact::Effect {
                 effect: Effect::TunnelChanged { row, .. },
                 ..
             } if row.state() != TunnelState::Established && may_give_up(world) => {
-                self.given_up.extend(lac_of(row).map(|lac| (lac, world.now())));
+                lac_of(row)
+                    .into_iter()
+                    .for_each(|lac| self.note_given_up(lac, world.now()));
                 Ok(())
             }
             Fact::EchoesLost { line } if each_echo_met_a_fault(world) => {
-                self.given_up.insert(far_end(*line), world.now());
+                self.note_given_up(far_end(*line), world.now());
+                Ok(())
+            }
+            // It acknowledges messages for a while yet, so the cluster finds out that much later.
+            Fact::FarGaveUp { line } if may_give_up(world) => {
+                self.note_given_up(far_end(*line), world.now() + far::MOURNING);
                 Ok(())
             }
             Fact::DisconnectOrdered { serial } => {

@@ -111,6 +111,8 @@ pub enum Fact {
     LineDown { line: usize, loss: Loss },
     /// A far end, or the next LNS, gives a link up whose echoes got no answer.
     EchoesLost { line: usize },
+    /// A far end has given up a tunnel, because a message got no answer.
+    FarGaveUp { line: usize },
     /// A node's table changed.
     Effect { node: u64, effect: Effect },
     /// The Raft group has other members, as a node sees it that has `applied` so much.

@@ -18,9 +18,9 @@ use crate::caller;
 /// The first of them; the last octet tells them from the LACs.
 const FIRST: u8 = 200;
 /// How long a tunnel that is over goes on acknowledging (RFC 2661 §5.7).
-const MOURNING: Duration = Duration::from_secs(31);
-/// A silent tunnel gets a HELLO after this time. No LAC waits longer.
-pub const HELLO_INTERVAL: Duration = Duration::from_secs(15);
+pub const MOURNING: Duration = Duration::from_secs(31);
+/// A silent tunnel gets a HELLO after this time.
+const HELLO_INTERVAL: Duration = Duration::from_secs(15);
 /// Between its echoes, and from the last of so many that got no answer to the end of the link.
 pub const ECHO_INTERVAL: Duration = Duration::from_secs(20);
 pub const ECHO_FAILURES: u32 = 3;
@@ -197,6 +197,9 @@ impl Far {
                 let seed = self.dice.seed();
                 match event {
                     ExtendedEvent::Basic(event) => {
+                        if matches!(event, Event::Closed(CloseReason::NoAnswer)) {
+                            self.facts.push(Fact::FarGaveUp { line: self.line });
+                        }
                         self.taken += u32::from(matches!(event, Event::CallRequested { .. }));
                         lost.extend(tunnel.on_event(now, event, &link, (seed, self.taken)));
                     }
