@@ -278,7 +278,7 @@ impl Acceptor {
     }
 
     async fn read(&self, node: NodeId, stream: &mut TlsStream<TcpStream>) -> Ended {
-        let (mut assembly, mut pauses) = (Assembly::default(), StreamPauses::default());
+        let (mut assembly, mut pauses) = (Assembly::default(), StreamPauses::new(clock::since_boot()));
         loop {
             let received = stream::read(stream).await;
             pauses.note_frame(clock::since_boot());

@@ -10,18 +10,25 @@ use super::Relay;
 use crate::io::inbound::{SETUP_LIFE, is_setup_frame};
 
 /// Tracks the pauses of one inbound stream.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct StreamPauses {
-    last_frame: Option<Duration>,
+    last_frame: Duration,
     /// When the last pause of [`SETUP_LIFE`] or more ended.
     resumed: Option<Duration>,
 }
 
 impl StreamPauses {
+    /// For a stream whose first frame arrived at `opened`.
+    pub fn new(opened: Duration) -> Self {
+        Self {
+            last_frame: opened,
+            resumed: None,
+        }
+    }
+
     /// Must be called for every frame of the stream, including empty ones.
     pub fn note_frame(&mut self, now: Duration) {
-        let before = self.last_frame.replace(now);
-        if before.is_some_and(|before| now >= before + SETUP_LIFE) {
+        if now >= std::mem::replace(&mut self.last_frame, now) + SETUP_LIFE {
             self.resumed = Some(now);
         }
     }
@@ -29,8 +36,8 @@ impl StreamPauses {
     /// Whether the frame that was noted last must be dropped. TCP needs several round trips to deliver its backlog, so
     /// frames count as old for [`SETUP_LIFE`] after a pause.
     pub fn is_stale(&self, relay: &Relay) -> bool {
-        let times = self.resumed.zip(self.last_frame);
-        times.is_some_and(|(resumed, now)| now < resumed + SETUP_LIFE)
+        self.resumed
+            .is_some_and(|resumed| self.last_frame < resumed + SETUP_LIFE)
             && match relay.session {
                 Some(_) => is_setup_frame(&relay.octets),
                 None => relay.tunnel == 0,
@@ -58,8 +65,8 @@ mod tests {
     }
 
     fn after(frames_ms: &[u64]) -> StreamPauses {
-        let mut pauses = StreamPauses::default();
-        for at in frames_ms {
+        let mut pauses = StreamPauses::new(Duration::from_millis(frames_ms[0]));
+        for at in &frames_ms[1..] {
             pauses.note_frame(Duration::from_millis(*at));
         }
         pauses

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast::engine::orders;
 use holdfast::members::remote_orders::{RemoteOrder, StillThere};
 use holdfast::members::{ClusterView, relayed};
-use holdfast::peers::{Frame, Relay};
+use holdfast::peers::{Frame, Relay, StreamPauses};
 use holdfast::table::ReplyTo;
 use holdfast::traffic::{Reports, Totals};
 use holdfast_cluster::commands::Assign;
@@ -121,7 +121,8 @@ impl Relayable {
 impl Process {
     /// A message from another node.
     pub fn on_wire(&mut self, from: u64, wire: Wire) {
-        let pauses = self.pauses.entry(from).or_default();
+        let started = StreamPauses::new(self.started);
+        let pauses = self.pauses.entry(from).or_insert(started);
         if wire.is_stream() {
             pauses.note_frame(self.now);
         }

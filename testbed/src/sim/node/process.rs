@@ -96,6 +96,8 @@ pub struct Process {
     /// CoA and Disconnect requests that this process has received and not answered yet.
     pub(super) orders: Vec<RemoteOrder>,
     pub(super) relayable: Relayable,
+    /// By this node's clock.
+    pub(super) started: Duration,
     /// Of the stream from each other node.
     pub(super) pauses: BTreeMap<u64, StreamPauses>,
     pub(super) dice: Dice,
@@ -165,6 +167,7 @@ impl Process {
             orders: Vec::new(),
             relayable: Relayable::default(),
             pauses: BTreeMap::new(),
+            started: now,
             dice,
             now,
             unix: Duration::ZERO,
