@@ -301,7 +301,9 @@ fn an_incarnation_that_is_kept_is_found_in_ten_hasty_seeds() {
 
 #[test]
 fn a_block_that_is_leased_twice_is_found_in_three_seeds() {
-    assert_eq!(found_by(Bug::BlockLeasedTwice, 3), "addresses");
+    // A restarted node replays its log without this bug, so its table differs and another invariant may fail first.
+    let mut failures = (1..=3).filter_map(|seed| run_seed(seed, Some(Bug::BlockLeasedTwice)).failure);
+    assert!(failures.any(|failure| failure.invariant == "addresses"));
 }
 
 #[test]

@@ -4,8 +4,9 @@
 //! reaches the core's router has therefore left in clear text. The suite `ipsec` has real SAs.
 
 use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
 
-use super::super::bed::{ANYCAST, CORE, FIRST_LAC};
+use super::super::bed::{ANYCAST, Bed, CORE, FIRST_LAC};
 use super::super::error::Result;
 use super::super::stage::Stage;
 use crate::lab::capture::{Capture, retry};
@@ -23,10 +24,19 @@ pub fn sections() -> String {
 pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
     let filter = format!("udp and (src {ANYCAST} and dst net 10.10.1.0/28 or port 9)");
     let capture = Capture::start(&stage.bed.router(2).namespace, "any", &filter, stage.bed.folder())?;
-    let holder = wait_for_holder(stage, None)?;
-    stage.note(format!("node {holder}"));
-    stage.event(|bed| bed.node(holder)?.kill())?;
-    wait_for_holder(stage, Some(holder))?;
+    let holder = wait_for_holder(&stage.bed, None)?;
+    let mut took = Duration::ZERO;
+    stage.event(|bed| {
+        let killed = Instant::now();
+        bed.node(holder)?.kill()?;
+        wait_for_holder(bed, Some(holder))?;
+        took = killed.elapsed();
+        Ok(())
+    })?;
+    stage.note(format!(
+        "the IPsec address left node {holder} within {} ms",
+        took.as_millis()
+    ));
     stage.restore()?;
 
     // The owner's default route still leads to the LACs, through the core.
@@ -34,7 +44,7 @@ pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
     stage.event(|bed| bed.set_router_link(1, owner, false))?;
     stage.bed.set_router_link(1, owner, true)?;
     stage.restore()?;
-    wait_for_holder(stage, None)?;
+    wait_for_holder(&stage.bed, None)?;
 
     let last = || std::net::UdpSocket::bind((CORE, 0))?.send_to(b"end", (FIRST_LAC, 9));
     stage.bed.core.enter(last)??;
@@ -52,13 +62,11 @@ pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
 }
 
 /// Waits until exactly one node announces the address, other than `former`.
-fn wait_for_holder(stage: &Stage, former: Option<u8>) -> Result<u8> {
-    Ok(retry(|| {
-        match stage.bed.router(1).nodes_for(&ADDRESS.to_string()) {
-            Ok(nodes) if nodes.len() == 1 && Some(nodes[0]) != former => Ok(nodes[0]),
-            other => Err(LabError::unmet(format!(
-                "the IPsec address is announced by {other:?}"
-            ))),
-        }
+fn wait_for_holder(bed: &Bed, former: Option<u8>) -> Result<u8> {
+    Ok(retry(|| match bed.router(1).nodes_for(&ADDRESS.to_string()) {
+        Ok(nodes) if nodes.len() == 1 && Some(nodes[0]) != former => Ok(nodes[0]),
+        other => Err(LabError::unmet(format!(
+            "the IPsec address is announced by {other:?}"
+        ))),
     })?)
 }

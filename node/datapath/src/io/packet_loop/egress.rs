@@ -35,6 +35,8 @@ impl Worker {
             let Ok(message) = self.shard.mailbox.outgoing.try_recv() else {
                 break;
             };
+            // The message's tunnel may be new, and its entry says whether the message needs IPsec.
+            self.take_updates();
             let result = match message {
                 Outgoing::Control {
                     tunnel,
@@ -83,6 +85,8 @@ impl Worker {
                 // An LNS that we dial may have answered from another port, which the table does not have yet.
                 Some((if matches!(via, Via::Sa(_)) { to } else { peer }, via))
             }
+            // The tunnel has just been removed, and may have needed IPsec.
+            None if tunnel.is_some() && self.table.ipsec().is_in_use() => None,
             None => self.table.ipsec().stray_egress(local, peer, payload),
         }
     }
@@ -466,6 +470,29 @@ pub(super) mod tests {
         worker.flush();
         // The last is of a session without numbers: its DSCP is seen outside, its ECN is not.
         assert_eq!(arrivals(&lac, 4), [(0, 0x09), (0, 0x08), (0, 0x08), (0xb8, 0)]);
+    }
+
+    /// A site's SCCRQ is queued right behind its tunnel, and its StopCCN can be overtaken by the tunnel's removal.
+    #[test]
+    fn no_message_of_a_tunnel_with_ipsec_leaves_before_or_after_its_entry() {
+        let (mut worker, remote, _core) = worker();
+        let mut entry = tunnel(4);
+        (entry.peer, entry.local) = (worker.shard.sockets[0].address, None);
+        (entry.ipsec, entry.is_dialled) = (Some(crate::dataplane::ipsec::Mode::Routed), true);
+        let (id, peer) = (entry.tunnel, entry.peer);
+        for update in [TableUpdate::Tunnel(entry), TableUpdate::RemoveTunnel(id)] {
+            let message = Outgoing::Control {
+                tunnel: Some(id),
+                local: None,
+                peer,
+                datagram: vec![0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0],
+            };
+            remote.updates.try_send(update).expect("there is room");
+            remote.outgoing.try_send(message).expect("there is room");
+            worker.send_outgoing();
+        }
+        let totals = worker.shard.counters.totals();
+        assert_eq!((totals.sent, totals.dropped(DropReason::NoIpsec)), (0, 2));
     }
 
     /// Lets one packet of each kind come in: from another node, from the core, and data and an echo from the LAC.
