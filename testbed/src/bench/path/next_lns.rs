@@ -6,7 +6,7 @@ use std::path::Path;
 use super::bed::{Bed, CORE};
 use crate::lab::error::{LabError, Result};
 use crate::next_lns;
-use crate::node_config::NodeUnderTest;
+use crate::node_config::{NodeUnderTest, Settings};
 
 /// Where it listens.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
@@ -19,7 +19,11 @@ pub fn sections() -> String {
 /// Starts it, on the cores that are not the server's.
 pub fn start(bed: &Bed, program: &Path) -> Result<NodeUnderTest> {
     bed.core.ip(&format!("addr replace {ADDRESS}/24 dev eth0"))?;
-    let settings = next_lns::settings(&bed.core, ADDRESS, CORE);
+    let settings = Settings {
+        // An XDP program on the core's interface would disturb the count of arrivals.
+        tun_lines: "fast_path = []\n".to_owned(),
+        ..next_lns::settings(&bed.core, ADDRESS, CORE)
+    };
     let mut node =
         NodeUnderTest::with(program, &settings).map_err(|source| LabError::io("configuration", source))?;
     node.daemon.start().map_err(LabError::unmet)?;
