@@ -163,7 +163,7 @@ pub fn refuse(local: TunnelId, candidate: &Candidate, why: NoRoom) -> Refusal {
 
 /// FNV-1a, 64 bits. The function is fixed: the row is read by other versions and other nodes. An attacker who could make
 /// octets collide gains nothing: a repeat is only acknowledged.
-fn hash(octets: &[u8]) -> u64 {
+pub(crate) fn hash(octets: &[u8]) -> u64 {
     octets.iter().fold(0xcbf2_9ce4_8422_2325, |hash, octet| {
         (hash ^ u64::from(*octet)).wrapping_mul(0x0000_0100_0000_01b3)
     })

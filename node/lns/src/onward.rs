@@ -71,6 +71,8 @@ pub struct PassedOn<T> {
     /// The call that carries it.
     call: Option<SessionIds>,
     frames: Vec<Vec<u8>>,
+    /// Hashes of the frames that had waited for the call, and have been sent.
+    released: Vec<u64>,
     last: Arc<Reason>,
     /// When the current target got its turn.
     waits_since: Option<Duration>,
@@ -101,6 +103,7 @@ impl<T> PassedOn<T> {
             asked: None,
             call: None,
             frames: Vec::new(),
+            released: Vec::new(),
             last: Arc::default(),
             waits_since: None,
             wake_at: None,
@@ -208,6 +211,11 @@ impl<T> PassedOn<T> {
                 self.call = Some(call);
                 self.wake_at = None;
                 self.commands.push_back(Command::Taken(call));
+                self.released = self
+                    .frames
+                    .iter()
+                    .map(|frame| crate::acceptor::hash(frame))
+                    .collect();
                 let frames = std::mem::take(&mut self.frames).into_iter();
                 self.commands
                     .extend(frames.map(|frame| Command::SendFrame(call, frame)));
@@ -225,6 +233,12 @@ impl<T> PassedOn<T> {
 
     /// A frame that was not passed on by itself: the call is not there yet, or it was not then.
     pub fn handle_frame(&mut self, frame: Vec<u8>) {
+        // A retransmission that another node has relayed can arrive after the link has opened, and would restart it.
+        let hash = crate::acceptor::hash(&frame);
+        if let Some(at) = self.released.iter().position(|released| *released == hash) {
+            self.released.swap_remove(at);
+            return;
+        }
         match self.call {
             Some(call) => self.commands.push_back(Command::SendFrame(call, frame)),
             None if self.frames.len() < FRAMES_MAX => self.frames.push(frame),
@@ -310,6 +324,22 @@ mod tests {
             }
         }
         assert_eq!(tried, ['a', 'b', 'c']);
+    }
+
+    #[test]
+    fn one_late_copy_of_a_frame_that_has_waited_is_dropped() {
+        let mut passed = PassedOn::begin(VecDeque::from(['a']), 1);
+        passed.handle_tunnel(at(0), Some(CALL.0));
+        passed.handle_frame(vec![1]);
+        passed.handle_outcome(at(5), 1, Ok(CALL));
+        wants(&mut passed);
+        [1, 2, 1]
+            .into_iter()
+            .for_each(|frame| passed.handle_frame(vec![frame]));
+        assert_eq!(
+            wants(&mut passed),
+            [2, 1].map(|frame| Command::SendFrame(CALL, vec![frame]))
+        );
     }
 
     #[test]
