@@ -167,8 +167,9 @@ impl Bed {
         packet: &[u8],
     ) -> Result<bool, TestCaseError> {
         let mut frame = ethernet(packet);
-        // Short frames are filled up.
+        // Short frames are padded, and a wrong length in the IP header can make the padding part of the packet.
         frame.resize(frame.len().max(LEAST_FRAME), 0);
+        let mut inner = frame[ETHERNET..].to_vec();
         let frame = datagram.tagged(frame);
         let (verdict, out) = self.kernel.try_out("core", &frame);
         if verdict == PASS {
@@ -176,7 +177,6 @@ impl Bed {
             return Ok(false);
         }
         prop_assert_eq!(verdict, REDIRECT);
-        let mut inner = packet.to_vec();
         one_hop_less(&mut inner);
         let routed = downlink::route(&self.table, &inner);
         let (index, view) = routed.map_err(|reason| TestCaseError::fail(format!("{reason:?}")))?;
