@@ -32,7 +32,7 @@ ca = "/etc/holdfast/ca.pem"
 certificate = "/etc/holdfast/node-1.pem"
 key = "/etc/holdfast/node-1.key"
 [anycast]
-addresses = ["192.0.2.1", "192.0.2.2"]
+addresses = ["192.0.2.1"]
 neighbours = ["10.1.1.1", "10.2.1.1"]
 [[member]]
 id = 1
