@@ -31,7 +31,7 @@ section! {
         call_number: Option<String> = name::<64>().example("030123456").optional("none"),
         /// Place the outgoing call through a tunnel that a LAC of this `[[lac]]` has opened, instead of opening a tunnel to
         /// `endpoints`.
-        lac: Option<String> = name::<64>().example("carrier").optional("none"),
+        lac: Option<String> = name::<64>().example("far").optional("none"),
         /// The tunnel secret shared with the remote site. Both ends authenticate each other with it.
         secret: Option<Secret> = secret("secret_file", "berlin", "tunnel secret")
             .example("a long random secret").optional("none"),

@@ -70,6 +70,12 @@ name = "lyon"
 endpoints = ["192.0.2.9"]
 user = "rome"
 password_file = "bob"
+[[site]]
+name = "shop"
+lac = "near"
+call_number = "1"
+user = "rome"
+password = "x"
 [[user]]
 name = "ada"
 password = "x"
