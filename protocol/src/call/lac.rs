@@ -17,7 +17,7 @@
 //!
 //! In wait-tunnel the peer cannot name the session yet; a message that does is ignored.
 
-use super::{CallAction as Action, CallInput as Input, CallState as State};
+use super::{CallAction as Action, CallInput as Input, CallState as State, unexpected};
 
 /// The table above.
 pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
@@ -25,7 +25,7 @@ pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
         State::Idle => idle(input),
         State::WaitTunnel => wait_tunnel(input),
         State::WaitReply => wait_reply(input),
-        State::Established => established(input),
+        State::Established => unexpected(State::Established, input),
         // A state of the LNS's machine: no call at a LAC is ever in it.
         State::WaitConnect => (Action::CleanUp, State::Idle),
     }
@@ -71,20 +71,6 @@ fn wait_reply(input: Input) -> (Action, State) {
         }
         Input::Cdn | Input::ConnectedAcceptable | Input::ConnectedRefused => (Action::CleanUp, State::Idle),
         Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::WaitReply),
-    }
-}
-
-fn established(input: Input) -> (Action, State) {
-    match input {
-        Input::Cdn => (Action::CleanUp, State::Idle),
-        Input::RequestAcceptable
-        | Input::RequestRefused
-        | Input::Reply
-        | Input::ReplyRefused
-        | Input::ConnectedAcceptable
-        | Input::ConnectedRefused
-        | Input::Close => (Action::SendCdn, State::Idle),
-        Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::Established),
     }
 }
 

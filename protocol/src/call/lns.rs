@@ -15,14 +15,14 @@
 //!
 //! An OCRP or OCCN for an incoming call counts as an ICRP that is not acceptable.
 
-use super::{CallAction as Action, CallInput as Input, CallState as State};
+use super::{CallAction as Action, CallInput as Input, CallState as State, unexpected};
 
 /// The table above.
 pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
     match state {
         State::Idle => idle(input),
         State::WaitConnect => wait_connect(input),
-        State::Established => established(input),
+        State::Established => unexpected(State::Established, input),
         // States of the LAC's machine: no call at an LNS is ever in one.
         State::WaitTunnel | State::WaitReply => (Action::CleanUp, State::Idle),
     }
@@ -48,20 +48,6 @@ fn wait_connect(input: Input) -> (Action, State) {
         | Input::Close => (Action::SendCdn, State::Idle),
         Input::Cdn => (Action::CleanUp, State::Idle),
         Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::WaitConnect),
-    }
-}
-
-fn established(input: Input) -> (Action, State) {
-    match input {
-        Input::RequestAcceptable
-        | Input::RequestRefused
-        | Input::Reply
-        | Input::ReplyRefused
-        | Input::ConnectedAcceptable
-        | Input::ConnectedRefused
-        | Input::Close => (Action::SendCdn, State::Idle),
-        Input::Cdn => (Action::CleanUp, State::Idle),
-        Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, State::Established),
     }
 }
 

@@ -203,6 +203,21 @@ pub struct CallSnapshot {
     pub dial: Option<Box<Dial>>,
 }
 
+/// Any input, in a call that the peer knows, other than the one that advances the call.
+fn unexpected(state: CallState, input: CallInput) -> (CallAction, CallState) {
+    match input {
+        CallInput::Cdn => (CallAction::CleanUp, CallState::Idle),
+        CallInput::RequestAcceptable
+        | CallInput::RequestRefused
+        | CallInput::Reply
+        | CallInput::ReplyRefused
+        | CallInput::ConnectedAcceptable
+        | CallInput::ConnectedRefused
+        | CallInput::Close => (CallAction::SendCdn, CallState::Idle),
+        CallInput::Dial | CallInput::TunnelOpen | CallInput::Answered => (CallAction::Nothing, state),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,7 @@
 //! The state machines of outgoing calls (RFC 2661 §7.5). An ICRP or ICCN for such a call counts as an OCRP that is not
 //! acceptable.
 
-use super::{CallAction as Action, CallInput as Input, CallState as State};
+use super::{CallAction as Action, CallInput as Input, CallState as State, unexpected};
 
 /// The LAC, which dials (§7.5.1). [`State::WaitConnect`] is the RFC's wait-cs-answer.
 ///
@@ -61,21 +61,6 @@ pub(super) fn at_lns(state: State, input: Input) -> (Action, State) {
 
 const DISCONNECT: (Action, State) = (Action::SendCdn, State::Idle);
 const CLEAN_UP: (Action, State) = (Action::CleanUp, State::Idle);
-
-/// Any input, in a call that the peer knows, other than the one that advances the call.
-fn unexpected(state: State, input: Input) -> (Action, State) {
-    match input {
-        Input::Cdn => CLEAN_UP,
-        Input::RequestAcceptable
-        | Input::RequestRefused
-        | Input::Reply
-        | Input::ReplyRefused
-        | Input::ConnectedAcceptable
-        | Input::ConnectedRefused
-        | Input::Close => DISCONNECT,
-        Input::Dial | Input::TunnelOpen | Input::Answered => (Action::Nothing, state),
-    }
-}
 
 #[cfg(test)]
 mod tests {
