@@ -110,7 +110,7 @@ pub enum Payload {
 pub struct Ipsec {
     pub(super) rules: Arc<Rules>,
     pub(super) channels: Arc<Channels>,
-    /// Set for good by the first rule or protected tunnel. Until then, no datagram needs a check.
+    /// Set permanently by the first rule or protected tunnel. Until then, no datagram needs a check.
     pub(super) is_in_use: bool,
 }
 

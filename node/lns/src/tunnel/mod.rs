@@ -379,7 +379,7 @@ impl Tunnel {
         self.settle(now);
     }
 
-    /// Asks the peer for a sign of life.
+    /// Sends a HELLO, so that the peer answers.
     pub fn probe(&mut self, now: Now) {
         self.connection.probe(now.monotonic);
         self.settle(now);
