@@ -39,6 +39,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config
         // Few rows have one, and a table has many rows.
         .boxed(".holdfast.records.SessionRow.site")
+        // It can hold keys; see `src/ids.rs`.
+        .skip_debug([".holdfast.records.NcpRow"])
         .compile_fds(files)?;
     Ok(())
 }

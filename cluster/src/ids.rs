@@ -214,6 +214,25 @@ impl SessionRow {
     }
 }
 
+/// Leaves out the MPPE keys, so that no log line or panic message with a row shows them.
+impl std::fmt::Debug for crate::records::NcpRow {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        const CCP: u32 = 0x80fd;
+        let mut row = f.debug_struct("NcpRow");
+        row.field("protocol", &self.protocol).field("open", &self.open);
+        if self.protocol == CCP {
+            return row.finish_non_exhaustive();
+        }
+        row.field("request_id", &self.request_id)
+            .field("request_hash", &self.request_hash)
+            .field("local", &self.local)
+            .field("peer", &self.peer)
+            .field("dns", &self.dns)
+            .field("fixed", &self.fixed)
+            .finish()
+    }
+}
+
 impl PppRow {
     /// Whether any network protocol is open.
     pub fn is_open(&self) -> bool {

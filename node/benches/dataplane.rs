@@ -69,6 +69,7 @@ fn table(sessions: u32) -> ForwardingTable {
             mtu: 1460,
             mss_clamp: true,
             sequencing: false,
+            mppe: None,
             filters: 0,
             limits: holdfast::dataplane::rate::Limits::default(),
             magics: Magics { local: 7, peer: 9 },

@@ -8,10 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dataplane_common::*;
+use holdfast::dataplane::mppe::{Chain, Checkpoint};
 use holdfast::dataplane::sequence::{BLOCK, SendSequence};
 use holdfast::dataplane::{DropReason, SessionShared, TableUpdate};
 use holdfast::io::inbound::INBOUND_CAPACITY;
+use holdfast::io::passage::{Destination, Lane, wire};
 use holdfast::io::{Inbound, NotPassed, Passage, PppRoute, SocketGroup, clock};
+use holdfast_cluster::NodeId;
 use holdfast_protocol::TunnelId;
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::{IpRecvTos, Ipv6RecvTClass};
@@ -318,6 +321,44 @@ fn ppp_and_user_data_share_the_numbers_and_the_next_block_is_asked_for_once() {
     assert_eq!(ns(&lac), BLOCK + 3);
 }
 
+#[test]
+fn an_encrypted_session_passes_no_clear_text_and_holds_packets_until_keys_are_reserved() {
+    let (mut lns, lac) = with_tunnels("127.0.0.1:0");
+    let (tunnel, down, up) = (tunnel_id(0x0101), [1; 16], [2; 16]);
+    let mut entry = lns.session(0x0101, 2, [10, 0, 0, 2]);
+    let stored = Checkpoint::new(&down, &up);
+    entry.mppe = Some(Box::new(stored));
+    lns.update(TableUpdate::Anchor(tunnel.group(), true));
+    lns.update(TableUpdate::Session(entry.clone()));
+
+    let packet = ping([10, 0, 0, 2], OWN, 1, 8, 0);
+    lac.send(&ip_data(0x0101, 2, &packet), lns.address());
+    lns.wait_for_drops(DropReason::Unencrypted, 1);
+    let mut frame = [&[0xff, 3, 0, 0xfd, 0, 0, 0, 0x21], &packet[..]].concat();
+    let mut forged = frame.clone();
+    Chain::new(&down).encrypt(&mut forged[4..]);
+    lac.send(&data(0x0101, 2, &forged), lns.address());
+    lns.wait_for_drops(DropReason::Undecryptable, 1);
+
+    Chain::new(&up).encrypt(&mut frame[4..]);
+    lac.send(&data(0x0101, 2, &frame), lns.address());
+    let Inbound::Mppe { request, .. } = lns.next(tunnel.shard(SHARDS)) else {
+        panic!("the answer needs a key")
+    };
+    let totals = lns.wait("nothing", |_| true);
+    assert_eq!(sum(&totals, |shard| shard.downlink), 0);
+    entry.mppe = stored.after(&request).map(Box::new);
+    lns.update(TableUpdate::Session(entry));
+    let mut answer = lac.receive().0;
+    assert_eq!(answer[6..12], [0xff, 3, 0, 0xfd, 0x90, 0]);
+    // RC4 decrypts by encrypting again.
+    Chain::new(&down).encrypt(&mut answer[10..]);
+    assert_eq!(
+        (&answer[12..15], &answer[30..34]),
+        (&[0, 0x21, 0x45][..], &[10, 0, 0, 2][..])
+    );
+}
+
 /// The control side sends an SCCRP after its update; the answer to it must find the tunnel.
 #[test]
 fn a_datagram_that_follows_an_update_finds_it_made() {
@@ -380,24 +421,50 @@ fn shutdown_sends_what_it_was_given_and_frees_the_address() {
     );
 }
 
-/// Another node that numbers sessions: what was passed to it, and whether it takes more.
-#[derive(Default)]
+/// A node of an older release that numbers sessions: what was passed to it, and whether it takes more.
 struct Owner {
     passed: Mutex<Vec<(TunnelId, Vec<u8>)>>,
     refuses: Mutex<Option<NotPassed>>,
+    socket: std::net::UdpSocket,
+}
+
+impl Default for Owner {
+    fn default() -> Self {
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
+        nix::sys::socket::setsockopt(&socket, nix::sys::socket::sockopt::ReusePort, &true)
+            .expect("an option");
+        Self {
+            passed: Mutex::default(),
+            refuses: Mutex::default(),
+            socket,
+        }
+    }
 }
 
 impl Passage for Owner {
-    fn pass(&self, tunnel: TunnelId, packet: &[u8]) -> Result<(), NotPassed> {
-        let refuses = *self.refuses.lock().expect("not poisoned");
-        if let Some(why) = refuses {
-            return Err(why);
-        }
-        self.passed
-            .lock()
-            .expect("not poisoned")
-            .push((tunnel, packet.to_vec()));
-        Ok(())
+    fn owner(&self, _: TunnelId) -> Option<NodeId> {
+        (*self.refuses.lock().expect("not poisoned") != Some(NotPassed::NoOwner)).then_some(NodeId::new(2))
+    }
+
+    fn destination(&self, _: NodeId) -> Option<Arc<Destination>> {
+        None
+    }
+
+    fn send_by_stream(&self, _: NodeId, tunnel: TunnelId, packet: &[u8]) -> bool {
+        let is_taken = self.refuses.lock().expect("not poisoned").is_none();
+        let mut passed = self.passed.lock().expect("not poisoned");
+        passed.extend(is_taken.then(|| (tunnel, packet.to_vec())));
+        is_taken
+    }
+
+    fn source(&self, _: u64) -> Option<(NodeId, Arc<wire::Key>)> {
+        None
+    }
+
+    fn confirm(&self, _: NodeId, _: Lane) {}
+
+    fn socket(&self) -> std::os::fd::BorrowedFd<'_> {
+        std::os::fd::AsFd::as_fd(&self.socket)
     }
 }
 
@@ -473,11 +540,11 @@ fn what_was_passed_here_is_numbered_or_dropped_and_never_passed_on() {
         tunnel_id(0x0101),
         ping([10, 1, 1, 1], [10, 0, 0, 9].into(), 1, 8, 0),
     );
-    assert!(entrance.take(tunnel, packet.clone()));
+    assert!(entrance.take(tunnel, &packet));
     lns.wait_for_drops(DropReason::PassAstray, 1);
     shared.sequence.begin_here();
     shared.sequence.grant(2 * BLOCK);
-    assert!(entrance.take(tunnel, packet.clone()));
+    assert!(entrance.take(tunnel, &packet));
     let expected = [
         &[0x08, 2, 1, 1, 0, 2, 0x10, 0, 0, 0, 0xff, 3, 0, 0x21],
         &packet[..],
@@ -489,7 +556,7 @@ fn what_was_passed_here_is_numbered_or_dropped_and_never_passed_on() {
         (Vec::new(), DropReason::MalformedIp),
         (vec![0x45; 10_000], DropReason::Oversize),
     ] {
-        assert!(entrance.take(tunnel, packet));
+        assert!(entrance.take(tunnel, &packet));
         lns.wait_for_drops(reason, 1);
     }
     let totals = lns.wait_for(|shard| shard.passed_in, 5);

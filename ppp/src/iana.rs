@@ -6,6 +6,10 @@ pub mod protocol {
     pub const IPV4: u16 = 0x0021;
     /// Internet Protocol version 6 (RFC 5072).
     pub const IPV6: u16 = 0x0057;
+    /// A packet that MPPE has encrypted (RFC 3078 §3).
+    pub const MPPE: u16 = 0x00fd;
+    /// Compression Control Protocol (RFC 1962).
+    pub const CCP: u16 = 0x80fd;
     /// IP Control Protocol (RFC 1332).
     pub const IPCP: u16 = 0x8021;
     /// IPv6 Control Protocol (RFC 5072).
@@ -38,6 +42,25 @@ pub mod code {
     pub const DISCARD_REQUEST: u8 = 11;
     pub const IDENTIFICATION: u8 = 12;
     pub const TIME_REMAINING: u8 = 13;
+    /// Of CCP (RFC 1962 §2.1).
+    pub const RESET_REQUEST: u8 = 14;
+    /// Of CCP (RFC 1962 §2.1).
+    pub const RESET_ACK: u8 = 15;
+}
+
+/// CCP configuration options (RFC 1962 §4).
+pub mod ccp_option {
+    /// MPPE and MPPC (RFC 3078 §2).
+    pub const MPPE: u8 = 18;
+}
+
+/// The bits of CCP's MPPE option (RFC 3078 §2.1).
+pub mod mppe_bit {
+    pub const STATELESS: u32 = 0x0100_0000;
+    pub const KEY_56: u32 = 0x80;
+    pub const KEY_128: u32 = 0x40;
+    pub const KEY_40: u32 = 0x20;
+    pub const MPPC: u32 = 0x01;
 }
 
 /// LCP configuration options (RFC 1661 §6).

@@ -1,10 +1,11 @@
-//! PPP for a network server: framing, the RFC 1661 automaton, LCP, PAP, CHAP, IPCP, IPV6CP.
+//! PPP for a network server: framing, the RFC 1661 automaton, LCP, PAP, CHAP, IPCP, IPV6CP, and CCP for MPPE.
 //!
 //! ```text
 //!             frames                    ppp::Link
 //!   peer <-----------------> frame ---> [gate] ---> Machine
 //!                                         |           |-- lcp   (Negotiator + LcpOptions)
 //!                     Commit / accepted   |           |-- auth  (PAP, CHAP-MD5, MS-CHAPv2)
+//!                                         |           |-- ccp   (Negotiator + MppeOptions)
 //!   session table <-----------------------+           `-- ncps  (Negotiator + IpcpOptions, ...)
 //! ```
 //!
@@ -26,6 +27,7 @@
 pub mod auth;
 mod automaton;
 mod cause;
+mod ccp;
 mod client;
 pub mod frame;
 pub mod iana;
@@ -33,6 +35,7 @@ mod ipcp;
 mod ipv6cp;
 mod lcp;
 mod link;
+pub mod mppe;
 mod ncp;
 mod negotiator;
 pub mod packet;

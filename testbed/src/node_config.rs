@@ -48,6 +48,8 @@ pub struct Settings {
     pub id: u64,
     /// Further lines of the section `[tun]`.
     pub tun_lines: String,
+    /// Further lines of the section `[l2tp]`.
+    pub l2tp_lines: &'static str,
     /// Further sections.
     pub sections: String,
     /// Program and arguments to be put in front of the node's own.
@@ -68,6 +70,7 @@ impl Default for Settings {
             lac: r#"host_name = "*""#,
             id: 1,
             tun_lines: String::new(),
+            l2tp_lines: "",
             sections: String::new(),
             launcher: Vec::new(),
         }
@@ -158,6 +161,7 @@ pub fn config(folder: &Path, data_dir: &Path, address: SocketAddr, settings: &Se
         lac,
         id,
         tun_lines,
+        l2tp_lines,
         sections,
         ..
     } = settings;
@@ -185,7 +189,7 @@ half_open_per_source = {half_open_per_source}
 sccrq_rate = {sccrq_rate}
 max_tunnels = 60000
 max_sessions = 1000000
-
+{l2tp_lines}
 [[pool]]
 name = "default"
 prefixes = ["{pool}"]

@@ -66,6 +66,8 @@ pub enum Bug {
     OrderNotForwarded,
     /// After a snapshot, tunnels are restored under the life that their earlier actors have used
     LifeReused,
+    /// A former owner keeps encrypting with the MPPE keys that its successor reserves
+    FormerOwnerEncrypts,
     /// All nodes allocate addresses from the same slice, which is harmless because the session table checks them
     SliceShared,
 }

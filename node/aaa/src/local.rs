@@ -6,11 +6,12 @@
 
 use std::collections::HashMap;
 
+use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_ppp::{AuthRequest, Secret};
 use ipnet::Ipv6Net;
 
 use super::conflict::SameUser;
-use crate::config::{UserConfig, UserPrefixes};
+use crate::config::{Mppe, UserConfig, UserPrefixes};
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route, Service};
 use crate::names;
 
@@ -35,6 +36,7 @@ struct LocalUser {
     max_sessions: Option<u32>,
     policy: Option<String>,
     routes: Vec<Route>,
+    mppe: Option<Mode>,
     ipv4: bool,
     pool: Option<String>,
     ipv6: UserPrefixes,
@@ -72,6 +74,7 @@ impl LocalUsers {
             max_sessions: user.max_sessions,
             policy: user.policy.clone(),
             routes: user.routes.clone(),
+            mppe: user.mppe.map(Mppe::mode),
             ipv4: user.ipv4,
             pool: user.pool.clone(),
             ipv6: user.ipv6.clone(),
@@ -139,6 +142,8 @@ impl LocalUsers {
             },
             routes: user.routes.clone(),
             ms_chap_success: accepted.ms_chap_success,
+            mppe: user.mppe,
+            mppe_keys: Keys::of_server(request, &user.password),
             ..Profile::default()
         };
         within_limit(&profile, open_sessions)?;
@@ -196,6 +201,7 @@ mod tests {
             max_sessions: None,
             policy: None,
             routes: Vec::new(),
+            mppe: None,
             ipv4: true,
             ipv6: UserPrefixes::default(),
         };
@@ -257,6 +263,7 @@ mod tests {
             users.judge(&pap("ada", b"secret"), |_| 0).expect("accepted")
         };
         let ada = |ipv4: bool, ipv6: UserPrefixes| UserConfig {
+            mppe: None,
             policy: None,
             routes: Vec::new(),
             name: "ada".to_owned(),

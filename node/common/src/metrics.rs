@@ -263,6 +263,9 @@ counters! {
     TunnelActorRestarts => "tunnel_actor_restarts_total", "Tunnel actors restarted after a panic.";
     ArbiterRestarts => "arbiter_restarts_total", "Control threads restarted after a panic.";
     PanicLoops => "panic_loops_total", "Sessions and tunnels closed because their actor kept panicking.";
+    MppeOpened => "mppe_sessions_opened_total", "Sessions that opened with MPPE encryption.";
+    MppeFailed => "mppe_failures_total",
+        "Calls that ended because the subscriber refused required MPPE, stopped it, or could no longer decrypt.";
     PeersConnected => "peers_connected_total",
         "Outgoing connections established to other members, including reconnections.";
     PeersLost => "peers_lost_total", "Established connections to other members that ended.";

@@ -74,6 +74,7 @@ pub fn check(config: &Config, reader: &Reader) {
     shadowed::check(&config.lacs, reader);
     anycast(config, reader);
     ipsec::check(config, reader);
+    super::mppe::check(config, reader);
     policy::check(config, reader);
     filter::check(config, reader);
     users(config, reader);

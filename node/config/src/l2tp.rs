@@ -9,7 +9,7 @@ use super::duration::{HOUR, MINUTE, SECOND};
 use super::keys::{default_from_keys, duration, keys_of, list, name, number, secret, section, value};
 use super::ppp::check_auth;
 use super::read::Section;
-use super::{AuthMethod, DefaultPools, LacIpsec, Pattern, Secret};
+use super::{AuthMethod, DefaultPools, LacIpsec, Mppe, Pattern, Secret};
 
 section! {
     /// `[l2tp]`
@@ -83,6 +83,9 @@ section! {
         /// Whether these LACs must use [IPsec](ipsec.md): `"required"` for transport mode, `"routed"` for tunnel
         /// mode behind an interface. A change blocks their existing tunnels.
         ipsec: LacIpsec = value().default("off"),
+        /// Whether the sessions of this profile are encrypted with [MPPE](mppe.md). Unless it is `"off"`, Holdfast
+        /// offers MS-CHAPv2 first and does not accept proxy authentication. A change applies to new logins.
+        mppe: Mppe = value().default("off"),
         /// Whether Holdfast answers [outgoing calls](outgoing-calls.md) (OCRQ) from these LACs.
         outgoing_calls: bool = value().default(true),
         /// Patterns, at most 1,024, of which the called number of an outgoing call must match one; `*` and `?` are

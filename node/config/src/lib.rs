@@ -33,6 +33,7 @@ mod login;
 mod member_address;
 pub mod mistake;
 pub mod model;
+mod mppe;
 pub mod networks;
 mod node;
 pub mod pattern;
@@ -77,6 +78,7 @@ pub use login::{DefaultPools, Duplicate, LoginConfig};
 pub use member_address::MemberAddress;
 pub use mistake::{LoadError, Location, Mistake};
 pub use model::Config;
+pub use mppe::Mppe;
 pub use node::{
     ApiConfig, FILE as STANDARD_FILE, LogConfig, NodeConfig, SOCKET as STANDARD_SOCKET, TunConfig, TunMode,
 };

@@ -10,7 +10,7 @@ use super::keys::{duration, list, name, secret, section, value};
 use super::model::Config;
 use super::networks::{Own, ROUTES_MAX};
 use super::read::{Reader, Section};
-use super::{PeerIpsec, Secret};
+use super::{Mppe, PeerIpsec, Secret};
 use crate::lns::endpoint::Endpoint;
 use crate::lns::profile::Route;
 
@@ -56,6 +56,9 @@ section! {
         policy: Option<String> = value().example("fibre").optional("none"),
         /// With `"routed"`, a new tunnel to the remote site uses only an [IPsec interface](ipsec.md#routed-mode).
         ipsec: PeerIpsec = value().default("off"),
+        /// Whether the session to the remote site is encrypted with [MPPE](mppe.md#sites). The remote site must
+        /// request MS-CHAPv2.
+        mppe: Mppe = value().default("off"),
         /// Whether the site-to-site tunnel carries IPv4.
         ipv4: bool = value().default(true),
         /// Whether the site-to-site tunnel carries IPv6.

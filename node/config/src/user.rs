@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use super::keys::{combined, list, name, number, secret, section, value};
 use super::read::Section;
-use super::{Secret, UserPrefixes, prefixes};
+use super::{Mppe, Secret, UserPrefixes, prefixes};
 use crate::lns::profile::Route;
 
 section! {
@@ -28,6 +28,8 @@ section! {
         /// (default 1). If two sessions have the same network, the session with the lower metric gets the
         /// traffic.
         routes: Vec<Route> = list().example("203.0.113.16/28 1").default(""),
+        /// Whether this user's sessions are encrypted with [MPPE](mppe.md). Overrides `[[lac]] mppe`.
+        mppe: Option<Mppe> = value().optional("as in `[[lac]]`"),
         /// Whether the user gets IPv4.
         ipv4: bool = value().default(true),
         /// The IPv6 settings of the user.

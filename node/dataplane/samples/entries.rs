@@ -50,6 +50,7 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
         mtu: 1400,
         mss_clamp: true,
         sequencing: false,
+        mppe: None,
         filters: NO_FILTERS,
         limits: Limits::default(),
         magics: Magics { local: 7, peer: 9 },

@@ -38,7 +38,7 @@ macro_rules! drop_reasons {
 drop_reasons! {
     /// User data before the session's network protocol is open (S-91).
     NotOpen = "not_open",
-    /// Ns older than the expected one (S-95).
+    /// Ns or MPPE coherency count older than the expected one (S-95).
     SequenceOld = "sequence_old",
     /// No Ns although the session requires it (S-96).
     SequenceMissing = "sequence_missing",
@@ -74,13 +74,19 @@ drop_reasons! {
     EmptyPpp = "empty_ppp",
     /// The node forwards no user data: it has no TUN device.
     NoTun = "no_tun",
-    /// For a sequenced session that another node numbers, while that node is dead or not known yet.
+    /// Of an anchored session whose owner is dead or not known yet.
     NoOwner = "no_owner",
-    /// For a sequenced session that another node numbers: more than may be passed to it, or no connection to it.
+    /// Of an anchored session: there was no room on the way to its owner, or no connection to it.
     PassFull = "pass_full",
     /// Marked as congested on its way from the LAC while its sender cannot hear of it (RFC 6040 §4.2): the router that had to mark it would
     /// have dropped it.
     Congestion = "congestion",
+    /// An IP packet in clear text, in a session that has negotiated MPPE.
+    Unencrypted = "mppe_unencrypted",
+    /// An MPPE packet for which no key was found: it is forged or damaged, or the search has to wait.
+    Undecryptable = "mppe_undecryptable",
+    /// For a subscriber with MPPE: the session table did not reserve further keys in time.
+    NoKey = "mppe_no_key",
     /// This node may not forward: it has not followed the cluster for the isolation limit, or not yet.
     Isolated = "isolated",
 
@@ -112,8 +118,10 @@ drop_reasons! {
     SetupFull = "setup_full",
     /// The shard to which a datagram was to be handed over was slower than we.
     HandOverFull = "hand_over_full",
-    /// Passed here by another node although the session is not numbered here: ownership has just moved.
+    /// Passed here by another node although the session is not anchored here: ownership has just moved.
     PassAstray = "pass_astray",
+    /// A datagram with passed packets that no connected member authenticated, or that is replayed or late.
+    PassRefused = "pass_refused",
     /// An LCP Echo-Request beyond those that a shard answers in one second.
     EchoRate = "echo_rate",
     /// It had waited in a socket, the TUN device or a mailbox while its packet thread stalled.
@@ -168,6 +176,7 @@ pub struct ShardCounters {
     handed_over: AtomicU64,
     taken_over: AtomicU64,
     passed_on: AtomicU64,
+    passed_by_stream: AtomicU64,
     passed_in: AtomicU64,
     lcp_echoes: AtomicU64,
     icmp_errors: AtomicU64,
@@ -189,6 +198,7 @@ impl Default for ShardCounters {
             handed_over: AtomicU64::new(0),
             taken_over: AtomicU64::new(0),
             passed_on: AtomicU64::new(0),
+            passed_by_stream: AtomicU64::new(0),
             passed_in: AtomicU64::new(0),
             lcp_echoes: AtomicU64::new(0),
             icmp_errors: AtomicU64::new(0),
@@ -219,9 +229,11 @@ pub struct ShardTotals {
     pub handed_over: u64,
     /// Datagrams that other shards handed to this one.
     pub taken_over: u64,
-    /// IP packets for sequenced sessions passed to the node or the shard that numbers them.
+    /// Packets of anchored sessions passed to the node or the shard that handles them.
     pub passed_on: u64,
-    /// IP packets for sequenced sessions that other nodes or shards passed to this one.
+    /// Those of them that went over a TLS connection instead of UDP.
+    pub passed_by_stream: u64,
+    /// Packets of anchored sessions that other nodes or shards passed to this one.
     pub passed_in: u64,
     /// LCP Echo-Requests answered.
     pub lcp_echoes: u64,
@@ -275,8 +287,11 @@ impl ShardCounters {
     pub fn count_taken_over(&self, datagrams: u64) {
         add(&self.taken_over, datagrams);
     }
-    pub fn count_passed_on(&self) {
-        add(&self.passed_on, 1);
+    pub fn count_passed_on(&self, packets: u64) {
+        add(&self.passed_on, packets);
+    }
+    pub fn count_passed_by_stream(&self) {
+        add(&self.passed_by_stream, 1);
     }
     pub fn count_passed_in(&self, packets: u64) {
         add(&self.passed_in, packets);
@@ -315,6 +330,7 @@ impl ShardCounters {
             handed_over: self.handed_over.load(Relaxed),
             taken_over: self.taken_over.load(Relaxed),
             passed_on: self.passed_on.load(Relaxed),
+            passed_by_stream: self.passed_by_stream.load(Relaxed),
             passed_in: self.passed_in.load(Relaxed),
             lcp_echoes: self.lcp_echoes.load(Relaxed),
             icmp_errors: self.icmp_errors.load(Relaxed),

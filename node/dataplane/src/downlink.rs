@@ -9,16 +9,17 @@ use super::header::{self, DATA_HEADER, SEQUENCED_DATA_HEADER};
 use super::icmp;
 use super::ip::View;
 use super::ipsec::Payload;
+use super::mppe;
 use super::mss;
 use super::sequence::Drawn;
 use super::table::{ForwardingTable, Session};
-use super::uplink::{PPP_IPV4, PPP_IPV6, Policy};
+use super::uplink::{PPP_IPV4, PPP_IPV6, PPP_MPPE, Policy};
 
 /// Octets of Address, Control and Protocol in front of a packet.
 const PPP_HEADER: usize = 4;
 
 /// Octets to leave free in front of a packet.
-pub const HEADROOM: usize = SEQUENCED_DATA_HEADER + PPP_HEADER;
+pub const HEADROOM: usize = SEQUENCED_DATA_HEADER + PPP_HEADER + mppe::OVERHEAD as usize;
 
 /// Octets in front of a packet in a data message without a number.
 pub const DATA_LEAD: usize = DATA_HEADER + PPP_HEADER;
@@ -46,10 +47,10 @@ pub enum Downlink {
     Drop(DropReason),
 }
 
-/// Whether another node numbers the data messages of `session` and so sends them. For a session without numbers this is one
-/// bit of the entry.
-pub fn is_numbered_elsewhere(session: &Session) -> bool {
-    session.sequencing && !session.shared.sequence.is_here()
+/// Whether another node must send the packets of `session`, because that node has its sequence numbers or its MPPE keys.
+pub fn is_anchored_elsewhere(table: &ForwardingTable, session: &Session) -> bool {
+    (session.sequencing && !session.shared.sequence.is_here())
+        || (session.encrypted && !table.is_anchor(session))
 }
 
 /// Whether this node lacks the IPsec SA or route for a session. The session's owner may have it.
@@ -58,9 +59,9 @@ pub fn lacks_ipsec(table: &ForwardingTable, session: &Session) -> bool {
     ipsec.is_in_use() && ipsec.egress(table.tunnel_of(session), Payload::Data).is_none()
 }
 
-/// Which other shard of this node numbers the data messages of `session`: that of its tunnel does, if it has numbers.
-pub fn numbering_shard(table: &ForwardingTable, session: &Session, policy: &Policy) -> Option<usize> {
-    if !session.sequencing {
+/// Which other shard of this node must send the packets of `session`: that of its tunnel, if the session is anchored.
+pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &Policy) -> Option<usize> {
+    if !session.is_anchored() {
         return None;
     }
     let shard = table.tunnel_of(session).id.shard(policy.shards);
@@ -125,10 +126,10 @@ pub fn judge(session: &Session, policy: &Policy, packet: &mut [u8], view: View) 
     }
 }
 
-/// Whether packets of at most `length` octets for `session` leave as they are, and without a number: then nobody need judge
+/// Whether packets of at most `length` octets for `session` leave as they are, without a number and in clear text: then nobody need judge
 /// each by itself.
 pub fn is_plain(session: &Session, length: usize) -> bool {
-    session.open && !session.sequencing && length <= usize::from(session.mtu)
+    session.open && !session.is_anchored() && length <= usize::from(session.mtu)
 }
 
 /// Clamps the MSS of a TCP SYN in place.
@@ -141,7 +142,7 @@ pub fn clamp_mss(session: &Session, packet: &mut [u8], view: &View) {
 /// What stands in front of each packet for a session that has no numbers.
 pub fn lead(table: &ForwardingTable, session: &Session, ipv4: bool) -> [u8; DATA_LEAD] {
     let mut lead = [0; DATA_LEAD];
-    write_lead(table, session, &mut lead, DATA_LEAD, ipv4, None);
+    write_lead(table, session, &mut lead, DATA_LEAD, protocol(ipv4), None);
     lead
 }
 
@@ -150,9 +151,18 @@ pub fn inner(datagram: &[u8]) -> Option<&[u8]> {
     let header::Header::Data { frame, .. } = header::parse(datagram).ok()? else {
         return None;
     };
-    let (head, packet) = datagram[frame].split_first_chunk::<PPP_HEADER>()?;
+    packet_of(&datagram[frame])
+}
+
+/// The IP packet in a PPP frame that was written here; `None` if it carries none.
+pub fn packet_of(frame: &[u8]) -> Option<&[u8]> {
+    let (head, packet) = frame.split_first_chunk::<PPP_HEADER>()?;
     let protocol = u16::from_be_bytes([head[2], head[3]]);
     matches!(protocol, PPP_IPV4 | PPP_IPV6).then_some(packet)
+}
+
+const fn protocol(ipv4: bool) -> u16 {
+    if ipv4 { PPP_IPV4 } else { PPP_IPV6 }
 }
 
 /// Writes PPP and L2TP headers right before `at`; returns where they begin.
@@ -161,10 +171,9 @@ fn write_lead(
     session: &Session,
     buffer: &mut [u8],
     at: usize,
-    ipv4: bool,
+    protocol: u16,
     ns: Option<u16>,
 ) -> usize {
-    let protocol = if ipv4 { PPP_IPV4 } else { PPP_IPV6 };
     let [high, low] = protocol.to_be_bytes();
     let frame_at = at - PPP_HEADER;
     buffer[frame_at..at].copy_from_slice(&[0xff, 0x03, high, low]);
@@ -200,9 +209,33 @@ pub fn encapsulate(
     } else {
         (None, None)
     };
-    let start = write_lead(table, session, buffer, at, ipv4, ns);
+    let start = write_lead(table, session, buffer, at, protocol(ipv4), ns);
     session.shared.count_sent(policy.shard, length);
     Ok(Encapsulated { start, ask })
+}
+
+/// Encrypts the IP packet of `length` bytes behind the [`HEADROOM`] of `buffer`, writes all headers in front of it, and counts
+/// it. Returns where the datagram begins, or `None` if this node has no key for it.
+pub fn encapsulate_encrypted(
+    table: &mut ForwardingTable,
+    index: u32,
+    policy: &Policy,
+    buffer: &mut [u8],
+    length: usize,
+    ns: Option<u16>,
+) -> Option<usize> {
+    let cipher = table.cipher(index).filter(|cipher| cipher.has_key())?;
+    let ipv4 = buffer[HEADROOM] >> 4 == 4;
+    // Router Advertisements and DHCPv6 come from a link-local address. They must not keep an idle session alive.
+    let is_traffic = ipv4 || !buffer[HEADROOM + 8..].starts_with(&[0xfe, 0x80]);
+    let at = HEADROOM - usize::from(mppe::OVERHEAD);
+    buffer[at + mppe::HEADER..HEADROOM].copy_from_slice(&protocol(ipv4).to_be_bytes());
+    cipher.encrypt(&mut buffer[at..HEADROOM + length]);
+    let session = table.session(index);
+    if is_traffic {
+        session.shared.count_sent(policy.shard, length);
+    }
+    Some(write_lead(table, session, buffer, at, PPP_MPPE, ns))
 }
 
 /// The Ns for the next data message of a sequenced session, and what to ask for.

@@ -3,13 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
 use super::counters::{SessionShared, TunnelShared};
 use super::filter::FilterSet;
 use super::ipsec::{Channels, Mode, Rules};
 use super::lcp_echo::Magics;
+use super::mppe::Checkpoint;
 use super::protect::Protected;
 use super::rate::Limits;
 
@@ -89,6 +90,8 @@ pub struct SessionEntry {
     pub mss_clamp: bool,
     /// Whether the LAC required sequence numbers (AVP 39).
     pub sequencing: bool,
+    /// Set if the session has negotiated MPPE.
+    pub mppe: Option<Box<Checkpoint>>,
     /// The session's rates.
     pub limits: Limits,
     /// The number of the session's filters, given by a [`TableUpdate::Filters`] before;
@@ -111,6 +114,9 @@ pub enum TableUpdate {
     IpsecRules(Arc<Rules>),
     /// The IPsec SAs and interfaces that exist from now on.
     IpsecChannels(Arc<Channels>),
+    /// Whether this node holds the MPPE keys of the group's sessions from now on. `true` begins a new term even if the node
+    /// held them before.
+    Anchor(Group, bool),
     /// A new tunnel, or new values of a known one; its sessions stay.
     Tunnel(TunnelEntry),
     /// The way to the tunnel's peer takes more or less than before ([`TunnelShared::path_mtu`]).

@@ -5,9 +5,9 @@
 //! subscriber leaves.
 //!
 //! ```text
-//!   datagram --> header --> uplink: shard? tunnel? peer? session? Ns? PPP? link scope, source, protected, filters, rate? --> TUN | control | echo | drop
+//!   datagram --> header --> uplink: shard? tunnel? peer? session? Ns? MPPE, PPP? link scope, source, protected, filters, rate? --> TUN | control | echo | drop
 //!                packets of one flow in a batch --> offload::coalesce --> one for the TUN
-//!   IP packet --> downlink: route --> filters --> numbered elsewhere? --> MSS --> rate: wait? --> size: fragment, too big --> Ns, L2TP, PPP --> datagram
+//!   IP packet --> downlink: route --> filters --> anchored elsewhere? --> MSS --> rate: wait? --> size: fragment, too big --> MPPE, Ns, L2TP, PPP --> datagram
 //! ```
 //!
 //! Deliberately absent: reassembly of outer fragments (the kernel does it), TTL (the kernel routes), compression,
@@ -31,6 +31,7 @@ pub mod ipsec;
 pub mod lcp_echo;
 pub mod ledger;
 mod link_scope;
+pub mod mppe;
 pub mod mss;
 pub mod offload;
 pub mod path;

@@ -133,8 +133,9 @@ impl SendSequence {
 /// Judges the Ns of received data messages. Lives in the forwarding table of the tunnel's shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReceiveSequence {
-    /// `None` until the first number is seen: after a takeover any number may come first.
-    expected: Option<u16>,
+    /// After a takeover any number may come first. An `Option` would make a session larger than a cache line.
+    has_begun: bool,
+    expected: u16,
     old_next: u16,
     old_run: u8,
 }
@@ -142,13 +143,11 @@ pub struct ReceiveSequence {
 impl ReceiveSequence {
     /// Whether the data message numbered `ns` passes.
     pub fn accept(&mut self, ns: u16) -> bool {
-        let ahead = self
-            .expected
-            .is_none_or(|expected| ns.wrapping_sub(expected) < 0x8000);
+        let ahead = !self.has_begun || ns.wrapping_sub(self.expected) < 0x8000;
         if !ahead && !self.follows_old(ns) {
             return false;
         }
-        self.expected = Some(ns.wrapping_add(1));
+        (self.has_begun, self.expected) = (true, ns.wrapping_add(1));
         self.old_run = 0;
         true
     }

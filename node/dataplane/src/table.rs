@@ -17,6 +17,7 @@ use super::entry::{SessionEntry, TableUpdate, TunnelEntry};
 use super::filter::FilterSet;
 use super::ipsec::{Ipsec, Mode, Protection, Rules};
 use super::lcp_echo::Magics;
+use super::mppe::{self, Cipher, Ciphers, Debt};
 use super::path;
 use super::protect::Protected;
 use super::rate::Limit;
@@ -81,6 +82,8 @@ pub struct Session {
     pub mss_clamp: bool,
     /// See [`SessionEntry::sequencing`].
     pub sequencing: bool,
+    /// Whether [`SessionEntry::mppe`] is set.
+    pub encrypted: bool,
     /// See [`SessionEntry::filters`].
     pub filters: u16,
     /// Whether [`SessionEntry::limits`] hold the session to anything: they stand in `shared`.
@@ -100,6 +103,11 @@ pub struct Session {
 }
 
 impl Session {
+    /// Whether one thread of the owner must send all of the session's packets.
+    pub fn is_anchored(&self) -> bool {
+        self.sequencing || self.encrypted
+    }
+
     /// The rate to the subscriber.
     pub fn down_limit(&self) -> Option<Limit> {
         self.limited.then(|| self.shared.buckets.down.limit()).flatten()
@@ -158,8 +166,9 @@ impl Endpoints {
 }
 
 /// The largest packet that gets to a subscriber of `tunnel` who takes `takes` octets.
-fn carried(tunnel: &Tunnel, takes: u16, numbered: bool) -> u16 {
-    let room = path::room(tunnel.shared.path_mtu(), path::overhead(&tunnel.peer, numbered));
+fn carried(tunnel: &Tunnel, takes: u16, numbered: bool, encrypted: bool) -> u16 {
+    let overhead = path::overhead(&tunnel.peer, numbered) + if encrypted { mppe::OVERHEAD } else { 0 };
+    let room = path::room(tunnel.shared.path_mtu(), overhead);
     takes.min(room).max(MIN_MTU)
 }
 
@@ -175,6 +184,7 @@ pub struct ForwardingTable {
     filters: AssignedMap<u32, Arc<FilterSet>>,
     protected: Arc<Protected>,
     ipsec: Ipsec,
+    ciphers: Ciphers,
     /// Key and index of the session that was last looked up for a datagram: a burst of one session costs one look-up.
     last: Option<(u32, u32)>,
 }
@@ -199,6 +209,7 @@ impl ForwardingTable {
             filters: AssignedMap::default(),
             protected: Arc::default(),
             ipsec: Ipsec::default(),
+            ciphers: Ciphers::default(),
             last: None,
         }
     }
@@ -213,6 +224,7 @@ impl ForwardingTable {
             TableUpdate::Protected(protected) => self.protected = protected,
             TableUpdate::IpsecRules(rules) => self.set_ipsec_rules(rules),
             TableUpdate::IpsecChannels(channels) => self.ipsec.channels = channels,
+            TableUpdate::Anchor(group, is_anchor) => self.ciphers.set_anchor(group, is_anchor),
             TableUpdate::Tunnel(entry) => self.put_tunnel(entry),
             TableUpdate::Path(tunnel) => self.follow_path(tunnel.get()),
             TableUpdate::RemoveTunnel(tunnel) => self.remove_tunnel(tunnel),
@@ -290,6 +302,25 @@ impl ForwardingTable {
         self.sessions
             .get_mut(index)
             .expect("indexes come from this table and no update lies between")
+    }
+
+    /// Whether this node holds the MPPE keys of the sessions of this session's tunnel.
+    pub fn is_anchor(&self, session: &Session) -> bool {
+        self.ciphers.is_anchor(self.tunnel_of(session).id)
+    }
+
+    /// The cipher of the session at this index, if it has MPPE and is anchored at this node.
+    pub fn cipher(&mut self, index: u32) -> Option<&mut Cipher> {
+        self.with_cipher(index).map(|(_, cipher, _)| cipher)
+    }
+
+    /// As [`Self::cipher`], with the session and this thread's debt.
+    pub(crate) fn with_cipher(&mut self, index: u32) -> Option<(&Session, &mut Cipher, &mut Debt)> {
+        let session = self.sessions.get(index)?;
+        let (cipher, debt) = self
+            .ciphers
+            .get((self.tunnels.get(session.tunnel)?.id, session.id))?;
+        Some((session, cipher, debt))
     }
 
     /// The index of the session to which packets for `destination` go.
@@ -402,7 +433,12 @@ impl ForwardingTable {
                 .sessions
                 .get_mut(*session)
                 .expect("a tunnel lists sessions that exist");
-            session.mtu = carried(tunnel, session.shared.takes(), session.sequencing);
+            session.mtu = carried(
+                tunnel,
+                session.shared.takes(),
+                session.sequencing,
+                session.encrypted,
+            );
         }
     }
 
@@ -425,6 +461,8 @@ impl ForwardingTable {
             return;
         };
         let key = key(entry.tunnel.get(), entry.session.get());
+        self.ciphers
+            .put((entry.tunnel, entry.session), entry.mppe.as_deref());
         entry.shared.buckets.set(&entry.limits);
         entry.shared.set_takes(entry.mtu);
         entry.shared.set_interface_id(entry.interface_id);
@@ -433,11 +471,12 @@ impl ForwardingTable {
             tunnel: tunnel_index,
             id: entry.session,
             peer_session: entry.peer_session,
-            mtu: carried(tunnel, entry.mtu, entry.sequencing),
+            mtu: carried(tunnel, entry.mtu, entry.sequencing, entry.mppe.is_some()),
             open: entry.open,
             ipv6: entry.ipv6,
             mss_clamp: entry.mss_clamp,
             sequencing: entry.sequencing,
+            encrypted: entry.mppe.is_some(),
             filters: entry.filters,
             limited: !entry.limits.is_unlimited(),
             magics: entry.magics,
@@ -504,6 +543,7 @@ impl ForwardingTable {
     fn drop_session(&mut self, tunnel: TunnelId, index: u32) -> Option<Session> {
         let session = self.sessions.remove(index)?;
         self.session_index.remove(&key(tunnel.get(), session.id.get()));
+        self.ciphers.put((tunnel, session.id), None);
         unroute(&mut self.routes, &session, index);
         Some(session)
     }

@@ -13,6 +13,7 @@ use super::icmp;
 use super::ip::{UDP, View};
 use super::lcp_echo::{self, PPP_LCP};
 use super::link_scope::{self, Scope};
+use super::mppe;
 use super::mss;
 use super::table::ForwardingTable;
 
@@ -20,6 +21,8 @@ use super::table::ForwardingTable;
 pub const PPP_IPV4: u16 = 0x0021;
 /// See [`PPP_IPV4`].
 pub const PPP_IPV6: u16 = 0x0057;
+/// The same, encrypted (RFC 3078 §3).
+pub const PPP_MPPE: u16 = 0x00fd;
 
 /// The protocols of control from here on (RFC 1661 §2).
 const PPP_FIRST_CONTROL: u16 = 0x8000;
@@ -100,6 +103,13 @@ pub enum Uplink {
         /// The LCP packet without padding.
         packet: Range<usize>,
     },
+    /// An MPPE frame whose keys another node holds.
+    Anchored {
+        /// Index of the session it came from.
+        session: u32,
+        /// From the Address field, if there is one.
+        frame: Range<usize>,
+    },
     /// Whatever comes from a session that is passed on.
     Onward {
         /// Index of the session it came from.
@@ -160,13 +170,37 @@ pub fn classify(
                 return classify_unknown(id, session, frame, datagram);
             };
             table.session(index).shared.note_received(now_ms);
-            let verdict = classify_data(table, policy, id, index, ns, frame, datagram);
-            verdict.unwrap_or_else(|reason| {
-                table.session(index).shared.count_drop(policy.shard, reason);
-                Uplink::Drop(reason)
-            })
+            let verdict = classify_data(table, policy, (id, index), (ns, now_ms), frame, datagram);
+            verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason))
         }
     }
+}
+
+/// As [`classify`], for the frame of an [`Uplink::Anchored`] that another node has passed here. `ids` are the local IDs of
+/// its tunnel and session.
+pub fn classify_passed(
+    table: &mut ForwardingTable,
+    policy: &Policy,
+    ids: (u16, u16),
+    frame: &mut [u8],
+    now_ms: u64,
+) -> Uplink {
+    let Some(index) = table.find_session_again(ids.0, ids.1) else {
+        return Uplink::Drop(DropReason::UnknownSession);
+    };
+    let session = table.session(index);
+    let tunnel = table.tunnel_of(session).id;
+    if !session.encrypted || !table.is_anchor(session) || tunnel.shard(policy.shards) != policy.shard {
+        return Uplink::Drop(DropReason::PassAstray);
+    }
+    session.shared.note_received(now_ms);
+    let verdict = classify_frame(table, policy, (tunnel, index), now_ms, 0..frame.len(), frame);
+    verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason))
+}
+
+fn dropped(table: &ForwardingTable, policy: &Policy, index: u32, reason: DropReason) -> Uplink {
+    table.session(index).shared.count_drop(policy.shard, reason);
+    Uplink::Drop(reason)
 }
 
 /// A frame of a session that the table does not have.
@@ -184,14 +218,12 @@ fn classify_unknown(tunnel: TunnelId, session: u16, frame: Range<usize>, datagra
     }
 }
 
-/// What becomes of user data of a known session. One function, since the order of the checks is what matters: each relies on those
-/// before it, and the cheap ones and the common way come first.
+/// A data message of a known session.
 fn classify_data(
     table: &mut ForwardingTable,
     policy: &Policy,
-    tunnel: TunnelId,
-    index: u32,
-    ns: Option<u16>,
+    (tunnel, index): (TunnelId, u32),
+    (ns, now_ms): (Option<u16>, u64),
     frame: Range<usize>,
     datagram: &mut [u8],
 ) -> Result<Uplink, DropReason> {
@@ -208,7 +240,52 @@ fn classify_data(
             frame,
         });
     }
-    let (protocol, at) = ppp_protocol(&datagram[frame.clone()])?;
+    classify_frame(table, policy, (tunnel, index), now_ms, frame, datagram)
+}
+
+/// Decrypts the MPPE packet of an encrypted session in place. Returns `false` if another node holds the keys.
+fn decrypt(
+    table: &mut ForwardingTable,
+    index: u32,
+    now_ms: u64,
+    packet: &mut [u8],
+) -> Result<bool, DropReason> {
+    let Some((session, cipher, debt)) = table.with_cipher(index) else {
+        return Ok(false);
+    };
+    let is_own = |source| session.owns(source) || session.shared.ends()[1] == Some(source);
+    cipher.receiver().decrypt(now_ms, debt, packet, is_own)?;
+    Ok(true)
+}
+
+/// A PPP frame of a session that ends here. One function, since the order of the checks is what matters: each relies on those
+/// before it, and the cheap ones and the common way come first.
+#[inline]
+fn classify_frame(
+    table: &mut ForwardingTable,
+    policy: &Policy,
+    (tunnel, index): (TunnelId, u32),
+    now_ms: u64,
+    mut frame: Range<usize>,
+    datagram: &mut [u8],
+) -> Result<Uplink, DropReason> {
+    let (mut protocol, mut at) = ppp_protocol(&datagram[frame.clone()])?;
+    let session = table.session(index);
+    match protocol {
+        PPP_MPPE if !session.open => return Err(DropReason::NotOpen),
+        PPP_IPV4 | PPP_IPV6 if session.encrypted && session.open => return Err(DropReason::Unencrypted),
+        PPP_MPPE if session.encrypted => {
+            if !decrypt(table, index, now_ms, &mut datagram[frame.start + at..frame.end])? {
+                return Ok(Uplink::Anchored {
+                    session: index,
+                    frame,
+                });
+            }
+            frame.start += at + mppe::HEADER;
+            (protocol, at) = ppp_protocol(&datagram[frame.clone()])?;
+        }
+        _ => {}
+    }
     let session = table.session(index);
     if protocol == PPP_LCP && session.open && !session.sequencing {
         let start = frame.start + at;

@@ -22,6 +22,7 @@ pub mod inherited;
 pub mod ipsec;
 pub mod ipv6;
 pub mod kind;
+pub mod mppe;
 pub mod names;
 pub mod onward;
 pub mod ordered;

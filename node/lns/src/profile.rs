@@ -5,6 +5,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_protocol::Secret;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
@@ -47,6 +48,10 @@ pub struct Profile {
     pub message: Vec<u8>,
     /// For [`holdfast_ppp::Verdict::Accept`].
     pub ms_chap_success: Option<Vec<u8>>,
+    /// Whether the session uses MPPE. `None`: as the LAC's profile says.
+    pub mppe: Option<Mode>,
+    /// From MS-CHAPv2.
+    pub mppe_keys: Option<Keys>,
     /// LNSs that are to serve him instead, the preferred one first; empty: we do.
     pub next: Vec<NextLns>,
 }

@@ -18,7 +18,7 @@ use holdfast_protocol::{
 
 use super::kind::L2tpCall;
 use super::session::{Grant, SEQUENCE_BLOCK};
-use super::{Now, access_line, granted, terminate_cause};
+use super::{Now, access_line, granted, mppe, terminate_cause};
 
 /// What a tunnel's connection is born from.
 ///
@@ -234,11 +234,9 @@ pub fn ppp_row(
 /// configuration has for all.
 pub fn link_mtu(ppp: Option<&PppRow>, configured: u16) -> u16 {
     let Some(ppp) = ppp else { return configured };
-    let held = ppp.service.as_ref().map_or(0, |service| service.mtu);
-    let limits = [ppp.peer_mru, held].into_iter().filter(|limit| *limit > 0);
-    limits.fold(configured, |mtu, limit| {
-        mtu.min(u16::try_from(limit).unwrap_or(u16::MAX))
-    })
+    let lower = |mtu: u16, limit: u32| if limit > 0 { mtu.min(low16(limit)) } else { mtu };
+    let link = lower(configured, ppp.peer_mru).saturating_sub(mppe::overhead(ppp));
+    lower(link, ppp.service.as_ref().map_or(0, |service| service.mtu))
 }
 
 /// What an open link is born from.

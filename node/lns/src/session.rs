@@ -12,6 +12,7 @@ use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::{PppRow, Reason, SessionRow, Why};
 use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::{code, protocol};
+use holdfast_ppp::mppe::{Mode, Status};
 use holdfast_ppp::{
     AuthRequest, Cause, Direction, Handed, InterfaceId, IpcpConfig, Ipv6cpConfig, Link, LinkConfig, Ncp,
     Output, Seed, Transition, Verdict,
@@ -25,6 +26,7 @@ use super::entropy::Entropy;
 use super::inherited::Inherited;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Delegation, Services};
+use super::mppe::{self, Complaints};
 use super::pace::Pace;
 use super::reason::{self, End};
 use super::timeouts::Timeouts;
@@ -32,9 +34,11 @@ use super::tunnel::SessionRequest;
 use super::{Now, ending, rows};
 use crate::profile::Profile;
 
+mod encryption;
 mod progress;
 mod site;
 
+pub use encryption::preferring_ms_chap;
 pub use progress::{Phase, Progress};
 
 /// Data sequence numbers are reserved in blocks of this many, so that a successor can start after the block's end.
@@ -184,6 +188,7 @@ pub struct Session {
     /// Why he was refused, or why the session is being ended, where the link knows less of it.
     reason: Option<Reason>,
     renewals: Pace,
+    complaints: Option<Box<Complaints>>,
     /// Rows asked for and not accepted yet.
     asked: VecDeque<(Serial, Arc<SessionRow>)>,
     next_serial: u32,
@@ -195,6 +200,7 @@ pub struct Session {
 enum Serial {
     Link(u32),
     Sequence,
+    Checkpoint,
     Change,
 }
 
@@ -214,7 +220,13 @@ impl Session {
         let name = config.calling.as_ref().map(|calling| calling.peer.clone());
         let resumes = |ppp: &&PppRow| ppp.is_open() || ending.is_some();
         let link = match row.ppp.as_ref().filter(resumes) {
-            Some(ppp) => Link::resume(now.monotonic, config, &rows::open_link(ppp), entropy.seed()),
+            Some(ppp) => {
+                let mut link = Link::resume(now.monotonic, config, &rows::open_link(ppp), entropy.seed());
+                if mppe::is_on(ppp) {
+                    link.resume_mppe();
+                }
+                link
+            }
             None => Link::start(
                 now.monotonic,
                 config,
@@ -237,6 +249,7 @@ impl Session {
             is_judged: false,
             reason: None,
             renewals: Pace::default(),
+            complaints: None,
             asked: VecDeque::new(),
             // Answers to an earlier core of this session may still be on their way: ours must not look like them.
             next_serial: entropy.next_u64() as u32,
@@ -378,6 +391,9 @@ impl Session {
 
     /// The subscriber is who they say and has an address.
     pub fn handle_grant(&mut self, now: Now, serial: u32, mut grant: Grant) {
+        if !self.prepare_mppe(now, serial, &mut grant) {
+            return;
+        }
         let (ipcp, ipv6cp) = match self.is_ppp_client() {
             true => self.wishes(&grant),
             false => (ipcp(&grant), self.ipv6cp(&mut grant)),
@@ -420,10 +436,12 @@ impl Session {
     /// Whether the link can carry IPv6.
     fn has_room_for_ipv6(&mut self, grant: &Grant) -> bool {
         let held = Some(grant.profile.service.mtu).filter(|mtu| *mtu > 0);
-        let mtu = self
-            .carried
-            .min(self.link.peer_mru())
-            .min(held.unwrap_or(u16::MAX));
+        let overhead = match grant.profile.mppe.unwrap_or_default() {
+            Mode::Off => 0,
+            _ => holdfast_dataplane::mppe::OVERHEAD,
+        };
+        let mtu = self.carried.min(self.link.peer_mru()).saturating_sub(overhead);
+        let mtu = mtu.min(held.unwrap_or(u16::MAX));
         if mtu < ipv6::MIN_MTU {
             self.commands.push_back(Command::TooNarrowForIpv6(mtu));
         }
@@ -470,9 +488,9 @@ impl Session {
         self.row = row;
         match who {
             Serial::Link(link_serial) => self.link.commit_accepted(now.monotonic, link_serial),
-            Serial::Change | Serial::Sequence => {}
+            Serial::Change | Serial::Sequence | Serial::Checkpoint => {}
         }
-        if who != Serial::Sequence {
+        if !matches!(who, Serial::Sequence | Serial::Checkpoint) {
             self.timeouts.follow(now, &self.row);
         }
         self.follow_delegation(now);
@@ -534,8 +552,8 @@ impl Session {
 
     /// Why it ends, where the link says `cause`.
     pub fn reason(&self, cause: Cause) -> Reason {
-        let reason = match (&self.reason, cause) {
-            (Some(reason), _) => reason.clone(),
+        let reason = match (self.reason.clone().or_else(|| self.mppe_failure(cause)), cause) {
+            (Some(reason), _) => reason,
             (None, Cause::AuthTimeout(_)) if self.is_judged => {
                 reason::of(Why::RadiusSilent, "authentication timed out")
             }
@@ -554,7 +572,10 @@ impl Session {
 
     /// How the LAC is told, and how everybody else is.
     fn end(&self, cause: Cause) -> (Cdn, End) {
-        let (cdn, terminate_cause) = rows::cdn(cause);
+        let (mut cdn, terminate_cause) = rows::cdn(cause);
+        if self.link.mppe_status() == Status::Refused {
+            cdn.disconnect = vec![mppe::refused()];
+        }
         let reason = self.reason(cause);
         let end = End {
             terminate_cause,
@@ -633,12 +654,9 @@ impl Session {
                 let opened = opened.map_or((now.table_ms, now.elapsed_ms), |ppp| {
                     (ppp.opened_ms, ppp.opened_elapsed_ms)
                 });
-                row.ppp = Some(rows::ppp_row(
-                    &link,
-                    self.grant.as_deref(),
-                    row.ppp.as_ref(),
-                    opened,
-                ));
+                let mut ppp = rows::ppp_row(&link, self.grant.as_deref(), row.ppp.as_ref(), opened);
+                self.write_mppe(&mut ppp, row.ppp.as_ref());
+                row.ppp = Some(ppp);
                 if let Some(grant) = &mut self.grant {
                     replaces = grant.replaces;
                     // With the first protocol that opens: the next one finds them in the row.

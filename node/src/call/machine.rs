@@ -16,6 +16,7 @@ use holdfast_protocol::{
     Connection, Dial, Event, ExtendedEvent, Secret, SessionId, Settings, State, TunnelId,
 };
 
+use super::encryption::Encryption;
 use super::ping::{Next, Pings};
 use super::{Achievement, Done, ECHOES, Failure, Plan, Reason, Step};
 
@@ -58,6 +59,8 @@ pub struct Call {
     /// The next Ns of a data message, if the OCCN has asked for sequence numbers.
     data_ns: Option<u16>,
     client: Option<Client>,
+    /// Set if the LNS has negotiated MPPE.
+    encryption: Option<Encryption>,
     pings: Option<Pings>,
     /// What is under way, and since when.
     step: Step,
@@ -95,6 +98,7 @@ impl Call {
             peer: None,
             data_ns: None,
             client: None,
+            encryption: None,
             pings: None,
             step: Step::Tunnel,
             since: now,
@@ -172,7 +176,15 @@ impl Call {
     }
 
     fn handle_frame(&mut self, now: Duration, payload: &[u8]) {
-        match (Frame::parse(payload), &mut self.client, &mut self.pings) {
+        let decrypted = self
+            .encryption
+            .as_mut()
+            .and_then(|encryption| encryption.decrypt(now, payload));
+        match (
+            Frame::parse(decrypted.as_deref().unwrap_or(payload)),
+            &mut self.client,
+            &mut self.pings,
+        ) {
             (Ok(frame), _, Some(pings)) if frame.protocol == protocol::IPV4 => {
                 pings.handle_packet(now, frame.information);
             }
@@ -246,7 +258,8 @@ impl Call {
                     session: peer,
                 });
                 self.advance(now, Step::Link, ids);
-                self.client = Some(Client::dial(now, self.plan.login.clone(), self.random.block()));
+                let client = Client::dial(now, self.plan.login.clone(), self.random.block());
+                self.client.insert(client).accept_mppe();
             }
             Event::CallClosed { reason, .. } => self.lose_session(now, Reason::Call(reason)),
             Event::Closed(end) => {
@@ -318,6 +331,11 @@ impl Call {
                 self.advance(now, Step::Address, Some(Achievement::Authentication(method)));
             }
             ClientEvent::Ipv4 { own, server } if self.step == Step::Address => {
+                self.encryption = self
+                    .client
+                    .as_ref()
+                    .and_then(Client::mppe_keys)
+                    .map(|keys| Encryption::new(&keys));
                 let reached = Achievement::Address { own, gateway: server };
                 self.advance(now, Step::Ping, Some(reached));
                 self.start_pings(now, own, server);
@@ -372,7 +390,13 @@ impl Call {
 
     fn handle_ping(&mut self, now: Duration, next: Next) {
         match next {
-            Next::Send(packet) => self.send_frame(&frame::encode(protocol::IPV4, &packet)),
+            Next::Send(packet) => {
+                let frame = match &mut self.encryption {
+                    Some(encryption) => encryption.encrypt(protocol::IPV4, &packet),
+                    None => frame::encode(protocol::IPV4, &packet),
+                };
+                self.send_frame(&frame);
+            }
             Next::Done(result) => {
                 if let Achievement::Ping { target, answered, .. } = result
                     && answered < ECHOES

@@ -11,6 +11,7 @@
 //! load generator, and it routes none of the host's packets: only its own pings go through the session.
 
 mod driver;
+mod encryption;
 mod failure;
 mod icmp;
 mod machine;

@@ -63,13 +63,17 @@ pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
             (
                 "shard_passed_on_total",
                 totals.passed_on,
-                "IP packets of sequenced sessions passed to the node or shard that assigns their sequence \
-                 numbers.",
+                "Packets of sequenced or MPPE sessions passed to the node or shard that handles the session.",
+            ),
+            (
+                "shard_passed_by_tls_total",
+                totals.passed_by_stream,
+                "Packets passed to another node over TLS, because that node had not confirmed that UDP works.",
             ),
             (
                 "shard_passed_in_total",
                 totals.passed_in,
-                "IP packets of sequenced sessions received from other nodes or shards.",
+                "Packets of sequenced or MPPE sessions received from other nodes or shards.",
             ),
             (
                 "shard_offload_fallbacks_total",

@@ -12,7 +12,7 @@ use crate::actors::context::Shared;
 use crate::api::SessionInfo;
 use crate::config;
 use crate::lns::kind::{Leg, SessionKind};
-use crate::lns::{granted, rows};
+use crate::lns::{granted, mppe, rows};
 use crate::names;
 use crate::support::LineIds;
 use crate::table::forwarding;
@@ -74,6 +74,7 @@ pub fn tell(
         called_number: names::text(&row.called_number),
         acct_session_id: row.acct_session_id.clone(),
         auth_method: method.map_or_else(String::new, |method| method.name().into()),
+        mppe: ppp.is_some_and(mppe::is_on),
         mru: ppp.map_or(0, |ppp| rows::link_mtu(Some(ppp), mtu)),
         tx_bits_per_second: row.tx_speed,
         rx_bits_per_second: row.rx_speed,

@@ -13,8 +13,17 @@ mod data;
 mod drain;
 mod forward;
 mod line;
+#[allow(dead_code, unreachable_pub, reason = "`simulated_lac` needs only a part")]
+#[path = "../../../testbed/src/load_generator/ppp"]
+mod load_generator {
+    pub mod mppe;
+    pub mod mschap;
+    mod packet;
+    pub use packet::split as split_frame;
+}
 mod login;
 mod mistakes;
+mod mppe;
 mod names;
 mod orders;
 mod outgoing;

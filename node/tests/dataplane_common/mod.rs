@@ -103,6 +103,7 @@ impl Lns {
             mtu: 1400,
             mss_clamp: true,
             sequencing: false,
+            mppe: None,
             filters: 0,
             limits: holdfast::dataplane::rate::Limits::default(),
             magics: MAGICS,

@@ -11,6 +11,7 @@ use super::packets::{self, MAX_NAME};
 use super::verify::chap_md5;
 use super::{AuthMethod, ms_chap};
 use crate::iana::{chap_code, pap_code};
+use crate::mppe::Keys;
 use crate::negotiator::RESTART_CAP;
 use crate::packet::Packet;
 use crate::secret::Secret;
@@ -64,6 +65,8 @@ pub(crate) struct Supplicant {
     said: Option<Secret>,
     /// How the server's Success must begin.
     proof: Vec<u8>,
+    /// From the last MS-CHAPv2 Response.
+    mppe_keys: Option<Keys>,
     periods_left: u32,
     deadline: Option<Duration>,
 }
@@ -81,6 +84,7 @@ impl Supplicant {
             id,
             said,
             proof: Vec::new(),
+            mppe_keys: None,
             periods_left: periods,
             deadline: Some(now + RESTART_CAP),
         }
@@ -88,6 +92,10 @@ impl Supplicant {
 
     pub(crate) fn method(&self) -> AuthMethod {
         self.method
+    }
+
+    pub(crate) fn mppe_keys(&self) -> Option<Keys> {
+        self.mppe_keys.clone()
     }
 
     /// The packet that the server has yet to answer.
@@ -153,6 +161,7 @@ impl Supplicant {
             let challenge = challenge.try_into().ok()?;
             let response = ms_chap::response(challenge, &random, name, password.expose())?;
             self.proof = ms_chap::verify(challenge, &response, name, password.expose())?;
+            self.mppe_keys = Keys::of_client(&response, password);
             packets::chap_value(&response, name)
         };
         Some(encode(chap_code::RESPONSE, packet.id, &data))

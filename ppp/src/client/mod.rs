@@ -11,14 +11,16 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use crate::auth::{AuthMethod, Login, Progress, Supplicant};
-use crate::automaton::Event;
+use crate::automaton::{Event, State};
 use crate::cause::{Cause, Direction};
+use crate::ccp::MppeOptions;
 use crate::frame::{self, Frame};
 use crate::iana::{code, protocol};
 use crate::ipcp::{CallerIpcp, IpcpConfig};
 use crate::ipv6cp::{InterfaceId, Ipv6cpConfig, Ipv6cpOptions};
 use crate::lcp::options::{DEFAULT_MRU, LcpOptions};
 use crate::link::{Calling, LinkConfig};
+use crate::mppe::Keys;
 use crate::ncp::Ncp;
 use crate::negotiator::{Effect, Negotiator, OptionHandling, Run, Trouble};
 use crate::packet::{HEADER, Packet};
@@ -137,6 +139,9 @@ pub struct Client {
     supplicant: Option<Supplicant>,
     ipcp: Option<Layer<CallerIpcp>>,
     ipv6cp: Option<Layer<Ipv6cpOptions>>,
+    /// Starts with the server's first CCP packet.
+    ccp: Option<Layer<MppeOptions>>,
+    accepts_mppe: bool,
     /// The server has said something in LCP.
     heard: bool,
     failed: bool,
@@ -167,6 +172,8 @@ impl Client {
             supplicant: None,
             ipcp: None,
             ipv6cp: None,
+            ccp: None,
+            accepts_mppe: false,
             heard: false,
             failed: false,
             closed: false,
@@ -174,6 +181,19 @@ impl Client {
         };
         client.carry_out(now, protocol::LCP, effects);
         client
+    }
+
+    /// Agrees to MPPE if the server requests it. The owner must then encrypt with [`Self::mppe_keys`].
+    pub fn accept_mppe(&mut self) {
+        self.accepts_mppe = true;
+    }
+
+    /// The keys, once MPPE is negotiated.
+    pub fn mppe_keys(&self) -> Option<Keys> {
+        self.ccp
+            .as_ref()
+            .filter(|layer| layer.negotiator.state() == State::Opened)?;
+        self.supplicant.as_ref()?.mppe_keys()
     }
 
     /// The next event.
@@ -186,6 +206,7 @@ impl Client {
         let deadlines = [
             self.lcp.negotiator.deadline(),
             self.supplicant.as_ref().and_then(Supplicant::deadline),
+            self.ccp.as_ref().and_then(|layer| layer.negotiator.deadline()),
             self.ipcp.as_ref().and_then(|layer| layer.negotiator.deadline()),
             self.ipv6cp.as_ref().and_then(|layer| layer.negotiator.deadline()),
         ];
@@ -202,6 +223,10 @@ impl Client {
         if let Some(supplicant) = &mut self.supplicant {
             let progress = supplicant.handle_timeout(now);
             self.handle_progress(now, progress);
+        }
+        if let Some(layer) = &mut self.ccp {
+            let effects = layer.handle_timeout(now, &self.config);
+            self.carry_out(now, protocol::CCP, effects);
         }
         if let Some(layer) = &mut self.ipcp {
             let effects = layer.handle_timeout(now, &self.config);
@@ -259,10 +284,26 @@ impl Client {
                 // IPv4 is enough.
                 self.ipv6cp.take_if(|_| fatal.is_some());
             }
+            (protocol::CCP, Some(supplicant), Some(_), _)
+                if self.accepts_mppe && supplicant.mppe_keys().is_some() =>
+            {
+                self.handle_ccp(now, &packet);
+            }
             // Before the network phase all else is discarded (RFC 1661 §3.5).
             (number, _, Some(_), _) if protocol::is_network_control(number) => self.reject(frame),
             _ => {}
         }
+    }
+
+    fn handle_ccp(&mut self, now: Duration, packet: &Packet<'_>) {
+        let (mut layer, mut effects) = match self.ccp.take() {
+            Some(layer) => (layer, Vec::new()),
+            None => Layer::start(self.random.octet(), MppeOptions, now, &self.config),
+        };
+        // Without agreement, the server decides whether the link goes on.
+        effects.extend(layer.handle_packet(now, &self.config, packet).1);
+        self.ccp = Some(layer);
+        self.carry_out(now, protocol::CCP, effects);
     }
 
     /// Protocol-Reject (RFC 1661 §5.7).
@@ -334,7 +375,7 @@ impl Client {
                 (_, Effect::Send(packet)) => self.send(number, &packet),
                 (protocol::LCP, Effect::Up) => self.authenticate(now),
                 (protocol::LCP, Effect::Down) => {
-                    (self.supplicant, self.ipcp, self.ipv6cp) = (None, None, None);
+                    (self.supplicant, self.ccp, self.ipcp, self.ipv6cp) = (None, None, None, None);
                 }
                 (protocol::LCP, Effect::Finished { .. }) => {
                     let cause = if self.heard {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::encryption::Ccp;
 use super::gate::InFlight;
 use super::network::NcpLayer;
 use super::{Counter, Output, Shared};
@@ -11,6 +12,7 @@ use crate::cause::{Cause, Direction};
 use crate::frame::Frame;
 use crate::iana::{code, protocol};
 use crate::lcp::options::{LcpOptions, Side};
+use crate::mppe::Status;
 use crate::ncp::Ncp;
 use crate::negotiator::{Effect, Negotiator, Run, Trouble};
 use crate::packet::{HEADER, Packet};
@@ -52,6 +54,8 @@ pub(super) struct Machine {
     /// Serial of the authentication that is being judged.
     pub(super) judging: Option<u32>,
     pub(super) user: Vec<u8>,
+    /// While MPPE is being negotiated. `ncps` is empty until then.
+    pub(super) ccp: Option<Ccp>,
     pub(super) ncps: Vec<NcpLayer>,
     pub(super) leaving: Option<Leaving>,
     pub(super) in_flight: Option<InFlight>,
@@ -76,6 +80,7 @@ impl Machine {
             answer_unconfirmed: false,
             judging: None,
             user: Vec::new(),
+            ccp: None,
             ncps: Vec::new(),
             leaving: None,
             in_flight: None,
@@ -171,7 +176,7 @@ impl Machine {
         let auth = self.auth.as_ref().and_then(Authenticator::deadline);
         let proof = self.supplicant.as_ref().and_then(Supplicant::deadline);
         own.into_iter()
-            .chain([auth, proof])
+            .chain([auth, proof, self.ccp.as_ref().and_then(Ccp::deadline)])
             .flatten()
             .chain(self.ncps.iter().filter_map(NcpLayer::deadline))
             .min()
@@ -188,6 +193,7 @@ impl Machine {
         self.run_lcp(now, shared, |lcp, options, run| lcp.handle_timeout(options, run));
         self.auth_timeout(now, shared);
         self.proof_timeout(now, shared);
+        self.ccp_timeout(now, shared);
         self.ncp_timeouts(now, shared);
     }
 
@@ -236,6 +242,14 @@ impl Machine {
             _ if self.phase != Phase::Network => shared.outputs.count(Counter::WrongPhase),
             (_, Some(ncp)) if self.ncps.iter().any(|layer| layer.ncp() == ncp) => {
                 self.handle_ncp(now, ncp, frame.information, shared);
+            }
+            (_, Some(ncp))
+                if self
+                    .ccp
+                    .as_mut()
+                    .is_some_and(|ccp| ccp.keep_early(ncp, frame.information)) => {}
+            (protocol::CCP, _) if shared.mppe_status() != Status::Off => {
+                self.handle_ccp(now, frame.information, shared);
             }
             _ => self.reject_protocol(now, frame, shared),
         }
@@ -367,6 +381,7 @@ impl Machine {
         let auth = self.options.auth().filter(|method| method.protocol() == protocol);
         match (protocol, Ncp::from_protocol(protocol), auth) {
             (protocol::LCP, _, _) => self.leave(Leaving::Rejected),
+            (protocol::CCP, _, _) => self.ccp_rejected(now, shared),
             (_, Some(ncp), _) => self.ncp_rejected(now, ncp, shared),
             (_, None, Some(method)) if self.phase == Phase::Authenticate => {
                 self.close(now, Cause::AuthUnacceptable(method), shared);
@@ -411,6 +426,7 @@ impl Machine {
     /// LCP has left Opened: all that stood on it is gone.
     fn lcp_down(&mut self, now: Duration, shared: &mut Shared) {
         self.take_ncps_down(now, shared);
+        self.ccp = None;
         self.auth = None;
         self.supplicant = None;
         self.answer_unconfirmed = false;
@@ -421,6 +437,7 @@ impl Machine {
         if self.ending.is_some() {
             self.phase = Phase::Terminate;
         } else {
+            shared.encryption = None;
             self.phase = Phase::Establish;
             self.setup_deadline = Some(now + shared.config.setup_timeout);
         }

@@ -23,6 +23,7 @@ mod authenticate;
 mod calling;
 mod config;
 mod echo;
+mod encryption;
 mod gate;
 mod machine;
 mod network;
@@ -46,6 +47,7 @@ use crate::proxy::Proxy;
 use crate::random::{Random, Seed};
 
 pub use config::{Calling, LinkConfig};
+use encryption::Encryption;
 use machine::{Machine, Phase};
 use output::Outputs;
 use rejections::Rejections;
@@ -87,6 +89,7 @@ struct Shared {
     /// How the peer's authentication was answered, while there is no machine to know. Not in the row: a repeat comes
     /// within seconds, if at all.
     answered: Option<Box<Answered>>,
+    encryption: Option<Box<Encryption>>,
     rejections: Rejections,
     /// User data has flowed since the link opened.
     data_seen: bool,
@@ -137,7 +140,8 @@ impl Link {
             return self.handle_echo(now, &packet);
         }
         self.shared.keepalive.note_received(now);
-        if matches!(frame.protocol, protocol::IPV4 | protocol::IPV6) {
+        let is_encrypted = frame.protocol == protocol::MPPE && self.shared.encryption.is_some();
+        if is_encrypted || matches!(frame.protocol, protocol::IPV4 | protocol::IPV6) {
             return self.shared.outputs.count(Counter::WrongPhase);
         }
         self.with_machine(now, |machine, shared| machine.handle_frame(now, &frame, shared));
@@ -229,6 +233,11 @@ impl Link {
         }
     }
 
+    /// The settings with which the link was started.
+    pub fn config(&self) -> &LinkConfig {
+        &self.shared.config
+    }
+
     /// Whether the link is dead.
     pub fn is_finished(&self) -> bool {
         self.shared.finished
@@ -267,6 +276,7 @@ impl Shared {
             outputs: Outputs::default(),
             serial: 0,
             answered: None,
+            encryption: None,
             rejections: Rejections::default(),
             data_seen: false,
             finished: false,

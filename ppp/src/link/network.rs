@@ -177,6 +177,11 @@ impl Machine {
         if configs.is_empty() {
             return self.close(now, Cause::NoNcp(None), shared);
         }
+        self.start_encryption(now, configs, shared);
+        self.answer_unconfirmed = true;
+    }
+
+    pub(super) fn start_ncps(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut Shared) {
         for config in configs {
             let negotiator = Negotiator::new(shared.random.octet());
             self.ncps.push(NcpLayer::new(config, negotiator, &shared.config));
@@ -186,12 +191,11 @@ impl Machine {
                 layer.negotiator.start(&layer.options, run)
             });
         }
-        self.answer_unconfirmed = true;
     }
 
     /// A peer in the authentication phase drops our requests, and one that does not repeat its CHAP Response never
     /// learns of an answer that was lost. So the answer goes out again before each repeated request.
-    fn repeat_answer(&self, shared: &mut Shared) {
+    pub(super) fn repeat_answer(&self, shared: &mut Shared) {
         let auth = self.auth.as_ref().filter(|_| self.answer_unconfirmed);
         if let Some((method, answer)) = auth.and_then(|auth| Some((auth.method(), auth.repeat_answer()?))) {
             shared.outputs.send(method.protocol(), &answer);

@@ -16,6 +16,7 @@ mod gate;
 mod ipcp;
 mod ipv6cp;
 mod lcp;
+mod mppe;
 mod properties;
 mod proxy;
 mod rejections;

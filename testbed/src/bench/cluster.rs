@@ -75,6 +75,7 @@ pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std
     chaos::prepare()?;
     let bed = Bed::build(&chaos::Settings {
         ipsec: false,
+        mppe: false,
         program: setting.program.clone(),
         next_program: None,
         nodes: NODES,

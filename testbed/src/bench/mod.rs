@@ -51,6 +51,9 @@ pub struct Options {
     /// Measure the setup rate of a three-node cluster, then its memory with N sessions (needs root)
     #[arg(long, value_name = "N")]
     cluster: Option<u32>,
+    /// Measure the packet rates of MPPE and sequenced sessions in a cluster of two, in this many rounds (needs root)
+    #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
+    anchored: Option<u8>,
     /// Connect N sessions and their tunnels at once, as after an outage
     ///
     /// The benchmark runs first with a tenth of the sessions, then with all sessions on a fresh node.
@@ -97,7 +100,8 @@ impl Options {
     pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
         // What is measured is what users install.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
-        if !self.setup && self.hold.is_none() && self.cluster.is_none() && self.outage.is_none() {
+        let counts = [self.hold, self.cluster, self.outage];
+        if !self.setup && self.anchored.is_none() && counts == [None; 3] {
             return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
         }
         // The cluster sees to its namespaces itself.
@@ -129,6 +133,12 @@ impl Options {
         }
         if let Some(count) = self.outage {
             let result = outage(&setting, count, self.outage_lacs)?;
+            passed &= result.is_complete();
+            self.print(&result)?;
+        }
+        if let Some(rounds) = self.anchored {
+            crate::chaos::prepare()?;
+            let result = path::anchored(&setting.program, usize::from(rounds))?;
             passed &= result.is_complete();
             self.print(&result)?;
         }

@@ -7,6 +7,11 @@ use std::time::Duration;
 use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::packet::{ConfigOption, Packet, encode_options, parse_options};
 
+use super::encrypted::Encrypted;
+
+const CHAP: u16 = 0xc223;
+const CCP: u16 = 0x80fd;
+const MPPE: u16 = 0x00fd;
 const LCP: u16 = 0xc021;
 const PAP: u16 = 0xc023;
 const IPCP: u16 = 0x8021;
@@ -77,7 +82,9 @@ pub struct Client {
     ipcp: Layer,
     /// Whether it negotiates IPV6CP too. That has no timer here, and does not count for [`Self::is_up`].
     pub wants_ipv6: bool,
-    wants_pap: bool,
+    /// The protocol by which the server wants it to authenticate.
+    method: Option<u16>,
+    encrypted: Option<Box<Encrypted>>,
     authenticated: bool,
     options: Vec<ConfigOption>,
     asking: Asking,
@@ -109,7 +116,8 @@ impl Client {
             lcp: Layer::default(),
             ipcp: Layer::default(),
             wants_ipv6: false,
-            wants_pap: false,
+            method: None,
+            encrypted: None,
             authenticated: false,
             options: vec![ConfigOption::new(3, [0; 4])],
             asking: Asking::default(),
@@ -130,6 +138,27 @@ impl Client {
         self.ups > self.downs
     }
 
+    /// Whether its last ping was answered. Only a subscriber with MPPE sends pings.
+    pub fn is_answered(&self) -> bool {
+        self.encrypted
+            .as_ref()
+            .is_none_or(|encrypted| encrypted.is_answered())
+    }
+
+    /// The frame for an IPv4 packet, encrypted if MPPE was negotiated.
+    pub fn ipv4_frame(&mut self, packet: &[u8]) -> Vec<u8> {
+        match &mut self.encrypted {
+            Some(encrypted) => encrypted.mppe.encrypt(packet),
+            None => [&[0xff, 0x03, 0x00, 0x21], packet].concat(),
+        }
+    }
+
+    /// Its MPPE start keys, and the number of IPv4 packets that it has decrypted.
+    pub fn mppe(&self) -> Option<([[u8; 16]; 2], u64)> {
+        let encrypted = self.encrypted.as_ref()?;
+        Some((encrypted.mppe.start_keys(), encrypted.received))
+    }
+
     /// As the server said; unspecified before.
     pub fn address(&self) -> Ipv4Addr {
         let octets: [u8; 4] = self.options[0].value.as_slice().try_into().unwrap_or_default();
@@ -139,6 +168,7 @@ impl Client {
     /// Starts LCP, for the first time or anew.
     pub fn dial(&mut self, now: Duration) {
         self.take_down(Fall::Wanted);
+        self.encrypted = None;
         self.lcp = Layer {
             id: self.lcp.id.wrapping_add(1),
             ..Layer::default()
@@ -200,11 +230,24 @@ impl Client {
 
     /// When [`Self::handle_timeout`] has something to do.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.asking.again_at
+        self.asking.again_at.into_iter().chain(self.next_ping()).min()
+    }
+
+    fn next_ping(&self) -> Option<Duration> {
+        self.encrypted.as_ref()?.next_ping.filter(|_| self.is_up())
+    }
+
+    fn ping(&mut self, now: Duration) {
+        let own = self.address();
+        self.out
+            .extend(self.encrypted.as_mut().map(|encrypted| encrypted.ping(now, own)));
     }
 
     /// Says again what was not answered.
     pub fn handle_timeout(&mut self, now: Duration) {
+        if self.next_ping().is_some_and(|at| now >= at) {
+            self.ping(now);
+        }
         if self.asking.again_at.is_none_or(|at| now < at) {
             return;
         }
@@ -216,11 +259,19 @@ impl Client {
         self.asking.tries += 1;
         self.asking.again_at = Some(now + REPEAT);
         self.out.push(self.asking.frame.clone());
+        self.out.extend(
+            self.encrypted
+                .as_ref()
+                .and_then(|encrypted| encrypted.mppe.request()),
+        );
     }
 
     /// A frame of the server.
     pub fn handle_input(&mut self, now: Duration, octets: &[u8]) {
         let Ok(frame) = Frame::parse(octets) else { return };
+        if frame.protocol == MPPE {
+            return self.handle_encrypted(octets);
+        }
         let Ok(packet) = Packet::parse(frame.information) else {
             return;
         };
@@ -230,11 +281,54 @@ impl Client {
             PAP if self.lcp.is_open() && packet.code == ACK && packet.id == self.lcp.id => {
                 self.enter_network(now)
             }
+            CHAP if self.lcp.is_open() && !self.authenticated => self.handle_chap(now, &packet),
+            CCP if self.authenticated => {
+                let answers = self
+                    .encrypted
+                    .as_mut()
+                    .map(|encrypted| encrypted.mppe.handle_ccp(frame.information));
+                self.out.extend(answers.unwrap_or_default());
+            }
+            IPCP if self
+                .encrypted
+                .as_ref()
+                .is_some_and(|encrypted| !encrypted.mppe.is_open()) => {}
             IPCP if self.authenticated => self.handle_ipcp(now, &packet),
             IPV6CP if self.authenticated && self.wants_ipv6 && packet.code == REQUEST => {
                 self.answer(IPV6CP, ACK, packet.id, packet.data);
             }
             _ => {}
+        }
+    }
+
+    fn handle_chap(&mut self, now: Duration, packet: &Packet<'_>) {
+        const CHALLENGE: u8 = 1;
+        const RESPONSE: u8 = 2;
+        const SUCCESS: u8 = 3;
+        let is_proof = |encrypted: &Encrypted| {
+            encrypted.id == packet.id && packet.data.starts_with(encrypted.proof.as_bytes())
+        };
+        match packet.code {
+            CHALLENGE => {
+                if let Some((encrypted, data)) =
+                    Encrypted::respond(packet.id, packet.data, &self.name, self.magic)
+                {
+                    self.encrypted = Some(Box::new(encrypted));
+                    self.repeat(now, encode(CHAP, RESPONSE, packet.id, &data));
+                }
+            }
+            SUCCESS if self.encrypted.as_deref().is_some_and(is_proof) => self.enter_network(now),
+            _ => {}
+        }
+    }
+
+    fn handle_encrypted(&mut self, frame: &[u8]) {
+        let is_up = self.is_up();
+        if let Some(encrypted) = self.encrypted.as_mut().filter(|_| is_up)
+            && encrypted.handle_data(frame).is_err()
+        {
+            self.take_down(Fall::Terminated);
+            self.events.push(Event::Over);
         }
     }
 
@@ -248,7 +342,9 @@ impl Client {
                 }
                 self.lcp_requests += 1;
                 let options = parse_options(packet.data).unwrap_or_default();
-                self.wants_pap = options.iter().any(|option| option.kind == 3);
+                let method = options.iter().find(|option| option.kind == 3);
+                self.method =
+                    method.and_then(|option| Some(u16::from_be_bytes(*option.value.first_chunk()?)));
                 self.lcp.acking = true;
                 self.answer(LCP, ACK, packet.id, packet.data);
                 self.lcp_may_be_open(now);
@@ -286,12 +382,15 @@ impl Client {
             id: self.ipcp.id,
             ..Layer::default()
         };
-        if self.wants_pap {
-            self.pap_requests += 1;
-            let data = [&[self.name.len() as u8], &self.name[..], &[2], b"pw"].concat();
-            self.ask(now, PAP, self.lcp.id, &data);
-        } else {
-            self.enter_network(now);
+        match self.method {
+            // The server sends the Challenge.
+            Some(CHAP) => {}
+            Some(_) => {
+                self.pap_requests += 1;
+                let data = [&[self.name.len() as u8], &self.name[..], &[2], b"pw"].concat();
+                self.ask(now, PAP, self.lcp.id, &data);
+            }
+            None => self.enter_network(now),
         }
     }
 
@@ -321,12 +420,12 @@ impl Client {
                 }
                 self.ipcp.acking = true;
                 self.answer(IPCP, ACK, packet.id, packet.data);
-                self.ipcp_may_be_open();
+                self.ipcp_may_be_open(now);
             }
             ACK if packet.id == self.ipcp.id && !self.ipcp.acked => {
                 self.ipcp.acked = true;
                 self.asking.again_at = None;
-                self.ipcp_may_be_open();
+                self.ipcp_may_be_open(now);
             }
             NAK | REJECT if packet.id == self.ipcp.id && !self.ipcp.acked => {
                 let answers = parse_options(packet.data).unwrap_or_default();
@@ -339,10 +438,11 @@ impl Client {
         }
     }
 
-    fn ipcp_may_be_open(&mut self) {
+    fn ipcp_may_be_open(&mut self, now: Duration) {
         if self.ipcp.is_open() && !self.is_up() {
             self.ups += 1;
             self.events.push(Event::Up(self.address()));
+            self.ping(now);
         }
     }
 }

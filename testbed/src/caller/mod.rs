@@ -2,9 +2,11 @@
 //! LNS dial by it.
 
 mod client;
+mod encrypted;
 mod lac;
 mod scripted;
 
 pub use client::{Client, Event, Fall};
+pub use encrypted::PACKETS_PER_PING;
 pub use lac::{Call, Lac, data_message, ocrq};
 pub use scripted::ScriptedLac;

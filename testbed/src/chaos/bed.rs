@@ -27,7 +27,7 @@ use super::next_lns;
 use super::node::{Common, Node, View};
 use super::relay::Relay;
 use super::router::{Router, Routers, Side};
-use super::scenarios::{ipsec, radius};
+use super::scenarios::{ipsec, mppe, radius};
 use super::wall;
 use crate::lab::freeradius::FreeRadius;
 use crate::lab::namespace::Namespace;
@@ -71,6 +71,8 @@ pub struct Settings {
     pub onward: bool,
     /// The LACs must use IPsec in routed mode.
     pub ipsec: bool,
+    /// The subscribers must use MPPE.
+    pub mppe: bool,
     /// The nodes dial out themselves.
     pub lines: bool,
     pub seed: u64,
@@ -159,7 +161,7 @@ impl Bed {
             false => None,
         };
         let far_end = match settings.lines {
-            true => Some(FarEnd::start(&settings.program, &lac)?),
+            true => Some(FarEnd::start(&settings.program, &lac, settings.mppe)?),
             false => None,
         };
         let start = |namespace, number| {
@@ -189,6 +191,7 @@ impl Bed {
                 ailments: ailments::compile(&folder)?,
                 ipv6,
                 ipsec: settings.ipsec,
+                mppe: settings.mppe,
                 sections: [
                     (settings.radius, radius::sections as fn() -> String),
                     (settings.onward, next_lns::sections),
@@ -215,7 +218,9 @@ impl Bed {
         if ids.len() > 1 {
             let certified = (1..=settings.nodes + SPARE).map(|id| (id, mesh::address(id)));
             let certified = certified.collect();
-            self.sections = membership::sections(&self.common, "cluster", &certified, witness.as_slice())?;
+            let Common { program, folder, .. } = &self.common;
+            self.sections =
+                membership::sections(program, &folder.join("cluster"), &certified, witness.as_slice())?;
         }
         for id in &ids {
             let sections = self.sections_of(*id, &ids, false);
@@ -345,6 +350,17 @@ impl Bed {
     /// Where logs and data lie.
     pub fn folder(&self) -> &Path {
         &self.folder.0
+    }
+
+    /// Adds or deletes (`verb`) a static route that sends the traffic of all LACs to this node.
+    pub fn route_lacs_to(&self, verb: &str, node: u8) -> Result<()> {
+        let route = format!("route {verb} {ANYCAST}/32 via 10.1.{node}.2 metric 1");
+        Ok(self.routers[0].namespace.ip(&route).map(drop)?)
+    }
+
+    /// The options that pppd needs on this bed.
+    pub fn client_options(&self) -> &'static [&'static str] {
+        if self.common.mppe { mppe::OPTIONS } else { &[] }
     }
 
     /// The sum over all nodes of the counters whose names are wanted.
@@ -478,8 +494,8 @@ impl Bed {
         let outside = self.outside()?;
         outside.serial += 1;
         let name = format!("strangers{}", outside.serial);
-        let sections = membership::sections(&common, &name, &members, &[])?;
         let folder = common.folder.join(&name);
+        let sections = membership::sections(&common.program, &folder, &members, &[])?;
         let config = folder.join("holdfast.toml");
         let settings = node_config::Settings {
             id: u64::from(number),

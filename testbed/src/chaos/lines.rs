@@ -29,7 +29,7 @@ pub fn sections() -> String {
             ""
         };
         format!(
-            "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\n{outgoing}\n"
+            "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\nmppe = \"optional\"\n{outgoing}\n"
         )
     };
     (1..=LINES).map(line).collect()
@@ -44,14 +44,19 @@ pub struct FarEnd {
 }
 
 impl FarEnd {
-    /// Starts it where the LACs are.
-    pub fn start(program: &Path, lac: &Namespace) -> Result<Self> {
+    /// Starts it where the LACs are. The lines agree to MPPE if it asks for that.
+    pub fn start(program: &Path, lac: &Namespace, mppe: bool) -> Result<Self> {
         lac.ip(&format!("addr add {ADDRESS}/32 dev lo"))?;
         let user = |number: usize| format!("[[user]]\nname = \"line{number}\"\npassword = \"line\"\n\n");
         let settings = Settings {
             shards: 1,
             listen: Some((ADDRESS, 1701).into()),
             pool: "100.120.0.0/16",
+            lac: if mppe {
+                super::scenarios::mppe::LAC
+            } else {
+                Settings::default().lac
+            },
             sections: (1..=LINES).map(user).collect(),
             launcher: ["ip", "netns", "exec", lac.name()].map(str::to_owned).to_vec(),
             ..Settings::default()

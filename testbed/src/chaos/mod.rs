@@ -15,7 +15,7 @@ mod bed;
 mod error;
 mod intruder;
 mod lines;
-mod membership;
+pub(crate) mod membership;
 mod mesh;
 mod newcomers;
 mod next_lns;
@@ -103,6 +103,9 @@ pub struct Options {
     /// Make the LACs require sequence numbers in data messages
     #[arg(long)]
     sequencing: bool,
+    /// Require MPPE in the scenarios that need no special configuration
+    #[arg(long)]
+    mppe: bool,
     /// Do not start the real client (a virtual machine with xl2tpd and pppd)
     #[arg(long)]
     without_client: bool,
@@ -192,6 +195,7 @@ impl Options {
             radius: kind == BedKind::WithRadius,
             onward: kind == BedKind::WithNextLns,
             ipsec: kind == BedKind::WithIpsec,
+            mppe: kind == BedKind::WithMppe || (self.mppe && kind == BedKind::Standing),
             lines: true,
             seed,
         }
@@ -240,6 +244,7 @@ enum BedKind {
     WithRadius,
     WithNextLns,
     WithIpsec,
+    WithMppe,
 }
 
 impl BedKind {
@@ -252,6 +257,7 @@ impl BedKind {
             Needs::Radius => Self::WithRadius,
             Needs::Onward => Self::WithNextLns,
             Needs::Ipsec => Self::WithIpsec,
+            Needs::Mppe => Self::WithMppe,
         }
     }
 }

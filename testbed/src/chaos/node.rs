@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::ailments::{self, Ailment};
 use super::bed::{ANYCAST, POOL, router6};
 use super::error::{Error, Result};
-use super::scenarios::{ipsec, site};
+use super::scenarios::{ipsec, mppe, site};
 use super::speaker::{NODES_AS, ROUTERS_AS, Speaker};
 use crate::daemon::Daemon;
 use crate::lab::http::get;
@@ -51,6 +51,8 @@ pub struct Common {
     pub ipv6: bool,
     /// See [`ipsec`].
     pub ipsec: bool,
+    /// See [`mppe`].
+    pub mppe: bool,
     /// Further sections of every node's configuration.
     pub sections: String,
 }
@@ -227,6 +229,8 @@ impl Node {
             tun: "always",
             lac: if self.common.ipsec {
                 ipsec::LAC
+            } else if self.common.mppe {
+                mppe::LAC
             } else {
                 Settings::default().lac
             },

@@ -7,6 +7,7 @@ mod kill;
 mod links;
 mod members;
 mod moments;
+pub mod mppe;
 mod network;
 pub mod radius;
 mod redial;
@@ -47,6 +48,8 @@ pub enum Needs {
     Onward,
     /// Several nodes whose LACs must use IPsec.
     Ipsec,
+    /// Several nodes whose subscribers must use MPPE.
+    Mppe,
 }
 
 /// All of them, in the order in which `--all` plays them.
@@ -331,6 +334,18 @@ pub const ALL: &[Scenario] = &[
         about: "routed IPsec: kill -9 the node that announces the IPsec address, then cut the owner's IPsec interface",
         needs: Needs::Ipsec,
         play: ipsec::kill_holder_and_cut_owner,
+    },
+    Scenario {
+        name: "mppe",
+        about: "MPPE: hand an idle session over five times, then kill -9 the owner",
+        needs: Needs::Mppe,
+        play: mppe::hand_over_and_kill,
+    },
+    Scenario {
+        name: "mppe-no-udp",
+        about: "MPPE: block UDP between the members, so that they pass packets over TLS",
+        needs: Needs::Mppe,
+        play: mppe::without_udp,
     },
     Scenario {
         name: "radius-kill",

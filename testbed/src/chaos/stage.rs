@@ -185,7 +185,7 @@ impl Stage {
                 &self.bed.lac,
                 self.bed.folder(),
                 USER,
-                &[],
+                self.bed.client_options(),
             )?);
         }
         Ok(())
@@ -196,7 +196,8 @@ impl Stage {
         self.real = None;
         let image = self.image.as_ref();
         let image = image.ok_or_else(|| Error::Unmet("this needs the real client".into()))?;
-        let client = RealClient::connect(image, &self.bed.lac, self.bed.folder(), user, options)?;
+        let options = [options, self.bed.client_options()].concat();
+        let client = RealClient::connect(image, &self.bed.lac, self.bed.folder(), user, &options)?;
         Ok(self.real.insert(client))
     }
 

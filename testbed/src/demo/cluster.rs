@@ -80,6 +80,7 @@ impl Show {
         };
         let bed = Bed::build(&chaos::Settings {
             ipsec: false,
+            mppe: false,
             program: program.to_owned(),
             next_program: None,
             nodes: NODES,

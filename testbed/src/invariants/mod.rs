@@ -9,6 +9,7 @@ mod durable;
 mod half_dead;
 mod judged;
 mod kept;
+mod keys;
 mod negotiated;
 mod opened;
 mod payload;
@@ -60,6 +61,7 @@ pub struct Invariants {
     accounting: accounting::Accounting,
     counters: counters::Counters,
     kept: kept::Kept,
+    keys: keys::Keys,
     judged: judged::Judged,
     half_dead: half_dead::HalfDead,
     ways: ways::Ways,
@@ -88,6 +90,7 @@ impl Invariants {
             one(&mut self.accounting, world, fact)?;
             one(&mut self.counters, world, fact)?;
             one(&mut self.kept, world, fact)?;
+            one(&mut self.keys, world, fact)?;
             one(&mut self.judged, world, fact)?;
             one(&mut self.half_dead, world, fact)?;
             one(&mut self.ways, world, fact)?;

@@ -48,6 +48,8 @@ pub struct Settings {
     pub ipv6: bool,
     /// Whether the kernel may forward by itself where it can.
     pub fast_path: bool,
+    /// Further keys of the `[[lac]]`.
+    pub lac: &'static str,
     /// Further sections of the configuration.
     pub sections: String,
 }
@@ -61,6 +63,7 @@ impl Default for Settings {
             dns: None,
             ipv6: false,
             fast_path: false,
+            lac: "",
             sections: String::new(),
         }
     }
@@ -216,7 +219,9 @@ prefixes = ["100.64.0.0/24"]
 [[lac]]
 name = "any"
 host_name = "*"
+{lac}
 "#,
+        lac = settings.lac,
         mru = settings.mru,
         fast_path = if settings.fast_path { "" } else { "fast_path = []" },
         auth = settings.auth,

@@ -23,7 +23,7 @@ pub fn of(setup: &Setup) -> Config {
         r#"
         node = {{ listen = ["192.0.2.1:1701"], shards = {shards} }}
         l2tp = {{ hello_interval = "20s" }}
-        ppp = {{ auth = ["pap"], echo_interval = "{echoes}s" }}
+        ppp = {{ auth = ["pap", "ms-chap-v2"], echo_interval = "{echoes}s" }}
         pool = [{{ name = "pool", prefixes = {prefixes:?}, link_prefixes = ["2001:db8:100::/48"], delegated_prefixes = ["2001:db8:200::/40"] }}]
         lac = [{{ name = "first", addresses = ["{first}/32"], ipsec = "routed" }}, {{ name = "others", host_name = "*" }}]
         "#,
@@ -71,10 +71,11 @@ pub fn of(setup: &Setup) -> Config {
 }
 
 /// The first subscriber of each LAC has a static address, and the third may have only one session. A stale session must make way for both.
+/// The third also needs MPPE, so its link begins again with MS-CHAPv2.
 fn local_user(number: u32) -> String {
     let own = match number & 0xff {
         0 => format!("address = '{}'", Ipv4Addr::from(0x0a00_0001 + number)),
-        2 => "max_sessions = 1".to_owned(),
+        2 => "max_sessions = 1\nmppe = 'required'".to_owned(),
         _ => String::new(),
     };
     format!("name = '{number}'\npassword = 'pw'\n{own}")

@@ -149,6 +149,11 @@ pub enum Fact {
     Counted { node: u64, id: String, octets: u64 },
     /// A leader gives away what a living node owns, because others can do more.
     StepsAside { node: u64, from: u64, heirs: Vec<u64> },
+    /// A node has encrypted MPPE packets, from this position up to this number.
+    KeysUsed {
+        from: holdfast::dataplane::mppe::Chain,
+        until: u64,
+    },
     /// A process ends by itself.
     Died { node: u64, why: String },
     /// A node passes a datagram on, that had gone `before` so often from node to node.

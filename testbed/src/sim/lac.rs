@@ -110,7 +110,8 @@ impl Lac {
     pub fn all_up(&self) -> bool {
         let wanting = self.subscribers.iter();
         let wanting = wanting.filter(|subscriber| !matches!(subscriber, Subscriber::Away));
-        self.established && self.subscribers_up() == wanting.count()
+        let are_answered = self.line.calls.values().all(|call| call.client.is_answered());
+        self.established && self.subscribers_up() == wanting.count() && are_answered
     }
 
     /// What keeps it from being all up, for a report.

@@ -47,6 +47,7 @@ fn nothing_is_found_in_what_is_right() {
         Counter::SessionsPassedOn,
         Counter::SitesDialled,
         Counter::OutgoingCallsReceived,
+        Counter::MppeOpened,
         Counter::SessionActorRestarts,
         Counter::TunnelActorRestarts,
         Counter::ArbiterRestarts,
@@ -276,6 +277,11 @@ fn leaving_open_without_a_word_is_found_in_one_seed() {
 #[test]
 fn forgetting_what_was_not_acknowledged_is_found_in_two_seeds() {
     found_by(Bug::UnacknowledgedForgotten, 2);
+}
+
+#[test]
+fn a_former_owner_that_encrypts_is_found_in_ten_seeds() {
+    found_by(Bug::FormerOwnerEncrypts, 10);
 }
 
 #[test]

@@ -40,13 +40,17 @@ fn measure(node: &Path) -> Outcome {
     let text = fs::read_to_string(&file).unwrap_or_default();
     let mut outcome = Outcome::single("bench --quick", Ok(()));
     outcome.add("its JSON", judge(&text));
-    outcome.add("bench --outage", after_outage(node));
+    outcome.add(
+        "bench --outage",
+        succeeds(node, &["bench", "--outage", OUTAGE_SESSIONS]),
+    );
+    outcome.add("bench --anchored", succeeds(node, &["bench", "--anchored", "1"]));
     outcome
 }
 
-/// Its exit code says whether every session came up and no old one was lost.
-fn after_outage(node: &Path) -> Result<(), String> {
-    let mut command = against(node, &["bench", "--outage", OUTAGE_SESSIONS]);
+/// The exit code of a benchmark says whether its sessions came up, stayed up and forwarded their packets.
+fn succeeds(node: &Path, arguments: &[&str]) -> Result<(), String> {
+    let mut command = against(node, arguments);
     let (succeeded, transcript) = transcribe(&mut command, LIMIT);
     println!("{transcript}");
     if succeeded { Ok(()) } else { Err(transcript) }

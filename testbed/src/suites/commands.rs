@@ -90,6 +90,7 @@ pub fn chaos(context: &Context) -> Outcome {
         "ipv6",
         "forwarded",
         "ipsec",
+        "mppe",
         "--sessions",
         "200",
     ];

@@ -36,6 +36,7 @@ fn fixed(name: &str, at: &str) -> UserConfig {
         max_sessions: None,
         policy: None,
         routes: Vec::new(),
+        mppe: None,
         ipv4: true,
         ipv6: UserPrefixes::default(),
     }

@@ -40,6 +40,7 @@ fn user(name: &str, delegated: &str) -> UserConfig {
         address: None,
         pool: None,
         max_sessions: None,
+        mppe: None,
         ipv4: true,
         ipv6: UserPrefixes {
             delegated_prefix: Some(net(delegated)),

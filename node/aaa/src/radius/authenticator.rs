@@ -8,6 +8,8 @@ use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
+use super::attributes::Attribute;
+use super::dictionary::vendor::{MICROSOFT, microsoft};
 use super::dictionary::{Code, attribute};
 use super::error::Unverified;
 use super::packet::{HEADER, Packet};
@@ -185,27 +187,27 @@ pub fn reveal_tunnel_password(
     })
 }
 
-/// Reveals the Tunnel-Passwords of a verified reply where they stand: behind tag and a salt of zeros their length and they themselves. What
-/// cannot be one is blotted out.
-pub fn reveal_tunnel_passwords(
-    reply: &Packet<'_>,
-    secret: &[u8],
-    request_authenticator: &[u8; 16],
-) -> Vec<u8> {
+/// Decrypts the Tunnel-Passwords and MPPE keys (RFC 2548 §2.4.2) of a verified reply in place. Each then consists of a salt
+/// of zeros, its length and itself. A value that cannot be decrypted is overwritten with zeros.
+pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &[u8; 16]) -> Vec<u8> {
     let mut octets = reply.octets().to_vec();
-    let hidden = reply
-        .with_offsets()
-        .filter(|(_, a)| a.kind == attribute::TUNNEL_PASSWORD);
-    for (at, value) in hidden {
-        let place = &mut octets[at + 1..at + value.value.len()];
-        let plain = value
+    for outer in reply.attributes() {
+        let is_key = |a: &Attribute<'_>| {
+            a.vendor == Some(MICROSOFT)
+                && matches!(a.kind, microsoft::MPPE_SEND_KEY | microsoft::MPPE_RECV_KEY)
+        };
+        let password = outer
             .value
             .get(1..)
-            .and_then(|hidden| reveal_tunnel_password(hidden, secret, request_authenticator));
-        place.fill(0);
-        if let Some(plain) = plain {
-            place[2] = plain.len() as u8;
-            place[3..3 + plain.len()].copy_from_slice(&plain);
+            .filter(|_| outer.kind == attribute::TUNNEL_PASSWORD);
+        for hidden in outer.of_vendor().filter(is_key).map(|a| a.value).chain(password) {
+            let at = hidden.as_ptr().addr() - reply.octets().as_ptr().addr();
+            let place = &mut octets[at..at + hidden.len()];
+            place.fill(0);
+            if let Some(plain) = reveal_tunnel_password(hidden, secret, request_authenticator) {
+                place[2] = plain.len() as u8;
+                place[3..3 + plain.len()].copy_from_slice(&plain);
+            }
         }
     }
     octets

@@ -21,8 +21,8 @@ const SECRET: [(Option<u32>, u8); 7] = [
     (None, attribute::USER_PASSWORD),
     (None, attribute::TUNNEL_PASSWORD),
     (Some(MICROSOFT), 12),
-    (Some(MICROSOFT), 16),
-    (Some(MICROSOFT), 17),
+    (Some(MICROSOFT), microsoft::MPPE_SEND_KEY),
+    (Some(MICROSOFT), microsoft::MPPE_RECV_KEY),
     (Some(MICROSOFT), microsoft::MS_CHAP2_SUCCESS),
     (Some(ERX), 9),
 ];

@@ -3,6 +3,7 @@
 //! [`crate::attributes::table`] decides what each attribute does. An attribute that restricts the subscriber and cannot
 //! be applied rejects the login. Any other attribute that has no effect is reported.
 
+mod mppe;
 mod ms_chap;
 mod network;
 mod routes;
@@ -24,8 +25,6 @@ use crate::policy::UnknownPolicy;
 const SHORTEST_INTERIM_S: u32 = 60;
 /// The longest Reply-Message in all, bytes: what a PAP Ack or Nak holds (RFC 1334 §2.2.2).
 const LONGEST_MESSAGE: usize = 255;
-/// MS-MPPE-Encryption-Policy: Encryption-Allowed (RFC 2548 §2.4.4).
-const ENCRYPTION_ALLOWED: u32 = 1;
 
 const SWITCHED: &str = "the session is switched, so the next LNS provides its service";
 const OTHER_SERVICE: &str = "accepted for a Service-Type other than Framed";
@@ -124,6 +123,7 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
     profile.identity.server_group = asked.group.to_owned();
     let is_switched = !profile.next.is_empty();
     let (mut service, mut network) = (service::Draft::new(asked.context), Network::default());
+    let mut mppe = mppe::Draft::default();
     for (place, Finding { item, outcome }) in findings.iter_mut().enumerate() {
         if *outcome != Outcome::Applied {
             continue;
@@ -137,10 +137,13 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
             (_, Some(rejected @ Outcome::Rejected(_))) => rejected,
             (Action::Session(kind), _) => take(&mut profile, &item.value, kind, asked),
             (Action::Tunnel { .. }, _) => Outcome::Applied,
-            (Action::Network(_) | Action::Service(_) | Action::Unsupported(_), _) if is_switched => {
+            (Action::Network(_) | Action::Service(_) | Action::Mppe(_) | Action::Unsupported(_), _)
+                if is_switched =>
+            {
                 Outcome::Ignored(SWITCHED)
             }
             (Action::Network(kind), _) => network.take(place, &item.value, kind, &mut profile),
+            (Action::Mppe(kind), _) => mppe.take(place, &item.value, kind),
             (_, Some(outcome)) => outcome,
             (Action::Unsupported(kind), None) => unsupported(item, kind),
             (Action::Ignore | Action::Service(_), None) => Outcome::Ignored(item.effect),
@@ -148,6 +151,7 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
     }
     profile.service = service.finish(&mut findings).service;
     network.finish(&mut profile, &mut findings);
+    mppe.finish(&mut profile, &mut findings);
     profile.message.truncate(LONGEST_MESSAGE);
     let decision = decide(packet, asked, profile, &findings);
     Reading { decision, findings }
@@ -243,11 +247,6 @@ fn unsupported(item: &Item<'_>, kind: Unsupported) -> Outcome {
             Outcome::Ignored("names the main routing table")
         }
         Unsupported::Quota if number == Ok(0) => Outcome::Ignored("0 means no limit"),
-        Unsupported::Encryption
-            if number == Ok(ENCRYPTION_ALLOWED) || text.is_ok_and(|text| !text.contains("required")) =>
-        {
-            Outcome::Ignored("encryption is optional, and Holdfast does not offer it")
-        }
         _ => Outcome::Rejected(item.effect),
     }
 }

@@ -535,6 +535,9 @@ pub struct SessionInfo {
     pub acct_session_id: String,
     /// `pap`, `chap-md5`, `ms-chap-v2`; empty before.
     pub auth_method: String,
+    /// Whether the session is encrypted with MPPE.
+    #[serde(default)]
+    pub mppe: bool,
     /// Largest inner packet towards the subscriber, octets.
     pub mru: u16,
     /// Policy to which the session is held; empty: none.

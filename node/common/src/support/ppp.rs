@@ -3,7 +3,9 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use holdfast_ppp::frame::{self, Frame};
-use holdfast_ppp::iana::{chap_algorithm, chap_code, code, ipcp_option, lcp_option, pap_code, protocol};
+use holdfast_ppp::iana::{
+    ccp_option, chap_algorithm, chap_code, code, ipcp_option, lcp_option, mppe_bit, pap_code, protocol,
+};
 
 use super::{packet, shown};
 
@@ -24,7 +26,7 @@ pub fn words(octets: &[u8]) -> String {
         protocol::CHAP => chap(information),
         protocol::IPV4 => packet::words(information),
         protocol::IPV6 => ipv6(information),
-        0x80fd => control("CCP", information, |_, _| None),
+        protocol::CCP => control("CCP", information, ccp),
         other => format!("protocol {other:#06x}, {} bytes", information.len()),
     }
 }
@@ -72,6 +74,8 @@ fn control(name: &str, packet: &[u8], option: fn(u8, &[u8]) -> Option<String>) -
         code::PROTOCOL_REJECT => "Protocol-Reject",
         code::ECHO_REQUEST => "Echo-Request",
         code::ECHO_REPLY => "Echo-Reply",
+        code::RESET_REQUEST => "Reset-Request",
+        code::RESET_ACK => "Reset-Ack",
         _ => return format!("{name} code {kind} {id}"),
     };
     let said = match *kind {
@@ -138,6 +142,27 @@ fn ipcp(kind: u8, value: &[u8]) -> Option<String> {
         (2, _) => "header compression".to_owned(),
         _ => return None,
     })
+}
+
+fn ccp(kind: u8, value: &[u8]) -> Option<String> {
+    let bits = u32::from_be_bytes(value.try_into().ok().filter(|_| kind == ccp_option::MPPE)?);
+    let names = [
+        (mppe_bit::KEY_128, " 128-bit"),
+        (mppe_bit::KEY_56, " 56-bit"),
+        (mppe_bit::KEY_40, " 40-bit"),
+        (mppe_bit::MPPC, " MPPC"),
+    ];
+    let set: String = names
+        .iter()
+        .filter(|(bit, _)| bits & bit != 0)
+        .map(|(_, name)| *name)
+        .collect();
+    let mode = if bits & mppe_bit::STATELESS != 0 {
+        "stateless"
+    } else {
+        "stateful"
+    };
+    Some(format!("MPPE {mode}{set}"))
 }
 
 fn ipv6cp(kind: u8, value: &[u8]) -> Option<String> {

@@ -11,6 +11,8 @@ use crate::names;
 const DISCARDED: &[u8] = b"the answers of RADIUS server ";
 /// How that detail ends if they had no signature at all.
 const UNSIGNED: &[u8] = b"(no Message-Authenticator)";
+/// How the detail of [`Why::NoCommonMethod`] begins if the call has ended because of MPPE.
+const MPPE: &[u8] = b"MPPE ";
 
 /// Where to look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -246,12 +248,17 @@ fn is_discarded(why: Why, detail: &[u8]) -> bool {
     why == Why::RadiusSilent && detail.starts_with(DISCARDED)
 }
 
+/// Whether a subscriber's call has ended because of MPPE.
+pub fn is_of_mppe(why: Why, detail: &[u8]) -> bool {
+    why == Why::NoCommonMethod && detail.starts_with(MPPE)
+}
+
 /// What happened, with its detail. Safe for a terminal.
 pub fn cause(why: Why, detail: &[u8]) -> String {
     let cause = words(why).cause;
     match () {
         () if detail.is_empty() => cause.to_owned(),
-        () if is_discarded(why, detail) => names::shown(detail),
+        () if is_discarded(why, detail) || is_of_mppe(why, detail) => names::shown(detail),
         () => format!("{cause}: {}", names::shown(detail)),
     }
 }
@@ -270,6 +277,9 @@ pub fn place(why: Why) -> &'static str {
 /// What to do; may be empty.
 pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
     match is_discarded(why, detail) {
+        false if is_of_mppe(why, detail) => {
+            "Check that the CPE uses MS-CHAPv2 and stateless MPPE with 128-bit keys, and that the line does not lose many packets."
+        }
         false => words(why).remedy,
         true if detail.ends_with(UNSIGNED) => {
             "Make the server add a Message-Authenticator to its answers, or set require_message_authenticator = \"auto\" in its [[radius]] section."
@@ -282,6 +292,7 @@ pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
 pub fn key(why: Why, detail: &[u8]) -> String {
     match is_discarded(why, detail) {
         true => "radius_discarded".to_owned(),
+        false if is_of_mppe(why, detail) => "mppe".to_owned(),
         false => why.as_str_name().trim_start_matches("WHY_").to_lowercase(),
     }
 }

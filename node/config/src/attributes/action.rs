@@ -10,6 +10,8 @@ pub enum Action {
     Network(Network),
     /// Rate limits and filters of a session that is terminated here. A CoA-Request can change them.
     Service(Service),
+    /// MPPE for a session that is terminated here.
+    Mppe(Mppe),
     /// Asks for tunnel switching. `is_read` is false for a detail that Holdfast does not follow.
     Tunnel {
         /// Whether the value has an effect.
@@ -39,6 +41,17 @@ pub enum Session {
     SessionTimeout,
     IdleTimeout,
     InterimInterval,
+}
+
+/// Attributes about MPPE (RFC 2548 §2.4).
+#[allow(missing_docs)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mppe {
+    Policy,
+    Types,
+    Key(Direction),
+    /// Cisco's `ppp encrypt mppe`.
+    Command,
 }
 
 /// Attributes about addresses, routes and DNS servers.
@@ -122,8 +135,6 @@ pub enum Unsupported {
     Rate,
     /// A limit on the bytes or the end time of a session.
     Quota,
-    /// MPPE, where it is required.
-    Encryption,
     /// Content that cannot be taken apart, from a vendor whose attributes can restrict a subscriber.
     Malformed,
 }

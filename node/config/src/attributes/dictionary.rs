@@ -174,6 +174,8 @@ pub mod vendor {
     pub mod microsoft {
         pub const MS_CHAP_ERROR: u8 = 2;
         pub const MS_CHAP_CHALLENGE: u8 = 11;
+        pub const MPPE_SEND_KEY: u8 = 16;
+        pub const MPPE_RECV_KEY: u8 = 17;
         pub const MS_CHAP2_RESPONSE: u8 = 25;
         pub const MS_CHAP2_SUCCESS: u8 = 26;
     }

@@ -10,6 +10,7 @@ fn section(action: Action) -> &'static str {
     match action {
         Action::Session(Class | IdleTimeout | InterimInterval | SessionTimeout) => "Timeouts and accounting",
         Action::Session(_) => "Login",
+        Action::Mppe(_) => "MPPE",
         Action::Network(_) => "Addresses, routes and DNS",
         Action::Service(_) => "Rate limits and filters",
         Action::Tunnel { .. } => "Tunnel switching",

@@ -10,5 +10,5 @@ mod manual;
 mod name;
 pub mod table;
 
-pub use action::{Action, Direction, Family, Network, Service, Session, Unsupported};
+pub use action::{Action, Direction, Family, Mppe, Network, Service, Session, Unsupported};
 pub use name::AttributeName;

@@ -9,7 +9,7 @@ use super::dictionary::vendor::{
     WISPR, cisco, microsoft,
 };
 use super::dictionary::{self, attribute as a};
-use super::{Action, Network as N, Service as S, Session, Unsupported as U};
+use super::{Action, Mppe, Network as N, Service as S, Session, Unsupported as U};
 
 /// Attributes that Holdfast treats alike.
 #[derive(Debug)]
@@ -95,6 +95,12 @@ pub static TABLE: &[Row] = rows! {
     Action::Session(Session::ReplyMessage), "text of the PAP Ack or CHAP Success": standard(a::REPLY_MESSAGE);
     Action::Session(Session::MsChapSuccess), "the authenticator response, which MS-CHAPv2 requires":
         vsa(MICROSOFT, microsoft::MS_CHAP2_SUCCESS, "MS-CHAP2-Success");
+    Action::Mppe(Mppe::Policy), "Encryption-Required makes MPPE required; Encryption-Allowed leaves it to the configuration":
+        vsa(MICROSOFT, 7, "MS-MPPE-Encryption-Policy");
+    Action::Mppe(Mppe::Command), "makes MPPE optional, or required with the word required": command!("ppp encrypt");
+    Action::Mppe(Mppe::Types), "MPPE is used only if 128-bit keys are allowed": vsa(MICROSOFT, 8, "MS-MPPE-Encryption-Types");
+    Action::Mppe(Mppe::Key(Down)), "the MPPE key for downstream packets": vsa(MICROSOFT, microsoft::MPPE_SEND_KEY, "MS-MPPE-Send-Key");
+    Action::Mppe(Mppe::Key(Up)), "the MPPE key for upstream packets": vsa(MICROSOFT, microsoft::MPPE_RECV_KEY, "MS-MPPE-Recv-Key");
     Action::Session(Session::TerminationAction), "a session always ends at its timeout; a request to reauthenticate is reported":
         standard(a::TERMINATION_ACTION);
     Action::Session(Session::SessionTimeout), "maximum session time in seconds":
@@ -224,12 +230,9 @@ pub static TABLE: &[Row] = rows! {
         vsa(MIKROTIK, 18, "Mikrotik-Total-Limit-Gigawords"), vsa(CHILLISPOT, 1, "ChilliSpot-Max-Input-Octets"),
         vsa(CHILLISPOT, 2, "ChilliSpot-Max-Output-Octets"), vsa(CHILLISPOT, 3, "ChilliSpot-Max-Total-Octets"),
         vsa(HUAWEI, 15, "Huawei-Remanent-Volume"), unassigned(227, "Session-Octets-Limit"), vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
-    Action::Unsupported(U::Encryption), "Holdfast does not encrypt PPP":
-        vsa(MICROSOFT, 7, "MS-MPPE-Encryption-Policy"), command!("ppp encrypt");
 
     Action::Ignore, "has no effect":
-        vsa(MICROSOFT, 8, "MS-MPPE-Encryption-Types"), vsa(MICROSOFT, 12, "MS-CHAP-MPPE-Keys"), vsa(MICROSOFT, 16, "MS-MPPE-Send-Key"),
-        vsa(MICROSOFT, 17, "MS-MPPE-Recv-Key"), vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"), vsa(MICROSOFT, 31, "MS-Secondary-NBNS-Server"),
+        vsa(MICROSOFT, 12, "MS-CHAP-MPPE-Keys"), vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"), vsa(MICROSOFT, 31, "MS-Secondary-NBNS-Server"),
         vsa(WISPR, 5, "WISPr-Bandwidth-Min-Up"),
         vsa(WISPR, 6, "WISPr-Bandwidth-Min-Down"), vsa(MIKROTIK, 11, "Mikrotik-Mark-Id"), pair("ip:ip-unnumbered"), command!("ip unnumbered");
 };

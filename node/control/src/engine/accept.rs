@@ -514,7 +514,7 @@ pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> 
 pub fn link_config(config: &Config, profile: &str) -> Arc<LinkConfig> {
     let lac = config.lacs.iter().find(|lac| lac.name == profile);
     let auth = lac.and_then(|lac| lac.auth.as_ref()).unwrap_or(&config.ppp.auth);
-    Arc::new(LinkConfig {
+    let link = LinkConfig {
         mru: config.ppp.mru,
         auth: auth.iter().map(|method| auth_method(*method)).collect(),
         local_name: config.node.host_name.clone().into_bytes(),
@@ -525,7 +525,13 @@ pub fn link_config(config: &Config, profile: &str) -> Arc<LinkConfig> {
             .and_then(|lac| lac.accept_proxy)
             .unwrap_or(config.ppp.accept_proxy),
         ..LinkConfig::default()
-    })
+    };
+    let for_mppe = lac.filter(|lac| lac.mppe != config::Mppe::Off);
+    Arc::new(
+        for_mppe
+            .and_then(|_| crate::lns::session::preferring_ms_chap(&link))
+            .unwrap_or(link),
+    )
 }
 
 const fn auth_method(method: config::AuthMethod) -> AuthMethod {

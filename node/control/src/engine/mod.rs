@@ -17,6 +17,7 @@ mod dialler;
 pub mod goodbye;
 mod ipsec;
 mod login_rules;
+mod mppe;
 mod numbers;
 pub mod orders;
 mod output;

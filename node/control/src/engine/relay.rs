@@ -257,7 +257,10 @@ fn to_relay(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Relay
                 octets: frame,
             })
         }
-        Inbound::SequenceLow { .. } | Inbound::Disconnect { .. } | Inbound::Relayed { .. } => None,
+        Inbound::SequenceLow { .. }
+        | Inbound::Mppe { .. }
+        | Inbound::Disconnect { .. }
+        | Inbound::Relayed { .. } => None,
     }
 }
 

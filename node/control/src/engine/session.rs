@@ -30,7 +30,7 @@ use crate::lns::kind::SessionKind;
 use crate::lns::redials::Call;
 use crate::lns::session::{Command, Session};
 use crate::lns::tunnel::SessionRequest;
-use crate::lns::{Now, reason};
+use crate::lns::{Now, mppe, reason};
 use crate::messages::SessionOrder;
 use crate::metrics::Counter;
 use crate::support::words;
@@ -212,7 +212,14 @@ impl SessionEngine {
             SessionInput::Frame(frame) if self.passed_on.is_some() => self.keep_onward(frame),
             SessionInput::Frame(frame) => {
                 self.trace(|| Said::Came(&frame));
-                self.run(|core, now| core.handle_input(now, &frame));
+                let complained = self.shared.as_ref().filter(|_| mppe::is_complaint(&frame));
+                let sent = complained.map(|shared| shared.totals().sent_packets);
+                self.run(|core, now| {
+                    core.handle_input(now, &frame);
+                    if let Some(sent) = sent {
+                        core.note_complaint(now, sent);
+                    }
+                });
             }
             SessionInput::Wake => self.on_wake(),
             SessionInput::LoginTimer(number) => self.on_login_timer(number),
@@ -328,7 +335,11 @@ impl SessionEngine {
             Command::Renegotiated => self.shard.shared.metrics.count(Counter::Renegotiations),
             Command::Ended(cause) => {
                 let reason = self.core.as_ref().map(|core| core.reason(cause));
-                self.trace(|| Said::over(&reason.unwrap_or_default()));
+                let reason = reason.unwrap_or_default();
+                if words::is_of_mppe(reason.why(), &reason.detail) {
+                    self.shard.shared.metrics.count(Counter::MppeFailed);
+                }
+                self.trace(|| Said::over(&reason));
                 self.on_ended(cause);
             }
             Command::Count(counter) => self.shard.shared.metrics.count(ppp_counter(counter)),
@@ -353,6 +364,9 @@ impl SessionEngine {
         self.shard.shared.metrics.count(Counter::SessionsOpened);
         self.trace(|| Said::Words("the session is online".to_owned()));
         let Some(core) = &self.core else { return };
+        if core.row().ppp.as_ref().is_some_and(mppe::is_on) {
+            self.shard.shared.metrics.count(Counter::MppeOpened);
+        }
         match SessionKind::of(core.row()) {
             SessionKind::Site(site) => sites::log_up(&self.shard.shared, self.tunnel, &site.name),
             SessionKind::Terminated | SessionKind::Switched(_) => {
@@ -460,6 +474,7 @@ impl SessionEngine {
             SessionOrder::Refused(refused) => self.on_refused(*refused),
             SessionOrder::ReserveSequence if is_switched => self.reserve_numbers(),
             SessionOrder::ReserveSequence => self.run(|core, now| core.reserve_sequence(now)),
+            SessionOrder::Checkpoint(request) => self.run(|core, now| core.store_checkpoint(now, &request)),
             SessionOrder::Change(change) if is_switched => self.change_passed(&change),
             SessionOrder::Change(change) => self.run(|core, now| core.change(now, &change)),
             SessionOrder::Probe => self.run(|core, now| core.probe(now)),

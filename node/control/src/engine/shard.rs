@@ -214,6 +214,14 @@ impl ShardEngine {
                 let mail = Mail::Session((tunnel, session), SessionInput::Frame(frame));
                 self.context.emit(Output::Offer(mail));
             }
+            Inbound::Mppe {
+                tunnel,
+                session,
+                request,
+            } => {
+                self.context
+                    .tell_session((tunnel, session), SessionOrder::Checkpoint(request));
+            }
             Inbound::SequenceLow { tunnel, session, .. } => {
                 self.context
                     .tell_session((tunnel, session), SessionOrder::ReserveSequence);

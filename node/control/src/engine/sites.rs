@@ -319,6 +319,7 @@ pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
         ipv4: site.ipv4.then_some(Assignment::Pool(None)),
         link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
         routes: site.routes.clone(),
+        mppe: Some(super::mppe::supported(shared, site.mppe.mode())?),
         service: Service {
             policy: site.policy.clone().unwrap_or_default(),
             ..Service::default()

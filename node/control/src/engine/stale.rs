@@ -58,7 +58,7 @@ fn is_setup(packet: &Inbound, keeps_sccrqs: bool) -> bool {
         Inbound::Control { tunnel, .. } => *tunnel == 0 && !keeps_sccrqs,
         Inbound::Ppp { frame, .. } => is_setup_frame(frame),
         Inbound::Relayed { message, .. } => is_setup(message, keeps_sccrqs),
-        Inbound::Disconnect { .. } | Inbound::SequenceLow { .. } => false,
+        Inbound::Disconnect { .. } | Inbound::SequenceLow { .. } | Inbound::Mppe { .. } => false,
     }
 }
 

@@ -56,6 +56,7 @@ pub fn grant(
     // The row has the name as it was sent, so the pools must know the subscriber by that spelling too.
     granted.user = names::text(name);
     complete(shared, name, &mut granted, &span)?;
+    super::mppe::decide(shared, ids.0, &mut granted)?;
     let duplicate = super::login_rules::admit(shared, ids, name, &mut granted)?;
     claims::check(shared, ids, &mut granted)?;
     let claim = Claim {

@@ -16,7 +16,7 @@ use super::fast::{FastError, FastPath, FastPathConfig, Succession};
 use super::inbound::Inbound;
 use super::mailbox::{self, Mailbox, Outgoing, Remote};
 use super::packet_loop::Shard;
-use super::passage::{Entrance, Passage};
+use super::passage::{self, Entrance, Passage};
 use super::pulse::Pulses;
 use super::socket::SocketGroup;
 use super::tap::Tap;
@@ -120,7 +120,7 @@ impl Dataplane {
     /// All shards are put together before the first thread runs, since each knows all others; hence the length.
     ///
     /// # Errors
-    /// No eventfd or no thread could be had.
+    /// An eventfd, a socket on the cluster port or a thread could not be created.
     ///
     /// # Panics
     /// If `sockets`, `tun` and `inbound` are not for the same number of shards.
@@ -152,6 +152,10 @@ impl Dataplane {
         let mailboxes: Vec<(Mailbox, Remote)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
         let remotes: Vec<Remote> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
+        let cluster = passage
+            .as_ref()
+            .map(|passage| passage::sockets::open(passage.socket(), shards));
+        let mut cluster = cluster.transpose()?.unwrap_or_default().into_iter();
         let (mut links, mut ready) = (Vec::new(), Vec::new());
         let given = mailboxes.into_iter().zip(sockets.into_shards()).zip(queues);
         for (index, (((mailbox, remote), sockets), tun)) in given.enumerate() {
@@ -173,7 +177,7 @@ impl Dataplane {
                 mailbox,
                 shards: remotes.clone(),
                 inbound: inbound.clone(),
-                passage: passage.clone(),
+                passage: passage.clone().zip(cluster.next()),
                 counters,
                 stop: Arc::clone(&stop),
                 forward_until_ms: Arc::clone(&forward_until_ms),

@@ -7,6 +7,8 @@ use holdfast_cluster::Epoch;
 use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::mpsc;
 
+use crate::dataplane::mppe;
+
 /// Messages that may wait for the control side of one shard; more are dropped and counted as `inbound_full`. Messages
 /// with tunnel id 0, which anybody can send, get half of it and are counted as `setup_full` beyond (S-9). PPP frames get three
 /// quarters.
@@ -60,6 +62,15 @@ pub enum Inbound {
         session: SessionId,
         /// The committed end so far; the next block begins here.
         reserved: u64,
+    },
+    /// An MPPE session needs more keys, or has a receive position to store.
+    Mppe {
+        /// Our id.
+        tunnel: TunnelId,
+        /// Our id.
+        session: SessionId,
+        /// What to commit.
+        request: Box<mppe::Request>,
     },
 }
 

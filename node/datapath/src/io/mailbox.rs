@@ -10,6 +10,7 @@ use holdfast_protocol::TunnelId;
 
 use super::batch::Segments;
 use super::handle::PppRoute;
+use super::passage::parcel::Parcel;
 use super::wake::Wake;
 use crate::dataplane::TableUpdate;
 use crate::dataplane::ipsec::Via;
@@ -21,9 +22,8 @@ pub const OUTGOING_CAPACITY: usize = 8192;
 /// Messages of datagrams that may wait for the shard they are handed to; more are dropped and counted.
 pub const HAND_OVER_CAPACITY: usize = 1024;
 
-/// IP packets that other nodes or shards passed here and that may wait for a shard; more are dropped and counted. What a shard
-/// reads from its TUN queue in one round may all be another's.
-pub const PASSED_CAPACITY: usize = 4096;
+/// Parcels from other nodes or shards that may wait for a shard; the packets of further ones are dropped and counted.
+pub const PASSED_CAPACITY: usize = 1024;
 
 /// A message of the control side.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ pub(crate) struct Mailbox {
     pub(crate) updates: Receiver<TableUpdate>,
     pub(crate) outgoing: Receiver<Outgoing>,
     pub(crate) handed_over: Receiver<HandedOver>,
-    pub(crate) passed: Receiver<Vec<u8>>,
+    pub(crate) passed: Receiver<Parcel>,
     pub(crate) wake: Arc<Wake>,
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct Remote {
     pub(crate) updates: Sender<TableUpdate>,
     pub(crate) outgoing: Sender<Outgoing>,
     pub(crate) handed_over: Sender<HandedOver>,
-    pub(crate) passed: Sender<Vec<u8>>,
+    pub(crate) passed: Sender<Parcel>,
     pub(crate) wake: Arc<Wake>,
 }
 

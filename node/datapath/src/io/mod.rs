@@ -7,7 +7,7 @@
 //!     v                                                    Inbound  |  v  (bounded channels, one wake-up each)
 //!   steering (BPF in the kernel) --> shard 0 .. n-1: socket <-> dataplane <-> TUN queue
 //!                                       ^------- datagrams of other shards' tunnels
-//!                                       ^------> packets of sequenced sessions, from and to other nodes (passage)
+//!                                       ^------> packets of anchored sessions, from and to other nodes (passage)
 //! ```
 //!
 //! [`socket`] and [`tun`] open the sockets and TUN queues, and [`handle::Dataplane::start`] passes them to the shards,
@@ -15,6 +15,7 @@
 
 #![allow(unsafe_code)]
 
+mod allowance;
 mod batch;
 pub mod clock;
 pub mod coa;

@@ -1,8 +1,8 @@
 //! The event loop of a packet thread (the slow path), with its sockets, its TUN queue and its forwarding table.
 //!
 //! Each iteration waits, applies table updates, sends the control plane's messages, and then handles one bounded batch
-//! from each source. User data needs no allocation and no lock per packet; only packets for the control plane or for
-//! another shard are copied. Packets for the TUN queue are written at the end of their batch, so none waits for a later
+//! from each source. User data needs no allocation and no lock per packet; only packets for the control plane, for
+//! another shard or for another node are copied. Packets for the TUN queue are written at the end of their batch, so none waits for a later
 //! packet.
 //!
 //! Updates are applied again between receiving a batch and processing it, so every update that was sent before a
@@ -19,17 +19,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use allowance::Allowance;
 use backlog::Keep;
 use errors::Errors;
+use passing::Members;
 use tapping::Tapping;
 use tokio::sync::mpsc;
 
+use super::allowance::Allowance;
 use super::batch::{ReceiveBatch, SendBatch};
 use super::inbound::Inbound;
 use super::mailbox::{Mailbox, Remote};
 use super::own_address::Accepted;
 use super::passage::Passage;
+use super::passage::parcel::Parcel;
+use super::passage::sockets::Sockets;
 use super::path::PathProbe;
 use super::poller::Poller;
 use super::pulse::Pulse;
@@ -44,11 +47,11 @@ use crate::dataplane::rate::Shaper;
 use crate::dataplane::uplink::Policy;
 use crate::dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 
-mod allowance;
 mod backlog;
 mod cross_shard;
 mod echoes;
 mod egress;
+mod encryption;
 mod errors;
 mod filtering;
 mod from_core;
@@ -56,6 +59,7 @@ mod ingress;
 #[cfg(test)]
 mod offload_tests;
 mod onward;
+mod passing;
 mod shaping;
 mod tapping;
 mod too_big;
@@ -72,8 +76,8 @@ pub(crate) struct Shard {
     pub(crate) shards: Vec<Remote>,
     /// The control side of all shards.
     pub(crate) inbound: Vec<mpsc::Sender<Inbound>>,
-    /// To the other nodes, in a cluster.
-    pub(crate) passage: Option<Arc<dyn Passage>>,
+    /// The other members of a cluster, and this thread's sockets for them. The worker takes both.
+    pub(crate) passage: Option<(Arc<dyn Passage>, Sockets)>,
     pub(crate) counters: Arc<ShardCounters>,
     pub(crate) stop: Arc<AtomicBool>,
     /// Milliseconds since boot until which user data may be forwarded.
@@ -95,12 +99,17 @@ impl Shard {
         let wake = poller.add(&*self.mailbox.wake);
         let sockets = self.sockets.iter().map(|socket| poller.add(socket)).collect();
         let tun = self.tun.as_ref().map(|tun| poller.add(tun));
+        let members = self
+            .passage
+            .as_ref()
+            .map(|(_, sockets)| poller.add(&sockets.receiving));
         let mut worker = Worker::new(self);
         let mut receive = ReceiveBatch::new();
         let mut ready = Ready {
             poller,
             wake,
             sockets,
+            members,
             tun,
         };
         if worker.shard.has_backlog {
@@ -118,6 +127,7 @@ struct Ready {
     poller: Poller,
     wake: usize,
     sockets: Vec<usize>,
+    members: Option<usize>,
     tun: Option<usize>,
 }
 
@@ -131,6 +141,10 @@ struct Worker {
     ring: Option<WriteRing>,
     /// By shard: its datagrams of the message that is being handled.
     leaving: Vec<Vec<u8>>,
+    /// By shard: the packets of its anchored sessions that this round has brought.
+    parcels: Vec<Parcel>,
+    /// The other members, in a cluster.
+    members: Option<Members>,
     /// Holds the packet that is being fragmented.
     scratch: Vec<u8>,
     /// When this round began, since boot.
@@ -139,7 +153,6 @@ struct Worker {
     forwards: bool,
     errors: Errors,
     filter_answers: Allowance,
-    passed: Allowance,
     lcp_echoes: Allowance,
     early: Allowance,
     /// Log lines about datagrams that should have been encrypted.
@@ -166,7 +179,7 @@ impl Worker {
         shared.count_drops(self.shard.policy.shard, reason, packets);
     }
 
-    fn new(shard: Shard) -> Self {
+    fn new(mut shard: Shard) -> Self {
         let listen: Vec<SocketAddr> = shard.sockets.iter().map(|socket| socket.address).collect();
         let table = ForwardingTable::new(&listen);
         let now = clock::since_boot();
@@ -181,12 +194,16 @@ impl Worker {
             coalescer: Coalescer::new(offload.tcp, offload.udp),
             ring: ring.flatten(),
             leaving: vec![Vec::new(); shard.policy.shards],
+            parcels: (0..shard.policy.shards).map(|_| Parcel::default()).collect(),
+            members: shard
+                .passage
+                .take()
+                .map(|passage| Members::new(passage, &shard.policy)),
             scratch: vec![0; MAX_DATAGRAM],
             now,
             forwards: false,
             errors: Errors::new(shard.accepted, shard.policy.own_address),
             filter_answers: Allowance::default(),
-            passed: Allowance::default(),
             lcp_echoes: Allowance::default(),
             early: Allowance::default(),
             clear_text: Allowance::default(),
@@ -218,6 +235,10 @@ impl Worker {
         if !self.shard.mailbox.passed.is_empty() {
             self.look_for_stall(receive);
             self.take_passed();
+        }
+        if ready.members.is_some_and(|index| ready.poller.is_ready(index)) {
+            self.look_for_stall(receive);
+            self.receive_from_members(receive);
         }
         if let Some(index) = ready.tun {
             if ready.poller.is_broken(index) {
@@ -267,7 +288,7 @@ impl Worker {
                 return;
             };
             if let TableUpdate::Session(entry) = &update
-                && entry.limits.down.is_some()
+                && (entry.limits.down.is_some() || entry.mppe.is_some())
             {
                 self.shaper.prepare();
             }

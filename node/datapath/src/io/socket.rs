@@ -75,6 +75,14 @@ pub struct ShardSocket {
 }
 
 impl ShardSocket {
+    pub(super) fn new(address: SocketAddr, socket: Socket) -> Self {
+        Self {
+            address,
+            dropped: Cell::new(dropped_so_far(&socket)),
+            socket,
+        }
+    }
+
     /// How many messages the kernel had no room for since it last told; `total` is what it tells now.
     pub(crate) fn newly_dropped(&self, total: u32) -> u64 {
         u64::from(total.wrapping_sub(self.dropped.replace(total)))
@@ -135,11 +143,7 @@ impl SocketGroup {
                 }
                 // Many datagrams of one size and sender in one message.
                 refused = refused.or(set_option(&socket, libc::SOL_UDP, libc::UDP_GRO, 1).err());
-                sockets.push(ShardSocket {
-                    address: *address,
-                    dropped: Cell::new(dropped_so_far(&socket)),
-                    socket,
-                });
+                sockets.push(ShardSocket::new(*address, socket));
             }
         }
         if let Some(error) = refused {
@@ -292,7 +296,11 @@ fn set_options(socket: &Socket, ipv6: bool) -> io::Result<()> {
     }
     // With each message, how many had no room before it.
     set_option(socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
-    // Beyond net.core.rmem_max only with CAP_NET_ADMIN; without it as much as the limit allows.
+    enlarge_buffers(socket)
+}
+
+/// Exceeding `net.core.rmem_max` needs CAP_NET_ADMIN. Without it, the socket gets as much as that limit allows.
+pub(super) fn enlarge_buffers(socket: &Socket) -> io::Result<()> {
     if set_option(socket, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, BUFFER as c_int).is_err() {
         socket.set_recv_buffer_size(BUFFER)?;
     }
@@ -310,23 +318,26 @@ pub(super) fn report_marks(socket: &Socket) -> io::Result<()> {
 /// Gives the group of `socket` its program. Until the last socket has joined the kernel spreads by hash what the program
 /// sends to those not there yet; the shards hand it over.
 fn steer(socket: &Socket, address: SocketAddr, shards: usize) -> Result<(), SocketError> {
-    let mut program = steering::program(shards as u32, address.is_ipv6());
+    let program = steering::program(shards as u32, address.is_ipv6());
+    attach(socket, program).map_err(|source| SocketError::Io {
+        address,
+        step: "SO_ATTACH_REUSEPORT_CBPF",
+        source,
+    })
+}
+
+/// Sets the program that selects a socket in the `SO_REUSEPORT` group of `socket`.
+pub(super) fn attach(socket: &Socket, mut program: Vec<libc::sock_filter>) -> io::Result<()> {
     let filter = libc::sock_fprog {
         len: program.len() as u16,
         filter: program.as_mut_ptr(),
     };
-    set_option(socket, libc::SOL_SOCKET, libc::SO_ATTACH_REUSEPORT_CBPF, filter).map_err(|source| {
-        SocketError::Io {
-            address,
-            step: "SO_ATTACH_REUSEPORT_CBPF",
-            source,
-        }
-    })
+    set_option(socket, libc::SOL_SOCKET, libc::SO_ATTACH_REUSEPORT_CBPF, filter)
 }
 
-fn set_option<T: Copy>(socket: &Socket, level: c_int, name: c_int, value: T) -> io::Result<()> {
+pub(super) fn set_option<T: Copy>(socket: &Socket, level: c_int, name: c_int, value: T) -> io::Result<()> {
     // SAFETY: the pointer and the length describe `value`, which lives through the call; what it points to itself (the
-    // filter of `steer`) does too, and the kernel copies it.
+    // filter of `attach`) does too, and the kernel copies it.
     let result = unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),

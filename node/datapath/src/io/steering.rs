@@ -9,11 +9,13 @@ use libc::{BPF_NET_OFF, sock_filter};
 
 /// Instruction codes (linux/filter.h), as `class | size | mode` or `class | operation | source`.
 mod code {
+    pub(super) const LOAD_WORD: u16 = 0x20; // LD | W | ABS
     pub(super) const LOAD_HALF: u16 = 0x28; // LD | H | ABS
     pub(super) const LOAD_HALF_AT_X: u16 = 0x48; // LD | H | IND
     pub(super) const LOAD_MEMORY: u16 = 0x60; // LD | MEM
     pub(super) const LOAD_X_IPV4_HEADER: u16 = 0xb1; // LDX | B | MSH: X = 4 * (octet & 0xf)
     pub(super) const STORE: u16 = 0x02; // ST
+    pub(super) const ADD: u16 = 0x04; // ALU | ADD | K
     pub(super) const ADD_X: u16 = 0x0c; // ALU | ADD | X
     pub(super) const AND: u16 = 0x54; // ALU | AND | K
     pub(super) const SHIFT_RIGHT: u16 = 0x74; // ALU | RSH | K
@@ -23,6 +25,7 @@ mod code {
     pub(super) const JUMP_ANY_BIT: u16 = 0x45; // JMP | JSET | K
     pub(super) const TO_X: u16 = 0x07; // MISC | TAX
     pub(super) const RETURN: u16 = 0x16; // RET | A
+    pub(super) const RETURN_CONSTANT: u16 = 0x06; // RET | K
 }
 
 /// The L bit of the header: a Length field stands before the tunnel id.
@@ -70,6 +73,20 @@ pub(crate) fn program(shards: u32, ipv6: bool) -> Vec<sock_filter> {
     program.push(step(code::MODULO, shards));
     program.push(step(code::RETURN, 0));
     program
+}
+
+/// The program for the cluster port, whose first socket belongs to the peers thread. A datagram that begins with `magic`
+/// goes to one of the `shards` further sockets, by the 16-bit number at `lane_at`.
+pub(crate) fn by_lane(magic: u32, lane_at: u32, shards: u32) -> Vec<sock_filter> {
+    vec![
+        step(code::LOAD_WORD, 0),
+        jump(code::JUMP_EQUAL, magic, 1, 0),
+        step(code::RETURN_CONSTANT, 0),
+        step(code::LOAD_HALF, lane_at),
+        step(code::MODULO, shards),
+        step(code::ADD, 1),
+        step(code::RETURN, 0),
+    ]
 }
 
 #[cfg(test)]

@@ -222,9 +222,10 @@ impl Plan {
                 let tunnels = (1..=u16::MAX).filter_map(TunnelId::new);
                 tunnels.flat_map(|tunnel| self.sessions_of(tunnel)).collect()
             }
-            TableUpdate::Filters(..) | TableUpdate::Protected(_) | TableUpdate::IpsecChannels(_) => {
-                BTreeSet::new()
-            }
+            TableUpdate::Filters(..)
+            | TableUpdate::Anchor(..)
+            | TableUpdate::Protected(_)
+            | TableUpdate::IpsecChannels(_) => BTreeSet::new(),
         }
     }
 

@@ -84,7 +84,7 @@ impl Ways {
     pub(super) fn of(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
         let is_plain = session.open && !session.shared.is_line() && session.filters < FILTERS_MAX;
-        if session.sequencing || !(is_plain || onward.is_some()) {
+        if session.is_anchored() || !(is_plain || onward.is_some()) {
             return None;
         }
         let tunnel = table.tunnel_of(session);

@@ -71,23 +71,47 @@ impl Shaper {
         limit: &Limit,
         bucket: &Bucket,
     ) -> Offered {
-        let known = self.index.get(&key(ids)).copied();
-        if known.is_none() && bucket.take(limit, now, packet.len()) {
+        if !self.has_waiting(ids) && bucket.take(limit, now, packet.len()) {
             return Offered::Send;
         }
+        self.enqueue(ids, packet, view, now, now + bucket.wait(limit, now))
+    }
+
+    /// Queues a packet that waits for something other than a rate. Such packets leave half of the room to the rate limits.
+    pub fn hold(&mut self, ids: SessionIds, packet: &[u8], view: &View, now: Duration) -> Offered {
+        match self.arena.as_ref().is_some_and(|arena| arena.is_half_full()) {
+            true => Offered::Full,
+            false => self.enqueue(ids, packet, view, now, now),
+        }
+    }
+
+    /// Whether packets of this session are queued.
+    pub fn has_waiting(&self, ids: SessionIds) -> bool {
+        self.index.contains_key(&key(ids))
+    }
+
+    /// `due` applies if no other packet of the session waits.
+    fn enqueue(
+        &mut self,
+        ids: SessionIds,
+        packet: &[u8],
+        view: &View,
+        now: Duration,
+        due: Duration,
+    ) -> Offered {
         if packet.len() > PLACE {
             return Offered::Full;
         }
         self.prepare();
         let arena = self.arena.as_mut().expect("just prepared");
-        let at = match known {
+        let at = match self.index.get(&key(ids)).copied() {
             Some(at) => at,
             None if arena.is_full() => return Offered::Full,
             None => {
                 let queue = Queue::default();
                 let at = self.waiting.insert(Waiting { ids, queue });
                 self.index.insert(key(ids), at);
-                self.due.push(Reverse((now + bucket.wait(limit, now), at)));
+                self.due.push(Reverse((due, at)));
                 at
             }
         };
@@ -116,7 +140,7 @@ impl Shaper {
         limit: &Limit,
         bucket: &Bucket,
     ) -> bool {
-        !self.index.contains_key(&key(ids)) && bucket.take_all(limit, now, octets)
+        !self.has_waiting(ids) && bucket.take_all(limit, now, octets)
     }
 
     /// When the next session may send again.

@@ -152,7 +152,8 @@ pub fn interface_id(ppp: &PppRow) -> u64 {
 
 /// The largest packet that gets through the link either way.
 fn link_mtu(ppp: &PppRow, carried: u16) -> u32 {
-    u32::from(rows::link_mtu(Some(ppp), carried)).min(ppp.local_mru)
+    let upstream = ppp.local_mru.saturating_sub(crate::mppe::overhead(ppp).into());
+    u32::from(rows::link_mtu(Some(ppp), carried)).min(upstream)
 }
 
 fn name_servers(ppp: &PppRow) -> Vec<Ipv6Addr> {

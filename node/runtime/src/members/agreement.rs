@@ -14,7 +14,9 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use ring::digest::{Context, SHA256};
 
-use crate::config::{Config, DefaultPools, LacConfig, LoginConfig, PoolConfig, UserConfig, UserPrefixes};
+use crate::config::{
+    Config, DefaultPools, LacConfig, LoginConfig, Mppe, PoolConfig, UserConfig, UserPrefixes,
+};
 use crate::peers::{Hello, Past};
 
 /// Octets of one digest.
@@ -189,6 +191,7 @@ fn lac_text(lac: &LacConfig) -> String {
         require_challenge,
         permissive,
         ipsec,
+        mppe,
         outgoing_calls,
         called_numbers,
         auth,
@@ -208,10 +211,14 @@ fn lac_text(lac: &LacConfig) -> String {
     let ipsec = ipsec
         .mode()
         .map_or_else(String::new, |mode| format!(" ipsec {mode:?}"));
+    let mppe = match mppe {
+        Mppe::Off => String::new(),
+        mppe => format!(" mppe {mppe:?}"),
+    };
     format!(
         "LacConfig {{ name: {name:?}, host_name: {host_name:?}, addresses: {addresses:?}, allowed: {allowed:?}, secret: {secret:?}, \
          require_challenge: {require_challenge:?}, permissive: {permissive:?}, auth: {auth:?}, accept_proxy: {accept_proxy:?}, \
-         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}{outgoing}{ipsec}"
+         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}{outgoing}{ipsec}{mppe}"
     )
 }
 
@@ -226,6 +233,7 @@ fn user_text(user: &UserConfig) -> String {
         max_sessions,
         policy,
         routes,
+        mppe,
         ipv4,
         ipv6,
     } = user;
@@ -234,6 +242,9 @@ fn user_text(user: &UserConfig) -> String {
     );
     if let Some(policy) = policy {
         text += &format!(" policy {policy:?}");
+    }
+    if let Some(mppe) = mppe {
+        text += &format!(" mppe {mppe:?}");
     }
     if !routes.is_empty() {
         text += &format!(" {routes:?}");
@@ -638,7 +649,7 @@ mod tests {
         assert_eq!(Agreement::of(&plain), Agreement::of(&narrow));
         let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
         let said_before = said_before.replace(
-            ", ipsec: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
+            ", ipsec: Off, mppe: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
             "",
         );
         let said_before = said_before.replace(&format!(", pools: {:?}", DefaultPools::default()), "");

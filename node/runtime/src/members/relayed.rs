@@ -13,6 +13,7 @@ pub fn tunnel_of(packet: &Inbound) -> Option<TunnelId> {
         Inbound::Control { tunnel, .. } => TunnelId::new(*tunnel),
         Inbound::Ppp { tunnel, .. }
         | Inbound::SequenceLow { tunnel, .. }
+        | Inbound::Mppe { tunnel, .. }
         | Inbound::Disconnect { tunnel, .. } => Some(*tunnel),
         Inbound::Relayed { message, .. } => tunnel_of(message),
     }

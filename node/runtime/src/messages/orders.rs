@@ -77,6 +77,8 @@ pub enum SessionOrder {
     Refused(Box<RefusedSession>),
     /// Half of the reserved data sequence numbers are used.
     ReserveSequence,
+    /// Reserve MPPE keys, or store the receive position.
+    Checkpoint(Box<crate::dataplane::mppe::Request>),
     /// Apply a change, such as a new rate limit. The sender sees the result in the table.
     Change(Box<Change>),
     /// Whether the Accounting Stop of the subscriber's earlier session still waits for delivery.

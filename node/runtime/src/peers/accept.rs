@@ -284,6 +284,11 @@ impl Acceptor {
             pauses.note_frame(clock::since_boot());
             match received {
                 Ok(Received::Beat) => {}
+                Ok(Received::LaneConfirmed(lane)) => {
+                    if let Some(destination) = self.shared.packet_destination(node) {
+                        destination.note_confirmed(lane);
+                    }
+                }
                 Ok(Received::Frame(Frame::Relay(relay))) if pauses.is_stale(&relay) => {
                     self.shared.metrics.count(Counter::SetupStale);
                     self.shared.metrics.count(Counter::PeersFramesReceived);

@@ -10,14 +10,16 @@
 //! fails authentication is silently dropped.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
+use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
 use super::limits::DATAGRAM_OCTETS_MAX;
+use crate::io::passage::wire;
 
 /// Octets before the sealed ones.
 const HEADER_OCTETS: usize = 16;
@@ -28,6 +30,8 @@ pub(super) const SEALED_OCTETS_MAX: usize = HEADER_OCTETS + DATAGRAM_OCTETS_MAX 
 
 /// The exporter's label; it changes with the format above.
 const LABEL: &[u8] = b"EXPERIMENTAL holdfast datagrams 1";
+/// The label of the key for the packet threads' datagrams, which have the same key ID.
+const PACKETS_LABEL: &[u8] = b"EXPERIMENTAL holdfast packets 1";
 const KEY_OCTETS: usize = 32;
 const KEY_ID_OCTETS: usize = 8;
 
@@ -35,6 +39,7 @@ const KEY_ID_OCTETS: usize = 8;
 pub(super) struct Key {
     id: u64,
     key: LessSafeKey,
+    packets: Arc<wire::Key>,
 }
 
 /// For the side that dialled.
@@ -54,7 +59,11 @@ struct Opener {
 
 /// The keys of all streams that members have to us.
 #[derive(Debug, Default)]
-pub(super) struct Openers(Mutex<BTreeMap<u64, Opener>>);
+pub(super) struct Openers {
+    openers: Mutex<BTreeMap<u64, Opener>>,
+    /// The packet threads' keys, which they read without a lock.
+    packets: ArcSwap<BTreeMap<u64, (NodeId, Arc<wire::Key>)>>,
+}
 
 /// Why a datagram is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,9 +90,12 @@ impl Key {
         let octets = Zeroizing::new(stream.export_keying_material(octets, LABEL, None)?);
         let (key, id) = octets.split_at(KEY_OCTETS);
         let key = UnboundKey::new(&AES_256_GCM, key).expect("it has the length that the cipher asks for");
+        let id = u64::from_be_bytes(id.try_into().expect("8 octets are left"));
+        let packets = stream.export_keying_material([0; wire::KEY_BYTES], PACKETS_LABEL, None)?;
         Ok(Self {
-            id: u64::from_be_bytes(id.try_into().expect("8 octets are left")),
+            id,
             key: LessSafeKey::new(key),
+            packets: Arc::new(wire::Key::new(id, &Zeroizing::new(packets))),
         })
     }
 }
@@ -101,6 +113,11 @@ impl Sealer {
             key,
             next: AtomicU64::new(0),
         }
+    }
+
+    /// The key with which the packet threads encrypt their datagrams to this member.
+    pub(super) fn packet_key(&self) -> Arc<wire::Key> {
+        self.key.packets.clone()
     }
 
     /// The octets as they are sent; `None` if they are too many.
@@ -133,13 +150,27 @@ impl Openers {
             key,
             window: Window::default(),
         };
-        self.lock().insert(id, opener);
+        self.change(|openers| openers.insert(id, opener));
         id
     }
 
     /// Datagrams under this key are nobody's any more.
     pub(super) fn remove(&self, id: u64) {
-        self.lock().remove(&id);
+        self.change(|openers| openers.remove(&id));
+    }
+
+    /// The member whose packet threads use the key with this ID, and the key.
+    pub(super) fn packet_source(&self, id: u64) -> Option<(NodeId, Arc<wire::Key>)> {
+        self.packets.load().get(&id).cloned()
+    }
+
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<u64, Opener>) -> Option<Opener>) {
+        let mut openers = self.lock();
+        change(&mut openers);
+        let keys = openers
+            .iter()
+            .map(|(id, opener)| (*id, (opener.node, opener.key.packets.clone())));
+        self.packets.store(Arc::new(keys.collect()));
     }
 
     /// Who sent a datagram, and what.
@@ -169,7 +200,7 @@ impl Openers {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Opener>> {
-        self.0
+        self.openers
             .lock()
             .expect("never poisoned: nothing panics while it is held")
     }
@@ -211,6 +242,7 @@ mod tests {
         Key {
             id,
             key: LessSafeKey::new(key),
+            packets: Arc::new(wire::Key::new(id, &[8; wire::KEY_BYTES])),
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use holdfast_cluster::NodeId;
+use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
 use rand::RngExt;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -22,6 +23,7 @@ use super::limits::{BEAT, REDIAL, SETUP_TIMEOUT};
 use super::refusal::Refusal;
 use super::stream::{self, Ended, Shown};
 use super::{Hello, PeerEvents};
+use crate::io::passage::Destination;
 use crate::metrics::Counter;
 
 /// Small frames that wait are written together, up to so many octets.
@@ -162,7 +164,16 @@ impl Dialler {
         let member = &*self.member;
         let (frames, queue) = unbounded_channel();
         let (long, long_queue) = unbounded_channel();
-        let connection = Arc::new(MemberConnection::new(frames, long, address, sealer, shown));
+        let target = stream::reachable_from(self.shared.listen, address);
+        let packets = (hello.newest_version >= PASSED_DATAGRAMS_FROM)
+            .then(|| Destination::new(target, sealer.packet_key()));
+        let connection = Arc::new(MemberConnection::new(
+            frames,
+            long,
+            address,
+            (sealer, packets),
+            shown,
+        ));
         // It may have been away when it was said.
         let revoked = self.shared.revoked.all();
         if !revoked.is_empty() {

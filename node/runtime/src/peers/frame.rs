@@ -8,6 +8,7 @@ use prost::Message;
 
 use super::limits::{FRAME_OCTETS_MAX, LONG_OCTETS_MIN, PART_OCTETS, RAFT_FRAME_OCTETS_MAX, RAFT_OCTETS_MAX};
 use super::{Hello, Past, proto};
+use crate::io::passage::Lane;
 
 /// What a node says to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,19 +21,18 @@ pub enum Frame {
     Order(Vec<u8>),
     /// Traffic counters; opaque here.
     Counters(Vec<u8>),
-    /// An IP packet for the node that numbers its session; never passed again.
+    /// A packet for the node at which its session is anchored; never passed again.
     Passed(Passed),
     /// A probe or its answer; opaque here.
     Probe(Vec<u8>),
 }
 
-/// An IP packet for a subscriber of a sequenced session. It goes by the stream and not as a sealed datagram, which has no
-/// room for a packet of the usual 1,500 octets, and which must not compete with the probes that say who lives.
+/// A packet of an anchored session, while the packet threads cannot send it by UDP ([`crate::io::passage`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passed {
     /// Our tunnel id of the session.
     pub tunnel: u32,
-    /// From its IP header on.
+    /// As the packet thread has given it.
     pub packet: Vec<u8>,
 }
 
@@ -77,6 +77,8 @@ pub(super) enum Received {
     Frame(Frame),
     /// A piece of a Raft message, and whether it is the last.
     Part(Vec<u8>, bool),
+    /// The datagrams of this packet thread arrive at the member.
+    LaneConfirmed(Lane),
     /// An empty frame, or one of a kind that a newer version knows.
     Beat,
 }
@@ -151,6 +153,11 @@ pub(super) fn encode_hello(hello: &Hello) -> Result<Vec<u8>, FrameError> {
     encode(proto::peer_frame::Kind::Hello(hello.clone().into()))
 }
 
+/// A confirmation of a member's lane, with its length.
+pub(super) fn encode_confirmation(lane: Lane) -> Vec<u8> {
+    encode(proto::peer_frame::Kind::LaneConfirmed(lane.into())).expect("one number is short enough")
+}
+
 /// A frame without a kind.
 pub(super) const BEAT: [u8; LENGTH_OCTETS] = [0; LENGTH_OCTETS];
 
@@ -189,6 +196,9 @@ pub(super) fn decode(octets: &[u8]) -> Result<Received, FrameError> {
     Ok(match message.kind {
         None => Received::Beat,
         Some(Kind::Hello(hello)) => Received::Hello(hello.into()),
+        Some(Kind::LaneConfirmed(lane)) => {
+            Lane::try_from(lane).map_or(Received::Beat, Received::LaneConfirmed)
+        }
         Some(Kind::Raft(octets)) => Received::Frame(Frame::Raft(octets)),
         Some(Kind::Relay(relay)) => Received::Frame(Frame::Relay(relay.try_into()?)),
         Some(Kind::RaftPart(part)) => Received::Part(part.octets, part.last),

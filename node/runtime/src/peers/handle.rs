@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
@@ -18,7 +19,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::accept::Inbound;
 use super::datagram::{Openers, Sealer};
-use super::frame::Encoded;
+use super::frame::{self, Encoded};
 use super::limits::{
     BEAT, DOUBLED_MEMORY, HANDSHAKES_MAX, LONG_OCTETS_MAX, PASSED_OCTETS_MAX, PROBE_QUEUE_MAX,
     QUEUE_OCTETS_MAX,
@@ -30,6 +31,7 @@ use super::thread::{self, Sockets};
 use super::tls::{Credentials, Expected, Role};
 use super::{Frame, Hello, Identity, Past, PeerEvents, PeerStatus, PeersConfig, StartError, credentials};
 use crate::config::{ClusterConfig, MemberAddress, MemberConfig};
+use crate::io::passage::{self, Destination, wire};
 use crate::metrics::{Counter, Limit, Metrics};
 
 /// The connections of this node. See [`Peers::start`].
@@ -119,6 +121,8 @@ pub(super) struct MemberConnection {
     refusal: OnceLock<Refusal>,
     cut: Notify,
     sealer: Sealer,
+    /// Where the packet threads send their datagrams. `None` if the member's release does not know them.
+    packets: Option<Arc<Destination>>,
     since: Instant,
 }
 
@@ -252,6 +256,31 @@ impl PeersHandle {
         };
         shared.metrics.count(counter);
         sent
+    }
+
+    /// Where the packet threads send their datagrams for a member.
+    pub fn packet_destination(&self, to: NodeId) -> Option<Arc<Destination>> {
+        self.shared.packet_destination(to)
+    }
+
+    /// The member whose packet threads use the key with this ID, and the key.
+    pub fn packet_source(&self, key: u64) -> Option<(NodeId, Arc<wire::Key>)> {
+        self.shared.openers.packet_source(key)
+    }
+
+    /// Tells a member that the datagrams of one of its packet threads arrive.
+    pub fn confirm_packets(&self, to: NodeId, lane: passage::Lane) {
+        let connection = self.shared.connection(to);
+        if let Some(connection) =
+            connection.filter(|connection| connection.frames.queued() < QUEUE_OCTETS_MAX)
+        {
+            connection.push(frame::encode_confirmation(lane));
+        }
+    }
+
+    /// The UDP socket of the cluster port.
+    pub fn socket(&self) -> BorrowedFd<'_> {
+        self.shared.udp.as_fd()
     }
 
     /// The number of this process, as the others know it.
@@ -428,6 +457,10 @@ impl Shared {
         self.members.load().get(&node).cloned()
     }
 
+    pub(super) fn packet_destination(&self, to: NodeId) -> Option<Arc<Destination>> {
+        self.connection(to)?.packets.clone()
+    }
+
     fn connection(&self, to: NodeId) -> Option<Arc<MemberConnection>> {
         self.members.load().get(&to)?.connection.load_full()
     }
@@ -551,7 +584,7 @@ impl MemberConnection {
         frames: UnboundedSender<Vec<u8>>,
         long: UnboundedSender<Vec<u8>>,
         address: SocketAddr,
-        sealer: Sealer,
+        (sealer, packets): (Sealer, Option<Destination>),
         shown: Shown,
     ) -> Self {
         let lane = |octets| Lane {
@@ -566,6 +599,7 @@ impl MemberConnection {
             refusal: OnceLock::new(),
             cut: Notify::new(),
             sealer,
+            packets: packets.map(Arc::new),
             since: Instant::now(),
         }
     }

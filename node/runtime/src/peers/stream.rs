@@ -143,7 +143,7 @@ pub(super) async fn read_hello(
             refuse("the cluster ID in the peer's Hello message does not match its certificate")
         }
         Received::Hello(hello) => Ok(hello),
-        Received::Beat | Received::Frame(_) | Received::Part(..) => {
+        Received::Beat | Received::LaneConfirmed(_) | Received::Frame(_) | Received::Part(..) => {
             refuse("the peer's first message was not a Hello")
         }
     }

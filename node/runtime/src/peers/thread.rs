@@ -15,6 +15,7 @@ use super::dial::Dialler;
 use super::handle::{Member, Shared};
 use super::limits::REDIAL;
 use super::{PeerEvents, StartError};
+use crate::io::passage::wire;
 use crate::metrics::Counter;
 
 /// What is opened before the thread starts, so that a mistake is told to whoever starts it.
@@ -27,6 +28,8 @@ impl Sockets {
     /// Listens on `address`, TCP and UDP.
     pub(super) fn open(address: SocketAddr) -> io::Result<Self> {
         let (tcp, udp) = (TcpListener::bind(address)?, UdpSocket::bind(address)?);
+        // The packet threads join this port later. The bind above has already failed if the port is in use.
+        socket2::SockRef::from(&udp).set_reuse_port(true)?;
         tcp.set_nonblocking(true)?;
         udp.set_nonblocking(true)?;
         Ok(Self { tcp, udp })
@@ -119,6 +122,10 @@ async fn receive(socket: Arc<tokio::net::UdpSocket>, shared: Arc<Shared>, events
             tokio::time::sleep(Duration::from_millis(1)).await;
             continue;
         };
+        if buffer[..length].starts_with(&wire::MAGIC) {
+            // This node's packet threads do not run yet, and the sender falls back to the TLS connection.
+            continue;
+        }
         match shared.openers.open(&buffer[..length]) {
             Ok((node, octets)) => {
                 shared.metrics.count(Counter::PeersDatagramsReceived);

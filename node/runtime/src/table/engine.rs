@@ -234,7 +234,7 @@ impl TableEngine {
         }
         self.numbers = true;
         for group in self.published.own_groups() {
-            self.forwarding.set_numbered(group, true);
+            self.forwarding.set_anchor(group, true);
         }
     }
 
@@ -356,7 +356,7 @@ impl TableEngine {
         // their successors would take the verdicts on those changes for their own.
         let is_epoch_used = self.published.own_epoch(group) == Some(epoch) && !is_planted(Bug::LifeReused);
         self.published.set_owner(group, owner, epoch);
-        self.forwarding.set_numbered(group, ours && self.numbers);
+        self.forwarding.set_anchor(group, ours && self.numbers);
         if !self.published.bearing.load(Relaxed) {
             return;
         }

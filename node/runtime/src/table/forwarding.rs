@@ -9,6 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::{PppRow, Reason, SessionRow, TunnelRow, TunnelState};
 use holdfast_cluster::{Effect, Initiator, Table};
+use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
@@ -31,7 +32,7 @@ use crate::dataplane::{Magics, SessionEntry, SessionShared, TableUpdate, TunnelE
 use crate::lns::admission::Admission;
 use crate::lns::kind::SessionKind;
 use crate::lns::repeats::PeerKey;
-use crate::lns::{ipv6, reason, rows};
+use crate::lns::{ipv6, mppe, reason, rows};
 use crate::metrics::{Counter, Metrics};
 use crate::names;
 
@@ -116,9 +117,13 @@ impl Forwarding {
         std::mem::take(&mut self.established)
     }
 
-    /// From this point of the log on this node gives the Ns of the sequenced sessions of `group`, or does not.
-    pub fn set_numbered(&mut self, group: Group, here: bool) {
-        self.numbered[group.index()] = here;
+    /// From this point of the log on, the anchored sessions of `group` get their sequence numbers and MPPE keys from this
+    /// node, or do not.
+    pub fn set_anchor(&mut self, group: Group, here: bool) {
+        let was_here = std::mem::replace(&mut self.numbered[group.index()], here);
+        if here || (was_here && !is_planted(Bug::FormerOwnerEncrypts)) {
+            self.packets.update(TableUpdate::Anchor(group, here));
+        }
         for (_, shared) in self.sequenced.range(sessions_of(group)) {
             if here {
                 shared.sequence.begin_here();
@@ -168,6 +173,8 @@ impl Forwarding {
     /// Another table has taken the place of the one that was followed so far.
     pub fn replace(&mut self, now: Duration, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
+        // The new rows may hold blocks that another node has reserved meanwhile.
+        Group::all().for_each(|group| self.set_anchor(group, false));
         let is_there = |(tunnel, session)| table.session(tunnel, session).is_some();
         self.directory.lines().retain(is_there);
         for caller in self.directory.forget_calls(is_there) {
@@ -508,6 +515,7 @@ impl Forwarding {
             mtu: rows::link_mtu(ppp, config.ppp.mtu),
             mss_clamp: config.ppp.mss_clamp,
             sequencing: row.sequencing_required,
+            mppe: ppp.and_then(mppe::checkpoint).map(Box::new),
             name_servers: Arc::default(),
             filters: NO_FILTERS,
             limits: ppp.map_or_else(Limits::default, limits),

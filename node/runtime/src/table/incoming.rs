@@ -128,7 +128,7 @@ impl Incoming {
         let entrance = self.heard.entrance.get();
         let taken = tunnel
             .zip(entrance)
-            .is_some_and(|(tunnel, entrance)| entrance.take(tunnel, packet));
+            .is_some_and(|(tunnel, entrance)| entrance.take(tunnel, &packet));
         if !taken {
             self.metrics.count(Counter::PassedDropped);
         }

@@ -1,12 +1,13 @@
-//! Sends the packets of sequenced sessions to the node that assigns their sequence numbers: the owner of the tunnel's
-//! group.
+//! Tells the packet threads which member owns a tunnel, and how to reach that member.
 
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
+use holdfast_cluster::NodeId;
 use holdfast_protocol::TunnelId;
 
 use super::TableHandle;
-use crate::io::{NotPassed, Passage};
+use crate::io::passage::{Destination, Lane, Passage, wire};
 use crate::members::Members;
 use crate::peers::{Frame, Passed};
 
@@ -25,21 +26,33 @@ impl ToOwner {
 }
 
 impl Passage for ToOwner {
-    fn pass(&self, tunnel: TunnelId, packet: &[u8]) -> Result<(), NotPassed> {
+    fn owner(&self, tunnel: TunnelId) -> Option<NodeId> {
         let published = self.table.published();
-        // This node itself while it has not begun to give numbers.
-        if published.owns(tunnel) {
-            return Err(NotPassed::NoOwner);
-        }
         let owner = published.owner(tunnel.group());
-        if !self.members.is_alive(owner) {
-            return Err(NotPassed::NoOwner);
-        }
+        (owner != published.me() && self.members.is_alive(owner)).then_some(owner)
+    }
+
+    fn destination(&self, node: NodeId) -> Option<Arc<Destination>> {
+        self.members.peers().packet_destination(node)
+    }
+
+    fn send_by_stream(&self, node: NodeId, tunnel: TunnelId, packet: &[u8]) -> bool {
         let passed = Passed {
             tunnel: u32::from(tunnel.get()),
             packet: packet.to_vec(),
         };
-        let sent = self.members.peers().send(owner, Frame::Passed(passed));
-        sent.then_some(()).ok_or(NotPassed::Full)
+        self.members.peers().send(node, Frame::Passed(passed))
+    }
+
+    fn source(&self, key: u64) -> Option<(NodeId, Arc<wire::Key>)> {
+        self.members.peers().packet_source(key)
+    }
+
+    fn confirm(&self, node: NodeId, lane: Lane) {
+        self.members.peers().confirm_packets(node, lane);
+    }
+
+    fn socket(&self) -> BorrowedFd<'_> {
+        self.members.peers().socket()
     }
 }

@@ -118,6 +118,10 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
             info.connected_seconds.map_or_else(String::new, human::duration),
         ),
         ("authentication", info.auth_method.clone()),
+        (
+            "encryption",
+            nonzero(info.mppe.into(), |_| "MPPE, 128-bit, stateless".to_owned()),
+        ),
         ("switched to", info.onward.clone()),
         ("address", optional(&info.address)),
         ("link prefix", optional(&info.link_prefix)),

@@ -95,6 +95,21 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
             "Check the load of the link to the carrier.",
         ),
         Some(R::SequenceExhausted) => ("while the node waited for sequence numbers", PROVIDER, STATUS),
+        Some(R::Unencrypted) => (
+            "because they were not encrypted, although MPPE was negotiated",
+            ROUTER,
+            "Reconnect the CPE, and check its encryption settings.",
+        ),
+        Some(R::Undecryptable) => (
+            "because MPPE could not decrypt them",
+            "router, line or carrier",
+            "A few are normal after heavy packet loss. If no upstream traffic passes, disconnect the session.",
+        ),
+        Some(R::NoKey) => (
+            "while the node waited for MPPE keys",
+            PROVIDER,
+            "MPPE pauses while the cluster has no quorum or a disk is slow: see \"holdfast cluster status\".",
+        ),
         Some(R::NoOwner | R::PassFull) => ("between two nodes of the cluster", PROVIDER, STATUS),
         Some(R::Isolated) => (
             "by a node that had lost contact with the cluster",

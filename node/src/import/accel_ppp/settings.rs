@@ -20,10 +20,12 @@ const NO_RANGE: &str = "allows no address, so accel-ppp rejected every LAC. The 
                         give it the addresses of your LACs and remove that line";
 const NO_L2TP: &str = "is not loaded, so accel-ppp accepted no L2TP tunnel, and Holdfast serves nothing else. \
                        The [[lac]] \"any\" has allowed = false; remove that line to accept tunnels";
-const MPPE_REQUIRED: &str = "requires MPPE encryption, which Holdfast does not support. The [[lac]] \"any\" has allowed = false; \
-                             remove that line only if unencrypted sessions are acceptable";
-const MPPE_PREFERRED: &str = "Holdfast does not support MPPE: sessions that were encrypted are now unencrypted, \
-                              and clients that require encryption cannot connect";
+const MPPE_REQUIRED: &str = "requires MPPE, for which Holdfast needs MS-CHAPv2, but auth_mschap_v2 is not loaded. The [[lac]] \"any\" has \
+                             allowed = false; add \"ms-chap-v2\" to [ppp] auth, and replace that line with mppe = \"required\"";
+const MPPE_PREFERRED: &str =
+    "Holdfast needs MS-CHAPv2 for MPPE, but auth_mschap_v2 is not loaded, so sessions are now unencrypted";
+const MPPE_MODES: &str =
+    "Holdfast supports only stateless MPPE with 128-bit keys and MS-CHAPv2; check that all clients do";
 
 impl Reader<'_> {
     /// `[node]`, `[l2tp]`
@@ -175,7 +177,7 @@ impl Reader<'_> {
         if !self.modules.has("l2tp") {
             obstacles.push((Origin::default_of("[modules] l2tp"), NO_L2TP));
         }
-        obstacles.extend(self.requires_mppe().map(|origin| (origin, MPPE_REQUIRED)));
+        obstacles.extend(self.mppe(&mut lac).map(|origin| (origin, MPPE_REQUIRED)));
         for (origin, why) in obstacles {
             lac.set("allowed", Item::own(false))
                 .remark("The notes at the top of this file give the reason.");
@@ -196,18 +198,23 @@ impl Reader<'_> {
         self.draft.add(lac);
     }
 
-    /// The line that requires MPPE, if there is one. `[l2tp]` overrides `[ppp]`.
-    fn requires_mppe(&mut self) -> Option<Origin> {
+    /// Sets `mppe`. Returns the line that requires MPPE if Holdfast could never negotiate it. `[l2tp]` overrides `[ppp]`.
+    fn mppe(&mut self, lac: &mut DraftTable) -> Option<Origin> {
         let [of_l2tp, of_ppp] = ["l2tp", "ppp"].map(|section| self.take(section, "mppe"));
         if let (Some(_), Some(overridden)) = (&of_l2tp, &of_ppp) {
             self.draft
                 .leave(overridden.origin.clone(), "is overridden by [l2tp] mppe");
         }
         let setting = of_l2tp.or(of_ppp)?;
-        match setting.text() {
-            "require" => return Some(setting.origin),
-            "deny" => {}
-            _ => self.draft.warn(setting.origin, MPPE_PREFERRED),
+        match (setting.text(), self.modules.has("auth_mschap_v2")) {
+            ("deny", _) => {}
+            ("require", false) => return Some(setting.origin),
+            (_, false) => self.draft.warn(setting.origin, MPPE_PREFERRED),
+            (text, true) => {
+                let mode = if text == "require" { "required" } else { "optional" };
+                lac.set("mppe", Item::new(mode, setting.origin.clone()));
+                self.draft.warn(setting.origin, MPPE_MODES);
+            }
         }
         None
     }

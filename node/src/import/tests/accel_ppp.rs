@@ -68,7 +68,7 @@ fn sections_of_modules_that_are_not_loaded_stay_off() {
 }
 
 #[test]
-fn no_tunnel_is_accepted_where_accel_ppp_accepted_none_or_required_encryption() {
+fn no_tunnel_is_accepted_where_accel_ppp_accepted_none_or_required_encryption_that_is_impossible() {
     for (imported, cause) in [
         (of(MODULES, POOL, ""), "[client-ip-range]"),
         (
@@ -91,6 +91,20 @@ fn no_tunnel_is_accepted_where_accel_ppp_accepted_none_or_required_encryption() 
         expect_warning(&imported, cause);
     }
     assert!(config(&with("[ppp]\nmppe=require\n[l2tp]\nmppe=deny")).lacs[0].allowed);
+}
+
+#[test]
+fn mppe_is_imported_where_ms_chap_v2_is_loaded() {
+    use crate::config::Mppe;
+    for (value, mode) in [
+        ("require", Mppe::Required),
+        ("prefer", Mppe::Optional),
+        ("deny", Mppe::Off),
+    ] {
+        let rest = format!("{RANGE}{POOL}[ppp]\nmppe={value}");
+        let lacs = config(&of("l2tp auth_mschap_v2 radius ippool", &rest, "")).lacs;
+        assert_eq!((lacs[0].allowed, lacs[0].mppe), (true, mode));
+    }
 }
 
 #[test]

@@ -176,7 +176,7 @@ pub fn hardware_address(namespace: &Namespace, interface: &str) -> Result<String
     run(namespace.command("cat").arg(path)).map(|text| text.trim().to_owned())
 }
 
-fn sysctl() -> Result<()> {
+pub(super) fn sysctl() -> Result<()> {
     for (path, value) in [
         // Nobody solicits routers between the packets that are counted.
         ("ipv6/conf/all/disable_ipv6", "1"),

@@ -89,6 +89,39 @@ impl Load {
     }
 }
 
+impl Load {
+    /// Sends `count` single datagrams from this thread, with at most `window` of them in flight, and returns how many have
+    /// arrived. The datagrams in flight count as lost when `arrived` has not grown for the time `stall`.
+    pub fn run_in_window(
+        &self,
+        count: u64,
+        window: u64,
+        stall: Duration,
+        arrived: impl Fn() -> Result<u64>,
+    ) -> Result<u64> {
+        let mut sender = Sender::new(self, 0);
+        let (mut sent, mut seen, mut lost, mut progress) = (0, 0, 0, Instant::now());
+        while seen + lost < count {
+            while sent < count.min(seen + lost + window) {
+                sent += sender.send(BATCH.min((count - sent) as usize))?.0;
+            }
+            let now = arrived()?;
+            if now > seen {
+                (seen, progress) = (now, Instant::now());
+            } else if progress.elapsed() > stall {
+                // A path that loses everything must not take one `stall` for every window.
+                lost = if seen == 0 {
+                    count
+                } else {
+                    sent.saturating_sub(seen)
+                };
+                progress = Instant::now();
+            }
+        }
+        Ok(seen)
+    }
+}
+
 /// One socket's messages as the system call takes them.
 struct Prepared<'a> {
     socket: i32,

@@ -1,5 +1,6 @@
 //! The data path beside l2tpns's: both servers in turn on the same cores, in namespaces of one machine.
 
+mod anchored;
 pub(crate) mod bed;
 mod calls;
 mod cell;
@@ -30,6 +31,7 @@ mod tcp;
 mod udp;
 mod wheel;
 
+pub use anchored::anchored;
 pub use cell::quick_cells;
 pub use fast::BY_KERNEL;
 pub use options::PathOptions;

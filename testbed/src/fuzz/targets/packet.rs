@@ -9,11 +9,12 @@ use holdfast::dataplane::filter::{Answer, Direction, Filter, FilterSet, MAX_ANSW
 use holdfast::dataplane::fragment::Fragments;
 use holdfast::dataplane::icmp::{self, MAX_ERROR};
 use holdfast::dataplane::ip::View;
+use holdfast::dataplane::mppe::{Chain, Checkpoint};
 use holdfast::dataplane::offload::split::finish_checksum;
 use holdfast::dataplane::offload::{Coalescer, Split, VnetHeader};
 use holdfast::dataplane::rate::Limits;
 use holdfast::dataplane::sequence::SendSequence;
-use holdfast::dataplane::uplink::{Policy, Uplink, classify};
+use holdfast::dataplane::uplink::{Policy, Uplink, classify, classify_passed};
 use holdfast::dataplane::{
     ForwardingTable, Magics, Protected, SessionEntry, SessionShared, TableUpdate, TunnelEntry, ecn, gateway,
 };
@@ -22,6 +23,8 @@ use holdfast_protocol::{SessionId, TunnelId};
 const LAC: ([u8; 4], u16) = ([192, 0, 2, 1], 1701);
 const SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 2);
 const MTU: u16 = 100;
+const ENCRYPTED: u16 = 0x4007;
+const MPPE_KEY: [u8; 16] = [7; 16];
 
 pub fn run(datagram: &[u8]) {
     let mut table = table();
@@ -51,17 +54,33 @@ pub fn run(datagram: &[u8]) {
             }
             Uplink::Ppp { frame, .. } | Uplink::Early { frame, .. } => assert!(!octets[frame].is_empty()),
             Uplink::Control { end, .. } => assert!(end <= octets.len()),
-            Uplink::Onward { frame, .. } => assert!(frame.end <= octets.len()),
+            Uplink::Onward { frame, .. } | Uplink::Anchored { frame, .. } => {
+                assert!(frame.end <= octets.len())
+            }
             Uplink::Foreign { shard } => panic!("there is no shard {shard}"),
             Uplink::Drop(_) => {}
         }
     }
+    decrypted(&mut table, &policy, datagram);
     // Whatever the datagram would carry, sent the other way.
     down(&table, &policy, datagram);
     down(&table, &policy, datagram.get(8..).unwrap_or_default());
     filtered(datagram);
     large(datagram);
     joined(datagram);
+}
+
+/// A frame that another node has passed: first as it is, then as the content of a correctly encrypted packet.
+fn decrypted(table: &mut ForwardingTable, policy: &Policy, content: &[u8]) {
+    let mut encrypted = [&[0, 0xfd, 0, 0], content].concat();
+    Chain::new(&MPPE_KEY).encrypt(&mut encrypted[2..]);
+    for mut frame in [content.to_vec(), encrypted] {
+        if let Uplink::Packet { packet, .. } =
+            classify_passed(table, policy, (0x2002, ENCRYPTED), &mut frame, 1)
+        {
+            assert!(View::parse(&frame[packet]).is_ok());
+        }
+    }
 }
 
 /// A packet of a subscriber whose filter permits what has ports alone: whatever it is told fits and is well formed.
@@ -167,7 +186,7 @@ fn down(table: &ForwardingTable, policy: &Policy, packet: &[u8]) {
     }
 }
 
-/// One tunnel 0x2002 with the sessions 0x4004, and 0x4005, which has sequence numbers.
+/// One tunnel 0x2002 with the sessions 0x4004, 0x4005 (sequence numbers), 0x4006 (switched) and 0x4007 (MPPE).
 fn table() -> ForwardingTable {
     let mut table = ForwardingTable::new(&["192.0.2.9:1701".parse().expect("an address")]);
     let id = |number| TunnelId::new(number).expect("not zero");
@@ -192,6 +211,7 @@ fn table() -> ForwardingTable {
         (0x4004, Some(SUBSCRIBER), false),
         (0x4005, None, true),
         (0x4006, None, false),
+        (ENCRYPTED, Some(Ipv4Addr::new(100, 64, 0, 3)), false),
     ] {
         table.apply(TableUpdate::Session(SessionEntry {
             tunnel: id(0x2002),
@@ -206,6 +226,7 @@ fn table() -> ForwardingTable {
             mtu: MTU,
             mss_clamp: true,
             sequencing,
+            mppe: (session == ENCRYPTED).then(|| Box::new(Checkpoint::new(&MPPE_KEY, &MPPE_KEY))),
             filters: 0,
             limits: Limits::new((64_000, 0), (0, 0)),
             magics: Magics { local: 7, peer: 9 },
@@ -214,5 +235,6 @@ fn table() -> ForwardingTable {
     }
     let session = |number| (id(0x2002), SessionId::new(number).expect("not zero"));
     table.apply(TableUpdate::Onward(session(0x4006), Some(session(0x4004))));
+    table.apply(TableUpdate::Anchor(id(0x2002).group(), true));
     table
 }

@@ -70,7 +70,7 @@ modules {{
   chap {{
   }}
   mschap {{
-    use_mppe = no
+    use_mppe = yes
   }}
   files {{
     usersfile = {folder}/users

@@ -44,7 +44,18 @@ impl Fleet {
             // RFC 2661 §5.4: unless numbers are required, the LAC does as the LNS does.
             call.numbered = self.plan.sequencing || numbered;
         }
-        if frame.protocol == ppp::PROTOCOL_IPV4 {
+        let call = self.subscribers[index as usize].call.as_mut();
+        let is_data = matches!(
+            frame.protocol,
+            ppp::PROTOCOL_IPV4 | ppp::PROTOCOL_IPV6 | ppp::PROTOCOL_MPPE
+        );
+        if is_data && let Some(mppe) = call.and_then(|call| call.client.as_mut()?.mppe()) {
+            match mppe.decrypt(frame) {
+                Ok(Some(packet)) => self.handle_ipv4(now, index, &packet),
+                Ok(None) => {}
+                Err(fault) => self.disconnect(now, index, Some(fault.to_string())),
+            }
+        } else if frame.protocol == ppp::PROTOCOL_IPV4 {
             self.handle_ipv4(now, index, frame.information);
         } else {
             self.drive_client(now, index, |client, ctx| client.handle_frame(ctx, frame));

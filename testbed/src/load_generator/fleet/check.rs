@@ -245,15 +245,19 @@ impl Fleet {
 
     /// Pings `host`, or the LNS's own address inside the session.
     fn send_ping(&mut self, index: u32, sequence: u16, host: Option<std::net::Ipv4Addr>) {
-        let Some(call) = &self.subscribers[index as usize].call else {
+        let Some(call) = &mut self.subscribers[index as usize].call else {
             return;
         };
-        let Some(client) = &call.client else { return };
+        let Some(client) = &mut call.client else { return };
         let Some(target) = host.or(client.server()) else {
             return;
         };
         let packet = echo_request(client.address(), target, index as u16, sequence, PAYLOAD);
-        self.send_frame(index, &ppp::frame(ppp::PROTOCOL_IPV4, &packet));
+        let frame = match client.mppe() {
+            Some(mppe) => mppe.encrypt(&packet),
+            None => ppp::frame(ppp::PROTOCOL_IPV4, &packet),
+        };
+        self.send_frame(index, &frame);
     }
 
     /// Holds the clients' Configure-Acks back from here on, or sends what is held.

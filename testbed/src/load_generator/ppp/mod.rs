@@ -4,10 +4,11 @@
 //! notice (above all a negotiation that starts anew on an open link). Framing as L2TP carries it (RFC 2661 §5.1).
 
 mod client;
-mod mschap;
+pub mod mppe;
+pub mod mschap;
 mod packet;
 
 pub use holdfast::call::{EchoReply, echo_request, parse_echo_reply};
 
 pub use client::{Authentication, Client, Context, Event, Login, Phase};
-pub use packet::{PROTOCOL_IPV4, frame, split};
+pub use packet::{PROTOCOL_IPV4, PROTOCOL_IPV6, PROTOCOL_MPPE, frame, split};

@@ -1,6 +1,9 @@
 //! PPP frames, control packets and options (RFC 1661 §5, §6) as a client sees them.
 
 pub const PROTOCOL_IPV4: u16 = 0x0021;
+pub const PROTOCOL_IPV6: u16 = 0x0057;
+pub const PROTOCOL_MPPE: u16 = 0x00fd;
+pub const PROTOCOL_CCP: u16 = 0x80fd;
 pub const PROTOCOL_IPCP: u16 = 0x8021;
 pub const PROTOCOL_IPV6CP: u16 = 0x8057;
 pub const PROTOCOL_LCP: u16 = 0xc021;

@@ -136,6 +136,7 @@ impl Process {
                 return self.send_probes();
             }
             Wire::Relay(relay) => self.on_relay(relay),
+            Wire::Passed(passed) => self.runtime.handle_passed(passed),
             Wire::Order(order) => match (RemoteOrder::decode(&order), StillThere::decode(&order)) {
                 (Some(order), _) => orders::carry_out(&self.runtime.shared, &order),
                 (None, Some(StillThere(ids))) => self.runtime.shared.table.published().signs.note(ids),
@@ -166,6 +167,7 @@ impl Process {
         for (to, frame) in frames {
             let wire = match frame {
                 Frame::Order(order) => Wire::Order(order),
+                Frame::Passed(passed) => Wire::Passed(passed),
                 Frame::Relay(relay) => {
                     let before = u32::from(!self.relayable.take(&relay.octets));
                     self.fact(Fact::Relayed {

@@ -284,6 +284,7 @@ impl Process {
                     });
                 }
             }
+            Event::KeysUsed { from, until } => self.fact(Fact::KeysUsed { from, until }),
             Event::AskRadius(_, ask, taker) => self.ask_radius(*ask, taker),
             Event::Begun((tunnel, session)) => self.fact(Fact::Begun { tunnel, session }),
             Event::Refused {

@@ -1,11 +1,12 @@
 //! What one node says to another.
 
-use holdfast::peers::Relay;
+use holdfast::peers::{Passed, Relay};
 
 #[derive(Clone, Debug)]
 pub enum Wire {
     Raft(Vec<u8>),
     Relay(Relay),
+    Passed(Passed),
     Order(Vec<u8>),
     Probe(Vec<u8>),
     /// The same on the stream.
@@ -19,7 +20,7 @@ pub enum Wire {
 impl Wire {
     /// Whether it goes over a connection, which loses nothing while it lasts.
     pub fn is_stream(&self) -> bool {
-        !matches!(self, Self::Probe(_))
+        !matches!(self, Self::Probe(_) | Self::Passed(_))
     }
 
     /// For the digest of all that was sent.
@@ -31,6 +32,7 @@ impl Wire {
             | Self::StreamProbe(octets)
             | Self::Counters(octets) => octets,
             Self::Relay(relay) => &relay.octets,
+            Self::Passed(passed) => &passed.packet,
             Self::Beat => &[],
         }
     }

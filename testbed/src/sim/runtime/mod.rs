@@ -19,6 +19,7 @@ use arc_swap::ArcSwap;
 use holdfast::aaa::Filters;
 use holdfast::aaa::radius::client::Ask;
 use holdfast::config::Config;
+use holdfast::dataplane::mppe::Chain;
 use holdfast::engine::{Clock, Restore, SessionEngine, SharedState, Surroundings, TunnelEngine};
 use holdfast::io::Inbound;
 use holdfast::io::radius::Taker;
@@ -26,6 +27,7 @@ use holdfast::lns::entropy::Entropy;
 use holdfast::members::{ClusterView, relayed};
 use holdfast::messages::ShardSender;
 use holdfast::metrics::Metrics;
+use holdfast::peers::Passed;
 use holdfast::table::ReplyTo;
 use holdfast::table::directory::Directory;
 use holdfast::table::engine::TableEngine;
@@ -70,6 +72,11 @@ pub enum Event {
     },
     /// An address is reserved for a session.
     Granted(SessionIds, Ipv4Addr),
+    /// MPPE packets were encrypted, from this position up to this number.
+    KeysUsed {
+        from: Chain,
+        until: u64,
+    },
 }
 
 impl std::fmt::Debug for Event {
@@ -226,6 +233,13 @@ impl Runtime {
             .packets
             .classify(&self.shared, from, octets, &mut self.events)
         {
+            self.handle_packet(packet);
+        }
+    }
+
+    /// A packet of an anchored session from another node.
+    pub fn handle_passed(&mut self, passed: Passed) {
+        if let Some(packet) = self.packets.take_passed(&self.shared, passed, &mut self.events) {
             self.handle_packet(packet);
         }
     }

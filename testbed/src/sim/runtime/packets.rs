@@ -4,19 +4,22 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use holdfast::config::Config;
+use holdfast::dataplane::downlink::{self, HEADROOM};
+use holdfast::dataplane::header::DATA_HEADER;
 use holdfast::dataplane::ipsec::{self, Channels, Interface, Payload};
 use holdfast::dataplane::uplink::{self, Policy, Uplink};
 use holdfast::dataplane::{ForwardingTable, TableUpdate, lcp_echo};
 use holdfast::engine::SharedState;
 use holdfast::io::Inbound;
 use holdfast::io::inbound::is_terminate_request;
+use holdfast::peers::{Frame, Passed};
 use holdfast::table::directory::TunnelFacts;
 use holdfast::table::packet_path::PacketPath;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 
 use super::Event;
-use crate::caller::data_message;
+use crate::caller::{PACKETS_PER_PING, data_message};
 
 /// One packet thread serves all shards.
 const POLICY: Policy = Policy {
@@ -92,6 +95,13 @@ impl Packets {
             return None;
         }
         match uplink::classify(table, &POLICY, from, &mut octets, now_ms) {
+            Uplink::Anchored { session, frame } => {
+                pass(shared, table, session, &octets[frame]);
+                None
+            }
+            Uplink::Packet { session, packet } => {
+                answer_ping(shared, table, session, &octets[packet], events)
+            }
             Uplink::Control { tunnel, end } => Some(Inbound::Control {
                 from,
                 to,
@@ -126,14 +136,84 @@ impl Packets {
                 events.extend(to.map(|to| send(table, to, frame.to_vec())));
                 is_terminate_request(frame).then(|| ppp(table.tunnel_of(entry).id, entry.id, frame))
             }
-            // The simulated subscribers send no IP packets.
-            Uplink::Packet { .. }
-            | Uplink::Echo { .. }
-            | Uplink::ForeignSource { .. }
-            | Uplink::Foreign { .. }
-            | Uplink::Drop(_) => None,
+            Uplink::Echo { .. } | Uplink::ForeignSource { .. } | Uplink::Foreign { .. } | Uplink::Drop(_) => {
+                None
+            }
         }
     }
+
+    /// An MPPE frame that another node has passed here. Returns what is for the control side.
+    pub(super) fn take_passed(
+        &self,
+        shared: &SharedState,
+        passed: Passed,
+        events: &mut Vec<Event>,
+    ) -> Option<Inbound> {
+        let table = &mut *self.0.lock().expect("one thread");
+        let Passed { tunnel, mut packet } = passed;
+        let (session, frame) = packet.split_first_chunk_mut()?;
+        let ids = (tunnel as u16, u16::from_be_bytes(*session));
+        match uplink::classify_passed(
+            table,
+            &POLICY,
+            ids,
+            frame,
+            shared.clock.since_boot().as_millis() as u64,
+        ) {
+            Uplink::Packet { session, packet } => answer_ping(shared, table, session, &frame[packet], events),
+            _ => None,
+        }
+    }
+}
+
+fn pass(shared: &SharedState, table: &ForwardingTable, session: u32, frame: &[u8]) {
+    let session = table.session(session);
+    let (tunnel, published) = (table.tunnel_of(session).id, shared.table.published());
+    let owner = published.owner(tunnel.group());
+    if let Some(cluster) = shared.cluster.as_ref().filter(|_| owner != published.me()) {
+        let packet = [&session.id.get().to_be_bytes(), frame].concat();
+        cluster.send(
+            owner,
+            Frame::Passed(Passed {
+                tunnel: tunnel.get().into(),
+                packet,
+            }),
+        );
+    }
+}
+
+/// Only subscribers with MPPE send IP packets. The core answers each with a burst, of which the last packet travels. Unlike
+/// a packet thread, this does not queue packets that have no key.
+fn answer_ping(
+    shared: &SharedState,
+    table: &mut ForwardingTable,
+    index: u32,
+    packet: &[u8],
+    events: &mut Vec<Event>,
+) -> Option<Inbound> {
+    let (now, from) = (shared.clock.since_boot(), *table.cipher(index)?.send_position());
+    let encrypt = |_| {
+        let mut buffer = [&[0; HEADROOM], packet].concat();
+        let start = downlink::encapsulate_encrypted(table, index, &POLICY, &mut buffer, packet.len(), None)?;
+        Some(buffer.split_off(start))
+    };
+    let last = (0..PACKETS_PER_PING).map_while(encrypt).last();
+    let cipher = table.cipher(index)?;
+    if last.is_none() {
+        cipher.note_waiting(now);
+    }
+    let (until, request) = (cipher.send_position().next(), cipher.poll_request(now));
+    let session = table.session(index);
+    let tunnel = table.tunnel_of(session);
+    if let Some(message) = last {
+        events.push(Event::KeysUsed { from, until });
+        events.push(send(table, index, message[DATA_HEADER..].to_vec()));
+    }
+    request.map(|request| Inbound::Mppe {
+        tunnel: tunnel.id,
+        session: session.id,
+        request: Box::new(request),
+    })
 }
 
 fn send(table: &ForwardingTable, session: u32, frame: Vec<u8>) -> Event {

@@ -166,7 +166,7 @@ fn expect_in(address: Ipv6Addr, prefix: Option<&str>, pool: &str) -> Result<()> 
 }
 
 /// The address that the guest has made of a Router Advertisement.
-fn learned(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
+pub(super) fn learned(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
     global_address(guest, interface)
 }
 
@@ -176,7 +176,7 @@ fn on_lan(guest: &Guest) -> Result<Ipv6Addr> {
 }
 
 /// From the guest to the host behind the LNS, and from there to the guest's address.
-fn ping_both_ways(lab: &Lab, image: &Image, guest: &Guest, address: Ipv6Addr) -> Result<()> {
+pub(super) fn ping_both_ways(lab: &Lab, image: &Image, guest: &Guest, address: Ipv6Addr) -> Result<()> {
     guest.check(&format!(
         "ping -6 -c 3 -i 0.2 -W 2 -I {address} {BEHIND_ADDRESS6}"
     ))?;

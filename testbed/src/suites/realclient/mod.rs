@@ -5,6 +5,7 @@ mod fast;
 mod forwarded;
 mod garden;
 mod ipv6;
+mod mppe;
 mod outgoing;
 mod protected;
 mod radius;
@@ -72,6 +73,21 @@ const TESTS: &[LabTest] = &[
         name: "an outgoing call: FreeRADIUS gets the number, and tshark decodes the messages",
         guests: 1,
         run: outgoing::from_xl2tpd,
+    },
+    LabTest {
+        name: "MPPE: IPv6, 50 MB over TCP each way, five restarts, and no clear text",
+        guests: 1,
+        run: mppe::required,
+    },
+    LabTest {
+        name: "MPPE: keys from FreeRADIUS, optional and refused",
+        guests: 1,
+        run: mppe::negotiated,
+    },
+    LabTest {
+        name: "MPPE: a site dials xl2tpd",
+        guests: 1,
+        run: sites::encrypted_to_xl2tpd,
     },
     LabTest {
         name: "tunnel secret right",

@@ -86,7 +86,7 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
 }
 
 /// xl2tpd takes calls, with pppd as the server and a network of its own.
-fn start_lns(guest: &Guest) -> Result<()> {
+fn start_lns(guest: &Guest, authentication: &str) -> Result<()> {
     guest.write(
         "lns.conf",
         &format!(
@@ -99,8 +99,8 @@ fn start_lns(guest: &Guest) -> Result<()> {
     guest.write("l2tp-secrets", &format!("* * {SECRET}\n"))?;
     guest.write(
         "lns.options",
-        "debug\nlogfile /share/pppd.log\nauth\nrequire-chap\nmtu 1400\nmru 1400\nlcp-restart 1\nipcp-restart 1\n\
-         lcp-echo-interval 5\nlcp-echo-failure 3\n",
+        &format!("debug\nlogfile /share/pppd.log\nauth\n{authentication}\nmtu 1400\nmru 1400\nlcp-restart 1\nipcp-restart 1\n\
+         lcp-echo-interval 5\nlcp-echo-failure 3\n"),
     )?;
     guest
         .check(&format!(
@@ -113,9 +113,22 @@ fn start_lns(guest: &Guest) -> Result<()> {
 }
 
 pub fn to_xl2tpd(image: &Image) -> Result<()> {
+    dial_xl2tpd(image, "require-chap", "")
+}
+
+/// With these options, pppd drops IP packets that are not encrypted.
+pub fn encrypted_to_xl2tpd(image: &Image) -> Result<()> {
+    dial_xl2tpd(
+        image,
+        "require-mschap-v2\nrequire-mppe-128",
+        "mppe = \"required\"\n",
+    )
+}
+
+fn dial_xl2tpd(image: &Image, authentication: &str, keys: &str) -> Result<()> {
     let lab = Lab::build(image)?;
     let guest = lab.boot_guest()?;
-    start_lns(&guest)?;
+    start_lns(&guest, authentication)?;
     let logs = || {
         format!(
             "-- pppd\n{}\n-- xl2tpd\n{}",
@@ -124,7 +137,7 @@ pub fn to_xl2tpd(image: &Image) -> Result<()> {
         )
     };
     let blamed = |error| LabError::unmet(format!("{error}\n{}", logs()));
-    let server = Server::start(&lab, &site(guest.address, ROUTES))?;
+    let server = Server::start(&lab, &site(guest.address, &format!("{ROUTES}{keys}")))?;
     let line = wait_up(&server).map_err(blamed)?;
     expect_that(line.far_address == "192.168.200.1", || format!("{line:?}"))?;
     guest.check("ip route add 203.0.113.0/24 dev ppp0")?;

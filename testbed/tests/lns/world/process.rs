@@ -199,7 +199,7 @@ impl World {
                 }
             }
             Event::Refused { user, refusal, .. } => self.refused.push((user, refusal)),
-            Event::Begun(_) | Event::Granted(..) => {}
+            Event::Begun(_) | Event::Granted(..) | Event::KeysUsed { .. } => {}
         }
     }
 

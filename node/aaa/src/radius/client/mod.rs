@@ -319,7 +319,7 @@ impl Client {
             }
             Use::Exchange(token) => {
                 let secret = endpoint.settings.secret.expose();
-                let reply = authenticator::reveal_tunnel_passwords(&packet, secret, &open.authenticator);
+                let reply = authenticator::reveal_salted(&packet, secret, &open.authenticator);
                 self.forget(token);
                 self.outputs.push_back(Output::Answered {
                     token,

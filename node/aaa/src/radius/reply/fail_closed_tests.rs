@@ -269,7 +269,7 @@ fn a_restriction_that_cannot_be_applied_rejects_the_login_by_name() {
         ((0, 88, b"\xff"), "Framed-Pool"),
         ((4874, 1, b"default:customers"), "ERX-Virtual-Router-Name"),
         ((9, 250, b"Ablocked"), "Cisco-Account-Info"),
-        ((311, 7, &[0, 0, 0, 2]), "MS-MPPE-Encryption-Policy"),
+        ((311, 7, &[0, 0, 0, 3]), "MS-MPPE-Encryption-Policy"),
         ((0, 26, b"\0\0\0\x09\x01\x63ip:inacl=garden"), "Attr-26.9"),
     ] {
         login("", &[sent]).is_rejected_for(attribute);
@@ -299,6 +299,33 @@ fn every_unsupported_attribute_of_the_table_rejects_the_login() {
 }
 
 #[test]
+fn mppe_is_required_or_offered_as_asked_and_weak_keys_reject_the_login() {
+    use holdfast_ppp::mppe::Mode;
+    let (allowed, required): (Sent<'_>, Sent<'_>) = ((311, 7, &[0, 0, 0, 1]), (311, 7, &[0, 0, 0, 2]));
+    let (only_40, both): (Sent<'_>, Sent<'_>) = ((311, 8, &[0, 0, 0, 2]), (311, 8, &[0, 0, 0, 6]));
+    let command = |text| [pair(text)];
+    for (sent, mode) in [
+        (&[allowed, both][..], None),
+        (&[allowed, only_40], None),
+        (&[required, both], Some(Mode::Required)),
+        (&[required, allowed], Some(Mode::Required)),
+        (
+            &command("lcp:interface-config=ppp encrypt mppe auto"),
+            Some(Mode::Optional),
+        ),
+        (
+            &command("lcp:interface-config=ppp encrypt mppe 128 req"),
+            Some(Mode::Required),
+        ),
+    ] {
+        assert_eq!(login("", sent).accepted().mppe, mode, "{sent:?}");
+    }
+    login("", &[only_40, required]).is_rejected_for("MS-MPPE-Encryption-Types");
+    login("", &command("lcp:interface-config=ppp encrypt mppe 40 required"))
+        .is_rejected_for("Cisco-AVPair lcp:interface-config=ppp encrypt");
+}
+
+#[test]
 fn what_has_no_effect_is_reported() {
     for (sent, attribute) in [
         ((0, 62, &[0, 0, 0, 1][..]), "Port-Limit"),
@@ -308,7 +335,7 @@ fn what_has_no_effect_is_reported() {
         ((14988, 19, b"nowhere"), "Mikrotik-Address-List"),
         ((14988, 17, &[0; 4]), "Mikrotik-Total-Limit"),
         ((4874, 1, b"default"), "ERX-Virtual-Router-Name"),
-        ((311, 7, &[0, 0, 0, 1]), "MS-MPPE-Encryption-Policy"),
+        ((311, 8, &[0, 0, 0, 2]), "MS-MPPE-Encryption-Types"),
         (pair("shell:priv-lvl=15"), "Cisco-AVPair shell:priv-lvl"),
         (
             pair("vpdn:ip-addresses=192.0.2.1"),

@@ -1,6 +1,6 @@
 //! Tests of how tunnel attributes and Cisco's `vpdn:` pairs select the LNSs for tunnel switching.
 
-use super::super::authenticator::{hide_tunnel_password, reveal_tunnel_passwords};
+use super::super::authenticator::{hide_tunnel_password, reveal_salted};
 use super::super::dictionary::attribute::{
     TUNNEL_ASSIGNMENT_ID, TUNNEL_CLIENT_AUTH_ID, TUNNEL_MEDIUM_TYPE, TUNNEL_PASSWORD, TUNNEL_PREFERENCE,
     TUNNEL_SERVER_ENDPOINT, TUNNEL_TYPE,
@@ -16,7 +16,7 @@ fn read_built(build: impl FnOnce(&mut Builder) -> &mut Builder) -> (Vec<NextLns>
     build(&mut reply);
     let bytes = reply.finish_reply(SECRET, &REQUEST).expect("it fits");
     let packet = Packet::parse(&bytes).expect("it is whole");
-    let bytes = reveal_tunnel_passwords(&packet, SECRET, &REQUEST);
+    let bytes = reveal_salted(&packet, SECRET, &REQUEST);
     let items = items(&Packet::parse(&bytes).expect("as long as before"));
     let (next, wrong) = read(items.iter().map(|item| item.whole));
     let of_attribute = |(place, expected): Wrong| items[place].whole.wrong(expected);

@@ -228,6 +228,10 @@ impl SessionEngine {
         } else {
             None
         };
+        if crate::engine::mppe::of_lac(&shared, self.tunnel) == holdfast_ppp::mppe::Mode::Required {
+            let detail = "the [[lac]] requires MPPE, which Holdfast cannot enforce in a switched session";
+            return self.clear_passed(&reason::of(Why::Misconfigured, detail), &whose.user);
+        }
         if let Some(hindrance) = hindrance {
             return self.clear_passed(&reason::of(Why::OnwardSilent, hindrance), &whose.user);
         }

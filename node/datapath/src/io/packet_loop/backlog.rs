@@ -20,7 +20,6 @@ use crate::dataplane::uplink::Uplink;
 use crate::io::batch::{BATCH, ReceiveBatch};
 use crate::io::clock;
 use crate::io::inbound::SETUP_LIFE;
-use crate::io::mailbox::PASSED_CAPACITY;
 use crate::io::stall::StallDetector;
 use crate::io::tun::TunQueue;
 use crate::throttled;
@@ -108,16 +107,21 @@ impl Worker {
         for _ in 0..self.shard.mailbox.handed_over.len().div_ceil(BATCH) {
             self.take_handed_over();
         }
-        self.clearing = None;
         let datagrams = dropped(self) - before;
-        let passed = self.shard.mailbox.passed.try_iter();
-        let passed = passed.take(PASSED_CAPACITY).count() as u64;
+        let mut messages = 0;
+        while messages < BACKLOG_LIMIT
+            && let count @ 1.. = self.receive_from_members(receive)
+        {
+            messages += count as u64;
+        }
+        for _ in 0..self.shard.mailbox.passed.len() {
+            self.take_passed();
+        }
+        self.clearing = None;
+        let passed = dropped(self) - before - datagrams;
         let tun = self.shard.tun.as_ref();
         let from_tun = tun.map_or(0, |tun| empty_tun(tun, self.send.read_room()));
-        self.shard.counters.count_passed_in(passed);
-        self.shard
-            .counters
-            .count_drops(DropReason::Backlog, passed + from_tun);
+        self.shard.counters.count_drops(DropReason::Backlog, from_tun);
         (datagrams, from_tun + passed)
     }
 }
@@ -218,7 +222,10 @@ pub(super) mod tests {
                 tos: 0,
             };
             remote.handed_over.try_send(handed_over).expect("there is room");
-            remote.passed.try_send(b"old".to_vec()).expect("there is room");
+            remote
+                .passed
+                .try_send(crate::io::passage::parcel::Parcel::of(1, b"old"))
+                .expect("there is room");
             let outgoing = Outgoing::Control {
                 tunnel: None,
                 local: None,

@@ -71,7 +71,7 @@ impl Worker {
             self.tapping.note_answer(self.now, &self.table, session, packet);
         }
         let entry = self.table.session(session);
-        if downlink::is_numbered_elsewhere(entry) && !entry.owns(view.destination) {
+        if downlink::is_anchored_elsewhere(&self.table, entry) && !entry.owns(view.destination) {
             self.shard.counters.count_drop(DropReason::NoOwner);
         } else {
             self.deliver(session, view);

@@ -16,7 +16,6 @@ use crate::io::batch::{BATCH, Destination};
 use crate::io::handle::PppRoute;
 use crate::io::inbound::Inbound;
 use crate::io::mailbox::{OUTGOING_CAPACITY, Outgoing};
-use crate::io::passage::{NotPassed, PASSED_PER_SECOND};
 use crate::io::socket::ShardSocket;
 use crate::io::{MAX_DATAGRAM, clock};
 
@@ -25,8 +24,8 @@ const OUTGOING_PER_ROUND: usize = 4 * BATCH;
 /// TOS or Traffic Class CS6, network control (RFC 4594 §3.1), of all that keeps tunnels and links alive: a congested backhaul drops the
 /// rest first.
 pub(super) const CONTROL_TOS: u8 = 48 << 2;
-/// Of all data messages of a session with numbers, whatever is in them (RFC 2983 §4.1): packets of different DSCP overtake one another,
-/// and the LAC drops what comes late.
+/// Of all data messages of a sequenced or encrypted session, whatever they carry (RFC 2983 §4.1): packets with different
+/// DSCPs overtake one another, and the receiver drops what comes late.
 pub(super) const NUMBERED_TOS: u8 = 0;
 
 impl Worker {
@@ -120,6 +119,11 @@ impl Worker {
         if frame.len() > MAX_DATAGRAM {
             return Err(DropReason::Oversize);
         }
+        if let Some(packet) = downlink::packet_of(frame)
+            && self.send_if_encrypted(route, packet)?
+        {
+            return Ok(());
+        }
         let tos = if route.sequencing {
             NUMBERED_TOS
         } else {
@@ -148,69 +152,21 @@ impl Worker {
         Ok(())
     }
 
-    /// Sends the packet in the free slot to a session, or to the node or the shard that numbers the session's packets.
-    /// A node that lacks the session's IPsec SA passes the packet to the owner too.
+    /// Sends the packet in the free slot to a session, or to the node or the shard where the session is anchored. A node
+    /// that lacks the session's IPsec SA passes the packet to the owner too.
     pub(super) fn deliver(&mut self, session: u32, view: View) {
         let entry = self.table.session(session);
-        if downlink::is_numbered_elsewhere(entry) || downlink::lacks_ipsec(&self.table, entry) {
+        if downlink::is_anchored_elsewhere(&self.table, entry) || downlink::lacks_ipsec(&self.table, entry) {
             return self.pass(session, view.length);
         }
-        match downlink::numbering_shard(&self.table, entry, &self.shard.policy) {
-            Some(shard) => self.pass_to_shard(shard, view.length),
+        match downlink::anchor_shard(&self.table, entry, &self.shard.policy) {
+            Some(shard) => self.pass_to_shard(shard, self.table.tunnel_of(entry).id, view.length),
             None => self.deliver_here(session, view),
         }
     }
 
-    /// As [`Self::deliver`], for a packet that another node has passed here: nobody passes it on.
-    pub(super) fn deliver_passed(&mut self, session: u32, view: View) {
-        if downlink::is_numbered_elsewhere(self.table.session(session)) {
-            self.shard.counters.count_drop(DropReason::PassAstray);
-        } else {
-            self.deliver_here(session, view);
-        }
-    }
-
-    /// Passes the packet of `length` octets in the free slot to the node that owns the session.
-    pub(super) fn pass(&mut self, index: u32, length: usize) {
-        let session = self.table.session(index);
-        let dropped = if !session.open && session.shared.onward().is_none() {
-            Err(DropReason::NotOpen)
-        } else if !self.passed.take(self.now, PASSED_PER_SECOND) {
-            Err(DropReason::PassFull)
-        } else {
-            let packet = &self.send.slot()[HEADROOM..HEADROOM + length];
-            let tunnel = self.table.tunnel_of(session).id;
-            let passage = self.shard.passage.as_ref();
-            let passed = passage.map_or(Err(NotPassed::NoOwner), |passage| passage.pass(tunnel, packet));
-            passed.map_err(|why| match why {
-                NotPassed::NoOwner => DropReason::NoOwner,
-                NotPassed::Full => DropReason::PassFull,
-            })
-        };
-        match dropped {
-            Ok(()) => self.shard.counters.count_passed_on(),
-            Err(DropReason::NoOwner) if !downlink::is_numbered_elsewhere(session) => {
-                self.shard.counters.count_drop(DropReason::NoIpsec);
-            }
-            Err(reason) => self.count_drops_of(index, reason, 1),
-        }
-    }
-
-    /// Passes the packet of `length` octets in the free slot to the shard whose batch is to hold all numbers of its session: two
-    /// shards send their batches when they like, and a LAC that keeps the order drops what comes late.
-    pub(super) fn pass_to_shard(&mut self, shard: usize, length: usize) {
-        let packet = self.send.slot()[HEADROOM..HEADROOM + length].to_vec();
-        let neighbour = &self.shard.shards[shard];
-        if neighbour.passed.try_send(packet).is_ok() {
-            neighbour.wake.notify();
-            self.shard.counters.count_passed_on();
-        } else {
-            self.shard.counters.count_drop(DropReason::PassFull);
-        }
-    }
-
     /// Sends the packet in the free slot to a session, when the session's rate lets it.
-    fn deliver_here(&mut self, session: u32, view: View) {
+    pub(super) fn deliver_here(&mut self, session: u32, view: View) {
         if self.shape(session, &view) {
             self.send_judged(session, view);
         }
@@ -231,8 +187,11 @@ impl Worker {
     }
 
     /// Encapsulates the packet of `length` octets at `at` in the free slot; see [`downlink::encapsulate`].
-    pub(super) fn depart(&mut self, session: u32, at: usize, length: usize, tos: u8) {
-        let session = self.table.session(session);
+    pub(super) fn depart(&mut self, index: u32, at: usize, length: usize, tos: u8) {
+        let session = self.table.session(index);
+        if session.encrypted {
+            return self.depart_encrypted(index, length);
+        }
         let tunnel = self.table.tunnel_of(session);
         let tos = if session.sequencing { NUMBERED_TOS } else { tos };
         let destination = match self.destination_of(tunnel, tos) {
@@ -300,6 +259,7 @@ impl Worker {
     }
 
     pub(super) fn flush(&mut self) {
+        self.flush_passed();
         let flushed = self.send.flush(&self.shard.sockets);
         self.shard.counters.count_sent(flushed.sent);
         self.shard
@@ -360,22 +320,24 @@ pub(super) mod tests {
     use crate::io::mailbox::Remote;
     use crate::io::packet_loop::backlog::tests::worker;
     use crate::io::packet_loop::from_core::tests::{large, worker_with_offload};
-    use crate::io::passage::Passage;
+    use crate::io::packet_loop::passing::Members;
+    use crate::io::passage::parcel::Parcel;
+    use crate::io::passage::tests::Looped;
+    use crate::io::passage::{Passage, sockets};
     use crate::samples::entries::{peer, session, tunnel};
 
-    /// Takes everything.
-    pub(in crate::io::packet_loop) struct Elsewhere;
-
-    impl Passage for Elsewhere {
-        fn pass(&self, _: TunnelId, _: &[u8]) -> Result<(), NotPassed> {
-            Ok(())
-        }
+    /// Makes the worker a member of this cluster.
+    pub(in crate::io::packet_loop) fn join(worker: &mut Worker, cluster: &std::sync::Arc<Looped>) {
+        let sockets = sockets::open(cluster.socket(), 1)
+            .expect("the sockets open")
+            .remove(0);
+        worker.members = Some(Members::new((cluster.clone(), sockets), &worker.shard.policy));
     }
 
     /// A worker with a sequenced session that another node numbers, and an unsequenced one; and their indexes.
     pub(in crate::io::packet_loop) fn worker_with_sessions() -> (Worker, [u32; 2]) {
         let (mut worker, _, _) = worker();
-        worker.shard.passage = Some(std::sync::Arc::new(Elsewhere));
+        join(&mut worker, &Looped::new());
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
         for (id, sequencing) in [(10, true), (11, false)] {
             let mut entry = session(4, id, [10, 0, 0, 1]);
@@ -388,28 +350,40 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn so_many_packets_are_passed_in_a_second() {
+    fn packets_for_another_node_travel_as_datagrams_and_are_not_passed_again() {
         let (mut worker, [sequenced, _]) = worker_with_sessions();
         let mut packet = Vec::new();
         PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64)
             .udp(53, 53)
-            .write(&mut packet, b"data")
+            .write(&mut packet, &[7; 1_400])
             .expect("a vector takes it");
-        for second in [7, 8] {
-            worker.now = Duration::from_secs(second);
-            for _ in 0..PASSED_PER_SECOND + 3 {
+        worker.table.apply(TableUpdate::RemoveSession(
+            tunnel(4).tunnel,
+            session(4, 11, [0; 4]).session,
+        ));
+        let mut entry = session(4, 10, [10, 0, 0, 1]);
+        (entry.sequencing, entry.shared) = (true, worker.table.session(sequenced).shared.clone());
+        worker.table.apply(TableUpdate::Session(entry));
+        worker.forwards = true;
+        let mut receive = ReceiveBatch::new();
+        for (ms, packets) in [(1, 1), (2, 60), (3, 60)] {
+            worker.now = Duration::from_millis(ms);
+            for _ in 0..packets {
                 worker.free_slot()[HEADROOM..][..packet.len()].copy_from_slice(&packet);
-                let view = View::parse(&packet).expect("it is whole");
-                worker.deliver(sequenced, view);
+                worker.deliver(sequenced, View::parse(&packet).expect("it is whole"));
             }
+            worker.flush();
+            while worker.receive_from_members(&mut receive) > 0 {}
         }
         let totals = worker.shard.counters.totals();
-        let passed = (
-            totals.passed_on,
-            totals.dropped(DropReason::PassFull),
-            totals.downlink,
+        assert_eq!(
+            (totals.passed_on, totals.passed_by_stream, totals.passed_in),
+            (121, 1, 120)
         );
-        assert_eq!(passed, (2 * u64::from(PASSED_PER_SECOND), 6, 0));
+        assert_eq!(
+            (totals.dropped(DropReason::PassAstray), totals.downlink),
+            (120, 0)
+        );
     }
 
     /// A LAC that looks at what arrives as we do: TOS and the first octet of the L2TP header.
@@ -508,7 +482,10 @@ pub(super) mod tests {
         let down = packet([192, 0, 2, 9], [10, 0, 0, 1]);
         let up = packet([10, 0, 0, 1], [192, 0, 2, 9]);
         worker.look_for_stall(&mut ReceiveBatch::new());
-        remote.passed.try_send(down.clone()).expect("there is room");
+        remote
+            .passed
+            .try_send(Parcel::of(4, &down))
+            .expect("there is room");
         worker.take_passed();
         nix::unistd::write(core, &down).expect("there is room");
         worker.read_tun();

@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::Worker;
-use super::allowance::Allowance;
 use crate::dataplane::downlink::HEADROOM;
 use crate::dataplane::icmp::{self, Error, MAX_ERROR};
 use crate::dataplane::ip::View;
 use crate::dataplane::offload::vnet::VNET_HEADER;
+use crate::io::allowance::Allowance;
 use crate::io::own_address::{self, Accepted};
 
 /// Errors of one kind that a shard sends in one second at most; more are counted as `shard_icmp_errors_withheld_total`. Each kind has its

@@ -81,7 +81,7 @@ mod tests {
     fn received(lac: &UdpSocket) -> Option<Vec<u8>> {
         let mut buffer = [0; 1500];
         let length = lac.recv(&mut buffer).ok()?;
-        Some(buffer[HEADROOM - 4..length].to_vec())
+        Some(buffer[10..length].to_vec())
     }
 
     #[test]

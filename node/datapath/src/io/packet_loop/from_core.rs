@@ -1,13 +1,12 @@
-//! Downstream input: the packets that the kernel routes to the TUN interface, and those that other nodes relay.
+//! Downstream input: the packets that the kernel routes to the TUN interface.
 //!
 //! An ordinary packet, and each segment of a large one, is sent from where it was read ([`crate::io::batch`]). A packet
-//! that needs a sequence number, exceeds the session's MTU or goes to another node is first moved to a slot and then
+//! that needs a sequence number or encryption, exceeds the session's MTU or goes to another node is first moved to a slot and then
 //! handled individually.
 
 use nix::errno::Errno;
 
 use super::Worker;
-use super::onward;
 use crate::dataplane::DropReason;
 use crate::dataplane::downlink::{self, DATA_LEAD, HEADROOM};
 use crate::dataplane::ip::View;
@@ -159,40 +158,6 @@ impl Worker {
             let length = self.send.copy_part(split, number, at);
             match View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
                 Ok(view) => self.deliver(session, view),
-                Err(reason) => self.shard.counters.count_drop(reason),
-            }
-        }
-    }
-
-    /// What other nodes and other shards received for sequenced sessions that are numbered here.
-    pub(super) fn take_passed(&mut self) {
-        for _ in 0..BATCH {
-            let Ok(packet) = self.shard.mailbox.passed.try_recv() else {
-                return;
-            };
-            self.take_updates();
-            self.shard.counters.count_passed_in(1);
-            if !self.forwards {
-                self.shard.counters.count_drop(DropReason::Isolated);
-                continue;
-            }
-            if onward::is_frame(&packet) {
-                if let Err(reason) = self.take_passed_frame(&packet) {
-                    self.shard.counters.count_drop(reason);
-                }
-                continue;
-            }
-            let free = self.free_slot()[HEADROOM..].get_mut(..packet.len());
-            match free {
-                Some(free) => free.copy_from_slice(&packet),
-                None => {
-                    self.shard.counters.count_drop(DropReason::Oversize);
-                    continue;
-                }
-            }
-            // By its destination, as from the TUN: the other node may know less, or more, of who has which address.
-            match downlink::route(&self.table, &packet) {
-                Ok((session, view)) => self.deliver_passed(session, view),
                 Err(reason) => self.shard.counters.count_drop(reason),
             }
         }
@@ -372,10 +337,7 @@ pub(super) mod tests {
         let mut buffer = [0; 1500];
         for number in 0..tos.len() as u8 {
             let length = lac.recv(&mut buffer).expect("it comes");
-            assert_eq!(
-                (length, buffer[7], buffer[HEADROOM + 28]),
-                (HEADROOM + 678, number, number)
-            );
+            assert_eq!((length, buffer[7], buffer[14 + 28]), (14 + 678, number, number));
         }
     }
 

@@ -80,13 +80,17 @@ impl Worker {
             let Some(packet) = self.sort(origin, &mut octets[place]) else {
                 continue;
             };
-            if self.coalescer.is_full() {
-                self.write_coalesced(octets);
-            }
-            self.coalescer
-                .add(octets, start + packet.start..start + packet.end);
+            self.coalesce(octets, start + packet.start..start + packet.end);
         }
         self.hand_over(origin);
+    }
+
+    /// Queues a packet in `octets` for the TUN, until [`Self::write_coalesced`].
+    pub(super) fn coalesce(&mut self, octets: &mut [u8], packet: Range<usize>) {
+        if self.coalescer.is_full() {
+            self.write_coalesced(octets);
+        }
+        self.coalescer.add(octets, packet);
     }
 
     #[cfg(test)]
@@ -142,8 +146,7 @@ impl Worker {
         }
     }
 
-    /// Brings a datagram where it belongs, but for an IP packet for the TUN: that one's place is returned. One arm for each kind there is;
-    /// what takes more than a few lines has a function of its own.
+    /// Brings a datagram where it belongs, but for an IP packet for the TUN: that one's place is returned.
     fn sort(&mut self, origin: Origin, octets: &mut [u8]) -> Option<Range<usize>> {
         if octets.len() > MAX_DATAGRAM {
             self.shard.counters.count_drop(DropReason::Truncated);
@@ -162,6 +165,32 @@ impl Worker {
             self.shard.counters.count_drop(DropReason::Backlog);
             return None;
         }
+        match judged {
+            Uplink::Control { tunnel, end } => {
+                let datagram = octets[..end].to_vec();
+                if self.tell(Inbound::Control {
+                    from,
+                    to,
+                    tunnel,
+                    datagram,
+                }) {
+                    self.shard.counters.count_control();
+                }
+            }
+            Uplink::Foreign { shard } => self.keep_for(shard, origin, octets),
+            judged => return self.dispatch(judged, tos, octets),
+        }
+        None
+    }
+
+    /// As [`Self::sort`], for a data message of this shard. `tos` is that of the outer header.
+    #[inline]
+    pub(super) fn dispatch(&mut self, judged: Uplink, tos: u8, octets: &mut [u8]) -> Option<Range<usize>> {
+        if let Uplink::Packet { session, .. } | Uplink::Echo { session, .. } = judged
+            && self.table.session(session).encrypted
+        {
+            self.request_checkpoint(session);
+        }
         if self.tapping.is_on() {
             self.tapping.note_uplink(self.now, &self.table, &judged, octets);
         }
@@ -169,6 +198,7 @@ impl Worker {
             Uplink::Packet { session, .. }
             | Uplink::Echo { session, .. }
             | Uplink::LcpEcho { session, .. }
+            | Uplink::Anchored { session, .. }
                 if !self.forwards =>
             {
                 self.count_drops_of(session, DropReason::Isolated, 1);
@@ -189,17 +219,7 @@ impl Worker {
                 }
                 self.count_drops_of(session, DropReason::RateUp, 1);
             }
-            Uplink::Control { tunnel, end } => {
-                let datagram = octets[..end].to_vec();
-                if self.tell(Inbound::Control {
-                    from,
-                    to,
-                    tunnel,
-                    datagram,
-                }) {
-                    self.shard.counters.count_control();
-                }
-            }
+            Uplink::Anchored { session, frame } => self.pass_upstream(session, &octets[frame], tos),
             Uplink::Ppp {
                 tunnel,
                 session,
@@ -237,7 +257,7 @@ impl Worker {
                 self.tell_hang_up(session, &octets[frame.clone()]);
                 self.pass_onward(session, to, &octets[frame], tos);
             }
-            Uplink::Foreign { shard } => self.keep_for(shard, origin, octets),
+            Uplink::Control { .. } | Uplink::Foreign { .. } => unreachable!("the caller handles these"),
             Uplink::Drop(reason) => self.shard.counters.count_drop(reason),
         }
         None
@@ -271,7 +291,7 @@ impl Worker {
 
     /// In a cluster the node that owns the tunnel may know the session. A node alone knows all.
     fn tell_early(&mut self, tunnel: TunnelId, session: SessionId, frame: &[u8]) {
-        let may_be_known = self.shard.passage.is_some() && self.early.take(self.now, EARLY_PER_SECOND);
+        let may_be_known = self.members.is_some() && self.early.take(self.now, EARLY_PER_SECOND);
         if !may_be_known {
             return self.shard.counters.count_drop(DropReason::UnknownSession);
         }
@@ -286,7 +306,7 @@ impl Worker {
     }
 
     /// Gives a message to this shard's control side; false if it has too many.
-    fn tell(&self, message: Inbound) -> bool {
+    pub(super) fn tell(&self, message: Inbound) -> bool {
         let control = &self.shard.inbound[self.shard.policy.shard];
         let (room, all) = (control.capacity(), control.max_capacity());
         let is_setup = matches!(message, Inbound::Control { tunnel: 0, .. });
@@ -332,8 +352,8 @@ mod tests {
     use crate::io::mailbox::HandedOver;
     use crate::io::packet_loop::Ready;
     use crate::io::packet_loop::backlog::tests::worker;
-    use crate::io::packet_loop::egress::tests::Elsewhere;
-    use crate::io::passage::Passage;
+    use crate::io::packet_loop::egress::tests::join;
+    use crate::io::passage::tests::Looped;
     use crate::io::poller::Poller;
     use crate::io::tun::{Offload, TunQueue, WriteRing};
     use crate::samples::entries::{session, tunnel};
@@ -579,6 +599,7 @@ mod tests {
                 .iter()
                 .map(|socket| poller.add(socket))
                 .collect(),
+            members: None,
             tun: None,
             poller,
         };
@@ -645,8 +666,10 @@ mod tests {
         worker.shard.inbound = inbound;
         worker.now = std::time::Duration::from_secs(7);
         let frame = [0, 2, 0, 4, 0, 99, 0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
-        let mut counted = |passage: Option<std::sync::Arc<dyn Passage>>| {
-            worker.shard.passage = passage;
+        let mut counted = |is_member: bool| {
+            if is_member {
+                join(&mut worker, &Looped::new());
+            }
             for _ in 0..EARLY_PER_SECOND + 3 {
                 worker.handle_datagram(&mut frame.clone(), from, to);
             }
@@ -654,8 +677,8 @@ mod tests {
             (totals.ppp, totals.dropped(DropReason::UnknownSession))
         };
         let all = u64::from(EARLY_PER_SECOND);
-        assert_eq!(counted(None), (0, all + 3));
-        assert_eq!(counted(Some(std::sync::Arc::new(Elsewhere))), (all, all + 3 + 3));
+        assert_eq!(counted(false), (0, all + 3));
+        assert_eq!(counted(true), (all, all + 3 + 3));
     }
 
     /// What the carrier's network marks outside goes on inside, and what cannot be marked is dropped.

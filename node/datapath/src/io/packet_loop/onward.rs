@@ -2,8 +2,7 @@
 //! interface nor the local PPP code.
 //!
 //! If a LAC requires sequence numbers, the owner of its tunnel assigns them, as for locally terminated sessions. Other
-//! nodes relay the frame to the owner as a data message with the local tunnel and session IDs. Its first byte
-//! distinguishes it from an IP packet.
+//! nodes pass the frame to the owner ([`super::passing`]).
 
 use holdfast_protocol::SessionIds;
 
@@ -12,11 +11,6 @@ use super::egress::NUMBERED_TOS;
 use crate::dataplane::downlink::{self, HEADROOM};
 use crate::dataplane::header::{self, DATA_HEADER, Header, SEQUENCED_DATA_HEADER};
 use crate::dataplane::{DropReason, path};
-
-/// Whether this is a frame for [`Worker::take_passed_frame`], and no IP packet.
-pub(super) fn is_frame(passed: &[u8]) -> bool {
-    passed.first().is_some_and(|first| first >> 4 == 0)
-}
 
 impl Worker {
     /// Sends a frame of the session at index `from` out by session `to`. `tos` is that of the datagram in which it came.
@@ -47,8 +41,8 @@ impl Worker {
         let to = to.ok_or(DropReason::UnknownSession)?;
         let entry = self.table.session(to);
         let is_elsewhere =
-            downlink::is_numbered_elsewhere(entry) || downlink::lacks_ipsec(&self.table, entry);
-        let shard = downlink::numbering_shard(&self.table, entry, &self.shard.policy);
+            downlink::is_anchored_elsewhere(&self.table, entry) || downlink::lacks_ipsec(&self.table, entry);
+        let shard = downlink::anchor_shard(&self.table, entry, &self.shard.policy);
         if !is_elsewhere && shard.is_none() {
             return self.send_frame(to, frame, tos);
         }
@@ -60,7 +54,7 @@ impl Worker {
         header::write_data(slot, at, tunnel.get(), session.get(), None);
         let length = DATA_HEADER + frame.len();
         match shard.filter(|_| !is_elsewhere) {
-            Some(shard) => self.pass_to_shard(shard, length),
+            Some(shard) => self.pass_to_shard(shard, tunnel, length),
             None => self.pass(to, length),
         }
         Ok(())
@@ -79,7 +73,7 @@ impl Worker {
         };
         let to = self.table.find_session(tunnel, session);
         let to = to.ok_or(DropReason::UnknownSession)?;
-        if downlink::is_numbered_elsewhere(self.table.session(to)) {
+        if downlink::is_anchored_elsewhere(&self.table, self.table.session(to)) {
             return Err(DropReason::PassAstray);
         }
         self.send_frame(to, &message[frame], NUMBERED_TOS)
@@ -125,52 +119,41 @@ impl Worker {
 #[cfg(test)]
 mod tests {
     use std::net::UdpSocket;
-    use std::sync::{Arc, Mutex};
-
-    use holdfast_protocol::TunnelId;
+    use std::sync::Arc;
 
     use super::*;
     use crate::dataplane::sequence::SendSequence;
     use crate::dataplane::{SessionShared, TableUpdate};
     use crate::io::packet_loop::backlog::tests::worker;
-    use crate::io::passage::{NotPassed, Passage};
+    use crate::io::packet_loop::egress::tests::join;
+    use crate::io::passage::tests::Looped;
     use crate::samples::entries::{session, tunnel};
 
     const FRAME: [u8; 6] = [0xff, 3, 0, 0x21, 0x45, 0];
-
-    #[derive(Default)]
-    struct Kept(Mutex<Vec<Vec<u8>>>);
-
-    impl Passage for Kept {
-        fn pass(&self, _: TunnelId, packet: &[u8]) -> Result<(), NotPassed> {
-            self.0.lock().expect("one thread").push(packet.to_vec());
-            Ok(())
-        }
-    }
 
     #[test]
     fn a_frame_that_needs_a_number_goes_by_the_node_that_gives_it() {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         let mut tunnel = tunnel(4);
         (tunnel.peer, tunnel.local) = (lac.local_addr().expect("bound"), None);
-        let passage = Arc::new(Kept::default());
         let of_node = |sequence| {
             let (mut worker, ..) = worker();
-            worker.shard.passage = Some(passage.clone());
+            let cluster = Looped::new();
+            join(&mut worker, &cluster);
             worker.table.apply(TableUpdate::Tunnel(tunnel.clone()));
             let mut entry = session(4, 10, [10, 0, 0, 1]);
             (entry.sequencing, entry.shared) = (true, Arc::new(SessionShared::new(1, sequence)));
             worker.table.apply(TableUpdate::Session(entry.clone()));
-            (worker, (entry.tunnel, entry.session))
+            (worker, cluster, (entry.tunnel, entry.session))
         };
-        let (mut hears, to) = of_node(SendSequence::elsewhere(4096));
+        let (mut hears, cluster, to) = of_node(SendSequence::elsewhere(4096));
         hears.forwards = true;
         assert_eq!(hears.send_onward(to, &FRAME, 0xb8), Ok(()));
-        let passed = passage.0.lock().expect("one thread").remove(0);
-        assert!(is_frame(&passed) && !is_frame(&[0x45]) && !is_frame(&[0x60]));
+        let passed = cluster.by_stream.lock().expect("one thread").remove(0);
+        assert_eq!(passed[0], 0, "older releases know this as a frame too");
         assert_eq!(hears.take_passed_frame(&passed), Err(DropReason::PassAstray));
 
-        let (mut owner, _) = of_node(SendSequence::new(7, 4096));
+        let (mut owner, cluster, _) = of_node(SendSequence::new(7, 4096));
         assert_eq!(owner.take_passed_frame(&passed), Ok(()));
         owner.flush();
         let mut datagram = [0; 64];
@@ -178,6 +161,6 @@ mod tests {
         assert_eq!(datagram[..2], [0x08, 2], "with a number");
         assert_eq!(datagram[6..8], [0, 7]);
         assert_eq!(datagram[10..length], FRAME);
-        assert!(passage.0.lock().expect("one thread").is_empty());
+        assert!(cluster.by_stream.lock().expect("one thread").is_empty());
     }
 }

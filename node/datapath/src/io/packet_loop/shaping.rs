@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::Worker;
+use super::encryption::KeyWait;
 use crate::dataplane::DropReason;
 use crate::dataplane::downlink::HEADROOM;
 use crate::dataplane::ip::View;
@@ -16,6 +17,10 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 impl Worker {
     /// Whether the packet in the free slot may leave for the session now; otherwise it waits, or is dropped and counted.
     pub(super) fn shape(&mut self, index: u32, view: &View) -> bool {
+        let session = self.table.session(index);
+        if session.encrypted && session.open && self.hold_for_key(index, view) {
+            return false;
+        }
         let session = self.table.session(index);
         let Some(limit) = session.down_limit().filter(|_| session.open) else {
             return true;
@@ -71,6 +76,16 @@ impl Worker {
 
     fn drain(&mut self, number: u32, session: u32) {
         loop {
+            if self.table.session(session).encrypted {
+                match self.wait_for_key(session) {
+                    KeyWait::Ready => {}
+                    KeyWait::For(wait) => return self.shaper.wait(number, self.now + wait),
+                    KeyWait::Expired => {
+                        let packets = self.shaper.discard(number);
+                        return self.count_drops_of(session, DropReason::NoKey, packets);
+                    }
+                }
+            }
             let entry = self.table.session(session);
             let limit = entry.down_limit();
             let wait = limit.map_or(Duration::ZERO, |limit| {
@@ -90,7 +105,11 @@ impl Worker {
         self.free_slot();
         let free = &mut self.send.slot()[HEADROOM..];
         let (length, dropped) = self.shaper.pop(number, self.now, limit, free);
-        self.count_drops_of(session, DropReason::RateDown, dropped);
+        let reason = match limit.is_none() && self.table.session(session).encrypted {
+            true => DropReason::NoKey,
+            false => DropReason::RateDown,
+        };
+        self.count_drops_of(session, reason, dropped);
         let Some(length) = length else { return false };
         if let Some(limit) = limit {
             let buckets = &self.table.session(session).shared.buckets;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use holdfast_protocol::SessionIds;
 
-use super::allowance::Allowance;
 use crate::dataplane::ForwardingTable;
 use crate::dataplane::offload::split::finish_checksum;
 use crate::dataplane::offload::{Split, VnetHeader};
 use crate::dataplane::uplink::Uplink;
+use crate::io::allowance::Allowance;
 use crate::io::tap::{TAPPED_PER_SECOND, Tap};
 
 /// This shard's part of it.

@@ -4,6 +4,7 @@ use md5::{Digest, Md5};
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
 
+use super::super::mppe::Mppe;
 use super::super::mschap;
 use super::super::packet::{self, Packet};
 use super::{Client, Context, Event, MAX_TRIES, Phase, RESTART};
@@ -76,7 +77,7 @@ impl Client {
     pub(super) fn begin_authentication(&mut self, ctx: &mut Context<'_>) {
         self.phase = Phase::Authenticate;
         self.lcp.tries = 0;
-        self.chap_response = None;
+        (self.chap_response, self.mppe) = (None, None);
         match self.method {
             None => self.begin_network(ctx),
             Some(Method::Pap) => {
@@ -165,6 +166,7 @@ impl Client {
             Method::MsChapV2 => {
                 let peer: [u8; 16] = ctx.rng.random();
                 let answer = mschap::answer(challenge.try_into().ok()?, &peer, user, &ctx.login.password);
+                self.mppe = Some(Box::new(Mppe::new(&ctx.login.password, &answer.response)));
                 self.expected_proof = Some(answer.proof.into());
                 data.push(49);
                 data.extend_from_slice(&answer.response);

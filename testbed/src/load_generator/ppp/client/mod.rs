@@ -17,6 +17,7 @@ use rand::rngs::StdRng;
 
 pub use authentication::Authentication;
 
+use super::mppe::Mppe;
 use super::packet::{self, Frame, Packet};
 
 /// How long the client waits before it repeats what was not answered (RFC 1661 §4.6).
@@ -135,6 +136,8 @@ pub struct Client {
     expected_proof: Option<Box<str>>,
     /// Identifier and data of the last response, until it is answered.
     chap_response: Option<(u8, Box<[u8]>)>,
+    /// After MS-CHAPv2. The client agrees to MPPE whenever the server requests it.
+    mppe: Option<Box<Mppe>>,
     address: Ipv4Addr,
     /// For IPv6.
     interface: [u8; 8],
@@ -179,6 +182,7 @@ impl Client {
             pap_id: 1,
             expected_proof: None,
             chap_response: None,
+            mppe: None,
             address: Ipv4Addr::UNSPECIFIED,
             interface: u64::from(magic).to_be_bytes(),
             server: None,
@@ -207,6 +211,11 @@ impl Client {
         self.lcp_requests
     }
 
+    /// The cipher, if MPPE is negotiated.
+    pub fn mppe(&mut self) -> Option<&mut Mppe> {
+        self.mppe.as_deref_mut().filter(|mppe| mppe.is_open())
+    }
+
     /// Whether an acknowledgement is held back now.
     pub fn holds(&self) -> bool {
         self.held.is_some()
@@ -227,6 +236,12 @@ impl Client {
             packet::PROTOCOL_LCP => self.handle_lcp(ctx, packet),
             packet::PROTOCOL_PAP => self.handle_pap(ctx, packet),
             packet::PROTOCOL_CHAP => self.handle_chap(ctx, packet),
+            packet::PROTOCOL_CCP if matches!(self.phase, Phase::Network | Phase::Open) => {
+                ctx.frames
+                    .extend(self.mppe.as_mut()?.handle_ccp(frame.information));
+                None
+            }
+            packet::PROTOCOL_IPCP if self.mppe.as_ref().is_some_and(|mppe| mppe.is_negotiating()) => None,
             packet::PROTOCOL_IPCP => self.handle_ipcp(ctx, packet),
             packet::PROTOCOL_IPV6CP => {
                 self.handle_ipv6cp(ctx, packet);
@@ -256,6 +271,8 @@ impl Client {
             Phase::Authenticate => self.repeat_authentication(ctx),
             Phase::Network if self.ipcp.tries >= MAX_TRIES => self.fail("IPCP unanswered"),
             Phase::Network => {
+                ctx.frames
+                    .extend(self.mppe.as_ref().and_then(|mppe| mppe.request()));
                 self.send_ipcp_request(ctx);
                 None
             }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 /// What is left of the second that runs.
 #[derive(Debug, Default)]
-pub(super) struct Allowance {
+pub(crate) struct Allowance {
     second: u64,
     used: u32,
 }
 
 impl Allowance {
     /// Whether one more is allowed at `now`; then it is used.
-    pub(super) fn take(&mut self, now: Duration, per_second: u32) -> bool {
+    pub(crate) fn take(&mut self, now: Duration, per_second: u32) -> bool {
         if self.second != now.as_secs() {
             *self = Self {
                 second: now.as_secs(),

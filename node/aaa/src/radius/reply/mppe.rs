@@ -1,0 +1,90 @@
+//! The attributes that decide on MPPE and carry its keys (RFC 2548 §2.4).
+
+use holdfast_ppp::mppe::{Keys, Mode};
+use zeroize::Zeroizing;
+
+use crate::attributes::{Direction, Mppe};
+use crate::lns::profile::Profile;
+use crate::radius::Attribute;
+use crate::radius::findings::{Finding, Outcome};
+
+/// The values of MS-MPPE-Encryption-Policy.
+const ALLOWED: u32 = 1;
+const REQUIRED: u32 = 2;
+
+/// The bit of MS-MPPE-Encryption-Types for 128-bit keys.
+const TYPE_128: u32 = 4;
+
+const OTHER_MODE: &str = "Holdfast supports only stateless MPPE with 128-bit keys";
+
+/// What the attributes have said so far.
+#[derive(Default)]
+pub(super) struct Draft {
+    mode: Option<Mode>,
+    send: Option<Zeroizing<[u8; 16]>>,
+    receive: Option<Zeroizing<[u8; 16]>>,
+    /// The place of an attribute that rules out the only supported mode.
+    excluding: Option<usize>,
+}
+
+impl Draft {
+    pub(super) fn take(&mut self, place: usize, a: &Attribute<'_>, kind: Mppe) -> Outcome {
+        let (mode, is_supported) = match (kind, a.u32()) {
+            // Servers send this with every MS-CHAPv2 login, so it must not turn MPPE on.
+            (Mppe::Policy, Ok(ALLOWED)) => (None, true),
+            (Mppe::Policy, Ok(REQUIRED)) => (Some(Mode::Required), true),
+            (Mppe::Policy, _) => {
+                return Outcome::Rejected("must be Encryption-Allowed or Encryption-Required");
+            }
+            (Mppe::Types, types) => (None, types.is_ok_and(|types| types & TYPE_128 != 0)),
+            (Mppe::Command, _) => command(&String::from_utf8_lossy(a.value).to_lowercase()),
+            (Mppe::Key(direction), _) => return self.take_key(a, direction),
+        };
+        self.mode = self.mode.max(mode);
+        if !is_supported {
+            self.excluding = Some(place);
+        }
+        Outcome::Applied
+    }
+
+    /// The client has decrypted the value: a salt of zeros, the length, and the key.
+    fn take_key(&mut self, a: &Attribute<'_>, direction: Direction) -> Outcome {
+        let Some(key) = a.value.strip_prefix(&[0, 0, 16]).and_then(<[u8]>::first_chunk) else {
+            return Outcome::Invalid("must be an encrypted key of 16 bytes");
+        };
+        *match direction {
+            Direction::Down => &mut self.send,
+            Direction::Up => &mut self.receive,
+        } = Some(Zeroizing::new(*key));
+        Outcome::Applied
+    }
+
+    /// Without keys in the profile, a session that requires MPPE is refused later.
+    pub(super) fn finish(self, profile: &mut Profile, findings: &mut [Finding<'_>]) {
+        profile.mppe = self.mode;
+        match (self.excluding, self.mode) {
+            (Some(place), Some(Mode::Required)) => findings[place].outcome = Outcome::Rejected(OTHER_MODE),
+            (Some(place), _) => findings[place].outcome = Outcome::Ignored(OTHER_MODE),
+            // Only MS-CHAPv2 gives the peer the same keys.
+            (None, _) if profile.ms_chap_success.is_none() => {}
+            (None, _) => {
+                profile.mppe_keys = self
+                    .send
+                    .zip(self.receive)
+                    .map(|(send, receive)| Keys::new(*send, *receive))
+            }
+        }
+    }
+}
+
+/// The arguments of `ppp encrypt`: `mppe {auto | 40 | 128} [passive | required] [stateful]`. IOS accepts abbreviations.
+fn command(arguments: &str) -> (Option<Mode>, bool) {
+    let has = |keyword: &str| arguments.split_whitespace().any(|word| keyword.starts_with(word));
+    let mode = if has("required") {
+        Mode::Required
+    } else {
+        Mode::Optional
+    };
+    // With `stateful`, IOS still accepts the stateless mode.
+    (Some(mode), !has("40"))
+}

@@ -1,0 +1,129 @@
+//! Sends the packets of MPPE sessions, and asks their actors for keys ([`crate::dataplane::mppe`]).
+//!
+//! A packet for which no key is reserved waits in the shaper's queue. Dropping it would leave the block that it has asked
+//! for unused, and the unused blocks of several owners would add up to a jump that the subscriber cannot follow.
+
+use std::time::Duration;
+
+use super::Worker;
+use super::egress::NUMBERED_TOS;
+use crate::dataplane::DropReason;
+use crate::dataplane::downlink::{self, HEADROOM};
+use crate::dataplane::ip::View;
+use crate::dataplane::rate::Offered;
+use crate::io::handle::PppRoute;
+use crate::io::inbound::Inbound;
+
+/// Packets that have waited this long for a key are dropped.
+const KEY_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The shortest time between two checks for a key. The checks become rarer, for the case that the cluster has no quorum.
+const KEY_CHECK_MIN: Duration = Duration::from_micros(200);
+
+/// What happens to the queued packets of a session.
+pub(super) enum KeyWait {
+    Ready,
+    For(Duration),
+    Expired,
+}
+
+impl Worker {
+    /// Queues the packet in the free slot if its encrypted session has no key for it. Returns whether it did so.
+    pub(super) fn hold_for_key(&mut self, index: u32, view: &View) -> bool {
+        let has_key = self.table.cipher(index).is_some_and(|cipher| cipher.has_key());
+        let session = self.table.session(index);
+        let ids = (self.table.tunnel_of(session).id.get(), session.id.get());
+        // With a rate limit, the shaper itself keeps the order.
+        if has_key && (session.down_limit().is_some() || !self.shaper.has_waiting(ids)) {
+            return false;
+        }
+        let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
+        let dropped = match self.shaper.hold(ids, packet, view, self.now) {
+            Offered::Waits { dropped } => dropped,
+            Offered::Send | Offered::Full => 1,
+        };
+        self.count_drops_of(index, DropReason::NoKey, dropped);
+        if dropped > 0 {
+            // A packet that is too long for the queue must still cause a request, or none of its size would ever pass.
+            self.wait_for_key(index);
+        }
+        true
+    }
+
+    /// Whether the next queued packet of an encrypted session can leave. Requests keys if it cannot.
+    pub(super) fn wait_for_key(&mut self, index: u32) -> KeyWait {
+        let Some(cipher) = self.table.cipher(index) else {
+            return KeyWait::Expired;
+        };
+        if cipher.has_key() {
+            return KeyWait::Ready;
+        }
+        let waited = cipher.note_waiting(self.now);
+        if waited >= KEY_WAIT_MAX {
+            cipher.stop_waiting();
+            return KeyWait::Expired;
+        }
+        self.request_checkpoint(index);
+        KeyWait::For(KEY_CHECK_MIN.max(waited / 8))
+    }
+
+    /// Encrypts and sends the packet of `length` bytes in the free slot.
+    pub(super) fn depart_encrypted(&mut self, index: u32, length: usize) {
+        if let Err(reason) = self.try_depart_encrypted(index, length) {
+            self.count_drops_of(index, reason, 1);
+        }
+        self.request_checkpoint(index);
+    }
+
+    /// The key comes last, because the subscriber has to skip every key that is used for a packet that is not sent.
+    fn try_depart_encrypted(&mut self, index: u32, length: usize) -> Result<(), DropReason> {
+        let session = self.table.session(index);
+        let tunnel = self.table.tunnel_of(session);
+        let destination = self.destination_of(tunnel, NUMBERED_TOS)?;
+        let mut ns = None;
+        if session.sequencing {
+            let drawn = session.shared.sequence.draw();
+            self.ask_for_numbers(tunnel.id, session.id, &session.shared, drawn.ask);
+            ns = Some(drawn.ns.ok_or(DropReason::SequenceExhausted)?);
+        }
+        let (policy, slot) = (&self.shard.policy, self.send.slot());
+        let start = downlink::encapsulate_encrypted(&mut self.table, index, policy, slot, length, ns);
+        let start = start.ok_or(DropReason::NoKey)?;
+        self.send
+            .push(&destination, start..HEADROOM + length, ns.is_some());
+        self.shard.counters.count_downlink();
+        Ok(())
+    }
+
+    /// Sends an IP packet of the control plane like one from the core, if its session is encrypted. Returns whether it is.
+    ///
+    /// # Errors
+    /// The session is gone, so it is not known whether the packet may leave in clear text.
+    pub(super) fn send_if_encrypted(&mut self, route: &PppRoute, packet: &[u8]) -> Result<bool, DropReason> {
+        let index = self.table.find_session(route.tunnel.get(), route.session.get());
+        let index = index.ok_or(DropReason::UnknownSession)?;
+        if !self.table.session(index).encrypted {
+            return Ok(false);
+        }
+        let view = View::parse(packet)?;
+        self.free_slot()[HEADROOM..][..view.length].copy_from_slice(&packet[..view.length]);
+        self.deliver_here(index, view);
+        Ok(true)
+    }
+
+    /// Tells the session's actor if more keys are needed or the receive position should be stored. A lost request is
+    /// repeated.
+    pub(super) fn request_checkpoint(&mut self, index: u32) {
+        let request = self
+            .table
+            .cipher(index)
+            .and_then(|cipher| cipher.poll_request(self.now));
+        let Some(request) = request else { return };
+        let session = self.table.session(index);
+        self.tell(Inbound::Mppe {
+            tunnel: self.table.tunnel_of(session).id,
+            session: session.id,
+            request: Box::new(request),
+        });
+    }
+}

@@ -1,0 +1,69 @@
+//! Passed packets as a sequence of records. Threads hand them to each other in parcels, so that many packets share one
+//! allocation and one wake-up.
+//!
+//! ```text
+//!   0               2           4
+//!   | packet length | tunnel ID | packet |
+//! ```
+
+use std::ops::Range;
+
+/// Bytes in front of each packet.
+pub(crate) const RECORD_HEADER: usize = 4;
+
+/// Bytes of the longest packet that a record can hold.
+pub(crate) const PACKET_MAX: usize = u16::MAX as usize;
+
+/// Bytes at which a parcel is full. Its memory has room for one more packet of the usual size.
+const PARCEL_BYTES: usize = 28 * 1024;
+const PARCEL_CAPACITY: usize = 32 * 1024;
+
+/// Packets for one shard.
+#[derive(Debug, Default)]
+pub(crate) struct Parcel {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) packets: u64,
+}
+
+impl Parcel {
+    /// A parcel with one packet.
+    pub(crate) fn of(tunnel: u16, packet: &[u8]) -> Self {
+        Self {
+            bytes: [&header(tunnel, packet)[..], packet].concat(),
+            packets: 1,
+        }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes.len() >= PARCEL_BYTES
+    }
+
+    pub(crate) fn push(&mut self, tunnel: u16, packet: &[u8]) {
+        if self.bytes.capacity() == 0 {
+            self.bytes.reserve_exact(PARCEL_CAPACITY);
+        }
+        self.bytes.extend_from_slice(&header(tunnel, packet));
+        self.bytes.extend_from_slice(packet);
+        self.packets += 1;
+    }
+
+    /// Empties the parcel and keeps its memory.
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.packets = 0;
+    }
+}
+
+/// The header of a packet's record.
+pub(crate) fn header(tunnel: u16, packet: &[u8]) -> [u8; RECORD_HEADER] {
+    let length = u16::try_from(packet.len()).expect("callers limit the length of a packet");
+    (u32::from(length) << 16 | u32::from(tunnel)).to_be_bytes()
+}
+
+/// The tunnel ID and the packet of the record at `at`, if `bytes` holds all of it. The next record follows the packet.
+pub(crate) fn record(bytes: &[u8], at: usize) -> Option<(u16, Range<usize>)> {
+    let header = u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?);
+    let start = at + RECORD_HEADER;
+    let packet = start..start + (header >> 16) as usize;
+    (packet.end <= bytes.len()).then_some((header as u16, packet))
+}

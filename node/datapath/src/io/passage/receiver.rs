@@ -1,0 +1,73 @@
+//! A packet thread's datagrams from other members: authenticates them, and takes their packets out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+
+use super::wire::{DATAGRAM, Header, Reassembly};
+use super::{Lane, Passage};
+use crate::dataplane::uplink::Policy;
+
+/// The least time between two confirmations of a lane. It is shorter than the sender's time between two probes.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
+
+/// See the module.
+pub(crate) struct Receiver {
+    passage: Arc<dyn Passage>,
+    /// Only authentic datagrams add an entry, so there is at most one for each packet thread of another member.
+    lanes: BTreeMap<(NodeId, Lane), LaneState>,
+}
+
+#[derive(Default)]
+struct LaneState {
+    key: u64,
+    reassembly: Reassembly,
+    confirmed: Option<Duration>,
+}
+
+/// A datagram is not authentic, or is replayed or late.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Refused;
+
+impl Receiver {
+    pub(crate) fn new(passage: Arc<dyn Passage>) -> Self {
+        Self {
+            passage,
+            lanes: BTreeMap::new(),
+        }
+    }
+
+    /// Calls `take` with the tunnel ID of each packet that this datagram completes.
+    pub(crate) fn receive(
+        &mut self,
+        now: Duration,
+        policy: &Policy,
+        datagram: &mut [u8],
+        take: impl FnMut(u16, &[u8]),
+    ) -> Result<(), Refused> {
+        let is_full_size = datagram.len() == DATAGRAM;
+        // A replay could reach another thread behind a forged datagram, if GRO merges the two.
+        let is_ours = |header: &Header| usize::from(header.lane) % policy.shards == policy.shard;
+        let header = Header::parse(datagram).filter(is_ours).ok_or(Refused)?;
+        let (node, key) = self.passage.source(header.key).ok_or(Refused)?;
+        let body = header.open(&key, datagram).ok_or(Refused)?;
+        let lane = self.lanes.entry((node, header.lane)).or_default();
+        if lane.key != header.key {
+            *lane = LaneState {
+                key: header.key,
+                ..LaneState::default()
+            };
+        }
+        if !lane.reassembly.add(&header, body, take) {
+            return Err(Refused);
+        }
+        // Data counts too, so that a flood which drops the probes does not look like a firewall.
+        if is_full_size && lane.confirmed.is_none_or(|last| now >= last + CONFIRM_INTERVAL) {
+            lane.confirmed = Some(now);
+            self.passage.confirm(node, header.lane);
+        }
+        Ok(())
+    }
+}

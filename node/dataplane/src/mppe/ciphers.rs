@@ -1,0 +1,58 @@
+//! The ciphers of a forwarding table, and the groups in which this node may use them.
+
+use std::collections::BTreeMap;
+
+use holdfast_protocol::{Group, SessionIds, TunnelId};
+
+use super::{Checkpoint, Cipher, Debt};
+
+/// Changes only with the table's updates, and therefore in the order of the Raft log. That order decides which node a
+/// reserved block belongs to.
+#[derive(Debug)]
+pub struct Ciphers {
+    by_group: Vec<BTreeMap<SessionIds, Cipher>>,
+    is_anchor: [bool; Group::COUNT],
+    debt: Debt,
+}
+
+impl Default for Ciphers {
+    fn default() -> Self {
+        Self {
+            by_group: vec![BTreeMap::new(); Group::COUNT],
+            is_anchor: [false; Group::COUNT],
+            debt: Debt::default(),
+        }
+    }
+}
+
+impl Ciphers {
+    /// Whether this node encrypts and decrypts for the sessions of this tunnel.
+    pub fn is_anchor(&self, tunnel: TunnelId) -> bool {
+        self.is_anchor[tunnel.group().index()]
+    }
+
+    /// The session's cipher and this thread's debt, if the session is anchored at this node.
+    pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut Debt)> {
+        let is_anchor = self.is_anchor(ids.0);
+        let cipher = self.by_group[ids.0.group().index()].get_mut(&ids)?;
+        is_anchor.then_some((cipher, &mut self.debt))
+    }
+
+    pub(crate) fn set_anchor(&mut self, group: Group, is_anchor: bool) {
+        self.is_anchor[group.index()] = is_anchor;
+        self.by_group[group.index()]
+            .values_mut()
+            .for_each(Cipher::take_over);
+    }
+
+    pub(crate) fn put(&mut self, ids: SessionIds, stored: Option<&Checkpoint>) {
+        let ciphers = &mut self.by_group[ids.0.group().index()];
+        match stored {
+            Some(stored) => ciphers
+                .entry(ids)
+                .or_insert_with(|| Cipher::new(*stored))
+                .follow(*stored),
+            None => _ = ciphers.remove(&ids),
+        }
+    }
+}

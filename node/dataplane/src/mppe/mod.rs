@@ -1,0 +1,176 @@
+//! Stateless 128-bit MPPE (RFC 3078) that survives a change of owner without using a key twice.
+//!
+//! **Sending.** The owner uses only keys that the session table has reserved for it, and its successor starts behind
+//! them. Linux takes a jump of more than 2,048 packets for a late packet, and CCP cannot be negotiated again, so the
+//! reserve never exceeds two [`BLOCK`]s. A new owner reserves nothing until it has a packet, because the unused reserves of
+//! several owners would add up.
+//!
+//! **Receiving.** The owner stores its position once per [`BLOCK`]. Its successor searches from there ([`Receiver`]).
+
+mod chain;
+mod ciphers;
+mod receiver;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+pub use chain::{Chain, HEADER};
+pub use ciphers::Ciphers;
+pub use receiver::{Debt, Receiver};
+
+/// Bytes that MPPE adds to a packet: its header, and the encrypted protocol field.
+pub const OVERHEAD: u16 = HEADER as u16 + 2;
+
+/// The keys that one commit reserves, and the received packets between two commits.
+pub const BLOCK: u64 = 512;
+
+/// The keys that an owner reserves first. If its few packets are lost too, the next owner's jump is still small.
+pub const FIRST_BLOCK: u64 = 64;
+
+/// A request that has not changed the session table within this time is repeated.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The state of a session in the session table, from which any node can continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Checkpoint {
+    /// The position behind all reserved keys.
+    pub send: Chain,
+    /// A position at or before the peer's next packet.
+    pub receive: Chain,
+}
+
+/// What a packet thread asks the session's actor to commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// The number of the first packet whose key is not needed yet.
+    reserve: u64,
+    receive: Chain,
+}
+
+/// The state of a session in the packet thread that handles it.
+#[derive(Clone, Debug)]
+pub struct Cipher {
+    stored: Checkpoint,
+    send: Chain,
+    /// The number of the first packet of this owner.
+    first: u64,
+    receiver: Receiver,
+    /// When the last request was made, unless the session table has changed since.
+    requested: Option<Duration>,
+    /// Since when packets have waited for a key.
+    waiting: Option<Duration>,
+}
+
+impl Checkpoint {
+    /// The state of a session that has just negotiated MPPE, from its start keys.
+    pub fn new(send: &[u8; 16], receive: &[u8; 16]) -> Self {
+        Self {
+            send: Chain::new(send),
+            receive: Chain::new(receive),
+        }
+    }
+
+    /// The checkpoint with the request applied. `None` if nothing changes: the request is a duplicate, or belongs to an
+    /// earlier login. The keys are derived here, so that a failover of many sessions does not have to derive them all.
+    pub fn after(&self, request: &Request) -> Option<Self> {
+        let mut after = *self;
+        if self.receive.is_same(&request.receive) {
+            after
+                .send
+                .advance_to(request.reserve.min(self.send.next() + BLOCK));
+            if request.receive.next() > self.receive.next() {
+                after.receive = request.receive;
+            }
+        }
+        (after != *self).then_some(after)
+    }
+}
+
+impl Cipher {
+    /// A cipher without a key to send with: another process may have used all that `stored` reserves.
+    pub fn new(stored: Checkpoint) -> Self {
+        Self {
+            stored,
+            send: stored.send,
+            first: stored.send.next(),
+            receiver: Receiver::new(stored.receive),
+            requested: None,
+            waiting: None,
+        }
+    }
+
+    /// Follows a change of the session's row. If this node owns the session, newly reserved keys are its own.
+    pub fn follow(&mut self, stored: Checkpoint) {
+        if !self.stored.send.is_same(&stored.send) {
+            *self = Self::new(stored);
+        } else if self.stored != stored {
+            (self.stored, self.requested) = (stored, None);
+        }
+    }
+
+    /// This node has just become the owner, so the keys that are reserved so far may be used up.
+    pub fn take_over(&mut self) {
+        let position = *self.receiver.position();
+        *self = Self::new(self.stored);
+        if position.next() > self.stored.receive.next() {
+            self.receiver = Receiver::new(position);
+        }
+    }
+
+    /// Whether a packet can be encrypted now.
+    pub fn has_key(&self) -> bool {
+        self.send.next() < self.stored.send.next()
+    }
+
+    /// See [`Chain::encrypt`].
+    ///
+    /// # Panics
+    /// Unless [`Self::has_key`] is true.
+    pub fn encrypt(&mut self, packet: &mut [u8]) {
+        assert!(self.has_key(), "only reserved keys are used");
+        self.waiting = None;
+        self.send.encrypt(packet);
+    }
+
+    /// The position of the next packet to send.
+    pub fn send_position(&self) -> &Chain {
+        &self.send
+    }
+
+    /// The receiving half.
+    pub fn receiver(&mut self) -> &mut Receiver {
+        &mut self.receiver
+    }
+
+    /// Records that a packet waits for a key. Returns for how long packets have waited.
+    pub fn note_waiting(&mut self, now: Duration) -> Duration {
+        now.saturating_sub(*self.waiting.get_or_insert(now))
+    }
+
+    /// Records that the waiting packets were dropped.
+    pub fn stop_waiting(&mut self) {
+        self.waiting = None;
+    }
+
+    /// The request that is due, if any. The caller must pass it to the session's actor.
+    pub fn poll_request(&mut self, now: Duration) -> Option<Request> {
+        let (reserved, used) = (self.stored.send.next(), self.send.next() - self.first);
+        let left = reserved.saturating_sub(self.send.next());
+        let more = match used {
+            0 if left == 0 && self.waiting.is_some() => FIRST_BLOCK,
+            1.. if left <= used.min(BLOCK) => BLOCK,
+            _ => 0,
+        };
+        let receive = *self.receiver.position();
+        let is_needed = more > 0 || receive.next() >= self.stored.receive.next() + BLOCK;
+        if !is_needed || self.requested.is_some_and(|at| now < at + REQUEST_INTERVAL) {
+            return None;
+        }
+        self.requested = Some(now);
+        Some(Request {
+            reserve: reserved + more,
+            receive,
+        })
+    }
+}

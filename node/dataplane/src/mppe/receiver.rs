@@ -1,0 +1,220 @@
+//! Decrypts a peer's packets, and finds their keys after a loss or a failover.
+//!
+//! MPPE has no checksum, and a key cannot be derived backwards. One forged coherency count would therefore desynchronise a
+//! receiver that trusts it. This receiver tries a copy of its position, and keeps the copy only if the result is an IP
+//! packet of this peer.
+//!
+//! Each skipped packet costs one key derivation (a *step*). Steps are rationed per session and per packet thread, so
+//! that forged packets cannot slow down other sessions. Packets that arrive in order need no ration.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use rc4::StreamCipher;
+
+use super::chain::{self, COUNTS, Chain};
+use crate::ip::{IPV4_HEADER, IPV6_HEADER};
+use crate::{DropReason, checksum};
+
+/// A gap of up to this many packets is not rationed.
+const FREE_STEPS: u64 = 8;
+
+/// A session's ration: steps per millisecond, and the most that it can save. A step takes about a microsecond.
+const SESSION_RATION: Ration = Ration {
+    per_ms: 64,
+    most: 64 * COUNTS as i64,
+};
+
+/// The ration of all sessions of a packet thread together.
+const THREAD_RATION: Ration = Ration {
+    per_ms: 400,
+    most: COUNTS as i64,
+};
+
+/// Steps that lead to a valid packet cost the session only this fraction, so that it keeps up under heavy loss.
+const VALID_DISCOUNT: u64 = 4;
+
+/// A count up to this far behind means a late packet, if the last valid packet is at most [`LATE_MS`] old.
+const LATE_PACKETS: u64 = 512;
+const LATE_MS: u64 = 1_000;
+
+/// How many packets ahead the first sweep of a search looks. Each further sweep looks twice as far.
+const FIRST_SWEEP: u64 = 16 * COUNTS;
+
+/// Bytes that are decrypted to test a key: the protocol field and the longest IPv4 header.
+const TESTED: usize = 2 + 60;
+
+#[derive(Clone, Copy)]
+struct Ration {
+    per_ms: i64,
+    most: i64,
+}
+
+/// The steps that were taken and are not yet paid for by elapsed time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Debt {
+    steps: i64,
+    at_ms: u64,
+}
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub struct Receiver {
+    position: Chain,
+    valid_ms: Option<u64>,
+    /// How far the search has come beyond the next [`COUNTS`] packets. A valid packet ends the search.
+    scout: Option<Chain>,
+    sweep: u64,
+    debt: Debt,
+}
+
+/// How well decrypted bytes prove that the key was right.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Proof {
+    None,
+    /// Random bytes pass once in 2^28 tries. That suffices where a mistake would cost only [`FREE_STEPS`] packets.
+    Weak,
+    /// Random bytes pass less than once in 2^44 tries.
+    Strong,
+}
+
+impl Receiver {
+    /// A receiver that expects the packet at `position`, or any later one.
+    pub fn new(position: Chain) -> Self {
+        Self {
+            position,
+            valid_ms: None,
+            scout: None,
+            sweep: FIRST_SWEEP,
+            debt: Debt::default(),
+        }
+    }
+
+    /// The position behind the last valid packet.
+    pub fn position(&self) -> &Chain {
+        &self.position
+    }
+
+    /// Decrypts a packet in place; its protocol field then follows the [`chain::HEADER`]. `is_own` says whether the peer
+    /// may use a source address, and `thread` is the debt of the caller's packet thread.
+    ///
+    /// # Errors
+    /// The reason to drop the packet.
+    pub fn decrypt(
+        &mut self,
+        now_ms: u64,
+        thread: &mut Debt,
+        packet: &mut [u8],
+        is_own: impl Fn(IpAddr) -> bool,
+    ) -> Result<(), DropReason> {
+        let (count, body) = chain::split(packet).ok_or(DropReason::Undecryptable)?;
+        let gap = self.position.number_of(count) - self.position.next();
+        let is_recent = self.valid_ms.is_some_and(|valid| now_ms < valid + LATE_MS);
+        if is_recent && gap >= COUNTS - LATE_PACKETS {
+            return Err(DropReason::SequenceOld);
+        }
+        let may_search = self.debt.allows(now_ms, SESSION_RATION) && thread.allows(now_ms, THREAD_RATION);
+        if gap > FREE_STEPS && !may_search {
+            return Err(DropReason::Undecryptable);
+        }
+        let (mut tried, mut steps) = (self.position, gap.saturating_sub(FREE_STEPS));
+        let needed = if gap <= FREE_STEPS {
+            Proof::Weak
+        } else {
+            Proof::Strong
+        };
+        let mut is_valid = try_key(&mut tried, count, body, needed, &is_own);
+        if !is_valid && may_search {
+            tried = self
+                .scout
+                .filter(|scout| scout.next() > tried.next())
+                .unwrap_or(tried);
+            // The peer's next count would otherwise lead to the same wrong round of counts as its last one.
+            tried.advance_to(tried.next() + COUNTS / 2);
+            steps += COUNTS / 2 + tried.number_of(count) - tried.next();
+            is_valid = try_key(&mut tried, count, body, Proof::Strong, &is_own);
+            self.note_scout(tried);
+        }
+        thread.steps += steps as i64;
+        self.debt.steps += (steps / if is_valid { VALID_DISCOUNT } else { 1 }) as i64;
+        if !is_valid {
+            return Err(DropReason::Undecryptable);
+        }
+        (self.position, self.valid_ms) = (tried, Some(now_ms));
+        (self.scout, self.sweep) = (None, FIRST_SWEEP);
+        Ok(())
+    }
+
+    /// A forged packet can lead the scout past the peer's position, so the search starts again after each sweep.
+    fn note_scout(&mut self, scout: Chain) {
+        self.scout = (scout.next() - self.position.next() < self.sweep).then_some(scout);
+        if self.scout.is_none() {
+            self.sweep = self.sweep.saturating_mul(2);
+        }
+    }
+}
+
+impl Debt {
+    fn allows(&mut self, now_ms: u64, ration: Ration) -> bool {
+        let elapsed = i64::try_from(now_ms.saturating_sub(self.at_ms)).unwrap_or(i64::MAX);
+        self.steps = self
+            .steps
+            .saturating_sub(elapsed.saturating_mul(ration.per_ms))
+            .max(0);
+        self.at_ms = now_ms;
+        self.steps < ration.most
+    }
+}
+
+/// Moves `chain` behind the next packet with this count. Decrypts `body` if that packet's key fits it.
+fn try_key(
+    chain: &mut Chain,
+    count: u64,
+    body: &mut [u8],
+    needed: Proof,
+    is_own: &impl Fn(IpAddr) -> bool,
+) -> bool {
+    let mut key_stream = chain.key_stream(chain.number_of(count));
+    let (length, mut copy) = (body.len(), [0; TESTED]);
+    let (head, rest) = body.split_at_mut(length.min(TESTED));
+    let copy = &mut copy[..head.len()];
+    copy.copy_from_slice(head);
+    key_stream.apply_keystream(copy);
+    let fits = proof(copy, length, is_own) >= needed;
+    if fits {
+        head.copy_from_slice(copy);
+        key_stream.apply_keystream(rest);
+    }
+    fits
+}
+
+/// `head` is the beginning of `length` decrypted bytes. The protocol field may be compressed.
+fn proof(head: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Proof {
+    let frame = head.strip_prefix(&[0]).unwrap_or(head);
+    let length = (length + frame.len() - head.len()).saturating_sub(1);
+    let proof = match frame {
+        [0x21, packet @ ..] => ipv4_proof(packet, length, is_own),
+        [0x57, packet @ ..] => ipv6_proof(packet, length, is_own),
+        _ => None,
+    };
+    proof.unwrap_or(Proof::None)
+}
+
+fn ipv4_proof(packet: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Option<Proof> {
+    let fixed: &[u8; IPV4_HEADER] = packet.first_chunk()?;
+    let header = packet.get(..usize::from(fixed[0] & 0xf) * 4)?;
+    let stated = usize::from(u16::from_be_bytes([fixed[2], fixed[3]]));
+    let source = IpAddr::from([fixed[12], fixed[13], fixed[14], fixed[15]]);
+    let is_header = fixed[0] >> 4 == 4 && header.len() >= IPV4_HEADER && checksum::of(header) == 0;
+    (is_header && (stated == length || is_own(source))).then_some(Proof::Strong)
+}
+
+fn ipv6_proof(packet: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Option<Proof> {
+    const LINK_LOCAL: u128 = 0xfe80 << 48;
+    let fixed: &[u8; IPV6_HEADER] = packet.first_chunk().filter(|_| packet[0] >> 4 == 6)?;
+    let stated = IPV6_HEADER + usize::from(u16::from_be_bytes([fixed[4], fixed[5]]));
+    let source = Ipv6Addr::from(*fixed[8..].first_chunk::<16>()?);
+    let is_own = matches!(source.to_bits() >> 64, LINK_LOCAL | 0) || is_own(source.into());
+    is_own
+        .then_some(Proof::Strong)
+        .or((stated == length).then_some(Proof::Weak))
+}

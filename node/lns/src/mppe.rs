@@ -1,0 +1,155 @@
+//! The MPPE state in a session's row, and the detection of a peer that can no longer decrypt.
+//!
+//! The state is an entry of CCP among the network protocols, because the row cannot gain a field. The entry is never
+//! marked as open, so it does not open the session. `local` and `peer` are the positions in the keys of both directions.
+
+use std::time::Duration;
+
+use holdfast_cluster::records::{NcpRow, PppRow};
+use holdfast_dataplane::mppe::{Chain, Checkpoint, OVERHEAD};
+use holdfast_ppp::Direction;
+use holdfast_ppp::frame::Frame;
+use holdfast_ppp::iana::{code, protocol};
+use holdfast_protocol::avp::DisconnectCause;
+
+/// A peer has lost the keys if it has complained about most packets for this long, and at least this often.
+const COMPLAINING: Duration = Duration::from_secs(5);
+const COMPLAINTS: u64 = 10;
+
+/// Complaints are forgotten after a pause of this length.
+const COMPLAINT_MEMORY: Duration = Duration::from_secs(60);
+
+/// Whether the session has negotiated MPPE.
+pub fn is_on(ppp: &PppRow) -> bool {
+    ppp.ncps.iter().any(is_entry)
+}
+
+/// The bytes that MPPE adds to each packet of this session.
+pub fn overhead(ppp: &PppRow) -> u16 {
+    if is_on(ppp) { OVERHEAD } else { 0 }
+}
+
+/// The stored state, if the session has negotiated MPPE.
+///
+/// # Panics
+/// If the entry was not written by [`store`]. Going on without it would send clear text.
+pub fn checkpoint(ppp: &PppRow) -> Option<Checkpoint> {
+    let entry = ppp.ncps.iter().find(|ncp| is_entry(ncp))?;
+    let chain = |bytes| Chain::from_bytes(bytes).expect("only this module writes a row's CCP entry");
+    Some(Checkpoint {
+        send: chain(&entry.local),
+        receive: chain(&entry.peer),
+    })
+}
+
+/// Replaces the stored state.
+pub fn store(ppp: &mut PppRow, checkpoint: &Checkpoint) {
+    ppp.ncps.retain(|ncp| !is_entry(ncp));
+    ppp.ncps.push(NcpRow {
+        protocol: protocol::CCP.into(),
+        local: checkpoint.send.to_bytes(),
+        peer: checkpoint.receive.to_bytes(),
+        ..NcpRow::default()
+    });
+}
+
+/// What the LAC is told if the peer refuses required encryption (RFC 3145 §3.1).
+pub fn refused() -> DisconnectCause {
+    const COMPULSORY_ENCRYPTION: u16 = 4;
+    DisconnectCause {
+        code: COMPULSORY_ENCRYPTION,
+        protocol: 0,
+        direction: Direction::Peer as u8,
+        text: Vec::new(),
+    }
+}
+
+fn is_entry(ncp: &NcpRow) -> bool {
+    ncp.protocol == u32::from(protocol::CCP)
+}
+
+/// Whether the peer says that it could not use a packet. Linux answers a count that seems late with a Reset-Request, and
+/// a packet that decrypts to garbage with a Protocol-Reject.
+pub fn is_complaint(frame: &[u8]) -> bool {
+    Frame::parse(frame).is_ok_and(|frame| {
+        let said = (frame.protocol, frame.information[0]);
+        matches!(
+            said,
+            (protocol::CCP, code::RESET_REQUEST) | (protocol::LCP, code::PROTOCOL_REJECT)
+        )
+    })
+}
+
+/// Tells a peer that has lost the keys from one that only gets some packets late. The first complains about nearly
+/// every packet. This happens after more than 2,048 lost packets in a row, and only a new login repairs it.
+#[derive(Debug)]
+pub struct Complaints {
+    since: Duration,
+    last: Duration,
+    count: u64,
+    sent_before: u64,
+}
+
+impl Complaints {
+    /// Starts counting. `sent` is the number of packets that the session has sent so far.
+    pub fn new(now: Duration, sent: u64) -> Self {
+        Self {
+            since: now,
+            last: now,
+            count: 0,
+            sent_before: sent,
+        }
+    }
+
+    /// Counts a complaint, and returns whether the peer has lost the keys.
+    pub fn note(&mut self, now: Duration, sent: u64) -> bool {
+        if now >= self.last + COMPLAINT_MEMORY {
+            *self = Self::new(now, sent);
+        }
+        (self.count, self.last) = (self.count + 1, now);
+        if self.count < COMPLAINTS || now < self.since + COMPLAINING {
+            return false;
+        }
+        // Far more complaints than packets cannot be about these packets.
+        let is_lost = (self.count / 2..=self.count * 2).contains(&sent.saturating_sub(self.sent_before));
+        *self = Self::new(now, sent);
+        is_lost
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_state_neither_opens_a_session_nor_shows_in_debug_output() {
+        let (mut ppp, stored) = (PppRow::default(), Checkpoint::new(&[201; 16], &[202; 16]));
+        assert_eq!(checkpoint(&ppp), None);
+        store(&mut ppp, &Checkpoint::new(&[1; 16], &[2; 16]));
+        store(&mut ppp, &stored);
+        assert_eq!(
+            (checkpoint(&ppp), ppp.ncps.len(), ppp.is_open()),
+            (Some(stored), 1, false)
+        );
+        let shown = format!("{ppp:?}");
+        assert!(!shown.contains("201") && !shown.contains("202"), "{shown}");
+    }
+
+    #[test]
+    fn only_complaints_about_most_packets_mean_that_the_keys_are_lost() {
+        let is_lost = |interval_ms: u64, sent_per_ten: u64| {
+            let mut complaints = Complaints::new(Duration::ZERO, 500);
+            (0..1_000).any(|at| {
+                complaints.note(
+                    Duration::from_millis(at * interval_ms),
+                    500 + at * sent_per_ten / 10,
+                )
+            })
+        };
+        assert!(is_lost(1_000, 10) && is_lost(20, 15));
+        assert!(!is_lost(20, 200), "a line that reorders");
+        assert!(!is_lost(20, 1), "a flood of forged complaints");
+        assert!(!is_lost(1, 10), "a short burst");
+        assert!(!is_lost(100_000, 10), "a complaint now and then");
+    }
+}

@@ -1,0 +1,129 @@
+//! A session's part in MPPE: it has the link negotiate, and stores the key positions that the packet thread reports.
+
+use std::sync::Arc;
+
+use holdfast_cluster::records::{PppRow, Reason, Why};
+use holdfast_dataplane::mppe::{Checkpoint, Request};
+use holdfast_ppp::mppe::{Mode, Status};
+use holdfast_ppp::{AuthMethod, Cause, Link, LinkConfig};
+
+use super::{Denial, Grant, Serial, Session};
+use crate::mppe::{self, Complaints};
+use crate::{Now, reason};
+
+/// A request from the packet thread can arrive just before the acceptance of the one before it. Without a quorum, further
+/// requests are dropped; the packet thread repeats them.
+const CHECKPOINTS_IN_FLIGHT_MAX: usize = 2;
+
+/// Reasons have no code for MPPE, so `support::words` recognises them by the first word of the detail.
+const NO_KEYS: &str = "MPPE is required, but the login did not use MS-CHAPv2";
+const REFUSED: &str = "MPPE is required, but the peer refused stateless encryption with 128-bit keys";
+const UNFINISHED: &str = "MPPE was offered, but the peer did not finish the CCP negotiation";
+const INTERRUPTED: &str = "MPPE was stopped or restarted by the peer";
+const KEYS_LOST: &str =
+    "MPPE failed, because the peer could no longer decrypt; this happens after more than 2,048 lost packets";
+
+/// The settings for a link that needs MS-CHAPv2, the only method that yields keys. `None` if `config` does not allow
+/// that method, or already prefers it.
+pub fn preferring_ms_chap(config: &LinkConfig) -> Option<LinkConfig> {
+    let mut preferring = LinkConfig {
+        // A LAC's proxy authentication is PAP or CHAP-MD5.
+        accept_proxy: false,
+        ..config.clone()
+    };
+    preferring
+        .auth
+        .sort_by_key(|method| *method != AuthMethod::MsChapV2);
+    (preferring.auth.first() == Some(&AuthMethod::MsChapV2) && preferring != *config).then_some(preferring)
+}
+
+impl Session {
+    /// Commits what the packet thread has requested.
+    pub fn store_checkpoint(&mut self, now: Now, request: &Request) {
+        let in_flight = self.asked.iter().filter(|(who, _)| *who == Serial::Checkpoint);
+        if in_flight.count() >= CHECKPOINTS_IN_FLIGHT_MAX {
+            return;
+        }
+        let mut row = self.latest_row();
+        let Some(ppp) = &mut row.ppp else { return };
+        if let Some(after) = mppe::checkpoint(ppp).and_then(|stored| stored.after(request)) {
+            mppe::store(ppp, &after);
+            self.ask(Serial::Checkpoint, row);
+            self.settle(now);
+        }
+    }
+
+    /// The peer has sent a frame for which [`mppe::is_complaint`] holds. `sent` counts the packets that it was sent.
+    pub fn note_complaint(&mut self, now: Now, sent: u64) {
+        if self.link.mppe_status() != Status::On {
+            return;
+        }
+        let complaints = self
+            .complaints
+            .get_or_insert_with(|| Box::new(Complaints::new(now.monotonic, sent)));
+        if complaints.note(now.monotonic, sent) {
+            self.give_reason(self.mppe_reason(KEYS_LOST));
+            self.close(now, Cause::NoNcp(None));
+        }
+    }
+
+    /// Prepares the link for the MPPE that the grant demands. Returns `false` if the login cannot go on with this grant.
+    pub(super) fn prepare_mppe(&mut self, now: Now, serial: u32, grant: &mut Grant) -> bool {
+        let (mode, keys) = (
+            grant.profile.mppe.unwrap_or_default(),
+            grant.profile.mppe_keys.take(),
+        );
+        let lacks_keys = mode != Mode::Off && keys.is_none() && !self.is_ppp_client();
+        let may_restart = lacks_keys && grant.profile.ms_chap_success.is_none();
+        if may_restart && let Some(config) = preferring_ms_chap(self.link.config()) {
+            // Only the user name has shown that MPPE is needed. The peer has no answer yet, so it follows a new LCP.
+            self.link = Link::start(now.monotonic, Arc::new(config), None, self.entropy.seed());
+            self.is_judged = false;
+            self.settle(now);
+            return false;
+        }
+        if lacks_keys && mode == Mode::Required {
+            let denial = Denial::new("Encryption is required", Why::NoCommonMethod, NO_KEYS);
+            self.handle_refusal(now, serial, denial);
+            return false;
+        }
+        self.link.request_mppe(mode, keys);
+        true
+    }
+
+    /// Writes the MPPE state into the row of a link that opens. If only a network protocol has opened again, the keys go on.
+    pub(super) fn write_mppe(&self, ppp: &mut PppRow, before: Option<&PppRow>) {
+        let stored = before.and_then(mppe::checkpoint);
+        let checkpoint = match self
+            .link
+            .mppe_keys()
+            .map(|keys| Checkpoint::new(keys.send(), keys.receive()))
+        {
+            Some(new) if stored.is_none_or(|stored| !stored.send.is_same(&new.send)) => Some(new),
+            _ => stored.filter(|_| self.link.mppe_status() != Status::Off),
+        };
+        if let Some(checkpoint) = checkpoint {
+            mppe::store(ppp, &checkpoint);
+        }
+    }
+
+    /// What went wrong with MPPE, if that is why the link ends.
+    pub(super) fn mppe_failure(&self, cause: Cause) -> Option<Reason> {
+        let is_by_link = matches!(cause, Cause::NoNcp(None) | Cause::Terminated(_));
+        let detail = match self.link.mppe_status() {
+            Status::NoKeys => NO_KEYS,
+            Status::Refused => REFUSED,
+            Status::Interrupted => INTERRUPTED,
+            Status::Negotiating if is_by_link => UNFINISHED,
+            _ => return None,
+        };
+        Some(self.mppe_reason(detail))
+    }
+
+    fn mppe_reason(&self, detail: &str) -> Reason {
+        match self.is_ppp_client() {
+            true => reason::of(Why::SiteRefused, detail),
+            false => reason::of(Why::NoCommonMethod, detail),
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! MPPE for the pings of a test call.
+
+use std::time::Duration;
+
+use holdfast_ppp::frame::{self, Frame};
+use holdfast_ppp::iana::protocol;
+use holdfast_ppp::mppe::Keys;
+
+use crate::dataplane::mppe::{Chain, Debt, HEADER, Receiver};
+
+/// The keys of both directions.
+#[derive(Debug)]
+pub(super) struct Encryption {
+    send: Chain,
+    receiver: Receiver,
+    debt: Debt,
+}
+
+impl Encryption {
+    pub(super) fn new(keys: &Keys) -> Self {
+        Self {
+            send: Chain::new(keys.send()),
+            receiver: Receiver::new(Chain::new(keys.receive())),
+            debt: Debt::default(),
+        }
+    }
+
+    /// The PPP frame for a packet of this protocol.
+    pub(super) fn encrypt(&mut self, number: u16, packet: &[u8]) -> Vec<u8> {
+        let mut packet = [&[0; HEADER], &number.to_be_bytes(), packet].concat();
+        self.send.encrypt(&mut packet);
+        frame::encode(protocol::MPPE, &packet)
+    }
+
+    /// The frame inside an MPPE frame. `None` for any other frame, and if no key fits.
+    pub(super) fn decrypt(&mut self, now: Duration, frame: &[u8]) -> Option<Vec<u8>> {
+        let frame = Frame::parse(frame)
+            .ok()
+            .filter(|frame| frame.protocol == protocol::MPPE)?;
+        let (mut packet, now_ms) = (frame.information.to_vec(), now.as_millis() as u64);
+        self.receiver
+            .decrypt(now_ms, &mut self.debt, &mut packet, |_| true)
+            .ok()?;
+        Some(packet.split_off(HEADER))
+    }
+}

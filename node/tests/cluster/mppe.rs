@@ -1,0 +1,145 @@
+//! An encrypted session in a cluster. Its subscriber hangs up if it gets clear text, a used key or an undecryptable packet.
+
+use std::fs::{self, File};
+use std::net::Ipv4Addr;
+use std::process::Stdio;
+
+use holdfast::call::echo_request;
+use holdfast::dataplane::mppe::BLOCK;
+use nix::sys::signal::Signal;
+
+use crate::caller::Caller;
+use crate::site::{Daemon, Site, text};
+
+/// The first address of the pool. A node without a TUN interface answers pings to it.
+const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
+
+/// Only the user requires MPPE, so the first login uses PAP and LCP starts again.
+fn require_mppe(site: &Site) {
+    for node in 1..=3 {
+        site.edit(node, |file| {
+            let file = file.replace("auth = [\"pap\"]", "auth = [\"pap\", \"ms-chap-v2\"]");
+            let file = file.replace("name = \"257\"\n", "name = \"257\"\nmppe = \"required\"\n");
+            file + "[log]\nlevel = \"trace\"\n[history]\ntrace_packets = true\n"
+        });
+    }
+}
+
+fn dial(site: &Site) -> Caller {
+    let mut caller = Caller::new(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    caller.place_call(1);
+    caller.until("the call is online", |caller| caller.lac.first().client.is_up());
+    caller
+}
+
+/// Sends one ping, and returns the number of all answers so far.
+fn ping(caller: &mut Caller) -> u64 {
+    let call = caller.lac.line.calls.values_mut().next().expect("a call");
+    assert!(call.client.is_up(), "{call:?}");
+    let frame = call
+        .client
+        .ipv4_frame(&echo_request(call.client.address(), GATEWAY, 1, 1, 1_200));
+    call.client.out.push(frame);
+    call.client.mppe().expect("MS-CHAPv2 was used").1
+}
+
+fn ping_through(caller: &mut Caller, site: &Site, node: u8, answers: u64) {
+    caller.send_to(&site.address(node));
+    let before = ping(caller);
+    caller.until("pings are answered", |caller| ping(caller) >= before + answers);
+}
+
+#[test]
+fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
+    let site = Site::new();
+    let daemons = site.start_three();
+    require_mppe(&site);
+    let mut caller = dial(&site);
+    (1..=3).for_each(|node| ping_through(&mut caller, &site, node, BLOCK));
+
+    let tunnels = site.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
+    let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
+    let owner = tunnels[0]["owner"].as_u64().expect("an owner") as u8;
+    let others = || {
+        (1..)
+            .zip(&daemons)
+            .filter(|(node, _)| *node != owner)
+            .map(|(_, daemon)| daemon)
+    };
+    others().for_each(|daemon| daemon.signal(Signal::SIGSTOP));
+    caller.send_to(&site.address(owner));
+    let before = ping(&mut caller);
+    for _ in 0..4 * BLOCK {
+        ping(&mut caller);
+        caller.turn();
+    }
+    // One commit may have been under way.
+    assert!(
+        ping(&mut caller) - before <= 2 * BLOCK + 16,
+        "more keys were used than can be reserved"
+    );
+
+    others().for_each(|daemon| daemon.signal(Signal::SIGCONT));
+    (1..=3).for_each(|node| ping_through(&mut caller, &site, node, BLOCK));
+}
+
+#[test]
+fn no_log_trace_export_or_reply_has_a_key() {
+    let site = Site::new();
+    let _daemons = site.start_three();
+    require_mppe(&site);
+    let mut trace = site.command(&["trace", "257", "--for", "2m", "--config", "2.toml"]);
+    let _trace = Daemon::spawn(
+        trace
+            .stdout(File::create(site.path("trace")).expect("a file"))
+            .stderr(Stdio::null()),
+    );
+    let traced = || fs::read_to_string(site.path("trace")).unwrap_or_default();
+    let mut caller = dial(&site);
+    // The trace may have begun after the first login.
+    while !traced().contains("MPPE stateless 128-bit") {
+        caller.hang_up(1);
+        caller = dial(&site);
+        ping_through(&mut caller, &site, 2, 10);
+    }
+    ping_through(&mut caller, &site, 2, BLOCK);
+
+    let mut shown = traced() + &site.logs();
+    for command in [
+        "export 257",
+        "session 257",
+        "why 257",
+        "sessions",
+        "tunnels",
+        "status",
+        "cluster status",
+    ] {
+        for format in [&[][..], &["--json"]] {
+            let arguments = command
+                .split(' ')
+                .chain(format.iter().copied())
+                .chain(["--config", "1.toml"]);
+            shown += &text(&site.holdfast(&arguments.collect::<Vec<_>>()).stdout);
+        }
+    }
+    assert!(shown.contains("\"mppe\": true"), "{shown}");
+    let shown = shown.to_lowercase().replace([' ', '\n', ':'], "");
+    let stored = fs::read(site.path(&format!("1/segment-{:020}", 1))).expect("the Raft log");
+    for key in caller.lac.first().client.mppe().expect("MS-CHAPv2 was used").0 {
+        assert!(
+            stored.windows(key.len()).any(|part| part == key),
+            "these are not the session's keys"
+        );
+        let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+        let decimal = key.map(|byte| byte.to_string()).join(",");
+        let escaped = key
+            .escape_ascii()
+            .to_string()
+            .to_lowercase()
+            .replace([' ', ':'], "");
+        for form in [hex, decimal, escaped] {
+            assert!(!shown.contains(&form), "{form}");
+        }
+    }
+}

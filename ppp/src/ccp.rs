@@ -1,0 +1,57 @@
+//! The options of CCP (RFC 1962), which is spoken only to negotiate MPPE (RFC 3078 §2).
+//!
+//! | The peer's request | Answer |
+//! |---|---|
+//! | Stateless MPPE with 128-bit keys, and nothing else | Ack |
+//! | MPPE with other bits (40 or 56 bits, stateful, MPPC), or no option | Nak with the acceptable bits |
+//! | A compression method | Reject |
+//!
+//! Both directions must be encrypted, so every disagreement gives CCP up.
+
+use crate::cause::Cause;
+use crate::iana::{ccp_option, mppe_bit};
+use crate::negotiator::{Answer, OptionHandling};
+use crate::packet::ConfigOption;
+
+/// The cause with which a link ends for lack of MPPE. [`crate::mppe::Status`] has the details.
+pub(crate) const GIVEN_UP: Cause = Cause::NoNcp(None);
+
+/// There is only one acceptable value, so the options have no state.
+#[derive(Debug)]
+pub(crate) struct MppeOptions;
+
+impl OptionHandling for MppeOptions {
+    fn request(&self) -> Vec<ConfigOption> {
+        let bits = mppe_bit::STATELESS | mppe_bit::KEY_128;
+        vec![ConfigOption::new(ccp_option::MPPE, bits.to_be_bytes())]
+    }
+
+    fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause> {
+        let mut rejected = options.to_vec();
+        if let Some(first) = options.iter().position(|option| option.kind == ccp_option::MPPE) {
+            rejected.remove(first);
+        }
+        Ok(match self.request() {
+            _ if !rejected.is_empty() => Answer::Reject(rejected),
+            acceptable if acceptable == options => Answer::Ack,
+            acceptable => Answer::Nak(acceptable),
+        })
+    }
+
+    /// A peer that prefers another mode may still accept this one when it is requested again.
+    fn naked(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
+        if exhausted { Err(GIVEN_UP) } else { Ok(()) }
+    }
+
+    fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
+        Err(GIVEN_UP)
+    }
+
+    fn nak_becomes_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
+        Err(GIVEN_UP)
+    }
+
+    fn disagreement(&self) -> Cause {
+        GIVEN_UP
+    }
+}

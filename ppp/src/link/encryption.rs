@@ -1,0 +1,272 @@
+//! The step between authentication and the network protocols, in which CCP negotiates MPPE.
+//!
+//! The network protocols start only when CCP is decided. The first row of an open link therefore already says whether the
+//! link is encrypted, no IP packet can pass before that, and CCP needs no commit of its own. The decision holds until LCP is
+//! negotiated again: a second CCP negotiation would start the same key stream again, so it ends the link.
+
+use std::time::Duration;
+
+use super::machine::Machine;
+use super::{Counter, Link, LinkConfig, Shared};
+use crate::auth::Supplicant;
+use crate::automaton::State;
+use crate::ccp::{GIVEN_UP, MppeOptions};
+use crate::iana::{code, protocol};
+use crate::mppe::{Keys, Mode, Status};
+use crate::ncp::{Ncp, NcpConfig};
+use crate::negotiator::{Effect, Negotiator, OptionHandling, RESTART_CAP, Run, Trouble};
+use crate::packet::{Packet, encode_options};
+
+/// What a link knows about MPPE. Links without MPPE have none.
+#[derive(Debug, Default)]
+pub(super) struct Encryption {
+    mode: Mode,
+    keys: Option<Keys>,
+    status: Status,
+    /// Until then, a Configure-Request may be a late copy of one from the negotiation.
+    copies_until: Duration,
+}
+
+/// A running CCP negotiation.
+#[derive(Debug)]
+pub(super) struct Ccp {
+    negotiator: Negotiator,
+    /// The network protocols that start afterwards.
+    ncps: Vec<NcpConfig>,
+    /// The peer's newest Configure-Request for each of them. Without these, the peer would wait for its restart timer.
+    early: Vec<(Ncp, Vec<u8>)>,
+    has_peer_spoken: bool,
+}
+
+impl Link {
+    /// Has the link negotiate MPPE after the next [`Self::verdict`] that accepts the peer. A link that has dialled in takes
+    /// the keys from its own MS-CHAPv2 Response instead of `keys`.
+    pub fn request_mppe(&mut self, mode: Mode, keys: Option<Keys>) {
+        let supplicant = self
+            .machine
+            .as_ref()
+            .and_then(|machine| machine.supplicant.as_ref());
+        let keys = supplicant.map_or(keys, Supplicant::mppe_keys);
+        self.shared.encryption = (mode != Mode::Off).then(|| {
+            Box::new(Encryption {
+                mode,
+                keys,
+                ..Encryption::default()
+            })
+        });
+    }
+
+    /// Tells a link from [`Self::resume`] that it has negotiated MPPE.
+    pub fn resume_mppe(&mut self) {
+        self.shared.encryption.get_or_insert_default().status = Status::On;
+    }
+
+    /// How far the link has come with MPPE.
+    pub fn mppe_status(&self) -> Status {
+        self.shared.mppe_status()
+    }
+
+    /// The keys, if this link has negotiated MPPE. A resumed link does not have them.
+    pub fn mppe_keys(&self) -> Option<&Keys> {
+        let encryption = self.shared.encryption.as_ref()?;
+        encryption
+            .keys
+            .as_ref()
+            .filter(|_| encryption.status == Status::On)
+    }
+}
+
+impl Shared {
+    pub(super) fn mppe_status(&self) -> Status {
+        self.encryption
+            .as_ref()
+            .map_or(Status::Off, |encryption| encryption.status)
+    }
+
+    fn requires_mppe(&self) -> bool {
+        self.encryption
+            .as_ref()
+            .is_some_and(|encryption| encryption.mode == Mode::Required)
+    }
+
+    fn set_mppe_status(&mut self, status: Status) {
+        if let Some(encryption) = &mut self.encryption {
+            encryption.status = status;
+        }
+    }
+}
+
+impl Ccp {
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.negotiator.deadline()
+    }
+
+    /// Keeps a packet of a network protocol for later. Returns `false` if the peer may not use that protocol.
+    pub(super) fn keep_early(&mut self, ncp: Ncp, packet: &[u8]) -> bool {
+        let is_granted = self.ncps.iter().any(|config| config.ncp() == ncp);
+        if is_granted && packet.first() == Some(&code::CONFIGURE_REQUEST) {
+            self.early.retain(|(known, _)| *known != ncp);
+            self.early.push((ncp, packet.to_vec()));
+        }
+        is_granted
+    }
+}
+
+impl Machine {
+    /// Starts CCP if MPPE is wanted, and otherwise the network protocols.
+    pub(super) fn start_encryption(&mut self, now: Duration, ncps: &[NcpConfig], shared: &mut Shared) {
+        self.ccp = Some(Ccp {
+            negotiator: Negotiator::new(0),
+            ncps: ncps.to_vec(),
+            early: Vec::new(),
+            has_peer_spoken: false,
+        });
+        if shared
+            .encryption
+            .as_ref()
+            .is_none_or(|encryption| encryption.keys.is_none())
+        {
+            return self.give_up_mppe(now, Status::NoKeys, shared);
+        }
+        shared.set_mppe_status(Status::Negotiating);
+        let id = shared.random.octet();
+        self.run_ccp(now, shared, |negotiator, run| {
+            *negotiator = Negotiator::new(id);
+            negotiator.start(&MppeOptions, run);
+            Ok(())
+        });
+    }
+
+    pub(super) fn handle_ccp(&mut self, now: Duration, octets: &[u8], shared: &mut Shared) {
+        let Ok(packet) = Packet::parse_control(octets) else {
+            return shared.outputs.count(Counter::MalformedPacket);
+        };
+        let Some(ccp) = &mut self.ccp else {
+            return self.handle_open_ccp(now, &packet, shared);
+        };
+        ccp.has_peer_spoken = true;
+        self.run_ccp(now, shared, |negotiator, run| match packet.code {
+            // Windows answers this way if it may not encrypt.
+            code::TERMINATE_REQUEST => {
+                negotiator.handle_packet(&packet, &mut MppeOptions, run)?;
+                Err(Trouble::Fatal(GIVEN_UP))
+            }
+            _ => negotiator.handle_packet(&packet, &mut MppeOptions, run),
+        });
+    }
+
+    /// The peer has sent a Protocol-Reject for CCP.
+    pub(super) fn ccp_rejected(&mut self, now: Duration, shared: &mut Shared) {
+        if self.ccp.is_some() {
+            self.give_up_mppe(now, Status::Refused, shared);
+        } else if shared.mppe_status() == Status::On {
+            self.interrupt_mppe(now, shared);
+        }
+    }
+
+    pub(super) fn ccp_timeout(&mut self, now: Duration, shared: &mut Shared) {
+        let Some(ccp) = &self.ccp else { return };
+        // Some CPEs drop CCP instead of rejecting it. They must not wait for all retransmissions.
+        let is_ignored = !ccp.has_peer_spoken && !ccp.early.is_empty();
+        if is_ignored && !shared.requires_mppe() && ccp.deadline().is_some_and(|deadline| now >= deadline) {
+            return self.give_up_mppe(now, Status::Refused, shared);
+        }
+        self.run_ccp(now, shared, |negotiator, run| {
+            negotiator.handle_timeout(&MppeOptions, run);
+            Ok(())
+        });
+    }
+
+    fn handle_open_ccp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut Shared) {
+        let is_recent = shared
+            .encryption
+            .as_ref()
+            .is_some_and(|encryption| now < encryption.copies_until);
+        let mut answer = |code, data| {
+            let answer = Packet {
+                code,
+                id: packet.id,
+                data,
+            };
+            shared.outputs.send(protocol::CCP, &answer.encode());
+        };
+        match packet.code {
+            // Stateless mode has nothing to reset, because every packet has its own key.
+            code::RESET_REQUEST => answer(code::RESET_ACK, &[]),
+            // The Configure-Ack was lost, or the network has delivered a copy late.
+            code::CONFIGURE_REQUEST if is_recent || !shared.data_seen => {
+                if packet.data == encode_options(&MppeOptions.request()) {
+                    answer(code::CONFIGURE_ACK, packet.data);
+                }
+                shared.outputs.count(Counter::RequestRepeated);
+            }
+            code::CONFIGURE_REQUEST | code::TERMINATE_REQUEST => self.interrupt_mppe(now, shared),
+            _ => shared.outputs.count(Counter::Discarded),
+        }
+    }
+
+    fn interrupt_mppe(&mut self, now: Duration, shared: &mut Shared) {
+        shared.set_mppe_status(Status::Interrupted);
+        self.close(now, GIVEN_UP, shared);
+    }
+
+    /// Ends the link if MPPE is required, and otherwise continues without it.
+    fn give_up_mppe(&mut self, now: Duration, why: Status, shared: &mut Shared) {
+        if shared.requires_mppe() {
+            self.ccp = None;
+            shared.set_mppe_status(why);
+            self.close(now, GIVEN_UP, shared);
+        } else {
+            shared.encryption = None;
+            self.leave_ccp(now, shared);
+        }
+    }
+
+    fn leave_ccp(&mut self, now: Duration, shared: &mut Shared) {
+        let Some(ccp) = self.ccp.take() else { return };
+        self.start_ncps(now, &ccp.ncps, shared);
+        for (ncp, request) in &ccp.early {
+            self.handle_ncp(now, *ncp, request, shared);
+        }
+    }
+
+    fn run_ccp(
+        &mut self,
+        now: Duration,
+        shared: &mut Shared,
+        act: impl FnOnce(&mut Negotiator, &mut Run<'_>) -> Result<(), Trouble>,
+    ) {
+        let Some(ccp) = &mut self.ccp else { return };
+        // pppd hangs up if a retransmitted request reaches its open CCP, so a slow line must not cause one.
+        let config = LinkConfig {
+            restart: RESTART_CAP,
+            ..LinkConfig::clone(&shared.config)
+        };
+        let mut run = Run {
+            now,
+            config: &config,
+            peer_mru: self.options.peer().mru,
+            effects: Vec::new(),
+        };
+        let result = act(&mut ccp.negotiator, &mut run);
+        let state = ccp.negotiator.state();
+        for effect in run.effects {
+            if let Effect::Send(packet) = effect {
+                if packet.first() == Some(&code::CONFIGURE_REQUEST) {
+                    self.repeat_answer(shared);
+                }
+                shared.send_packet(now, protocol::CCP, &packet);
+            }
+        }
+        match (result, state) {
+            (Err(Trouble::Discard), _) => shared.outputs.count(Counter::Discarded),
+            (Ok(()), State::ReqSent | State::AckRcvd | State::AckSent) => {}
+            (Ok(()), State::Opened) => {
+                let encryption = shared.encryption.get_or_insert_default();
+                (encryption.status, encryption.copies_until) = (Status::On, now + RESTART_CAP);
+                self.leave_ccp(now, shared);
+            }
+            (Ok(()) | Err(Trouble::Fatal(_)), _) => self.give_up_mppe(now, Status::Refused, shared),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! CCP, which negotiates MPPE before the network protocols.
+
+use holdfast_ppp::mppe::{Keys, Mode, Status};
+
+use crate::bench::*;
+
+const CCP: u16 = 0x80fd;
+const RESET_REQUEST: u8 = 14;
+const RESET_ACK: u8 = 15;
+
+const STATELESS_128: [u8; 6] = [18, 6, 1, 0, 0, 0x40];
+
+/// A link that has just authenticated its peer, and what it has said since.
+fn granted(mode: Mode, keys: Option<Keys>) -> (Bench, Vec<Said>) {
+    let (mut bench, said) = Bench::start(open_door());
+    let said = bench.open_lcp(&said);
+    let [Said::Authenticate(serial, _)] = &said[..] else {
+        panic!("{said:?}")
+    };
+    bench.link.request_mppe(mode, keys);
+    let said = bench.verdict(*serial, accept());
+    (bench, said)
+}
+
+/// A link whose CCP Configure-Request, with this identifier, is unanswered.
+fn negotiating(mode: Mode) -> (Bench, u8) {
+    let (bench, said) = granted(mode, Some(Keys::new([1; 16], [2; 16])));
+    let (id, _) = request_in(&said, CCP);
+    assert_eq!(said, [packet(CCP, REQUEST, id, &STATELESS_128)]);
+    (bench, id)
+}
+
+fn open() -> Bench {
+    let (mut bench, id) = negotiating(Mode::Required);
+    // An early IPCP request is answered only when CCP is open.
+    assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
+    assert_eq!(bench.input(CCP, ACK, id, &STATELESS_128), []);
+    assert_eq!(bench.link.mppe_keys(), None);
+    let said = bench.input(CCP, REQUEST, 1, &STATELESS_128);
+    assert_eq!(said[0], packet(CCP, ACK, 1, &STATELESS_128));
+    let (id, options) = request_in(&said, IPCP);
+    let said = bench.input(IPCP, ACK, id, &options);
+    let [Said::Open(serial, _)] = &said[..] else {
+        panic!("{said:?}")
+    };
+    bench.accepted(*serial);
+    assert_eq!(bench.link.mppe_keys(), Some(&Keys::new([1; 16], [2; 16])));
+    bench
+}
+
+fn has(said: &[Said], protocol: u16, code: u8) -> bool {
+    said.iter()
+        .any(|said| matches!(said, Said::Packet(p, c, ..) if (*p, *c) == (protocol, code)))
+}
+
+#[test]
+fn weaker_modes_get_a_nak_and_compression_gets_a_reject() {
+    // 40 bits, 56 bits, stateful, all lengths, and with MPPC.
+    for [mode, bits] in [[1, 0x20], [1, 0x80], [0, 0x40], [1, 0xe0], [1, 0x41]] {
+        let (mut bench, _) = negotiating(Mode::Required);
+        let said = bench.input(CCP, REQUEST, 1, &[18, 6, mode, 0, 0, bits]);
+        assert_eq!(said, [packet(CCP, NAK, 1, &STATELESS_128)]);
+    }
+    let (mut bench, _) = negotiating(Mode::Required);
+    assert_eq!(
+        bench.input(CCP, REQUEST, 1, &[]),
+        [packet(CCP, NAK, 1, &STATELESS_128)]
+    );
+    let deflate = [26, 4, 0x78, 0];
+    let said = bench.input(CCP, REQUEST, 2, &[&STATELESS_128[..], &deflate].concat());
+    assert_eq!(said, [packet(CCP, REJECT, 2, &deflate)]);
+}
+
+#[test]
+fn a_refusal_ends_the_link_if_mppe_is_required_and_otherwise_starts_ipcp() {
+    let refusals: [fn(&mut Bench, u8) -> Vec<Said>; 5] = [
+        |bench, id| bench.input(CCP, REJECT, id, &STATELESS_128),
+        |bench, _| bench.input(CCP, TERMINATE, 1, &[]),
+        |bench, _| bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0xfd, 1, 1, 0, 4]),
+        |bench, _| {
+            (0..20)
+                .flat_map(|id| bench.input(CCP, REQUEST, id, &[18, 6, 1, 0, 0, 0x20]))
+                .collect()
+        },
+        |bench, _| {
+            bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
+            bench.run_until(seconds(120))
+        },
+    ];
+    for (number, refuse) in refusals.into_iter().enumerate() {
+        for (mode, goes_on) in [(Mode::Required, false), (Mode::Optional, true)] {
+            let (mut bench, id) = negotiating(mode);
+            let said = refuse(&mut bench, id);
+            assert_eq!(has(&said, IPCP, REQUEST), goes_on, "{number}: {said:?}");
+            assert!(goes_on || has(&said, LCP, TERMINATE), "{number}: {said:?}");
+            assert_eq!(bench.link.mppe_status() == Status::Off, goes_on, "{number}");
+        }
+    }
+}
+
+#[test]
+fn without_keys_ccp_does_not_start() {
+    let (bench, said) = granted(Mode::Required, None);
+    assert!(
+        matches!(&said[..], [Said::Packet(LCP, TERMINATE, ..)]),
+        "{said:?}"
+    );
+    assert_eq!(bench.link.mppe_status(), Status::NoKeys);
+    let (_, said) = granted(Mode::Optional, None);
+    assert!(matches!(&said[..], [Said::Packet(IPCP, REQUEST, ..)]), "{said:?}");
+}
+
+#[test]
+fn a_reset_and_a_repeated_request_are_answered_and_change_nothing() {
+    let mut bench = open();
+    assert_eq!(
+        bench.input(CCP, RESET_REQUEST, 9, &[]),
+        [packet(CCP, RESET_ACK, 9, &[])]
+    );
+    assert_eq!(
+        bench.input(CCP, REQUEST, 1, &STATELESS_128),
+        [packet(CCP, ACK, 1, &STATELESS_128)]
+    );
+    assert_eq!(bench.link.mppe_status(), Status::On);
+}
+
+#[test]
+fn a_peer_that_stops_or_restarts_ccp_loses_the_link_also_after_a_failover() {
+    let row = open().link.row().cloned().expect("the link is open");
+    for (code, data) in [(TERMINATE, &[][..]), (REQUEST, &STATELESS_128)] {
+        let mut bench = Bench::resume(open_door(), &row, seconds(60), 2);
+        bench.link.resume_mppe();
+        bench.link.set_data_seen();
+        let said = bench.input(CCP, code, 2, data);
+        assert!(matches!(&said[..], [Said::Leave(_, Some(_))]), "{said:?}");
+        assert_eq!(bench.link.mppe_status(), Status::Interrupted);
+    }
+}

@@ -1,0 +1,196 @@
+//! Two members, and one namespace that is both the LACs and the core.
+//!
+//! ```text
+//!   "outside" --- 10.72.1.0/24 --- member 1 --+
+//!       |                                     | 10.72.9.0/24, MTU 1500
+//!       +-------- 10.72.2.0/24 --- member 2 --+
+//! ```
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use holdfast::api::TunnelInfo;
+
+use super::super::bed::{POOL, SINK, sysctl};
+use super::super::cores::Cores;
+use super::super::counter::Counter;
+use super::super::cpu;
+use super::{Result, lac};
+use crate::chaos::membership;
+use crate::cleanup;
+use crate::lab::namespace::Namespace;
+use crate::lab::process::run;
+use crate::node_config::{NodeUnderTest, Settings};
+
+/// The anycast address.
+pub const LNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, 1), 1701);
+pub const LAC: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
+pub const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
+
+/// Nothing answers the LNS after the sessions are up, so it must not ask.
+const SECTIONS: &str = "[ppp]\necho_interval = \"0s\"\nauth = [\"pap\", \"ms-chap-v2\"]\n";
+const L2TP_LINES: &str = "hello_interval = \"0s\"";
+
+#[derive(Debug)]
+pub struct Member {
+    id: u8,
+    node: NodeUnderTest,
+    /// What it has sent to the outside.
+    arrivals: Counter,
+    _namespace: Namespace,
+}
+
+#[derive(Debug)]
+pub struct Bed {
+    members: Vec<Member>,
+    outside: Namespace,
+    program: PathBuf,
+    _certificates: tempfile::TempDir,
+}
+
+impl Bed {
+    pub fn build(program: &Path, cores: &Cores) -> Result<Self> {
+        let [outside, first, second] = ["out", "m1", "m2"].map(Namespace::create);
+        let (outside, first, second) = (outside?, first?, second?);
+        for namespace in [&outside, &first, &second] {
+            namespace.enter(sysctl)??;
+        }
+        first.ip(&format!(
+            "link add mesh type veth peer name mesh netns {}",
+            second.name()
+        ))?;
+        for address in [LAC, CORE] {
+            outside.ip(&format!("addr add {address}/32 dev lo"))?;
+        }
+        outside.ip(&format!("route add blackhole {}", SINK.ip()))?;
+        let certificates = cleanup::temporary_folder("holdfast-testbed-")?;
+        let addresses = BTreeMap::from([1, 2].map(|id| (id, Ipv4Addr::new(10, 72, 9, id))));
+        let sections = membership::sections(program, &certificates.path().join("tls"), &addresses, &[])?;
+        let mut members = Vec::new();
+        for (id, namespace) in [(1, first), (2, second)] {
+            connect(id, &namespace, &outside)?;
+            let launcher = [
+                "ip",
+                "netns",
+                "exec",
+                namespace.name(),
+                "taskset",
+                "-c",
+                &cores.server_list(),
+            ];
+            let settings = Settings {
+                id: u64::from(id),
+                shards: 1,
+                tun: "always",
+                tun_lines: "fast_path = []\n".into(),
+                l2tp_lines: L2TP_LINES,
+                listen: Some(LNS.into()),
+                lac: lac::PROFILES,
+                sections: lac::users() + SECTIONS + &sections[&id],
+                launcher: launcher.map(String::from).to_vec(),
+                ..Settings::default()
+            };
+            let mut node = NodeUnderTest::with(program, &settings)?;
+            node.daemon.spawn()?;
+            let arrivals = Counter::open(&outside, &format!("m{id}"))?;
+            members.push(Member {
+                id,
+                node,
+                arrivals,
+                _namespace: namespace,
+            });
+        }
+        for member in &mut members {
+            member.node.daemon.wait_listening()?;
+        }
+        let bed = Self {
+            members,
+            outside,
+            program: program.to_owned(),
+            _certificates: certificates,
+        };
+        bed.route_to(&bed.members[0])?;
+        Ok(bed)
+    }
+
+    /// A socket on the outside.
+    pub fn bind(&self, address: Ipv4Addr) -> Result<UdpSocket> {
+        Ok(self.outside.enter(|| UdpSocket::bind((address, 0)))??)
+    }
+
+    /// From now on the outside drops the packets for the LACs right after counting them, which costs the members' core least.
+    /// The LACs can still send from their address.
+    pub fn discard_arrivals(&self) -> Result<()> {
+        self.outside.ip("rule add preference 2 lookup local")?;
+        self.outside
+            .ip(&format!("rule add preference 1 from {} blackhole", LNS.ip()))?;
+        self.outside.ip("rule del preference 0")?;
+        Ok(())
+    }
+
+    /// Sends both directions' traffic to this member.
+    pub fn route_to(&self, member: &Member) -> Result<()> {
+        for prefix in [&LNS.ip().to_string(), POOL] {
+            self.outside
+                .ip(&format!("route replace {prefix} via 10.72.{}.1", member.id))?;
+        }
+        Ok(())
+    }
+
+    /// The owner of the tunnel of the LAC with this host name, and the other member.
+    pub fn owner_and_other(&self, lac: &str) -> Result<[&Member; 2]> {
+        let (first, second) = (&self.members[0], &self.members[1]);
+        let mut command = Command::new(&self.program);
+        let text = run(command
+            .args(["tunnels", "--json", "--socket"])
+            .arg(first.node.socket()))?;
+        let tunnels: Vec<TunnelInfo> = serde_json::from_str(&text)?;
+        let tunnel = tunnels.iter().find(|tunnel| tunnel.host_name == lac);
+        let owner = tunnel
+            .ok_or_else(|| format!("the tunnel of {lac} is gone"))?
+            .owner;
+        Ok(if owner.get() == u64::from(first.id) {
+            [first, second]
+        } else {
+            [second, first]
+        })
+    }
+
+    /// Bytes of UDP payload that both members have sent to the outside.
+    pub fn arrived(&self) -> crate::lab::error::Result<u64> {
+        self.members
+            .iter()
+            .map(|member| Ok(member.arrivals.read()?.payload()))
+            .sum()
+    }
+}
+
+impl Member {
+    /// The CPU time of its process so far.
+    pub fn ran(&self) -> Result<Duration> {
+        Ok(cpu::ran(self.node.daemon.pid().ok_or("a member has ended")?)?)
+    }
+}
+
+fn connect(id: u8, member: &Namespace, outside: &Namespace) -> Result<()> {
+    for settings in [
+        format!(
+            "link add access mtu 1600 type veth peer name m{id} mtu 1600 netns {}",
+            outside.name()
+        ),
+        format!("addr add {}/32 dev lo", LNS.ip()),
+        format!("addr add 10.72.{id}.1/24 dev access"),
+        format!("addr add 10.72.9.{id}/24 dev mesh"),
+        "link set access up".into(),
+        "link set mesh up".into(),
+        format!("route add default via 10.72.{id}.2"),
+    ] {
+        member.ip(&settings)?;
+    }
+    outside.ip(&format!("addr add 10.72.{id}.2/24 dev m{id}"))?;
+    outside.ip(&format!("link set m{id} up"))?;
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! The part of a [`super::Client`] that logs in with MS-CHAPv2, agrees to MPPE, and then sends encrypted pings.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use holdfast::call::echo_request;
+
+use crate::load_generator::mppe::{Fault, Mppe};
+use crate::load_generator::{mschap, split_frame};
+
+const PING_INTERVAL: Duration = Duration::from_secs(4);
+
+/// Each ping stands for this many packets, of which only the last travels. A run then crosses many blocks of keys.
+pub const PACKETS_PER_PING: usize = 40;
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Encrypted {
+    pub(super) mppe: Mppe,
+    /// The CHAP Response's identifier, and the proof that the server's Success must begin with.
+    pub(super) id: u8,
+    pub(super) proof: String,
+    pub(super) next_ping: Option<Duration>,
+    /// Pings since the last answer.
+    unanswered: u32,
+    /// IPv4 packets that it has decrypted.
+    pub(super) received: u64,
+}
+
+impl Encrypted {
+    /// Answers a Challenge. Also returns the data of the Response.
+    pub(super) fn respond(id: u8, challenge: &[u8], name: &[u8], magic: u32) -> Option<(Self, Vec<u8>)> {
+        let own = u128::from(magic).to_be_bytes();
+        let answer = mschap::answer(challenge.get(1..)?.first_chunk()?, &own, name, "pw");
+        let encrypted = Self {
+            mppe: Mppe::new("pw", &answer.response),
+            id,
+            proof: answer.proof,
+            next_ping: None,
+            unanswered: 0,
+            received: 0,
+        };
+        Some((encrypted, [&[49], &answer.response[..], name].concat()))
+    }
+
+    pub(super) fn ping(&mut self, now: Duration, own: Ipv4Addr) -> Vec<u8> {
+        (self.next_ping, self.unanswered) = (Some(now + PING_INTERVAL), self.unanswered + 1);
+        (1..PACKETS_PER_PING).for_each(|_| drop(self.mppe.encrypt(&[])));
+        self.mppe
+            .encrypt(&echo_request(own, Ipv4Addr::new(203, 0, 113, 9), 1, 1, 8))
+    }
+
+    pub(super) fn handle_data(&mut self, frame: &[u8]) -> Result<(), Fault> {
+        if self
+            .mppe
+            .decrypt(split_frame(frame).ok_or(Fault::Garbled)?)?
+            .is_some()
+        {
+            (self.unanswered, self.received) = (0, self.received + 1);
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_answered(&self) -> bool {
+        self.unanswered == 0
+    }
+}

@@ -1,0 +1,82 @@
+//! Sessions with MPPE. A simulated subscriber hangs up, and counts as lost, when it sees clear text, a key that was used
+//! before, or a packet that does not decrypt.
+
+use super::super::bed::{Bed, CORE};
+use super::super::error::Result;
+use super::super::stage::Stage;
+use super::kill;
+use crate::lab::error::expect_that;
+
+/// The keys of the `[[lac]]`.
+pub const LAC: &str = "host_name = \"*\"\nmppe = \"required\"";
+/// The real client's options.
+pub const OPTIONS: &[&str] = &["require-mppe-128"];
+
+pub fn hand_over_and_kill(stage: &mut Stage) -> Result<()> {
+    let sessions = stage.bed.node(1)?.sessions()?;
+    expect_that(sessions.iter().all(|session| session.mppe), || {
+        format!("not all have MPPE: {sessions:?}")
+    })?;
+    hand_over_idle_client(stage)?;
+    let [before, by_tls_before] = passed(&stage.bed)?;
+    let entry = stage.bystander()?;
+    stage.event(|bed| bed.route_lacs_to("add", entry))?;
+    let [after, by_tls] = passed(&stage.bed)?;
+    stage.bed.route_lacs_to("del", entry)?;
+    expect_that(after - before > by_tls - by_tls_before, || {
+        "no packet was passed over UDP".to_owned()
+    })?;
+    kill::owner(stage)
+}
+
+/// Five nodes in a row own the real client's session while it sends nothing.
+fn hand_over_idle_client(stage: &mut Stage) -> Result<()> {
+    let Ok(address) = stage.real_client().map(|client| client.address().to_string()) else {
+        stage.note("no real client, so no idle session".to_owned());
+        return Ok(());
+    };
+    for _ in 0..5 {
+        let sessions = stage.bed.node(1)?.sessions()?;
+        let session = sessions
+            .iter()
+            .find(|session| session.address.as_ref() == Some(&address));
+        let owner = session.map_or(0, |session| session.owner.get() as u8);
+        super::restart::order(&mut stage.bed, "drain", owner, |groups| groups == 0)?;
+        super::restart::order(&mut stage.bed, "undrain", owner, |groups| groups > 0)?;
+    }
+    let client = stage.real_client()?;
+    client.expect_undisturbed()?;
+    // Two datagrams between the members carry each of these, if they arrive at another node.
+    let full_size = format!(
+        "ping -c 3 -i 0.2 -W 2 -M do -s 1368 -I {} {CORE}",
+        client.interface()
+    );
+    client.guest().check(&full_size)?;
+    Ok(())
+}
+
+/// All LACs reach one node, whose UDP to the other members is then blocked.
+pub fn without_udp(stage: &mut Stage) -> Result<()> {
+    let victim = stage.bystander()?;
+    stage.event(|bed| bed.route_lacs_to("add", victim))?;
+    let [passed_before, by_tls_before] = passed(&stage.bed)?;
+    stage.event(|bed| {
+        bed.mesh.block_udp(victim);
+        Ok(())
+    })?;
+    let [passed, by_tls] = passed(&stage.bed)?;
+    let (passed, by_tls) = (passed - passed_before, by_tls - by_tls_before);
+    stage.note(format!("{passed} packets were passed, {by_tls} of them over TLS"));
+    expect_that(by_tls > 0, || "no packet was passed over TLS".to_owned())?;
+    stage.bed.mesh.heal();
+    stage.bed.route_lacs_to("del", victim)?;
+    stage.restore()
+}
+
+fn passed(bed: &Bed) -> Result<[u64; 2]> {
+    let counted = |name: &str| bed.counted(|counter| counter.contains(name));
+    Ok([
+        counted("shard_passed_on_total")?,
+        counted("shard_passed_by_tls_total")?,
+    ])
+}

@@ -1,0 +1,164 @@
+//! MPPE with pppd and the kernel's `ppp_mppe`.
+
+use super::ipv6::{learned, ping_both_ways};
+use super::traffic::{expect_transfers, ping_from_behind};
+use super::{connect, explain, ping_host_behind};
+use crate::lab::capture::{Capture, retry};
+use crate::lab::dialup::{Client, Dialup};
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::freeradius::{FreeRadius, SECRET};
+use crate::lab::guest::Guest;
+use crate::lab::image::Image;
+use crate::lab::process::{own_program, run};
+use crate::lab::server::{PASSWORD, Server, Settings};
+use crate::lab::{LNS_ADDRESS, Lab};
+
+/// pppd logs this once CCP is open.
+const ENABLED: &str = "MPPE 128-bit stateless compression enabled";
+
+/// Data messages, with the short header that the server uses, whose PPP protocol is not MPPE.
+const NOT_ENCRYPTED: &str = "udp[8] & 0x80 = 0 and udp[16:2] != 0x00fd";
+
+fn dialup(user: &str, options: &[&str]) -> Dialup {
+    let mut dialup = Dialup::new(LNS_ADDRESS, user, PASSWORD);
+    dialup.ppp_options.extend(options.iter().map(ToString::to_string));
+    dialup
+}
+
+pub fn required(image: &Image) -> Result<()> {
+    let lab = Lab::build(image)?;
+    let settings = Settings {
+        lac: "mppe = \"required\"",
+        ipv6: true,
+        fast_path: true,
+        ..Settings::default()
+    };
+    let mut server = Server::start(&lab, &settings)?;
+    let filter = format!("src {LNS_ADDRESS} and src port 1701 and {NOT_ENCRYPTED}");
+    let capture = Capture::start(&lab.lns, "any", &filter, lab.directory())?;
+    let guest = lab.boot_guest()?;
+    // This client also offers 40-bit keys.
+    let (client, interface) = connect(&guest, &server, &dialup("alice", &["require-mppe", "+ipv6"]))?;
+    expect_encrypted(&server, &client, true)?;
+    let address = explain(&server, learned(&guest, &interface.name))?;
+    explain(&server, ping_both_ways(&lab, image, &guest, address))?;
+    expect_transfers(&lab, &server, &guest)?;
+    // MPPE takes 4 of the 1400 bytes.
+    for arguments in ["-M do -s 1368", "-M dont -s 4000"] {
+        explain(
+            &server,
+            ping_from_behind(
+                &lab,
+                image,
+                &format!("-c 2 -i 0.2 -W 2 {arguments} {}", interface.local),
+            ),
+        )?;
+    }
+    for _ in 0..5 {
+        server.kill();
+        server.resume()?;
+    }
+    explain(&server, ping_host_behind(&guest))?;
+    explain(&server, client.expect_undisturbed())?;
+
+    let mut call = lab.lns.command(own_program().with_file_name("holdfast"));
+    call.args(["call", &LNS_ADDRESS.to_string(), "--user", "bob"]);
+    explain(&server, run(call.env("HOLDFAST_CALL_PASSWORD", PASSWORD)))?;
+    retry(|| expect_only_control_frames(&capture))
+}
+
+/// The capture ends with the Terminate-Ack for `holdfast call`.
+fn expect_only_control_frames(capture: &Capture) -> Result<()> {
+    let frames = capture.fields(&["ppp.protocol", "ppp.code"])?;
+    let has_ip = frames.contains("0x0021") || frames.contains("0x0057");
+    expect_that(
+        !has_ip && frames.contains("0x80fd") && frames.contains("0xc021\t6"),
+        || format!("protocols and codes of the frames that were not encrypted:\n{frames}"),
+    )
+}
+
+pub fn negotiated(image: &Image) -> Result<()> {
+    let lab = Lab::build(image)?;
+    let users = format!(
+        "zoe Cleartext-Password := \"{PASSWORD}\"\n\n\
+         yan Cleartext-Password := \"{PASSWORD}\"\n    MS-MPPE-Encryption-Policy = Encryption-Required\n"
+    );
+    let _radius = FreeRadius::start_in(&lab.lns, &users)?;
+    let settings = Settings {
+        lac: "mppe = \"optional\"",
+        sections: format!(
+            "[aaa]\nlocal = \"first\"\n[[radius]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n\
+             [[user]]\nname = \"strict\"\npassword = \"{PASSWORD}\"\nmppe = \"required\"\n"
+        ),
+        ..Settings::default()
+    };
+    let server = Server::start(&lab, &settings)?;
+    let guest = lab.boot_guest()?;
+    let accepted: [(_, &[_], _); 4] = [
+        ("zoe", &["require-mppe-128", "mppe-stateful"], true),
+        ("yan", &["require-mppe-128"], true),
+        ("alice", &[], false),
+        ("bob", &["noccp"], false),
+    ];
+    for (user, options, is_encrypted) in accepted {
+        let (client, _) = connect(&guest, &server, &dialup(user, options))?;
+        expect_encrypted(&server, &client, is_encrypted)?;
+        explain(&server, ping_host_behind(&guest))?;
+        client.hang_up()?;
+        stop_client(&guest)?;
+    }
+    let refused: [(_, &[_], _); 4] = [
+        ("strict", &[], "the peer refused stateless encryption"),
+        ("yan", &["noccp"], "the peer refused stateless encryption"),
+        ("strict", &["refuse-mschap-v2"], "the login did not use MS-CHAPv2"),
+        (
+            "carol",
+            &["require-mppe-40"],
+            "the peer did not finish the CCP negotiation",
+        ),
+    ];
+    refused
+        .into_iter()
+        .try_for_each(|(user, options, why)| expect_refusal(&server, &guest, &dialup(user, options), why))
+}
+
+fn expect_refusal(server: &Server, guest: &Guest, dialup: &Dialup, why: &str) -> Result<()> {
+    let mut client = Client::start(guest, dialup)?;
+    client.dial()?;
+    let told = retry(|| {
+        let story = server.ask(&["why", &dialup.user, "--json"])?.to_string();
+        expect_that(story.contains(why), || {
+            format!("{why:?} is not in {story}\n{}", client.logs())
+        })
+    });
+    explain(server, told)?;
+    expect_that(client.count_in_ppp_log("local  IP address") == 0, || {
+        format!("the interface came up\n{}", client.logs())
+    })?;
+    stop_client(guest)
+}
+
+/// Lets the next client start with an empty log.
+fn stop_client(guest: &Guest) -> Result<()> {
+    // The guest's init does not reap a process while it waits for this script.
+    let script = "for pid in $(pidof xl2tpd pppd); do
+        kill -9 $pid; while grep -qs 'State:.[RSD]' /proc/$pid/status; do sleep 0.05; done
+    done; : >/share/pppd.log";
+    guest.check(script).map(drop)
+}
+
+fn expect_encrypted(server: &Server, client: &Client<'_>, is_encrypted: bool) -> Result<()> {
+    retry(|| {
+        let shown: Vec<_> = server.sessions()?.iter().map(|session| session.mppe).collect();
+        match (
+            shown == [is_encrypted],
+            client.count_in_ppp_log(ENABLED) == usize::from(is_encrypted),
+        ) {
+            (true, true) => Ok(()),
+            _ => Err(LabError::unmet(format!(
+                "MPPE should be {is_encrypted}, and is {shown:?}\n{}",
+                client.logs()
+            ))),
+        }
+    })
+}
