@@ -215,7 +215,7 @@ pub fn encapsulate(
 }
 
 /// Encrypts the IP packet of `length` bytes behind the [`HEADROOM`] of `buffer`, writes all headers in front of it, and counts
-/// it. Returns where the datagram begins, or `None` if this node has no key for it.
+/// it. Returns where the datagram begins, or `None` if this thread has no key for it.
 pub fn encapsulate_encrypted(
     table: &mut ForwardingTable,
     index: u32,
@@ -224,6 +224,10 @@ pub fn encapsulate_encrypted(
     length: usize,
     ns: Option<u16>,
 ) -> Option<usize> {
+    // Every shard has a copy of the cipher. Another shard's queue can hold packets from before MPPE was negotiated.
+    if anchor_shard(table, table.session(index), policy).is_some() {
+        return None;
+    }
     let cipher = table.cipher(index).filter(|cipher| cipher.has_key())?;
     let ipv4 = buffer[HEADROOM] >> 4 == 4;
     // Router Advertisements and DHCPv6 come from a link-local address. They must not keep an idle session alive.

@@ -12,12 +12,25 @@ use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::{code, protocol};
 use holdfast_protocol::avp::DisconnectCause;
 
+use crate::profile::Profile;
+
+/// Why a login that requires MPPE is rejected.
+pub const SWITCHED: &str = "the [[lac]] requires MPPE, which Holdfast cannot enforce in a switched session";
+/// The same, if [`lacks_keys`].
+pub const WITHOUT_KEYS: &str = "MPPE is required, but the Access-Accept allows no 128-bit keys or lacks MS-MPPE-Send-Key \
+                                and MS-MPPE-Recv-Key; with FreeRADIUS, set use_mppe = yes";
+
 /// A peer has lost the keys if it has complained about most packets for this long, and at least this often.
 const COMPLAINING: Duration = Duration::from_secs(5);
 const COMPLAINTS: u64 = 10;
 
 /// Complaints are forgotten after a pause of this length.
 const COMPLAINT_MEMORY: Duration = Duration::from_secs(60);
+
+/// Whether the login has used MS-CHAPv2, and still has no keys.
+pub fn lacks_keys(profile: &Profile) -> bool {
+    profile.ms_chap_success.is_some() && profile.mppe_keys.is_none()
+}
 
 /// Whether the session has negotiated MPPE.
 pub fn is_on(ppp: &PppRow) -> bool {

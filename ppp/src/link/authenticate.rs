@@ -82,6 +82,10 @@ impl Machine {
         }
     }
 
+    pub(super) fn awaits_verdict(&self, serial: u32) -> bool {
+        self.phase == Phase::Authenticate && self.judging == Some(serial)
+    }
+
     pub(super) fn handle_verdict(
         &mut self,
         now: Duration,
@@ -89,7 +93,7 @@ impl Machine {
         verdict: &Verdict,
         shared: &mut Shared,
     ) {
-        if self.phase != Phase::Authenticate || self.judging != Some(serial) {
+        if !self.awaits_verdict(serial) {
             return;
         }
         self.judging = None;

@@ -156,6 +156,13 @@ impl Link {
         }
     }
 
+    /// Whether the link still waits for the [`Self::verdict`] with this serial.
+    pub fn awaits_verdict(&self, serial: u32) -> bool {
+        self.machine
+            .as_ref()
+            .is_some_and(|machine| machine.awaits_verdict(serial))
+    }
+
     /// The answer to [`Output::Commit`]: the session table holds it.
     pub fn commit_accepted(&mut self, now: Duration, serial: u32) {
         if self.machine.is_some() {

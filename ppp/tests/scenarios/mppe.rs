@@ -99,6 +99,18 @@ fn a_refusal_ends_the_link_if_mppe_is_required_and_otherwise_starts_ipcp() {
 }
 
 #[test]
+fn a_link_that_is_closing_awaits_no_verdict() {
+    let (mut bench, said) = Bench::start(open_door());
+    let said = bench.open_lcp(&said);
+    let [Said::Authenticate(serial, _)] = &said[..] else {
+        panic!("{said:?}")
+    };
+    assert!(bench.link.awaits_verdict(*serial) && !bench.link.awaits_verdict(serial + 1));
+    bench.close(holdfast_ppp::Cause::Administrative);
+    assert!(!bench.link.awaits_verdict(*serial));
+}
+
+#[test]
 fn without_keys_ccp_does_not_start() {
     let (bench, said) = granted(Mode::Required, None);
     assert!(

@@ -138,7 +138,7 @@ impl Client {
         self.ups > self.downs
     }
 
-    /// Whether its last ping was answered. Only a subscriber with MPPE sends pings.
+    /// Whether its pings are answered. Only a subscriber with MPPE sends pings.
     pub fn is_answered(&self) -> bool {
         self.encrypted
             .as_ref()

@@ -62,6 +62,7 @@ impl Encrypted {
     }
 
     pub(super) fn is_answered(&self) -> bool {
-        self.unanswered == 0
+        // The last ping can still be on its way.
+        self.unanswered <= 1
     }
 }

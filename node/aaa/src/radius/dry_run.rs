@@ -1,6 +1,8 @@
 //! Describes what Holdfast would do with a reply, for `holdfast radius test`. The reply is read by the code that reads
 //! it for a login.
 
+use crate::lns::mppe;
+use holdfast_ppp::mppe::Mode;
 use serde::Serialize;
 
 use super::dictionary::vendor::{ERX, MICROSOFT, microsoft};
@@ -156,6 +158,16 @@ fn of_refusal(packet: &Packet<'_>) -> Vec<AttributeReport> {
 
 fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) -> Result<Granted, String> {
     let is_local = profile.next.is_empty();
+    let of_lac = config
+        .lacs
+        .iter()
+        .find(|known| known.name == lac)
+        .map(|lac| lac.mppe.mode());
+    match of_lac.max(profile.mppe) {
+        Some(Mode::Required) if !is_local => return Err(mppe::SWITCHED.to_owned()),
+        Some(Mode::Required) if mppe::lacks_keys(&profile) => return Err(mppe::WITHOUT_KEYS.to_owned()),
+        _ => {}
+    }
     if is_local {
         asked
             .context

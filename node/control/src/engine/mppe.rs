@@ -6,6 +6,7 @@ use holdfast_ppp::mppe::Mode;
 use holdfast_protocol::TunnelId;
 
 use super::SharedState;
+use crate::lns::mppe::{WITHOUT_KEYS, lacks_keys};
 use crate::lns::profile::Profile;
 use crate::lns::session::Denial;
 
@@ -29,11 +30,12 @@ pub(super) fn decide(shared: &SharedState, tunnel: TunnelId, profile: &mut Profi
         Some(mode) if is_local => mode,
         mode => of_lac(shared, tunnel).max(mode.unwrap_or_default()),
     };
-    let lacks_keys = profile.ms_chap_success.is_some() && profile.mppe_keys.is_none();
-    if mode == Mode::Required && lacks_keys {
-        let detail = "MPPE is required, but the Access-Accept allows no 128-bit keys or lacks MS-MPPE-Send-Key and \
-                      MS-MPPE-Recv-Key; with FreeRADIUS, set use_mppe = yes";
-        return Err(Denial::new("Service not available", Why::RadiusUnusable, detail));
+    if mode == Mode::Required && lacks_keys(profile) {
+        return Err(Denial::new(
+            "Service not available",
+            Why::RadiusUnusable,
+            WITHOUT_KEYS,
+        ));
     }
     profile.mppe = Some(supported(shared, mode)?);
     Ok(())

@@ -69,6 +69,10 @@ impl Session {
 
     /// Prepares the link for the MPPE that the grant demands. Returns `false` if the login cannot go on with this grant.
     pub(super) fn prepare_mppe(&mut self, now: Now, serial: u32, grant: &mut Grant) -> bool {
+        // The link ignores a late grant. Restarting LCP for it would revive a link that is being closed.
+        if !self.link.awaits_verdict(serial) {
+            return true;
+        }
         let (mode, keys) = (
             grant.profile.mppe.unwrap_or_default(),
             grant.profile.mppe_keys.take(),

@@ -229,7 +229,7 @@ impl SessionEngine {
             None
         };
         if crate::engine::mppe::of_lac(&shared, self.tunnel) == holdfast_ppp::mppe::Mode::Required {
-            let detail = "the [[lac]] requires MPPE, which Holdfast cannot enforce in a switched session";
+            let detail = crate::lns::mppe::SWITCHED;
             return self.clear_passed(&reason::of(Why::Misconfigured, detail), &whose.user);
         }
         if let Some(hindrance) = hindrance {

@@ -52,7 +52,9 @@ impl Worker {
 
     /// Whether the next queued packet of an encrypted session can leave. Requests keys if it cannot.
     pub(super) fn wait_for_key(&mut self, index: u32) -> KeyWait {
-        let Some(cipher) = self.table.cipher(index) else {
+        let is_own =
+            downlink::anchor_shard(&self.table, self.table.session(index), &self.shard.policy).is_none();
+        let Some(cipher) = self.table.cipher(index).filter(|_| is_own) else {
             return KeyWait::Expired;
         };
         if cipher.has_key() {
