@@ -95,14 +95,14 @@ impl Receiver {
     }
 
     /// Decrypts a packet in place; its protocol field then follows the [`chain::HEADER`]. `is_own` says whether the peer
-    /// may use a source address, and `thread` is the debt of the caller's packet thread.
+    /// may use a source address, and `shard_debt` is the debt of the caller's packet thread.
     ///
     /// # Errors
     /// The reason to drop the packet.
     pub fn decrypt(
         &mut self,
         now_ms: u64,
-        thread: &mut Debt,
+        shard_debt: &mut Debt,
         packet: &mut [u8],
         is_own: impl Fn(IpAddr) -> bool,
     ) -> Result<(), DropReason> {
@@ -112,7 +112,7 @@ impl Receiver {
         if is_recent && gap >= COUNTS - LATE_PACKETS {
             return Err(DropReason::SequenceOld);
         }
-        let may_search = self.debt.allows(now_ms, SESSION_RATION) && thread.allows(now_ms, THREAD_RATION);
+        let may_search = self.debt.allows(now_ms, SESSION_RATION) && shard_debt.allows(now_ms, THREAD_RATION);
         if gap > FREE_STEPS && !may_search {
             return Err(DropReason::Undecryptable);
         }
@@ -134,7 +134,7 @@ impl Receiver {
             is_valid = try_key(&mut tried, count, body, Proof::Strong, &is_own);
             self.note_scout(tried);
         }
-        thread.steps += steps as i64;
+        shard_debt.steps += steps as i64;
         self.debt.steps += (steps / if is_valid { VALID_DISCOUNT } else { 1 }) as i64;
         if !is_valid {
             return Err(DropReason::Undecryptable);
