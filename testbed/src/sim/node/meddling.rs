@@ -19,16 +19,20 @@ use crate::sim::facts::Fact;
 const REPEAT_TICKS: u64 = 25;
 
 impl Process {
+    /// Returns a description, or `None` if this process has no session.
+    pub fn panic_a_session(&mut self, dice: &mut Dice) -> Option<String> {
+        let ids = dice.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
+        self.runtime.shared.order_session(ids, SessionOrder::InjectPanic);
+        self.drain();
+        Some(format!("session {}/{} panics", ids.0, ids.1))
+    }
+
     /// Does one thing that the dice choose. Returns a description, or `None` if there was no session to do it to.
     pub fn meddle(&mut self, dice: &mut Dice) -> Option<String> {
         let shared = self.runtime.shared.clone();
         let own: Vec<_> = self.runtime.sessions().collect();
         let what = match dice.below(10) {
-            0..3 => {
-                let ids = dice.pick(&own)?;
-                shared.order_session(ids, SessionOrder::InjectPanic);
-                format!("session {}/{} panics", ids.0, ids.1)
-            }
+            0..3 => self.panic_a_session(dice)?,
             3..5 => {
                 let (tunnel, _) = dice.pick(&own)?;
                 shared.order_tunnel(tunnel, TunnelOrder::InjectPanic);

@@ -125,10 +125,14 @@ impl World {
 
     /// This is no disturbance: the invariants expect that no other subscriber notices it.
     pub(super) fn meddle(&mut self, mut dice: Dice) {
+        let nodes: Vec<u64> = self.machines.keys().copied().collect();
         if !self.troubled {
+            // A restart or a failover would hide that a session has not recovered, so the last panics come after those.
+            for node in nodes {
+                self.at_process(node, |process| process.panic_a_session(&mut dice));
+            }
             return;
         }
-        let nodes: Vec<u64> = self.machines.keys().copied().collect();
         let node = dice.pick(&nodes).expect("there are nodes");
         if let Some(what) = self
             .at_process(node, |process| process.meddle(&mut dice))
