@@ -13,7 +13,7 @@ const FLAG_SEQUENCE: u16 = 0x0800;
 const FLAG_OFFSET: u16 = 0x0200;
 const FLAG_PRIORITY: u16 = 0x0100;
 const VERSION_MASK: u16 = 0x000f;
-const VERSION: u16 = 2;
+pub(crate) const VERSION: u16 = 2;
 
 /// Octets of a control header, and of a ZLB (a control message without a body).
 pub const CONTROL_HEADER_LEN: usize = 12;
@@ -29,8 +29,8 @@ pub enum HeaderError {
         /// Octets in the datagram.
         len: usize,
     },
-    /// L2F (1), L2TPv3 (3) or unassigned.
-    #[error("unsupported L2TP version {0}; only L2TPv2 is supported")]
+    /// Not the version that was expected.
+    #[error("unsupported L2TP version {0}")]
     Version(u8),
     /// A control message with L or S clear, or with O set.
     #[error("invalid flags {0:#06x} for a control message")]
@@ -229,10 +229,15 @@ impl DataHeader {
 
 /// Reads a datagram's header. Octets beyond the Length field are padding and left out; reserved bits are ignored.
 pub fn decode(datagram: &[u8]) -> Result<Packet<'_>, HeaderError> {
+    decode_version(datagram, VERSION)
+}
+
+/// The control header of version 3 has the same layout.
+pub(crate) fn decode_version(datagram: &[u8], version: u16) -> Result<Packet<'_>, HeaderError> {
     let available = datagram.len();
     let short = HeaderError::TooShort { len: available };
     let flags = word(datagram, 0).ok_or(short)?;
-    if flags & VERSION_MASK != VERSION {
+    if flags & VERSION_MASK != version {
         // No version was ever sent in fewer than six octets; saying "too short" first helps nobody.
         return Err(HeaderError::Version((flags & VERSION_MASK) as u8));
     }

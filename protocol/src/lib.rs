@@ -1,8 +1,9 @@
-//! L2TPv2 (RFC 2661) without sockets, clocks, tasks or entropy.
+//! L2TPv2 (RFC 2661) and L2TPv3 (RFC 3931) without sockets, clocks, tasks or entropy.
 //!
 //! * [`header`], [`avp`] and [`message`] read and write octets; [`iana`] has the code points.
 //! * [`Connection`] is a tunnel: the reliable control channel, the state machines of the tunnel and its calls.
 //! * [`challenge`] authenticates a tunnel.
+//! * [`v3`] has what version 3 adds.
 //!
 //! Time is passed in as a [`std::time::Duration`] since an origin of the caller's choice; it never goes back.
 //!
@@ -23,6 +24,7 @@ pub mod ids;
 pub mod message;
 mod secret;
 mod sequence;
+pub mod v3;
 
 pub use call::{CallRole, CallSnapshot, CallState, Dial};
 pub use channel::{DropReason, Progress, QueueFull};

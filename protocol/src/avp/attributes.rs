@@ -10,13 +10,14 @@ use super::Context;
 use super::fault::{Fault, FaultKind};
 use super::hiding::{HidingError, unhide};
 use super::raw::{Avp, Avps, Truncated};
-use super::spec::{Misfit, spec};
+use super::spec::{Misfit, spec, v3_spec};
 use super::vendor::{MAX_VENDOR_AVPS, VendorAvp};
 use crate::iana::attribute::{
     ASSIGNED_SESSION_ID, ASSIGNED_TUNNEL_ID, MESSAGE_TYPE, PPP_DISCONNECT_CAUSE, RANDOM_VECTOR,
 };
 use crate::iana::{MessageType, VENDOR_ADSL_FORUM, VENDOR_DISCONNECT_PRESTANDARD, VENDOR_IETF};
 use crate::ids::{SessionId, TunnelId};
+use crate::v3::iana::{VENDOR_CISCO, cisco};
 
 /// The judged AVPs of one message.
 pub(crate) struct Attributes<'a> {
@@ -27,6 +28,9 @@ pub(crate) struct Attributes<'a> {
     fault: Option<FaultKind>,
     leftover: bool,
     permissive: bool,
+    is_v3: bool,
+    /// Cisco's AVPs under the attributes of the RFC. They count only where those are missing.
+    cisco: Vec<(u16, Cow<'a, [u8]>)>,
 }
 
 /// The type that a body states, and whether M was set on it.
@@ -57,6 +61,18 @@ pub(crate) fn message_type(body: &[u8]) -> Result<(u16, bool), Fault> {
 impl<'a> Attributes<'a> {
     /// Judges the AVPs of `body`, whose first states `message`.
     pub(crate) fn collect(message: MessageType, body: &'a [u8], context: &Context<'_>) -> Self {
+        Self::collect_version(message, body, context, false)
+    }
+
+    /// The same in version 3, where framing and speeds are not required.
+    pub(crate) fn collect_v3(message: MessageType, body: &'a [u8], context: &Context<'_>) -> Self {
+        Self {
+            permissive: true,
+            ..Self::collect_version(message, body, context, true)
+        }
+    }
+
+    fn collect_version(message: MessageType, body: &'a [u8], context: &Context<'_>, is_v3: bool) -> Self {
         let mut attributes = Self {
             message,
             known: Vec::new(),
@@ -65,6 +81,8 @@ impl<'a> Attributes<'a> {
             fault: None,
             leftover: false,
             permissive: context.permissive,
+            is_v3,
+            cisco: Vec::new(),
         };
         for avp in Avps::new(body).skip(1) {
             match avp {
@@ -89,7 +107,12 @@ impl<'a> Attributes<'a> {
             attribute: avp.attribute,
         };
         let known = match (avp.vendor, avp.attribute) {
-            (_, _) if avp.reserved => None,
+            (VENDOR_IETF, attribute) if self.is_v3 => v3_spec(attribute),
+            (VENDOR_CISCO, cisco::DRAFT_VERSION | cisco::INTERFACE_MTU) if self.is_v3 => return Ok(()),
+            (VENDOR_CISCO, attribute) if self.is_v3 && cisco::to_standard(attribute).is_some() => {
+                cisco::to_standard(attribute).and_then(v3_spec)
+            }
+            (_, _) if avp.reserved && !self.is_v3 => None,
             (VENDOR_IETF, attribute) => spec(attribute),
             (VENDOR_DISCONNECT_PRESTANDARD, PPP_DISCONNECT_CAUSE) => spec(PPP_DISCONNECT_CAUSE),
             (VENDOR_ADSL_FORUM, _) => return self.add_vendor(avp, context),
@@ -118,9 +141,10 @@ impl<'a> Attributes<'a> {
     fn file(&mut self, attribute: u16, avp: &Avp<'a>, value: Cow<'a, [u8]>) {
         match attribute {
             MESSAGE_TYPE => {}
+            _ if avp.vendor == VENDOR_CISCO => self.cisco.push((attribute, value)),
             RANDOM_VECTOR => self.random_vector = Some(avp.value),
             PPP_DISCONNECT_CAUSE => self.known.push((attribute, value)),
-            _ if self.get(attribute).is_some() => {}
+            _ if self.known.iter().any(|(known, _)| *known == attribute) => {}
             _ => self.known.push((attribute, value)),
         }
     }
@@ -178,6 +202,20 @@ impl<'a> Attributes<'a> {
         })
     }
 
+    /// Sets an attribute, to translate a version 3 message.
+    pub(crate) fn put(&mut self, attribute: u16, value: impl Into<Vec<u8>>) {
+        self.remove(attribute);
+        self.known.push((attribute, Cow::Owned(value.into())));
+    }
+
+    pub(crate) fn remove(&mut self, attribute: u16) {
+        self.known.retain(|(known, _)| *known != attribute);
+    }
+
+    pub(crate) fn has_cisco(&self) -> bool {
+        !self.cisco.is_empty()
+    }
+
     pub(crate) fn permissive(&self) -> bool {
         self.permissive
     }
@@ -189,6 +227,7 @@ impl<'a> Attributes<'a> {
     pub(crate) fn all(&self, attribute: u16) -> impl Iterator<Item = &[u8]> {
         self.known
             .iter()
+            .chain(&self.cisco)
             .filter(move |(known, _)| *known == attribute)
             .map(|(_, value)| value.as_ref())
     }

@@ -27,6 +27,7 @@ pub use cause::{DisconnectCause, Q931Cause};
 pub use errors::{Accm, CallErrors};
 pub use fault::{Fault, FaultKind, Reaction};
 pub use hiding::{Hiding, HidingError, hide, unhide};
+pub(crate) use raw::AVP_HEADER_LEN;
 pub use raw::{Avp, Avps, MAX_VALUE_LEN, Truncated};
 pub use result_code::ResultCode;
 pub(crate) use vendor::MAX_VENDOR_AVPS;

@@ -106,6 +106,39 @@ const TABLE: &[Spec] = &[
     row(PPP_DISCONNECT_CAUSE, 0, 'y', AtLeast(5)),
 ];
 
+/// What version 3 adds or changes (RFC 3931 §5.4). `mandatory` is not used.
+const V3_TABLE: &[Spec] = {
+    use crate::v3::iana::attribute::*;
+    &[
+        // The RFC's text and its figure disagree about the length.
+        row(CIRCUIT_ERRORS, 0, 'y', AtLeast(18)),
+        row(MESSAGE_DIGEST, 1, 'n', AtLeast(0)),
+        row(ROUTER_ID, 1, 'n', Exactly(4)),
+        row(ASSIGNED_CONNECTION_ID, 1, 'y', Exactly(4)),
+        row(PSEUDOWIRE_CAPABILITIES, 1, 'y', AtLeast(0)),
+        row(LOCAL_SESSION_ID, 1, 'y', Exactly(4)),
+        row(REMOTE_SESSION_ID, 1, 'y', Exactly(4)),
+        row(ASSIGNED_COOKIE, 1, 'y', AtLeast(0)),
+        row(REMOTE_END_ID, 1, 'y', AtLeast(0)),
+        row(PSEUDOWIRE_TYPE, 1, 'y', Exactly(2)),
+        row(SUBLAYER, 1, 'y', Exactly(2)),
+        row(DATA_SEQUENCING, 1, 'y', Exactly(2)),
+        row(CIRCUIT_STATUS, 1, 'y', Exactly(2)),
+        row(PREFERRED_LANGUAGE, 0, 'y', AtLeast(0)),
+        row(NONCE, 1, 'n', AtLeast(1)),
+        row(TX_SPEED, 0, 'y', Exactly(8)),
+        row(RX_SPEED, 0, 'y', Exactly(8)),
+    ]
+};
+
+/// The row for an attribute in a version 3 message. Peers also send attributes of version 2.
+pub(crate) fn v3_spec(attribute: u16) -> Option<&'static Spec> {
+    V3_TABLE
+        .iter()
+        .find(|spec| spec.attribute == attribute)
+        .or_else(|| spec(attribute))
+}
+
 /// The table's row for an attribute of vendor 0.
 pub(crate) fn spec(attribute: u16) -> Option<&'static Spec> {
     let row = TABLE

@@ -51,7 +51,7 @@ pub enum DropReason {
     /// Its header is malformed.
     #[error(transparent)]
     Header(#[from] HeaderError),
-    /// It is a data message.
+    /// It is a data message. In version 3, also: it is for another connection, or its digest is wrong.
     #[error("not a control message")]
     NotControl,
     /// Its Ns lies beyond our window.

@@ -11,6 +11,7 @@ use crate::call::{Call, CallAction, CallInput, CallRole, CallState, Dial, Direct
 use crate::iana::{MessageType, attribute, call_result, error_code};
 use crate::ids::SessionId;
 use crate::message::{Cdn, Iccn, Icrp, Icrq, Message, Proxy, Sli, Wen};
+use crate::v3::Pseudowire;
 
 /// The owner's verbs.
 impl Connection {
@@ -76,7 +77,16 @@ impl Connection {
 
     /// LAC: brings a call, as soon as the tunnel is open.
     pub fn place_call(&mut self, now: Duration, local: SessionId, dial: Dial) -> Result<(), CallError> {
-        self.request_call(now, local, Request::Incoming(Box::new(dial)))
+        let remote_end_id = dial.icrq.call_serial.to_be_bytes().to_vec();
+        self.place_pseudowire(
+            now,
+            local,
+            dial,
+            Pseudowire {
+                remote_end_id,
+                ..Pseudowire::default()
+            },
+        )
     }
 
     pub(super) fn request_call(
@@ -94,6 +104,7 @@ impl Connection {
         }
         let machine = match request {
             Request::Incoming(_) => (Direction::Incoming, CallRole::Lac),
+            Request::Outgoing(_) if self.v3.is_some() => return Err(CallError::NotOpen),
             Request::Outgoing(_) => (Direction::Outgoing, CallRole::Lns),
         };
         let call = Call {
@@ -109,14 +120,20 @@ impl Connection {
 
     /// LAC: tells the line's errors.
     pub fn send_errors(&mut self, local: SessionId, errors: CallErrors) -> Result<(), CallError> {
-        let peer = self.connected(local)?;
+        let peer = self.connected_in_v2(local)?;
         Ok(self.send(peer, &Message::Wen(Wen { errors }))?)
     }
 
     /// LNS: tells the character maps that were negotiated.
     pub fn send_link_info(&mut self, local: SessionId, accm: Accm) -> Result<(), CallError> {
-        let peer = self.connected(local)?;
+        let peer = self.connected_in_v2(local)?;
         Ok(self.send(peer, &Message::Sli(Sli { accm }))?)
+    }
+
+    /// Version 3 has other AVPs in a WEN and an SLI.
+    fn connected_in_v2(&self, local: SessionId) -> Result<Option<SessionId>, CallError> {
+        self.connected(local)
+            .and_then(|peer| self.v3.is_none().then_some(peer).ok_or(CallError::Unknown))
     }
 
     fn connected(&self, local: SessionId) -> Result<Option<SessionId>, CallError> {
@@ -310,6 +327,9 @@ impl Connection {
     }
 
     fn send_request(&mut self, now: Duration, local: SessionId, mut call: Call) {
+        if let Some(result) = self.unsupported_by_peer(local) {
+            return self.closed(Some(local), None, CallEnd::Local(result));
+        }
         let request = match call.request.as_deref_mut() {
             Some(Request::Incoming(dial)) => {
                 dial.icrq.assigned_session_id = local;

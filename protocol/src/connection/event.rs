@@ -89,6 +89,15 @@ pub enum ExtendedEvent {
         /// The line's speeds, and whether data must carry sequence numbers.
         occn: Occn,
     },
+    /// Version 3: a control message was dropped because of its digest. The peer is told nothing.
+    DigestRefused(crate::v3::DigestError),
+    /// Version 3: the connection has refused a request for a session that it cannot serve, with this CDN.
+    PseudowireRefused(ResultCode),
+    /// Version 3: an SLI has changed [`crate::v3::Pseudowire::peer_status`].
+    CircuitStatus {
+        /// Our session id.
+        local: SessionId,
+    },
 }
 
 /// Why a tunnel ended.

@@ -23,7 +23,19 @@ impl Connection {
             State::Idle | State::Closing | State::Closed => return,
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {}
         }
-        match Message::decode(body, &self.settings.context()) {
+        match self.v3 {
+            Some(_) => self.deliver_v3(now, body),
+            None => self.handle_decoded(now, session, Message::decode(body, &self.settings.context())),
+        }
+    }
+
+    pub(super) fn handle_decoded(
+        &mut self,
+        now: Duration,
+        session: Option<SessionId>,
+        decoded: Result<Message, Fault>,
+    ) {
+        match decoded {
             Ok(message) => self.handle_message(now, session, message),
             Err(fault) => self.handle_fault(now, session, fault),
         }
@@ -59,7 +71,7 @@ impl Connection {
     }
 
     /// Calls are for open tunnels; before that, a call's message is out of place (S-70).
-    fn serves_calls(&mut self, now: Duration, message: Option<MessageType>) -> bool {
+    pub(super) fn serves_calls(&mut self, now: Duration, message: Option<MessageType>) -> bool {
         if self.state == State::Established {
             return true;
         }

@@ -21,6 +21,7 @@ mod snapshot;
 mod state;
 mod tie;
 mod timers;
+mod v3;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -64,6 +65,7 @@ pub struct Connection {
     /// Whether the owner decides about OCRQs.
     reports_outgoing_calls: bool,
     events: VecDeque<ExtendedEvent>,
+    v3: Option<Box<v3::V3>>,
 }
 
 /// Without the queues: a message of the peer may hold a password.
@@ -92,11 +94,15 @@ impl Connection {
             return Err(Refusal::new(local, sccrq.assigned_tunnel_id, result));
         }
         let mut connection = Self::new(settings, now, local, Peer::from(sccrq));
-        connection.peer_challenge = sccrq.challenge.clone();
-        let delivery = connection.channel.receive(0, None, &[]);
-        debug_assert_eq!(delivery, Ok(Delivery::Deliver));
-        connection.step(now, Input::SccrqAcceptable, CloseReason::NoAnswer);
+        connection.answer(now, sccrq);
         Ok(connection)
+    }
+
+    fn answer(&mut self, now: Duration, sccrq: &Sccrq) {
+        self.peer_challenge = sccrq.challenge.clone();
+        let delivery = self.channel.receive(0, None, &[]);
+        debug_assert_eq!(delivery, Ok(Delivery::Deliver));
+        self.step(now, Input::SccrqAcceptable, CloseReason::NoAnswer);
     }
 
     /// The opening side of a tunnel: the SCCRQ is queued.
@@ -122,6 +128,7 @@ impl Connection {
             silent_since: now,
             reports_outgoing_calls: false,
             events: VecDeque::new(),
+            v3: None,
         }
     }
 
@@ -172,22 +179,27 @@ impl Connection {
 
     /// A datagram that was addressed to this tunnel from the tunnel's peer. The caller has checked both.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) -> Result<(), DropReason> {
-        let Packet::Control(packet) = header::decode(datagram)? else {
-            return Err(DropReason::NotControl);
+        let v3::Admitted {
+            ns,
+            nr,
+            session,
+            body,
+        } = match self.admit_v3(datagram)? {
+            Some(admitted) => admitted,
+            None => admit_v2(datagram)?,
         };
         if self.is_finished() {
             return Err(DropReason::Gone);
         }
         self.silent_since = now;
-        self.channel.acknowledge(now, packet.header.nr);
-        if packet.is_zlb() {
+        self.channel.acknowledge(now, nr);
+        if body.is_empty() {
             return Ok(());
         }
-        let session = packet.header.session;
-        match self.channel.receive(packet.header.ns, session, packet.body)? {
+        match self.channel.receive(ns, session, body)? {
             Delivery::Duplicate | Delivery::Early => {}
             Delivery::Deliver => {
-                self.deliver(now, session, packet.body);
+                self.deliver(now, session, body);
                 while let Some(early) = self.channel.next_early() {
                     self.deliver(now, early.session, &early.body);
                 }
@@ -209,7 +221,7 @@ impl Connection {
             ExtendedEvent::OutgoingCallConnected { local, peer, .. } => {
                 Some(Event::CallAnswered { local, peer })
             }
-            ExtendedEvent::OutgoingCallRequested { .. } => None,
+            _ => None,
         })
     }
 
@@ -258,7 +270,11 @@ impl Connection {
         if self.is_finished() {
             return None;
         }
-        self.channel.poll_transmit(now, self.peer.tunnel)
+        let message = self.channel.poll_transmit(now, self.peer.tunnel)?;
+        Some(match &self.v3 {
+            Some(v3) => v3.seal(message),
+            None => message,
+        })
     }
 
     /// Feeds the state machine and does what it decides. `reason` is why, should that end the tunnel.
@@ -322,18 +338,8 @@ impl Connection {
             assigned_tunnel_id: Some(self.local),
             result,
         };
-        let tunnel = self.peer.tunnel;
-        self.channel.queue_last(|ns| {
-            Message::StopCcn(stop).encode(
-                ControlHeader {
-                    tunnel,
-                    session: None,
-                    ns,
-                    nr: 0,
-                },
-                None,
-            )
-        });
+        let encoded = self.encode(None, &Message::StopCcn(stop), None);
+        self.channel.queue_last(|_| encoded);
     }
 
     /// The tunnel left its live states, or its retention is over.
@@ -368,8 +374,14 @@ impl Connection {
         message: &Message,
         hiding: Option<&Hiding>,
     ) -> Result<(), QueueFull> {
-        let tunnel = self.peer.tunnel;
-        self.channel.queue(|ns| {
+        let encoded = self.encode(session, message, hiding);
+        self.channel.queue(|_| encoded)
+    }
+
+    /// Encodes the message that is queued next.
+    fn encode(&self, session: Option<SessionId>, message: &Message, hiding: Option<&Hiding>) -> Vec<u8> {
+        let (tunnel, ns) = (self.peer.tunnel, self.channel.progress().queued);
+        let in_v2 = || {
             message.encode(
                 ControlHeader {
                     tunnel,
@@ -379,7 +391,8 @@ impl Connection {
                 },
                 hiding,
             )
-        })
+        };
+        self.encode_v3(ns, session, message).unwrap_or_else(in_v2)
     }
 
     /// Queues a message that nobody waits for the fate of. Without room for it the tunnel has to go: the peer's
@@ -404,6 +417,19 @@ impl Connection {
             self.close(now, result);
         }
     }
+}
+
+fn admit_v2(datagram: &[u8]) -> Result<v3::Admitted<'_>, DropReason> {
+    let Packet::Control(packet) = header::decode(datagram)? else {
+        return Err(DropReason::NotControl);
+    };
+    let ControlHeader { session, ns, nr, .. } = packet.header;
+    Ok(v3::Admitted {
+        ns,
+        nr,
+        session,
+        body: packet.body,
+    })
 }
 
 /// The peer wants proof of a secret that is not configured. To go on without would only make it refuse.

@@ -94,6 +94,7 @@ impl Connection {
             silent_since,
             reports_outgoing_calls: false,
             events: VecDeque::new(),
+            v3: None,
         }
     }
 }

@@ -85,23 +85,29 @@ impl Message {
         let Some(message) = MessageType::from_wire(wire) else {
             return unknown(wire, mandatory);
         };
-        let mut attributes = Attributes::collect(message, body, context);
+        Self::from_attributes(message, &mut Attributes::collect(message, body, context))
+    }
+
+    pub(crate) fn from_attributes(
+        message: MessageType,
+        attributes: &mut Attributes<'_>,
+    ) -> Result<Self, Fault> {
         attributes.check()?;
         Ok(match message {
-            MessageType::Sccrq => Self::Sccrq(Sccrq::from_attributes(&attributes)?),
-            MessageType::Sccrp => Self::Sccrp(Sccrp::from_attributes(&attributes)?),
-            MessageType::Scccn => Self::Scccn(Scccn::from_attributes(&attributes)),
-            MessageType::StopCcn => Self::StopCcn(StopCcn::from_attributes(&attributes)?),
+            MessageType::Sccrq => Self::Sccrq(Sccrq::from_attributes(attributes)?),
+            MessageType::Sccrp => Self::Sccrp(Sccrp::from_attributes(attributes)?),
+            MessageType::Scccn => Self::Scccn(Scccn::from_attributes(attributes)),
+            MessageType::StopCcn => Self::StopCcn(StopCcn::from_attributes(attributes)?),
             MessageType::Hello => Self::Hello,
-            MessageType::Ocrq => Self::Ocrq(Ocrq::from_attributes(&attributes)?),
-            MessageType::Ocrp => Self::Ocrp(Ocrp::from_attributes(&attributes)?),
-            MessageType::Occn => Self::Occn(Occn::from_attributes(&attributes)?),
-            MessageType::Icrq => Self::Icrq(Icrq::from_attributes(&mut attributes)?),
-            MessageType::Icrp => Self::Icrp(Icrp::from_attributes(&attributes)?),
-            MessageType::Iccn => Self::Iccn(Box::new(Iccn::from_attributes(&attributes)?)),
-            MessageType::Cdn => Self::Cdn(Cdn::from_attributes(&attributes)?),
-            MessageType::Wen => Self::Wen(Wen::from_attributes(&attributes)?),
-            MessageType::Sli => Self::Sli(Sli::from_attributes(&attributes)?),
+            MessageType::Ocrq => Self::Ocrq(Ocrq::from_attributes(attributes)?),
+            MessageType::Ocrp => Self::Ocrp(Ocrp::from_attributes(attributes)?),
+            MessageType::Occn => Self::Occn(Occn::from_attributes(attributes)?),
+            MessageType::Icrq => Self::Icrq(Icrq::from_attributes(attributes)?),
+            MessageType::Icrp => Self::Icrp(Icrp::from_attributes(attributes)?),
+            MessageType::Iccn => Self::Iccn(Box::new(Iccn::from_attributes(attributes)?)),
+            MessageType::Cdn => Self::Cdn(Cdn::from_attributes(attributes)?),
+            MessageType::Wen => Self::Wen(Wen::from_attributes(attributes)?),
+            MessageType::Sli => Self::Sli(Sli::from_attributes(attributes)?),
         })
     }
 

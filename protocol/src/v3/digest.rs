@@ -1,0 +1,227 @@
+//! The Message Digest AVP (RFC 3931 §4.3, §5.4.1), and the key that hides AVPs (§5.3).
+//!
+//! A queued message has no digest. The digest covers Nr, so it is added to each copy that leaves.
+
+use hmac::{Hmac, KeyInit, Mac};
+use md5::Md5;
+use sha1::Sha1;
+use subtle::ConstantTimeEq;
+use thiserror::Error;
+
+use super::iana::attribute::MESSAGE_DIGEST;
+use super::iana::{VENDOR_CISCO, VERSION, cisco};
+use crate::avp::{AVP_HEADER_LEN, Avp, Avps};
+use crate::header::CONTROL_HEADER_LEN;
+use crate::iana::VENDOR_IETF;
+use crate::secret::Secret;
+
+/// The offset of the first digest: it follows the Message Type AVP.
+const FIRST_AT: usize = CONTROL_HEADER_LEN + AVP_HEADER_LEN + 2;
+
+/// A message has one digest for each secret.
+const DIGESTS_MAX: usize = 2;
+
+/// What a secret is hashed with to yield each key.
+const FOR_HIDING: u8 = 1;
+const FOR_DIGESTS: u8 = 2;
+
+/// The hash function of a digest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Algorithm {
+    /// HMAC-MD5, which every peer has.
+    Md5,
+    /// HMAC-SHA-1.
+    Sha1,
+}
+
+/// The secrets that are shared with a peer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Secrets {
+    /// `None` counts as the empty secret.
+    pub current: Option<Secret>,
+    /// While a secret is being changed, each message has a digest for both, and either one is accepted.
+    pub previous: Option<Secret>,
+}
+
+/// Why a control message is dropped before anything in it is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum DigestError {
+    /// The second AVP is not a digest, or the message is a ZLB.
+    #[error("the message has no digest")]
+    Missing,
+    /// No digest fits a secret.
+    #[error("the message digest is wrong")]
+    Wrong,
+    /// The connection was opened with a secret, but has none now.
+    #[error("the secret of this tunnel is no longer configured")]
+    NoSecret,
+}
+
+/// How a peer signs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Style {
+    pub(crate) algorithm: Algorithm,
+    /// The digest is in Cisco's AVP.
+    pub(crate) is_cisco: bool,
+}
+
+/// The nonce of a message's sender, and that of its receiver.
+pub(crate) type Nonces<'a> = [&'a [u8]; 2];
+
+impl Algorithm {
+    /// The value of the Digest Type field.
+    pub const fn wire(self) -> u8 {
+        match self {
+            Self::Md5 => 0,
+            Self::Sha1 => 1,
+        }
+    }
+
+    /// The inverse of [`Self::wire`].
+    pub const fn from_wire(value: u8) -> Option<Self> {
+        match value {
+            0 => Some(Self::Md5),
+            1 => Some(Self::Sha1),
+            _ => None,
+        }
+    }
+
+    const fn len(self) -> usize {
+        match self {
+            Self::Md5 => 16,
+            Self::Sha1 => 20,
+        }
+    }
+
+    fn hmac(self, key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
+        fn with<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
+            let mac = <M as KeyInit>::new_from_slice(key).expect("HMAC takes a key of any length");
+            parts
+                .iter()
+                .fold(mac, Mac::chain_update)
+                .finalize()
+                .into_bytes()
+                .to_vec()
+        }
+        match self {
+            Self::Md5 => with::<Hmac<Md5>>(key, parts),
+            Self::Sha1 => with::<Hmac<Sha1>>(key, parts),
+        }
+    }
+
+    fn digest(self, secret: &[u8], [sender, receiver]: Nonces<'_>, message: &[u8]) -> Vec<u8> {
+        self.hmac(key(secret, FOR_DIGESTS).expose(), &[sender, receiver, message])
+    }
+}
+
+impl Secrets {
+    fn each(&self) -> impl Iterator<Item = &[u8]> + Clone {
+        let current = self.current.as_ref().map_or(&[][..], Secret::expose);
+        [current]
+            .into_iter()
+            .chain(self.previous.as_ref().map(Secret::expose))
+    }
+}
+
+fn key(secret: &[u8], purpose: u8) -> Secret {
+    Secret::new(Algorithm::Md5.hmac(secret, &[&[purpose]]))
+}
+
+/// The message with a digest for each secret. It must begin with a Message Type AVP.
+pub(crate) fn sign(message: &[u8], style: Style, secrets: &Secrets, nonces: Nonces<'_>) -> Vec<u8> {
+    let mut value = vec![0; 1 + style.algorithm.len()];
+    value[0] = style.algorithm.wire();
+    let (vendor, attribute) = match style.is_cisco {
+        true => (VENDOR_CISCO, cisco::DIGEST),
+        false => (VENDOR_IETF, MESSAGE_DIGEST),
+    };
+    let avp = Avp {
+        // A version 2 peer must be able to ignore the digest of a fallback SCCRQ.
+        mandatory: u16::from(message[1] & 0x0f) == VERSION,
+        hidden: false,
+        reserved: false,
+        vendor,
+        attribute,
+        value: &value,
+    };
+    let mut signed = message[..FIRST_AT].to_vec();
+    secrets.each().for_each(|_| avp.encode(&mut signed));
+    signed.extend_from_slice(&message[FIRST_AT..]);
+    super::Header::patch_length(&mut signed);
+    let digests: Vec<_> = secrets
+        .each()
+        .map(|secret| style.algorithm.digest(secret, nonces, &signed))
+        .collect();
+    let avps = signed[FIRST_AT..].chunks_mut(AVP_HEADER_LEN + value.len());
+    for (avp, digest) in avps.zip(digests) {
+        avp[AVP_HEADER_LEN + 1..].copy_from_slice(&digest);
+    }
+    signed
+}
+
+/// The digests of a message, each with its place.
+fn digests(message: &[u8]) -> impl Iterator<Item = (usize, Avp<'_>)> {
+    let is_digest = |avp: &Avp<'_>| {
+        matches!(
+            (avp.vendor, avp.attribute),
+            (VENDOR_IETF, MESSAGE_DIGEST) | (VENDOR_CISCO, cisco::DIGEST)
+        )
+    };
+    let avps = Avps::new(message.get(FIRST_AT..).unwrap_or_default()).map_while(Result::ok);
+    avps.take_while(is_digest)
+        .take(DIGESTS_MAX)
+        .scan(FIRST_AT, |at, avp| {
+            *at += AVP_HEADER_LEN + avp.value.len();
+            Some((*at - avp.value.len(), avp))
+        })
+}
+
+fn style_of(avp: &Avp<'_>) -> Option<Style> {
+    let algorithm = Algorithm::from_wire(*avp.value.first()?)?;
+    Some(Style {
+        algorithm,
+        is_cisco: avp.vendor == VENDOR_CISCO,
+    })
+}
+
+/// How a message claims to be signed.
+pub(crate) fn style(message: &[u8]) -> Option<Style> {
+    digests(message).find_map(|(_, avp)| style_of(&avp))
+}
+
+/// Checks that a digest fits one of the secrets, with any of these `nonces`. Returns that secret's key for hidden AVPs.
+pub(crate) fn verify(
+    message: &[u8],
+    secrets: &Secrets,
+    nonces: &[Nonces<'_>],
+) -> Result<Secret, DigestError> {
+    let mut zeroed = message.to_vec();
+    let mut error = DigestError::Missing;
+    for (at, avp) in digests(message) {
+        zeroed[at..at + avp.value.len()]
+            .iter_mut()
+            .skip(1)
+            .for_each(|byte| *byte = 0);
+        error = DigestError::Wrong;
+    }
+    let fits = |secret: &&[u8]| {
+        digests(message).any(|(_, avp)| {
+            let is_right = |style: Style, nonces| {
+                bool::from(
+                    style
+                        .algorithm
+                        .digest(secret, nonces, &zeroed)
+                        .ct_eq(&avp.value[1..]),
+                )
+            };
+            style_of(&avp).is_some_and(|style| nonces.iter().any(|nonces| is_right(style, *nonces)))
+        })
+    };
+    secrets
+        .each()
+        .find(fits)
+        .map(|secret| key(secret, FOR_HIDING))
+        .ok_or(error)
+}

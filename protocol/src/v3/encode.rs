@@ -1,0 +1,230 @@
+//! Writes the version 3 form of a [`Message`] (RFC 3931 §6).
+
+use super::iana::attribute::*;
+use super::iana::{VENDOR_CISCO, circuit_status, cisco, pseudowire_type};
+use super::{Control, Format, Header, Pseudowire, session_id};
+use crate::avp::{Avp, MAX_VALUE_LEN, ResultCode};
+use crate::header::ControlHeader;
+use crate::iana::attribute::*;
+use crate::iana::{VENDOR_IETF, call_result};
+use crate::ids::{SessionId, TunnelId};
+use crate::message::{Cdn, Message};
+
+/// The Data Sequencing level that asks for numbers on all frames.
+const SEQUENCE_ALL: u16 = 2;
+
+/// The attributes that are sent without the M bit.
+const OPTIONAL: [u16; 5] = [
+    VENDOR_NAME,
+    CALL_SERIAL_NUMBER,
+    CALLING_NUMBER,
+    PPP_DISCONNECT_CAUSE,
+    TX_SPEED,
+];
+
+/// Encodes one message, without its digest.
+pub(crate) struct Encoder<'a> {
+    control: &'a Control,
+    tunnel: TunnelId,
+    out: Vec<u8>,
+}
+
+impl<'a> Encoder<'a> {
+    pub(crate) fn new(control: &'a Control, tunnel: TunnelId) -> Self {
+        Self {
+            control,
+            tunnel,
+            out: Vec::new(),
+        }
+    }
+
+    /// `local` and `wire` describe the session, as far as the message is about one and they are known.
+    pub(crate) fn encode(
+        mut self,
+        ns: u16,
+        message: &Message,
+        local: Option<SessionId>,
+        wire: Option<&Pseudowire>,
+    ) -> Vec<u8> {
+        let header = ControlHeader {
+            tunnel: None,
+            session: None,
+            ns,
+            nr: 0,
+        };
+        // Version 2 AVPs first, and the others without the M bit, make an SCCRQ that both versions accept.
+        if self.control.may_fall_back && matches!(message, Message::Sccrq(_)) {
+            self.out = message.encode(header, None);
+            self.identity();
+        } else {
+            self.out = header.encode(0).to_vec();
+            Header::patch_id(&mut self.out, self.control.peer_id);
+            self.optional(
+                MESSAGE_TYPE,
+                message.message_type().map(|kind| kind.wire().to_be_bytes()),
+            );
+            self.tunnel_message(message);
+            self.session_message(message, local, wire.unwrap_or(&Pseudowire::default()));
+        }
+        Header::patch_length(&mut self.out);
+        self.out
+    }
+
+    fn tunnel_message(&mut self, message: &Message) {
+        match message {
+            Message::Sccrq(sccrq) => {
+                self.opening(&sccrq.host_name, sccrq.vendor_name.as_ref(), sccrq.receive_window);
+                self.optional(TIE_BREAKER, sccrq.tie_breaker.map(u64::to_be_bytes));
+                self.optional(CHALLENGE, sccrq.challenge.as_ref());
+            }
+            Message::Sccrp(sccrp) => {
+                self.opening(&sccrp.host_name, sccrp.vendor_name.as_ref(), sccrp.receive_window);
+                self.optional(CHALLENGE_RESPONSE, sccrp.response);
+                self.optional(CHALLENGE, sccrp.challenge.as_ref());
+            }
+            Message::Scccn(scccn) => self.optional(CHALLENGE_RESPONSE, scccn.response),
+            Message::StopCcn(stop) => {
+                self.put(RESULT_CODE, stop.result.value());
+                self.put(
+                    ASSIGNED_CONNECTION_ID,
+                    self.control.local_id(self.tunnel).to_be_bytes(),
+                );
+            }
+            _ => {}
+        }
+    }
+
+    fn session_message(&mut self, message: &Message, local: Option<SessionId>, wire: &Pseudowire) {
+        match message {
+            Message::Icrq(icrq) => {
+                self.ids(local, wire);
+                self.put(CALL_SERIAL_NUMBER, icrq.call_serial.to_be_bytes());
+                self.put(PSEUDOWIRE_TYPE, wire.kind.to_be_bytes());
+                self.put(REMOTE_END_ID, &wire.remote_end_id);
+                self.optional(TIE_BREAKER, wire.tie_breaker.map(u64::to_be_bytes));
+                self.optional(CALLING_NUMBER, icrq.calling_number.as_ref());
+                self.circuit(&wire.receive);
+            }
+            Message::Icrp(_) => {
+                self.ids(local, wire);
+                if self.control.is_cisco {
+                    self.put(PSEUDOWIRE_TYPE, wire.kind.to_be_bytes());
+                }
+                self.circuit(&wire.receive);
+            }
+            Message::Iccn(iccn) => {
+                self.ids(local, wire);
+                self.sublayer(&wire.receive);
+                self.put(TX_SPEED, u64::from(iccn.tx_speed).to_be_bytes());
+            }
+            Message::Cdn(cdn) => {
+                self.result(cdn);
+                self.ids(local, wire);
+            }
+            _ => {}
+        }
+    }
+
+    fn opening(&mut self, host_name: &[u8], vendor_name: Option<&Vec<u8>>, window: u16) {
+        self.put(HOST_NAME, host_name);
+        self.identity();
+        self.optional(VENDOR_NAME, vendor_name);
+        self.put(RECEIVE_WINDOW_SIZE, window.to_be_bytes());
+    }
+
+    fn identity(&mut self) {
+        let control = self.control;
+        self.put(ROUTER_ID, control.router_id.to_be_bytes());
+        self.put(
+            ASSIGNED_CONNECTION_ID,
+            control.local_id(self.tunnel).to_be_bytes(),
+        );
+        self.put(PSEUDOWIRE_CAPABILITIES, pseudowire_type::PPP.to_be_bytes());
+        self.optional(NONCE, control.is_authenticated().then_some(&control.nonce));
+        if control.is_cisco {
+            self.avp(true, (VENDOR_CISCO, cisco::DRAFT_VERSION), &1_u16.to_be_bytes());
+        }
+    }
+
+    fn ids(&mut self, local: Option<SessionId>, wire: &Pseudowire) {
+        let local = local.map_or(0, |local| session_id((self.tunnel, local)));
+        self.put(LOCAL_SESSION_ID, local.to_be_bytes());
+        self.put(REMOTE_SESSION_ID, wire.peer_id.to_be_bytes());
+    }
+
+    fn circuit(&mut self, wanted: &Format) {
+        self.put(
+            CIRCUIT_STATUS,
+            (circuit_status::ACTIVE | circuit_status::NEW).to_be_bytes(),
+        );
+        self.optional(
+            ASSIGNED_COOKIE,
+            Some(wanted.cookie.as_bytes()).filter(|cookie| !cookie.is_empty()),
+        );
+        self.sublayer(wanted);
+    }
+
+    fn sublayer(&mut self, wanted: &Format) {
+        self.optional(SUBLAYER, wanted.sublayer.then_some(1_u16.to_be_bytes()));
+        self.optional(
+            DATA_SEQUENCING,
+            wanted.sequencing.then_some(SEQUENCE_ALL.to_be_bytes()),
+        );
+    }
+
+    fn result(&mut self, cdn: &Cdn) {
+        let result = match cdn.result.result {
+            call_result::NOT_ESTABLISHED_IN_TIME => call_result::STATE_MACHINE_ERROR,
+            result => result,
+        };
+        self.put(
+            RESULT_CODE,
+            ResultCode {
+                result,
+                ..cdn.result.clone()
+            }
+            .value(),
+        );
+        self.optional(
+            PPP_DISCONNECT_CAUSE,
+            cdn.disconnect.first().map(|cause| cause.value()),
+        );
+    }
+
+    fn optional(&mut self, attribute: u16, value: Option<impl AsRef<[u8]>>) {
+        if let Some(value) = value {
+            self.put(attribute, value);
+        }
+    }
+
+    /// Writes an AVP in the forms that the peer has used.
+    fn put(&mut self, attribute: u16, value: impl AsRef<[u8]>) {
+        let is_offer = self.out[1] & 0x0f != super::iana::VERSION as u8;
+        let mandatory = !is_offer && !OPTIONAL.contains(&attribute);
+        let (standard, cisco) = match attribute {
+            NONCE => (!self.control.has_cisco_digest, self.control.has_cisco_digest),
+            // Cisco's tie breaker is only for sessions, and a Cisco peer never gets an ICRQ from the answering side.
+            TIE_BREAKER => (true, false),
+            _ => (true, self.control.is_cisco),
+        };
+        if standard {
+            self.avp(mandatory, (VENDOR_IETF, attribute), value.as_ref());
+        }
+        if let Some(twin) = cisco::of_standard(attribute).filter(|_| cisco) {
+            self.avp(mandatory, (VENDOR_CISCO, twin), value.as_ref());
+        }
+    }
+
+    fn avp(&mut self, mandatory: bool, (vendor, attribute): (u16, u16), value: &[u8]) {
+        let value = &value[..value.len().min(MAX_VALUE_LEN)];
+        Avp {
+            mandatory,
+            hidden: false,
+            reserved: false,
+            vendor,
+            attribute,
+            value,
+        }
+        .encode(&mut self.out);
+    }
+}

@@ -1,0 +1,102 @@
+//! What a version 3 session knows in addition to version 2, and how the peer's messages set it (RFC 3931 §5.4.4, §5.4.5).
+
+use super::data::{Cookie, Format};
+use super::iana::attribute::*;
+use super::iana::{call_result, circuit_status, pseudowire_type};
+use crate::avp::{Attributes, ResultCode};
+use crate::iana::call_result::GENERAL_ERROR;
+use crate::iana::error_code;
+
+/// The state of a version 3 session that must survive a restart.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Pseudowire {
+    /// What it carries: a [`pseudowire_type`].
+    pub kind: u16,
+    /// The peer's Session ID; 0 until its ICRP has arrived.
+    pub peer_id: u32,
+    /// Names the circuit. It is the same at both ends.
+    pub remote_end_id: Vec<u8>,
+    /// What the peer has asked for.
+    pub send: Format,
+    /// What this side has asked for.
+    pub receive: Format,
+    /// The peer's last Circuit Status.
+    pub peer_status: u16,
+    /// Sent in this side's ICRQ, in case the peer requests the same circuit at the same time.
+    pub tie_breaker: Option<u64>,
+}
+
+/// PPP without a cookie or a sublayer.
+impl Default for Pseudowire {
+    fn default() -> Self {
+        Self {
+            kind: pseudowire_type::PPP,
+            peer_id: 0,
+            remote_end_id: Vec::new(),
+            send: Format::default(),
+            receive: Format::default(),
+            peer_status: circuit_status::ACTIVE,
+            tie_breaker: None,
+        }
+    }
+}
+
+impl Pseudowire {
+    /// Whether the peer's circuit takes frames. No data message may be sent while it does not.
+    pub const fn is_active(&self) -> bool {
+        self.peer_status & (circuit_status::ACTIVE | circuit_status::STANDBY) == circuit_status::ACTIVE
+    }
+
+    /// Takes what the peer's ICRQ or ICRP says.
+    pub(crate) fn learn_cookie(&mut self, attributes: &Attributes<'_>) -> Result<(), ResultCode> {
+        // Whatever the M bit says: without the right cookie, no frame would reach the peer.
+        let cookie = Cookie::new(attributes.get(ASSIGNED_COOKIE).unwrap_or_default());
+        let wrong = || {
+            ResultCode::with_error(
+                GENERAL_ERROR,
+                error_code::WRONG_LENGTH,
+                "a cookie must have 0, 4 or 8 bytes",
+            )
+        };
+        self.send.cookie = cookie.ok_or_else(wrong)?;
+        Ok(())
+    }
+
+    /// Takes what the peer's ICRQ, ICRP or ICCN says.
+    pub(crate) fn learn_format(&mut self, attributes: &Attributes<'_>) -> Result<(), ResultCode> {
+        let bad = |text| Err(ResultCode::with_error(GENERAL_ERROR, error_code::BAD_VALUE, text));
+        match attributes.u16(SUBLAYER) {
+            None => {}
+            Some(kind @ (0 | 1)) => self.send.sublayer = kind == 1,
+            Some(_) => return bad("only the default L2-specific sublayer is supported"),
+        }
+        // Level 1 asks for numbers on frames that are not IP. Numbering all frames satisfies it.
+        match attributes.u16(DATA_SEQUENCING) {
+            None => {}
+            Some(level @ 0..=2) => self.send.sequencing = level > 0,
+            Some(_) => return bad("unknown data sequencing level"),
+        }
+        if self.send.sequencing && !self.send.sublayer {
+            let text = "sequencing needs the default L2-specific sublayer";
+            return Err(ResultCode::with_error(
+                call_result::SEQUENCING_WITHOUT_SUBLAYER,
+                error_code::NONE,
+                text,
+            ));
+        }
+        self.learn_status(attributes);
+        Ok(())
+    }
+
+    pub(crate) fn learn_status(&mut self, attributes: &Attributes<'_>) {
+        if let Some(status) = attributes.u16(CIRCUIT_STATUS) {
+            self.peer_status = status & !circuit_status::NEW;
+        }
+    }
+}
+
+/// The value of an ID's AVP, unless it is missing or 0.
+pub(crate) fn id(attributes: &Attributes<'_>, attribute: u16) -> Option<u32> {
+    attributes.u32(attribute).filter(|id| *id != 0)
+}

@@ -1,0 +1,85 @@
+//! The pseudowires of one control connection, and the 16-bit handles that stand for the peer's Session IDs.
+//!
+//! An entry outlives its call, because the CDN is encoded after the call has been removed. [`Wires::sweep`] deletes such
+//! entries once they are as many as the others.
+
+use std::collections::BTreeMap;
+
+use super::Pseudowire;
+use crate::call::Calls;
+use crate::ids::SessionId;
+
+/// Dead entries that are tolerated before a sweep.
+const SLACK: usize = 16;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Wires {
+    by_handle: BTreeMap<SessionId, Pseudowire>,
+    handles: BTreeMap<u32, SessionId>,
+    /// By local ID: the calls that this side has requested, until the peer answers.
+    placed: BTreeMap<SessionId, Pseudowire>,
+    last_handle: u16,
+    sweep_at: usize,
+}
+
+impl Wires {
+    pub(crate) fn get(&self, handle: SessionId) -> Option<&Pseudowire> {
+        self.by_handle.get(&handle)
+    }
+
+    pub(crate) fn get_mut(&mut self, handle: SessionId) -> Option<&mut Pseudowire> {
+        self.by_handle.get_mut(&handle)
+    }
+
+    pub(crate) fn find(&self, peer_id: u32) -> Option<SessionId> {
+        self.handles.get(&peer_id).copied()
+    }
+
+    pub(crate) fn placed(&self, local: SessionId) -> Option<&Pseudowire> {
+        self.placed.get(&local)
+    }
+
+    pub(crate) fn all_placed(&self) -> impl Iterator<Item = (SessionId, &Pseudowire)> {
+        self.placed.iter().map(|(local, wire)| (*local, wire))
+    }
+
+    pub(crate) fn place(&mut self, local: SessionId, wire: Pseudowire) {
+        self.placed.insert(local, wire);
+    }
+
+    pub(crate) fn take_placed(&mut self, local: SessionId) -> Option<Pseudowire> {
+        self.placed.remove(&local)
+    }
+
+    /// Stores a pseudowire under the handle of its peer ID. `None` if all handles are in use.
+    pub(crate) fn put(&mut self, wire: Pseudowire) -> Option<SessionId> {
+        let handle = self.find(wire.peer_id).or_else(|| self.free_handle())?;
+        self.handles.insert(wire.peer_id, handle);
+        self.by_handle.insert(handle, wire);
+        Some(handle)
+    }
+
+    fn free_handle(&mut self) -> Option<SessionId> {
+        let after_last = (1..=u16::MAX).map(|step| self.last_handle.wrapping_add(step));
+        let handle = after_last
+            .filter_map(SessionId::new)
+            .find(|handle| !self.by_handle.contains_key(handle))?;
+        self.last_handle = handle.get();
+        Some(handle)
+    }
+
+    /// Deletes the entries of calls that have ended, if there may be many.
+    pub(crate) fn sweep(&mut self, calls: &Calls) {
+        if self.by_handle.len() + self.placed.len() < self.sweep_at {
+            return;
+        }
+        self.by_handle
+            .retain(|handle, _| calls.by_peer(*handle).is_some() || calls.request(*handle).is_some());
+        self.handles
+            .retain(|_, handle| self.by_handle.contains_key(handle));
+        self.placed
+            .retain(|local, _| calls.get(*local).is_some_and(|call| call.peer.is_none()));
+        self.sweep_at = (2 * (self.by_handle.len() + self.placed.len()) + SLACK).min(usize::from(u16::MAX));
+    }
+}

@@ -1,0 +1,223 @@
+//! Sessions, in both roles.
+
+use holdfast_protocol::message::{Iccn, Icrq};
+use holdfast_protocol::v3::{Cookie, Format, Offer, Pseudowire};
+use holdfast_protocol::{Connection, Dial, Event, ExtendedEvent, SessionId};
+
+use crate::peer::*;
+
+const PLACED: SessionId = SessionId::new(6).expect("not zero");
+
+fn wire(peer: &Peer) -> &Pseudowire {
+    peer.connection.pseudowire(SESSION).expect("a call")
+}
+
+fn refusal(first: &[Vec<u8>]) -> (u32, u8, u8) {
+    let cdn = Peer::established().say(10, &icrq(first)).remove(0);
+    assert_eq!(cdn.number(64), Some(THEIR_SESSION));
+    cdn.result()
+}
+
+/// A connection that has dialled a peer with this pseudowire type, and requests the circuit `line`.
+fn dialled(listed: u8, tie_breaker: Option<u64>) -> (Peer, Vec<Sent>) {
+    let offer = Offer {
+        digest: None,
+        fallback: false,
+    };
+    let mut peer = Peer::of(Connection::initiate_v3(
+        settings(None),
+        NOW,
+        (TUNNEL, local(0x2222, 0)),
+        offer,
+    ));
+    peer.take();
+    peer.say(2, &identity(&[avp(62, [0, listed])]));
+    peer.input(&message(OURS, (1, 2), 20, &[]));
+    let icrq = Icrq {
+        assigned_session_id: PLACED,
+        call_serial: 1,
+        bearer_type: None,
+        physical_channel: None,
+        calling_number: None,
+        called_number: None,
+        sub_address: None,
+        vendor_avps: Vec::new(),
+    };
+    let mut wire = Pseudowire::default();
+    (wire.remote_end_id, wire.tie_breaker) = (b"line".to_vec(), tie_breaker);
+    let dial = Dial {
+        icrq,
+        iccn: Iccn::default(),
+        random_vector: None,
+    };
+    peer.connection
+        .place_pseudowire(NOW, PLACED, dial, wire)
+        .expect("the tunnel is up");
+    let sent = peer.take();
+    (peer, sent)
+}
+
+#[test]
+fn a_dialling_side_follows_the_format_of_the_icrp() {
+    let (mut peer, sent) = dialled(7, None);
+    assert_eq!(
+        [0, 63, 64, 68, 71].map(|number| sent[0].number(number)),
+        [10, 0x2222_0006, 0, 7, 3].map(Some)
+    );
+    let iccn = peer
+        .say(
+            11,
+            &ids(0x2222_0006, &[avp(65, [7; 4]), avp(69, [0, 1]), avp(70, [0, 1])]),
+        )
+        .remove(0);
+    assert_eq!(
+        [0, 64, 69, 70].map(|number| iccn.number(number)),
+        [12, THEIR_SESSION, 1, 2].map(Some)
+    );
+    let cookie = Cookie::new(&[7; 4]).expect("a valid length");
+    assert_eq!(
+        peer.connection.pseudowire(PLACED).map(|wire| wire.send),
+        Some(Format {
+            cookie,
+            sublayer: true,
+            sequencing: true
+        })
+    );
+}
+
+#[test]
+fn v_08_v_51_speeds_come_in_either_form() {
+    let wide = avp_with(0, 0, 74, 5_000_u64.to_be_bytes());
+    for (given, speed) in [
+        (avp(24, [0, 0, 0, 9]), 9),
+        (wide, 5_000),
+        (avp_with(0, 0, 74, [1; 4]), 0),
+    ] {
+        let mut peer = Peer::called(&[]);
+        peer.say(12, &ids(OUR_SESSION, &[given]));
+        assert!(
+            matches!(peer.events.last(), Some(ExtendedEvent::Basic(Event::CallConnected { iccn, .. })) if iccn.tx_speed == speed),
+            "{:?}",
+            peer.events
+        );
+    }
+}
+
+#[test]
+fn v_26_v_27_a_cdn_ends_only_a_session_of_its_own_connection() {
+    for (named, is_left) in [(OUR_SESSION, false), (0, false), (0x3333_0005, true)] {
+        let mut peer = Peer::called(&[]);
+        assert_eq!(peer.say(14, &ids(named, &[avp(1, [0, 1])]))[0].kind(), 0);
+        assert_eq!(
+            peer.connection.pseudowire(SESSION).is_some(),
+            is_left,
+            "{named:x}"
+        );
+    }
+}
+
+#[test]
+fn v_28_only_listed_types_are_requested_or_accepted() {
+    assert_eq!(refusal(&[avp(68, [0, 5])]), (14, 14, 0));
+    let (peer, sent) = dialled(5, None);
+    assert!(
+        sent.is_empty()
+            && matches!(
+                peer.events.last(),
+                Some(ExtendedEvent::Basic(Event::CallClosed { .. }))
+            )
+    );
+}
+
+#[test]
+fn v_31_an_icrq_needs_only_its_id_and_type() {
+    let mut peer = Peer::established();
+    let icrp = peer
+        .say(10, &[avp(63, THEIR_SESSION.to_be_bytes()), avp(68, [0, 7])])
+        .remove(0);
+    assert_eq!(
+        [0, 63, 64, 71].map(|number| icrp.number(number)),
+        [11, OUR_SESSION, THEIR_SESSION, 3].map(Some)
+    );
+    assert!(wire(&peer).is_active());
+}
+
+#[test]
+fn v_33_the_lower_tie_breaker_keeps_its_call() {
+    let cases = [
+        (Some(1), Some(2), 14, true),
+        (Some(2), Some(1), 11, false),
+        (Some(1), Some(1), 14, false),
+        (None, Some(9), 11, false),
+        (Some(9), None, 14, true),
+        (None, None, 14, false),
+    ];
+    for (ours, theirs, answer, is_kept) in cases {
+        let (mut peer, _) = dialled(7, ours);
+        let first: Vec<_> = theirs
+            .iter()
+            .map(|value: &u64| avp(5, value.to_be_bytes()))
+            .collect();
+        let sent = peer.say(10, &icrq(&first)).remove(0);
+        assert_eq!(
+            (sent.kind(), peer.connection.pseudowire(PLACED).is_some()),
+            (answer, is_kept),
+            "{ours:?} {theirs:?}"
+        );
+        assert!(answer == 11 || sent.result() == (14, 13, 0));
+    }
+}
+
+#[test]
+fn v_34_v_36_v_52_what_cannot_be_served_is_refused() {
+    assert_eq!(
+        [0x8000, 0].map(|flags| refusal(&[avp_with(flags, 0, 65, [1; 6])])),
+        [(14, 2, 2); 2]
+    );
+    assert_eq!(refusal(&[avp(70, [0, 2])]), (14, 15, 0));
+    assert_eq!(refusal(&[avp(69, [0, 2])]), (14, 2, 3));
+    assert_eq!(
+        Peer::called(&[]).say(12, &ids(OUR_SESSION, &[avp(70, [0, 2])]))[0].result(),
+        (14, 15, 0)
+    );
+    assert_eq!(Peer::established().say(7, &icrq(&[]))[0].result(), (14, 5, 0));
+}
+
+#[test]
+fn v_40_v_41_the_last_circuit_status_counts() {
+    let mut peer = Peer::called(&[avp(71, [0, 2])]);
+    assert!(!wire(&peer).is_active());
+    for (status, is_active) in [
+        (Some(1), true),
+        (None, true),
+        (Some(0x41), false),
+        (Some(0x04), false),
+        (None, false),
+    ] {
+        let first: Vec<_> = status.iter().map(|bits| avp(71, [0, *bits])).collect();
+        peer.events.clear();
+        peer.say(16, &ids(OUR_SESSION, &first));
+        assert_eq!(
+            (wire(&peer).is_active(), peer.events.len()),
+            (is_active, first.len())
+        );
+    }
+    peer.say(12, &ids(OUR_SESSION, &[]));
+    assert!(!wire(&peer).is_active());
+}
+
+#[test]
+fn ended_calls_do_not_use_up_the_handles() {
+    let mut peer = Peer::established();
+    for (ns, id) in (2..=u16::MAX).chain(0..5000).zip(1_u32..) {
+        let refused = message(
+            OURS,
+            (ns, ns.wrapping_sub(1)),
+            10,
+            &[avp(63, id.to_be_bytes()), avp(68, [0, 5])],
+        );
+        peer.nr = 0;
+        assert_eq!(peer.input(&refused)[0].number(64), Some(id));
+        peer.events.clear();
+    }
+}
