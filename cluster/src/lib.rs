@@ -23,6 +23,7 @@
 //! [`legacy`] keeps items of earlier versions.
 
 pub mod hold;
+mod l2tpv3;
 pub mod legacy;
 pub mod limits;
 pub mod liveness;

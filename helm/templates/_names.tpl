@@ -87,3 +87,11 @@ template:
     {{- end }}
     securityContext: {{- include "holdfast.podSecurity" . | nindent 6 }}
 {{- end }}
+
+{{/* Not empty if the configuration uses L2TPv3 over IP protocol 115. */}}
+{{- define "holdfast.usesIpTransport" -}}
+{{- if dig "l2tp" "over_ip" true .Values.config -}}
+{{- range .Values.config.lac }}{{ if has "3" (toStrings (.versions | default list)) }}yes{{ end }}{{ end -}}
+{{- end -}}
+{{- range .Values.config.site }}{{ if eq (.transport | default "udp") "ip" }}yes{{ end }}{{ end -}}
+{{- end }}

@@ -52,14 +52,14 @@ fn table(sessions: u32) -> ForwardingTable {
                 tunnel,
                 peer: lac(),
                 local: None,
-                peer_tunnel: tunnel,
+                is_v3: false,
                 shared: Arc::default(),
             }));
         }
         table.apply(TableUpdate::Session(SessionEntry {
             tunnel,
             session: id,
-            peer_session: id,
+            encapsulation: holdfast::dataplane::Encapsulation::V2(tunnel, id),
             open: true,
             ipv6: true,
             interface_id: 1,

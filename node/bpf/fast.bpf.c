@@ -131,7 +131,7 @@ static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct fra
 	enum outcome why;
 	void *ip;
 
-	if (!way || way->traits & OUTER6)
+	if (!way || way->traits & (OUTER6 | VERSION_3))
 		return NO_SESSION;
 	if (octets > way->mtu)
 		return SIZE;
@@ -150,9 +150,10 @@ static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct fra
 }
 
 /* From a LAC, or from another LNS. `ip` stands behind Ethernet, `udp` behind it, and has all its octets. */
-static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, const void *ip, const struct udphdr *udp, struct recent *recent)
+static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, const void *ip, const struct udphdr *udp, int over_ip,
+			      struct recent *recent)
 {
-	struct datagram datagram = { .v6 = frame->kind == bpf_htons(ETH_P_IPV6) };
+	struct datagram datagram = { .v6 = frame->kind == bpf_htons(ETH_P_IPV6), .over_ip = over_ip };
 	struct found found = {};
 	struct hop hop = {};
 	enum outcome why = judge_outer(ip, udp, frame->end, &datagram);
@@ -250,32 +251,42 @@ static __always_inline enum outcome judge_down(const struct frame *frame, const 
 	return NOT_OURS;
 }
 
-/* Writes all that stands between Ethernet and a packet for a subscriber. */
-static __always_inline void *write_lead(void *ip, const void *end, const struct found *found, struct recent *recent)
+/* Writes all that stands between Ethernet and a packet for a subscriber. `lead` is `lead_to` its way. */
+static __always_inline void *write_lead(void *ip, const void *end, const struct found *found, __u32 lead, struct recent *recent)
 {
 	const struct way *way = found->way;
-	__u32 l2tp = sizeof(struct udphdr) + L2TP_HEADER + PPP_HEADER + found->octets;
+	__u32 octets = lead + found->octets;
 	struct ends6 *ends = way->traits & OUTER6 ? bpf_map_lookup_elem(&ends6, &way->session) : 0;
+	__be16 protocol = found->v6 ? bpf_htons(PPP_IPV6) : bpf_htons(PPP_IPV4);
 	struct udphdr *udp;
-	struct ppp *ppp;
+	void *packet;
+	int sum;
 
 	if (ends) {
-		if (ip + sizeof(struct ipv6hdr) + sizeof(*udp) + L2TP_HEADER + PPP_HEADER + sizeof(struct iphdr) > end)
+		if (ip + sizeof(struct ipv6hdr) + LEAD_MAX > end)
 			return 0;
-		udp = write_ipv6(ip, ends, l2tp + sizeof(struct ipv6hdr), found->tos & DSCP);
+		udp = write_ipv6(ip, ends, octets + sizeof(struct ipv6hdr), found->tos & DSCP, protocol_to(way));
 	} else {
-		if (ip + sizeof(struct iphdr) + sizeof(*udp) + L2TP_HEADER + PPP_HEADER + sizeof(struct iphdr) > end)
+		if (ip + sizeof(struct iphdr) + LEAD_MAX > end)
 			return 0;
-		udp = write_ipv4(ip, way, l2tp + sizeof(struct iphdr), found->tos & DSCP, recent);
+		udp = write_ipv4(ip, way, octets + sizeof(struct iphdr), found->tos & DSCP, recent);
 	}
-	ppp = write_udp(udp, way, l2tp);
-	ppp->all_stations = 0xff;
-	ppp->unnumbered = 0x03;
-	ppp->protocol = found->v6 ? bpf_htons(PPP_IPV6) : bpf_htons(PPP_IPV4);
-	pass(ppp + 1, end, found);
-	if (ends)
-		write_sum(udp, ends, sum_of(ppp + 1, found));
-	return ppp + 1;
+	if (way->traits & VERSION_3) {
+		sum = write_v3(udp, way, octets, protocol);
+	} else {
+		struct ppp *ppp = write_udp(udp, way, octets);
+		ppp->all_stations = 0xff;
+		ppp->unnumbered = 0x03;
+		ppp->protocol = protocol;
+		sum = bpf_htons(2) + way->ids[0] + way->ids[1] + bpf_htons(0xff03) + protocol;
+	}
+	packet = (void *)udp + (lead & 31);
+	if (sum < 0 || packet + sizeof(struct iphdr) > end)
+		return 0;
+	pass(packet, end, found);
+	if (ends && !(way->traits & OVER_IP))
+		write_sum(udp, ends, sum + sum_of(packet, found));
+	return packet;
 }
 
 /* From the core. */
@@ -284,7 +295,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	struct found found = {};
 	struct hop hop = {};
 	enum outcome why = judge_down(frame, packet, &found);
-	__u32 front = sizeof(struct iphdr) + sizeof(struct udphdr) + L2TP_HEADER + PPP_HEADER, unfinished;
+	__u32 front, lead, unfinished;
 	int padding;
 	void *ip;
 
@@ -296,11 +307,19 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	why = INNER;
 	if (packet + found.octets > frame->end)
 		goto slow;
-	padding = frame->end - packet - found.octets;
+	lead = lead_to(found.way);
+	front = sizeof(struct iphdr) + lead;
+	/* `write_lead` needs so many bytes, which the shortest packets over IP do not reach. */
+	if (lead + found.octets < LEAD_MAX)
+		goto slow;
+	padding = frame->end - packet;
+	/* Otherwise the compiler may add to the pointer in 32 bits, which Linux 6.1 rejects. */
+	barrier_var(padding);
+	padding -= found.octets;
 	found.marks = found.tos & ECN;
 	if (found.way->traits & OUTER6) {
 		front += sizeof(struct ipv6hdr) - sizeof(struct iphdr);
-		if (!tells_sum(packet, frame->end, &found))
+		if (!(found.way->traits & OVER_IP) && !tells_sum(packet, frame->end, &found))
 			goto slow;
 	}
 	why = filter(packet, frame->end, &found, 0);
@@ -324,7 +343,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 		finish_sum(ctx, inner + (found.v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), inner + unfinished);
 	}
 	ip = begin(ctx, &hop, found.way->traits & OUTER6);
-	if (!ip || !write_lead(ip, (void *)(long)ctx->data_end, &found, recent))
+	if (!ip || !write_lead(ip, (void *)(long)ctx->data_end, &found, lead, recent))
 		return XDP_ABORTED;
 	return send(&hop, DOWN);
 slow:
@@ -360,7 +379,7 @@ int fast(struct xdp_md *ctx)
 	__u64 *address;
 	struct frame frame;
 	const void *ip;
-	int is_udp;
+	__u8 protocol;
 
 	if (!read_ethernet(ctx, &frame))
 		goto other;
@@ -375,12 +394,12 @@ int fast(struct xdp_md *ctx)
 		const struct iphdr *ip4 = ip;
 		if ((void *)(ip4 + 1) > frame.end)
 			goto other;
-		is_udp = *(__u8 *)ip4 == 0x45 && ip4->protocol == IPPROTO_UDP && !(ip4->frag_off & bpf_htons(IS_FRAGMENT));
+		protocol = *(__u8 *)ip4 == 0x45 && !(ip4->frag_off & bpf_htons(IS_FRAGMENT)) ? ip4->protocol : 0;
 	} else if (frame.kind == bpf_htons(ETH_P_IPV6)) {
 		const struct ipv6hdr *ip6 = ip;
 		if ((void *)(ip6 + 1) > frame.end)
 			goto other;
-		is_udp = ip6->nexthdr == IPPROTO_UDP;
+		protocol = ip6->nexthdr;
 		length = sizeof(*ip6);
 	} else {
 		goto other;
@@ -394,10 +413,11 @@ int fast(struct xdp_md *ctx)
 		note(SIZE);
 		return XDP_PASS;
 	}
-	if (is_udp) {
+	if (protocol == IPPROTO_UDP || protocol == IPPROTO_L2TPV3) {
 		const struct udphdr *udp = ip + length;
-		if ((void *)(udp + 1) <= frame.end && udp->dest == listen_port)
-			return up(ctx, &frame, ip, udp, recent);
+		/* A subscriber may have pseudowires of its own, whose Session IDs are not known here. */
+		if ((void *)(udp + 1) <= frame.end && (protocol == IPPROTO_UDP ? udp->dest == listen_port : !!find_by_ids((const void *)udp)))
+			return up(ctx, &frame, ip, udp, protocol != IPPROTO_UDP, recent);
 	}
 	return down(ctx, &frame, ip, recent);
 other:

@@ -13,6 +13,8 @@ enum trait {
 	CLAMP = 2,	/* the MSS of its TCP connections is held to what it carries */
 	ONWARD = 4,	/* all that comes from it leaves by another one */
 	OUTER6 = 8,	/* IPv6 outside: the addresses stand in `ends6` */
+	VERSION_3 = 16,	/* L2TPv3: `ids` are the halves of a Session ID */
+	OVER_IP = 32,	/* IP protocol 115 instead of UDP */
 };
 
 /* One way of a session, from the subscriber or to him: all that a packet needs, and its counters, in one cache line. */
@@ -27,7 +29,7 @@ struct way {
 	__u32 session;		/* whose: the same in both of its ways */
 	__u8 traits;
 	__u8 shift;		/* see `price` */
-	__u16 spare;
+	__u16 words;		/* in L2TPv3: how many words of `extras` follow the Session ID */
 	__u64 packets, octets;	/* written here alone; later releases read them at this place */
 	__u64 until;		/* until when what has passed is paid for, in steps since boot; the slow path has it pay too */
 	__u32 price;		/* of 1 << shift octets, in steps; 0: no rate */

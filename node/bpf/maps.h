@@ -103,6 +103,20 @@ struct {
 	__type(value, struct ends6);
 } ends6 SEC(".maps");
 
+/* The cookie and the sublayer of an L2TPv3 session. */
+struct extras {
+	__be32 from[3], to[3];
+};
+
+/* By `session`, where a way has `words`. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, PAIRS_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, __u32);
+	__type(value, struct extras);
+} extras SEC(".maps");
+
 /* Which list has the rules of filters, by their number, the direction (1 from the subscriber) and whether it is IPv6. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);

@@ -14,6 +14,13 @@
 #define LOOPBACK 1
 #define L2TP_HEADER 6
 #define PPP_HEADER 4
+#define IPPROTO_L2TPV3 115
+/* In L2TPv3: what precedes the Session ID over UDP, the Session ID, and the PPP header, which has only the protocol. */
+#define V3_OVER_UDP 4
+#define V3_SESSION 4
+#define V3_PPP_HEADER 2
+/* The longest `lead_to`. */
+#define LEAD_MAX 30
 #define PPP_IPV4 0x21
 #define PPP_IPV6 0x57
 /* An L2TP header with Length has two octets more (RFC 2661 §3.1). */
@@ -138,7 +145,7 @@ struct datagram {
 	__u32 octets;		/* of the IP packet that it is */
 	__u32 lead;		/* of them in front of the frame inside */
 	__u8 tos;
-	__u8 v6;
+	__u8 v6, over_ip;
 	struct way *way;
 };
 
@@ -158,11 +165,24 @@ static __always_inline int is_from_peer(const void *ip, const struct way *way, i
 	       to[0] == ends->lns[0] && to[1] == ends->lns[1] && to[2] == ends->lns[2] && to[3] == ends->lns[3];
 }
 
-/* Data with or without Length; with numbers, an offset or priority it goes up. `udp` stands behind `ip`, and has all its octets. */
+/* Whether the words behind the Session ID are the session's cookie and an empty sublayer. The frame has all three words. */
+static __always_inline int has_extras(const __be32 *words, const struct way *way)
+{
+	const struct extras *known;
+
+	if (!way->words)
+		return 1;
+	known = bpf_map_lookup_elem(&extras, &way->session);
+	return known && words[0] == known->from[0] && (way->words < 2 || words[1] == known->from[1]) &&
+	       (way->words < 3 || words[2] == known->from[2]);
+}
+
+/* Data of L2TPv2 with or without Length, or of L2TPv3; with numbers, an offset or priority it goes up. `udp` stands behind `ip`, and is
+ * no UDP header if the datagram is `over_ip`. */
 static __always_inline enum outcome judge_outer(const void *ip, const struct udphdr *udp, const void *end, struct datagram *datagram)
 {
 	const __u8 *at = (const void *)(udp + 1), *ids = at + 2;
-	__u32 ahead = (const void *)at - ip;
+	__u32 ahead = (const void *)at - ip, traits = 0;
 
 	if (datagram->v6) {
 		datagram->octets = host16(((const struct ipv6hdr *)ip)->payload_len) + sizeof(struct ipv6hdr);
@@ -175,13 +195,21 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 	}
 	datagram->lead = ahead + L2TP_HEADER;
 	/* The longest headers, and the first octets of a frame. */
-	if ((const void *)(at + L2TP_HEADER + 2 + PPP_HEADER) > end)
+	if ((const void *)(at + L2TP_HEADER + 2 + PPP_HEADER) > end || ip + datagram->octets > end)
 		return FORM;
-	if (bpf_ntohs(udp->len) + ahead - sizeof(*udp) != datagram->octets || ip + datagram->octets > end)
+	if (datagram->over_ip) {
+		ids = (const void *)udp;
+		datagram->lead = ahead - sizeof(*udp) + V3_SESSION;
+		traits = VERSION_3 | OVER_IP;
+	} else if (bpf_ntohs(udp->len) + ahead - sizeof(*udp) != datagram->octets) {
 		return FORM;
-	if ((at[0] & ~HAS_LENGTH) || at[1] != 2)
+	} else if (at[0] == 0 && at[1] == 3) {
+		ids = at + V3_OVER_UDP;
+		datagram->lead = ahead + V3_OVER_UDP + V3_SESSION;
+		traits = VERSION_3;
+	} else if ((at[0] & ~HAS_LENGTH) || at[1] != 2) {
 		return FORM;
-	if (at[0] & HAS_LENGTH) {
+	} else if (at[0] & HAS_LENGTH) {
 		if (*(const __be16 *)ids != bpf_htons(datagram->octets - ahead))
 			return FORM;
 		ids += 2;
@@ -190,9 +218,31 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 	datagram->way = find_by_ids((const __be16 *)ids);
 	if (!datagram->way)
 		return NO_SESSION;
-	if (!is_from_peer(ip, datagram->way, datagram->v6) || udp->source != datagram->way->lac_port)
+	if (!is_from_peer(ip, datagram->way, datagram->v6) || (datagram->way->traits & (VERSION_3 | OVER_IP)) != traits)
 		return PEER;
+	if (!datagram->over_ip && udp->source != datagram->way->lac_port)
+		return PEER;
+	if (traits) {
+		if ((const void *)(ids + V3_SESSION + 3 * sizeof(__be32)) > end || !has_extras((const void *)(ids + V3_SESSION), datagram->way))
+			return FORM;
+		datagram->lead += (datagram->way->words & 3) * sizeof(__be32);
+	}
 	return datagram->octets < datagram->lead + PPP_HEADER ? FORM : FAST;
+}
+
+static __always_inline __u8 protocol_to(const struct way *way)
+{
+	return way->traits & OVER_IP ? IPPROTO_L2TPV3 : IPPROTO_UDP;
+}
+
+/* The bytes between the outer IP header and a packet for a subscriber. */
+static __always_inline __u32 lead_to(const struct way *way)
+{
+	__u32 udp = way->traits & OVER_IP ? 0 : sizeof(struct udphdr) + V3_OVER_UDP;
+
+	if (!(way->traits & VERSION_3))
+		return sizeof(struct udphdr) + L2TP_HEADER + PPP_HEADER;
+	return udp + V3_SESSION + (way->words & 3) * sizeof(__be32) + V3_PPP_HEADER;
 }
 
 /* The route to a peer as the slow path gets it: a datagram from a socket is routed as if it had come from the loopback interface, whatever
@@ -238,8 +288,8 @@ static __always_inline enum outcome find_peer(struct xdp_md *ctx, struct hop *ho
 {
 	struct ends6 *ends;
 
-	hop->fib.l4_protocol = IPPROTO_UDP;
-	hop->fib.sport = listen_port;
+	hop->fib.l4_protocol = protocol_to(way);
+	hop->fib.sport = way->traits & OVER_IP ? 0 : listen_port;
 	hop->fib.dport = way->lac_port;
 	hop->fib.tot_len = octets;
 	if (!(way->traits & OUTER6)) {
@@ -271,7 +321,7 @@ static __always_inline struct udphdr *write_ipv4(struct iphdr *ip, const struct 
 	ip->id = id;
 	ip->frag_off = 0;
 	ip->ttl = 64;
-	ip->protocol = IPPROTO_UDP;
+	ip->protocol = protocol_to(way);
 	ip->saddr = way->lns;
 	ip->daddr = way->lac;
 	ip->check = ~fold(way->outer_sum + bpf_htons(tos) + ip->tot_len + id);
@@ -290,6 +340,39 @@ static __always_inline void *write_udp(struct udphdr *udp, const struct way *way
 	l2tp->tunnel = way->ids[0];
 	l2tp->session = way->ids[1];
 	return l2tp + 1;
+}
+
+/* Writes the `lead_to` of an L2TPv3 session, and returns the sum of its words behind the UDP header, or -1. `octets`: from `at` on. The frame
+ * has the longest lead. */
+static __always_inline int write_v3(void *at, const struct way *way, __u32 octets, __be16 protocol)
+{
+	const struct extras *known = way->words ? bpf_map_lookup_elem(&extras, &way->session) : 0;
+	__u32 sum = bpf_htons(3) + way->ids[0] + way->ids[1] + protocol, count = way->words & 3;
+	struct udphdr *udp = at;
+	__be32 *words = at;
+
+	if (!(way->traits & OVER_IP)) {
+		udp->source = listen_port;
+		udp->dest = way->lac_port;
+		udp->len = bpf_htons(octets);
+		udp->check = 0;
+		words = (void *)(udp + 1);
+		*words++ = bpf_htonl(3 << 16);
+	}
+	((__be16 *)words)[0] = way->ids[0];
+	((__be16 *)words)[1] = way->ids[1];
+	words++;
+	if (count && !known)
+		return -1;
+#pragma unroll
+	for (int i = 0; i < 3; i++) {
+		if (!known || i >= count)
+			break;
+		*words++ = known->to[i];
+		sum += (known->to[i] & 0xffff) + (known->to[i] >> 16);
+	}
+	*(__be16 *)words = protocol;
+	return sum;
 }
 
 /* The sum of a subscriber's packet, of which nobody has to look at the payload: its own checksum tells. `ip` is as it leaves. */
@@ -320,26 +403,21 @@ static __always_inline int tells_sum(const void *ip, const void *end, const stru
 }
 
 /* As `write_ipv4`, over IPv6. */
-static __always_inline struct udphdr *write_ipv6(struct ipv6hdr *ip, const struct ends6 *ends, __u32 octets, __u8 tos)
+static __always_inline struct udphdr *write_ipv6(struct ipv6hdr *ip, const struct ends6 *ends, __u32 octets, __u8 tos, __u8 protocol)
 {
 	*(__be32 *)ip = bpf_htonl(6U << 28 | (__u32)tos << 20);
 	ip->payload_len = bpf_htons(octets - sizeof(*ip));
-	ip->nexthdr = IPPROTO_UDP;
+	ip->nexthdr = protocol;
 	ip->hop_limit = 64;
 	__builtin_memcpy(&ip->saddr, ends->lns, 16);
 	__builtin_memcpy(&ip->daddr, ends->lac, 16);
 	return (void *)(ip + 1);
 }
 
-/* Over IPv6 UDP has a checksum (RFC 8200 §8.1). `sum`: of the subscriber's packet. */
+/* Over IPv6 UDP has a checksum (RFC 8200 §8.1). `sum`: of all that follows the UDP header. */
 static __always_inline void write_sum(struct udphdr *udp, const struct ends6 *ends, __u32 sum)
 {
-	const __u16 *words = (void *)udp;
-
-	sum += ends->sum + bpf_htons(IPPROTO_UDP) + udp->len;
-#pragma unroll
-	for (int i = 0; i < (int)(sizeof(*udp) + L2TP_HEADER + PPP_HEADER) / 2; i++)
-		sum += words[i];
+	sum += ends->sum + bpf_htons(IPPROTO_UDP) + 2 * udp->len + udp->source + udp->dest;
 	udp->check = ~fold(sum);
 	if (!udp->check)
 		udp->check = 0xffff;

@@ -253,8 +253,7 @@ fn route(lns: &Lns, lac: &Lac, sequencing: bool, shared: Arc<SessionShared>) -> 
         session: session_id(2),
         local: Some(lns.address()),
         peer: lac.address(),
-        peer_tunnel: tunnel_id(0x0a0b),
-        peer_session: session_id(0x0c0d),
+        encapsulation: holdfast::dataplane::Encapsulation::V2(tunnel_id(0x0a0b), session_id(0x0c0d)),
         sequencing,
         shared,
     }

@@ -122,7 +122,8 @@ static __always_inline int read_frame(void *data, void *end, struct found *found
 		return (eth->h_proto == bpf_htons(ETH_P_IP) || eth->h_proto == bpf_htons(ETH_P_IPV6)) && read_packet(ip, end, found);
 	if (at[0] & 0x80)
 		return 0;
-	if (at[0] & 0x40)
+	/* The IDs of L2TPv3 are where they are behind a Length field. */
+	if (at[0] & 0x40 || at[1] == 3)
 		at += 2;
 	found->address = ip->daddr;
 	found->port = udp->dest;

@@ -15,8 +15,8 @@ use crate::commands::{
 };
 use crate::ids::{Initiator, Life, NodeId, tunnel_id};
 use crate::limits::{
-    COMMAND_VERSION, ELAPSED_FROM, ID_REST_MS, ONWARD_FROM, PROPOSER_CHECKED_FROM, TABLE_TIME_JUMP_MAX_MS,
-    TABLE_TIME_STEP_MS, TIMERS_FROM, TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
+    COMMAND_VERSION, ELAPSED_FROM, ID_REST_MS, L2TPV3_FROM, ONWARD_FROM, PROPOSER_CHECKED_FROM,
+    TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM, TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
 };
 use crate::records::{TimersRow, TunnelRow, TunnelState};
 
@@ -99,6 +99,9 @@ impl Table {
         let key = peer_key(&row);
         if key.is_none() && !(row.initiator() == Initiator::Local && self.version >= ONWARD_FROM) {
             return Err(Refusal::Malformed("no peer"));
+        }
+        if row.is_v3() && self.version < L2TPV3_FROM {
+            return Err(Refusal::Malformed("L2TPv3 needs a newer session table version"));
         }
         check_new_row(&row)?;
         key.map_or(Ok(()), |key| self.check_half_open(key))?;
@@ -330,8 +333,8 @@ pub(super) fn peer_key(row: &TunnelRow) -> Option<PeerKey> {
         return None;
     }
     let peer = row.peer.as_ref()?.to_std()?;
-    tunnel_id(row.peer_tunnel_id)?;
-    Some((peer, row.peer_tunnel_id))
+    let has_id = tunnel_id(row.peer_tunnel_id).is_some() || (row.is_v3() && row.peer_tunnel_id != 0);
+    has_id.then_some((peer, row.peer_tunnel_id))
 }
 
 pub(super) fn id_rested(since_ms: u64, now_ms: u64) -> bool {

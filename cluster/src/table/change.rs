@@ -83,7 +83,8 @@ impl Table {
             row.peer_tunnel_id = peer_tunnel;
         }
         if let Some(host_name) = update.host_name.filter(|_| is_outbound) {
-            row.host_name = host_name;
+            row.take_answer(host_name)
+                .map_err(|_| Refusal::Malformed("unreadable answer of the peer"))?;
         }
         if let Some(peer) = update.peer {
             let moved = row.peer.as_ref() != Some(&peer);

@@ -9,7 +9,8 @@ use super::duration::{HOUR, MINUTE, SECOND};
 use super::keys::{default_from_keys, duration, keys_of, list, name, number, secret, section, value};
 use super::ppp::check_auth;
 use super::read::Section;
-use super::{AuthMethod, DefaultPools, LacIpsec, Mppe, Pattern, Secret};
+use super::{AuthMethod, DefaultPools, LacIpsec, Mppe, Pattern, Secret, Version};
+use crate::lns::v3::CookieLength;
 
 section! {
     /// `[l2tp]`
@@ -32,6 +33,11 @@ section! {
         setup_timeout: Duration = duration(SECOND..=5 * MINUTE).default("10s"),
         /// Time allowed between Holdfast's ICRP and the LAC's ICCN.
         connect_timeout: Duration = duration(SECOND..=10 * MINUTE).default("60s"),
+        /// Whether LACs that may use [L2TPv3](l2tpv3.md) can also do so over IP protocol 115. This needs `CAP_NET_RAW`.
+        over_ip: bool = value().default(true).restart(),
+        /// The Router ID that Holdfast sends in L2TPv3. The default comes from `[anycast] addresses`, or else from
+        /// `[node] listen`, or else from the host name.
+        router_id: Option<std::net::Ipv4Addr> = value().example("192.0.2.1").optional("the first IPv4 address that LACs dial"),
         /// Maximum number of half-open tunnels. Further SCCRQs wait unanswered in a bounded queue until a
         /// half-open tunnel is established or closed.
         half_open: usize = number(1..=65_535).default(1000),
@@ -80,6 +86,16 @@ section! {
         /// marked mandatory, and accept an SCCRQ without Framing Capabilities or an ICCN without Tx Connect
         /// Speed or Framing Type.
         permissive: bool = value().default(false),
+        /// The L2TP versions with which these LACs may open new tunnels. See [L2TPv3](l2tpv3.md).
+        versions: Vec<Version> = list().example("2, 3").default("2"),
+        /// Whether these LACs must authenticate every control message with an L2TPv3 digest. This needs a secret and
+        /// `versions = [3]`.
+        require_digest: bool = value().default(false),
+        /// In L2TPv3, the secret that `secret` replaces. Holdfast signs with both and accepts either, so that
+        /// [tunnels stay up](l2tpv3.md#change-a-secret).
+        previous_secret: Option<Secret> = secret("previous_secret_file", "carrier", "previous tunnel secret").example("old").optional("none"),
+        /// In L2TPv3, the length of the cookie that these LACs must send in the data messages of new sessions: 0, 4 or 8 bytes.
+        cookie: Option<CookieLength> = value().example("8").optional("as long as the LAC's own cookie"),
         /// Whether these LACs must use [IPsec](ipsec.md): `"required"` for transport mode, `"routed"` for tunnel
         /// mode behind an interface. A change blocks their existing tunnels.
         ipsec: LacIpsec = value().default("off"),
@@ -157,6 +173,7 @@ pub(super) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
             "must list from 1 to 1,024 patterns; to allow no number, set outgoing_calls = false",
         );
     }
+    super::v3::lac_rules(lac, s);
     if let Some(methods) = &lac.auth {
         check_auth(s, methods);
     }

@@ -56,6 +56,7 @@ mod starter;
 mod tests;
 mod text;
 mod user;
+mod v3;
 mod values;
 
 pub use crate::attributes::AttributeName;
@@ -94,6 +95,7 @@ pub use sense::stray_variables;
 pub use site::SiteConfig;
 pub use starter::starter;
 pub use user::UserConfig;
+pub use v3::{Digest, SiteTransport, Version};
 
 use holdfast_common::logging;
 use holdfast_dataplane as dataplane;

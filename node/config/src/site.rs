@@ -10,9 +10,10 @@ use super::keys::{duration, list, name, secret, section, value};
 use super::model::Config;
 use super::networks::{Own, ROUTES_MAX};
 use super::read::{Reader, Section};
-use super::{Mppe, PeerIpsec, Secret};
+use super::{Digest, Mppe, PeerIpsec, Secret, SiteTransport, Version};
 use crate::lns::endpoint::Endpoint;
 use crate::lns::profile::Route;
+use crate::lns::v3::CookieLength;
 
 /// Sites in all; each is looked at several times a second.
 const SITES_MAX: usize = 1_024;
@@ -59,6 +60,22 @@ section! {
         /// Whether the session to the remote site is encrypted with [MPPE](mppe.md#sites). The remote site must
         /// request MS-CHAPv2.
         mppe: Mppe = value().default("off"),
+        /// The L2TP version of new tunnels. With `[2, 3]`, Holdfast offers both, and the remote site chooses. See
+        /// [L2TPv3](l2tpv3.md#dial-a-site).
+        versions: Vec<Version> = list().example("2, 3").default("2"),
+        /// In L2TPv3, `"ip"` uses IP protocol 115 instead of UDP. This needs `CAP_NET_RAW`.
+        transport: SiteTransport = value().default("udp"),
+        /// In L2TPv3, the digest of control messages. Without a secret it is only a checksum. With a secret and
+        /// `"none"`, Holdfast uses the challenge of L2TPv2.
+        digest: Option<Digest> = value().optional("`\"md5\"` with a secret, else `\"none\"`"),
+        /// In L2TPv3, the secret that `secret` replaces. Holdfast signs with both and accepts either.
+        previous_secret: Option<Secret> = secret("previous_secret_file", "berlin", "previous tunnel secret").example("old").optional("none"),
+        /// In L2TPv3, the length of the cookie that the remote site must send: 0, 4 or 8 bytes.
+        cookie: CookieLength = value().default(0),
+        /// In L2TPv3, whether to ask for the default sublayer with sequence numbers.
+        sequencing: bool = value().default(false),
+        /// In L2TPv3, the name of the circuit. A decimal number is sent as 4 bytes, as Cisco expects, and anything else as text.
+        remote_end_id: Option<String> = name::<253>().example("1234").optional("`user`"),
         /// Whether the site-to-site tunnel carries IPv4.
         ipv4: bool = value().default(true),
         /// Whether the site-to-site tunnel carries IPv6.
@@ -77,6 +94,7 @@ pub(super) fn site_rules(config: &mut SiteConfig, s: &Section<'_>) {
     } else if !(1..=ENDPOINTS_MAX).contains(&config.endpoints.len()) {
         s.mistake("endpoints", "must list from 1 to 16 addresses of the remote site");
     }
+    super::v3::site_rules(config, s);
     if config.password.expose().len() > PASSWORD_MAX {
         s.mistake("password", "is longer than 255 bytes, the limit of PPP");
     }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use holdfast_dataplane::rate::Limits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
-use holdfast_dataplane::{Magics, SessionEntry, SessionShared, TunnelEntry};
+use holdfast_dataplane::{Encapsulation, Magics, Pseudowire, SessionEntry, SessionShared, TunnelEntry};
+use holdfast_protocol::v3::{Cookie, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
 
 /// Shards of the tables of tests.
@@ -31,7 +32,7 @@ pub fn tunnel(id: u16) -> TunnelEntry {
         tunnel: tunnel_id(id),
         peer: peer(),
         local: Some("198.51.100.1:1701".parse().expect("an address")),
-        peer_tunnel: tunnel_id(0x7000 | (id & 0xfff)),
+        is_v3: false,
         shared: Arc::default(),
     }
 }
@@ -40,7 +41,10 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
     SessionEntry {
         tunnel: tunnel_id(tunnel),
         session: session_id(id),
-        peer_session: session_id(0x7000 | (id & 0xfff)),
+        encapsulation: Encapsulation::V2(
+            tunnel_id(0x7000 | (tunnel & 0xfff)),
+            session_id(0x7000 | (id & 0xfff)),
+        ),
         open: true,
         ipv6: false,
         interface_id: 1,
@@ -56,4 +60,41 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
         magics: Magics { local: 7, peer: 9 },
         shared: Arc::new(SessionShared::new(SHARDS, SendSequence::default())),
     }
+}
+
+/// The peer's Session ID of a [`pseudowire`].
+pub const PEER_ID: u32 = 0x7654_3210;
+
+/// A data format with a cookie of so many bytes, which are all `byte`.
+pub fn format(cookie: usize, byte: u8, sublayer: bool) -> Format {
+    Format {
+        cookie: Cookie::new(&vec![byte; cookie]).expect("a valid length"),
+        sublayer,
+        sequencing: false,
+    }
+}
+
+/// Turns a tunnel and its session into L2TPv3.
+pub fn pseudowire(
+    tunnel: &mut TunnelEntry,
+    session: &mut SessionEntry,
+    transport: Transport,
+    receive: Format,
+    send: Format,
+) {
+    tunnel.is_v3 = true;
+    if transport == Transport::Ip {
+        tunnel
+            .local
+            .iter_mut()
+            .chain([&mut tunnel.peer])
+            .for_each(|end| end.set_port(0));
+    }
+    session.encapsulation = Encapsulation::V3(Pseudowire {
+        peer_id: PEER_ID,
+        transport,
+        send,
+        receive,
+        is_active: true,
+    });
 }

@@ -87,6 +87,12 @@ drop_reasons! {
     Undecryptable = "mppe_undecryptable",
     /// For a subscriber with MPPE: the session table did not reserve further keys in time.
     NoKey = "mppe_no_key",
+    /// An L2TPv3 data message whose cookie is not the assigned one (V-04).
+    Cookie = "cookie",
+    /// An L2TPv3 data message whose sublayer marks it as a fragment or as VCCV (V-39).
+    Sublayer = "sublayer",
+    /// For an L2TPv3 peer that has reported its circuit as down or in standby (V-40).
+    CircuitDown = "circuit_down",
     /// This node may not forward: it has not followed the cluster for the isolation limit, or not yet.
     Isolated = "isolated",
 
@@ -94,7 +100,7 @@ drop_reasons! {
     TunRefused = "tun_refused",
     /// Shorter than the smallest header (S-1).
     Runt = "runt",
-    /// Not L2TP version 2 (S-2).
+    /// Not L2TP version 2 or 3 (S-2), or not the version of its tunnel (V-06).
     Version = "version",
     /// A control message whose flag bits are not those of one (S-3).
     Flags = "flags",
@@ -398,6 +404,7 @@ enum Lines {
 const RECEIVED: usize = 0;
 const SENT: usize = 2;
 const DROPS: usize = 4;
+const _: () = assert!(DROPS + DropReason::IN_LINE.div_ceil(2) <= size_of::<CacheLine>() / size_of::<u64>());
 
 impl Lines {
     fn all(&self) -> &[CacheLine] {

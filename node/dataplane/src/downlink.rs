@@ -1,11 +1,14 @@
 //! To the subscriber: route, clamp, judge the size, encapsulate (RFC 2661 §3.1, §5.4; RFC 1661 §2).
 //!
 //! The packet stands in a buffer with [`HEADROOM`] octets before it, into which the headers are written: nothing is
-//! copied. The PPP frame has `FF 03` and a protocol of two octets whatever was negotiated, which every receiver takes.
+//! copied. The PPP frame has a protocol of two octets, and in L2TPv2 `FF 03`, whatever was negotiated. Every receiver takes that.
+
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
 
 use super::counters::{DropReason, SessionShared};
+use super::encapsulation::HEADER_MAX;
 use super::filter::Direction;
-use super::header::{self, DATA_HEADER, SEQUENCED_DATA_HEADER};
+use super::header::{self, DATA_HEADER};
 use super::icmp;
 use super::ip::View;
 use super::ipsec::Payload;
@@ -19,9 +22,9 @@ use super::uplink::{PPP_IPV4, PPP_IPV6, PPP_MPPE, Policy};
 const PPP_HEADER: usize = 4;
 
 /// Octets to leave free in front of a packet.
-pub const HEADROOM: usize = SEQUENCED_DATA_HEADER + PPP_HEADER + mppe::OVERHEAD as usize;
+pub const HEADROOM: usize = HEADER_MAX + PPP_HEADER + mppe::OVERHEAD as usize;
 
-/// Octets in front of a packet in a data message without a number.
+/// Octets in front of a packet in an L2TPv2 data message without a number.
 pub const DATA_LEAD: usize = DATA_HEADER + PPP_HEADER;
 
 /// How a packet for a subscriber leaves.
@@ -75,11 +78,13 @@ pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &Policy)
 pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, View), DropReason> {
     let view = View::parse(packet)?;
     // A LAC whose address is routed to the subscribers: our own datagrams would come back for ever (S-100).
-    if table.is_endpoint(view.source)
-        && view
-            .udp_source(packet)
-            .is_some_and(|port| table.is_listening(port))
-    {
+    let is_l2tp = || {
+        view.protocol == IP_PROTOCOL
+            || view
+                .udp_source(packet)
+                .is_some_and(|port| table.is_listening(port))
+    };
+    if table.is_endpoint(view.source) && is_l2tp() {
         return Err(DropReason::Recursion);
     }
     // Subscribers share one interface, so the kernel takes them for neighbours who could reach each other without it.
@@ -140,13 +145,17 @@ pub fn clamp_mss(session: &Session, packet: &mut [u8], view: &View) {
 }
 
 /// What stands in front of each packet for a session that has no numbers.
-pub fn lead(table: &ForwardingTable, session: &Session, ipv4: bool) -> [u8; DATA_LEAD] {
-    let mut lead = [0; DATA_LEAD];
-    write_lead(table, session, &mut lead, DATA_LEAD, protocol(ipv4), None);
-    lead
+pub fn lead<'a>(
+    table: &ForwardingTable,
+    session: &Session,
+    ipv4: bool,
+    buffer: &'a mut [u8; HEADROOM],
+) -> &'a [u8] {
+    let start = write_lead(table, session, buffer, HEADROOM, protocol(ipv4), None);
+    &buffer[start..]
 }
 
-/// The packet in a datagram that was written here; `None` if it carries none.
+/// The packet in an L2TPv2 datagram that was written here; `None` if it carries none.
 pub fn inner(datagram: &[u8]) -> Option<&[u8]> {
     let header::Header::Data { frame, .. } = header::parse(datagram).ok()? else {
         return None;
@@ -172,13 +181,12 @@ fn write_lead(
     buffer: &mut [u8],
     at: usize,
     protocol: u16,
-    ns: Option<u16>,
+    ns: Option<u32>,
 ) -> usize {
     let [high, low] = protocol.to_be_bytes();
     let frame_at = at - PPP_HEADER;
     buffer[frame_at..at].copy_from_slice(&[0xff, 0x03, high, low]);
-    let peer_tunnel = table.tunnel_of(session).peer_tunnel.get();
-    header::write_data(buffer, frame_at, peer_tunnel, session.peer_session.get(), ns)
+    table.encapsulation(session).write(buffer, frame_at, ns)
 }
 
 /// Where an encapsulated packet begins in its buffer, and whether the next block of Ns is to be asked for.
@@ -191,7 +199,7 @@ pub struct Encapsulated {
 }
 
 /// Writes PPP and L2TP headers in front of the IP packet of `length` octets at `buffer[at..]` and counts it. Before it are
-/// [`HEADROOM`] octets, or [`DATA_LEAD`] if the session has no numbers.
+/// [`HEADROOM`] octets, or at least its [`crate::Encapsulation::lead`].
 ///
 /// # Errors
 /// No number is left; what to ask for, if it was not asked for yet.
@@ -222,7 +230,7 @@ pub fn encapsulate_encrypted(
     policy: &Policy,
     buffer: &mut [u8],
     length: usize,
-    ns: Option<u16>,
+    ns: Option<u32>,
 ) -> Option<usize> {
     // Every shard has a copy of the cipher. Another shard's queue can hold packets from before MPPE was negotiated.
     if anchor_shard(table, table.session(index), policy).is_some() {
@@ -246,7 +254,7 @@ pub fn encapsulate_encrypted(
 ///
 /// # Errors
 /// As [`encapsulate`].
-pub fn number(shared: &SessionShared, shard: usize) -> Result<(Option<u16>, Option<u64>), Option<u64>> {
+pub fn number(shared: &SessionShared, shard: usize) -> Result<(Option<u32>, Option<u64>), Option<u64>> {
     let Drawn { ns, ask } = shared.sequence.draw();
     if ns.is_none() {
         shared.count_drop(shard, DropReason::SequenceExhausted);

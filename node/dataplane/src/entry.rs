@@ -7,6 +7,7 @@ use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
 use super::counters::{SessionShared, TunnelShared};
+use super::encapsulation::Encapsulation;
 use super::filter::FilterSet;
 use super::ipsec::{Channels, Mode, Rules};
 use super::lcp_echo::Magics;
@@ -24,8 +25,8 @@ pub struct TunnelEntry {
     /// The address and port to which the LAC sends and from which we answer. `None`: the first socket of the peer's
     /// family, and the kernel picks the address.
     pub local: Option<SocketAddr>,
-    /// The LAC's id for the tunnel.
-    pub peer_tunnel: TunnelId,
+    /// Whether it uses L2TPv3.
+    pub is_v3: bool,
     /// The IPsec mode in which the tunnel was opened.
     pub ipsec: Option<Mode>,
     /// This side has opened the tunnel, so the IPsec rules for LACs do not apply to it.
@@ -70,8 +71,8 @@ pub struct SessionEntry {
     pub tunnel: TunnelId,
     /// Our id of the session.
     pub session: SessionId,
-    /// The LAC's id of the session.
-    pub peer_session: SessionId,
+    /// How the LAC knows the session.
+    pub encapsulation: Encapsulation,
     /// Whether user data may pass. Before that only PPP control frames do (S-91).
     pub open: bool,
     /// Whether IPv6 may pass: IPV6CP is open. IPv4 may pass where there is an address.

@@ -1,9 +1,13 @@
-//! The L2TP header of a received datagram (RFC 2661 §3.1), read in place.
+//! The L2TP header of a received datagram (RFC 2661 §3.1, RFC 3931 §3.2.1 and §4.1), read in place.
 //!
 //! The control side decodes control messages in full with `holdfast_protocol`; here only what decides where a datagram
 //! goes is read. Unlike that codec this one accepts data messages in their many forms and allocates nothing.
 
+use std::net::SocketAddr;
 use std::ops::Range;
+
+use holdfast_protocol::v3::iana::VERSION as VERSION_3;
+use holdfast_protocol::v3::{CONTROL_OVER_IP, Transport};
 
 use super::counters::DropReason;
 
@@ -44,18 +48,75 @@ pub enum Header {
         /// Where the PPP frame lies in the datagram.
         frame: Range<usize>,
     },
+    /// A data message of L2TPv3. Only its session knows where the frame begins.
+    Pseudowire {
+        /// The upper half of the recipient's Session ID.
+        tunnel: u16,
+        /// The lower half.
+        session: u16,
+    },
+}
+
+/// The transport to or from an address. IP protocol 115 has no ports, so its addresses have the port 0 throughout the node.
+pub fn transport(address: &SocketAddr) -> Transport {
+    if address.port() == 0 {
+        Transport::Ip
+    } else {
+        Transport::Udp
+    }
+}
+
+/// Where a control message begins in its datagram.
+pub const fn control_start(transport: Transport) -> usize {
+    match transport {
+        Transport::Udp => 0,
+        Transport::Ip => CONTROL_OVER_IP.len(),
+    }
 }
 
 impl Header {
     /// The recipient's tunnel id.
     pub fn tunnel(&self) -> u16 {
         match self {
-            Header::Control { tunnel, .. } | Header::Data { tunnel, .. } => *tunnel,
+            Header::Control { tunnel, .. }
+            | Header::Data { tunnel, .. }
+            | Header::Pseudowire { tunnel, .. } => *tunnel,
         }
     }
 }
 
-/// Reads the header. Reserved bits are ignored (S-5).
+/// As [`parse`], for a datagram from this address.
+///
+/// # Errors
+/// The reason to drop the datagram.
+#[inline]
+pub fn parse_from(from: &SocketAddr, datagram: &[u8]) -> Result<Header, DropReason> {
+    match (transport(from), datagram.strip_prefix(&CONTROL_OVER_IP)) {
+        (Transport::Udp, _) => parse(datagram),
+        (Transport::Ip, None) => parse_pseudowire(Transport::Ip, datagram),
+        (Transport::Ip, Some(message)) => {
+            let flags = word(message, 0).ok_or(DropReason::Runt)?;
+            match parse_control(flags, message) {
+                _ if flags & VERSION != VERSION_3 => Err(DropReason::Version),
+                Ok(Header::Control { tunnel, end }) if flags & TYPE != 0 => Ok(Header::Control {
+                    tunnel,
+                    end: CONTROL_OVER_IP.len() + end,
+                }),
+                other => other.and(Err(DropReason::Flags)),
+            }
+        }
+    }
+}
+
+fn parse_pseudowire(transport: Transport, datagram: &[u8]) -> Result<Header, DropReason> {
+    let id = transport.session_id(datagram).ok_or(DropReason::Runt)?;
+    Ok(Header::Pseudowire {
+        tunnel: (id >> u16::BITS) as u16,
+        session: id as u16,
+    })
+}
+
+/// Reads the header of a UDP datagram. Reserved bits are ignored (S-5).
 ///
 /// # Errors
 /// The reason to drop the datagram (S-1 to S-4, S-6).
@@ -64,13 +125,12 @@ pub fn parse(datagram: &[u8]) -> Result<Header, DropReason> {
     if datagram.len() < DATA_HEADER {
         return Err(DropReason::Runt);
     }
-    if flags & VERSION != VERSION_2 {
-        return Err(DropReason::Version);
-    }
-    if flags & TYPE != 0 {
-        parse_control(flags, datagram)
-    } else {
-        parse_data(flags, datagram)
+    match (flags & VERSION, flags & TYPE != 0) {
+        (VERSION_2, false) => parse_data(flags, datagram),
+        // The upper half of a Control Connection ID is where version 2 has the tunnel ID.
+        (VERSION_2 | VERSION_3, true) => parse_control(flags, datagram),
+        (VERSION_3, false) => parse_pseudowire(Transport::Udp, datagram),
+        _ => Err(DropReason::Version),
     }
 }
 
@@ -215,8 +275,8 @@ mod tests {
     }
 
     #[test]
-    fn s_2_only_version_2_is_read() {
-        for version in (0..16).filter(|version| *version != 2) {
+    fn s_2_only_versions_2_and_3_are_read() {
+        for version in (0..16).filter(|version| !matches!(version, 2 | 3)) {
             for flags in [0xc8, 0x00] {
                 let datagram = [flags, version, 0, 12, 0, 1, 0, 0, 0, 0, 0, 0];
                 assert_eq!(parse(&datagram), Err(DropReason::Version));
@@ -289,6 +349,7 @@ mod tests {
                 Ok(Header::Data { frame, .. }) => {
                     prop_assert!(frame.start <= frame.end && frame.end <= datagram.len());
                 }
+                Ok(Header::Pseudowire { .. }) => prop_assert!(datagram.len() >= 8),
                 Err(_) => {}
             }
         }

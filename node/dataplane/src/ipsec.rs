@@ -14,6 +14,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
+use holdfast_protocol::v3::Transport;
 use ipnet::IpNet;
 
 use super::header;
@@ -209,7 +210,11 @@ impl Ipsec {
     /// The sender of a datagram as the rest of the daemon knows it, and the channel that the datagram came through.
     /// `mark` and `interface` are what the kernel reports.
     pub fn arrival(&self, from: SocketAddr, to: IpAddr, mark: u32, interface: u32) -> (SocketAddr, Via) {
-        let sa = self.channels.marked(mark, from.ip());
+        // The kernel's policies of transport mode cover only UDP, so an answer over IP protocol 115 would be clear text.
+        let sa = self
+            .channels
+            .marked(mark, from.ip())
+            .filter(|_| header::transport(&from) == Transport::Udp);
         if let Some(sa) = sa.filter(|_| self.rules.mode(Some(to), from.ip()) == Some(Mode::Transport)) {
             sa.port.store(from.port(), Relaxed);
             let port = sa.nat_port.unwrap_or(from.port());
@@ -274,7 +279,7 @@ impl Ipsec {
 /// Whether a datagram may be processed, given the result of [`Ipsec::arrival`]. Notes the SA through which a tunnel's peer
 /// is heard. Datagrams that are dropped for another reason anyway are admitted.
 pub fn admits(table: &ForwardingTable, (from, via): (SocketAddr, Via), to: IpAddr, datagram: &[u8]) -> bool {
-    let Ok(header) = header::parse(datagram) else {
+    let Ok(header) = header::parse_from(&from, datagram) else {
         return true;
     };
     let tunnel = table.tunnel(header.tunnel());

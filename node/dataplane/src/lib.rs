@@ -19,6 +19,7 @@ pub mod checksum;
 pub mod counters;
 pub mod downlink;
 pub mod ecn;
+pub mod encapsulation;
 pub mod entry;
 pub mod fast;
 pub mod filter;
@@ -51,6 +52,7 @@ extern crate self as holdfast_dataplane;
 mod samples;
 
 pub use counters::{DropReason, SessionShared, SessionTotals, ShardCounters, ShardTotals, TunnelShared};
+pub use encapsulation::{Encapsulation, Pseudowire};
 pub use entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 pub use lcp_echo::Magics;
 pub use protect::Protected;

@@ -3,7 +3,9 @@
 
 use std::net::SocketAddr;
 
-use super::header::{DATA_HEADER, SEQUENCED_DATA_HEADER};
+use holdfast_protocol::v3::Transport;
+
+use super::header::{DATA_HEADER, transport};
 use super::ip::{IPV4_HEADER, IPV6_HEADER};
 
 /// Of a way that nothing is known of, or that takes any datagram.
@@ -13,15 +15,19 @@ const UDP_HEADER: usize = 8;
 /// Address, Control and Protocol (RFC 1662 §3.1).
 pub const PPP_HEADER: usize = 4;
 
-/// Octets in front of a subscriber's packet on the way to `peer`, in a session with numbers or without.
-pub fn overhead(peer: &SocketAddr, numbered: bool) -> u16 {
+/// Bytes in front of the L2TP header on the way to `peer`.
+pub fn outer_headers(peer: &SocketAddr) -> usize {
     let ip = if peer.is_ipv4() { IPV4_HEADER } else { IPV6_HEADER };
-    let l2tp = if numbered {
-        SEQUENCED_DATA_HEADER
-    } else {
-        DATA_HEADER
-    };
-    (ip + UDP_HEADER + l2tp + PPP_HEADER) as u16
+    match transport(peer) {
+        Transport::Udp => ip + UDP_HEADER,
+        Transport::Ip => ip,
+    }
+}
+
+/// Bytes in front of a subscriber's packet on the way to `peer`, in an L2TPv2 session without sequence numbers. For a
+/// particular session, see [`crate::Encapsulation::overhead`].
+pub fn overhead(peer: &SocketAddr) -> u16 {
+    (outer_headers(peer) + DATA_HEADER + PPP_HEADER) as u16
 }
 
 /// The largest packet inside, octets, where the way takes packets of `path` octets, `overhead` of them in front of it.
@@ -35,13 +41,20 @@ pub fn room(path: u16, overhead: u16) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::samples::entries::session;
 
     #[test]
     fn an_ethernet_of_1500_octets_leaves_so_much() {
         let [four, six] =
             ["192.0.2.1:1701", "[2001:db8::1]:1701"].map(|text| text.parse().expect("an address"));
-        let left = [(four, false), (four, true), (six, false), (six, true)]
-            .map(|(peer, numbered)| room(1500, overhead(&peer, numbered)));
+        let left = [(four, false), (four, true), (six, false), (six, true)].map(|(peer, numbered)| {
+            room(
+                1500,
+                session(4, 10, [10, 0, 0, 1])
+                    .encapsulation
+                    .overhead(&peer, numbered),
+            )
+        });
         assert_eq!(left, [1462, 1458, 1442, 1438]);
         assert_eq!([UNLIMITED, 20].map(|path| room(path, 38)), [UNLIMITED, 0]);
     }

@@ -14,6 +14,8 @@
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use holdfast_protocol::v3::SEQUENCE_NUMBERS;
+
 /// Numbers in one committed block.
 pub const BLOCK: u64 = 4096;
 
@@ -22,7 +24,7 @@ pub const RESYNC_RUN: u8 = 5;
 
 /// The Ns of one direction of one session, drawn by the shard of its tunnel.
 ///
-/// Counted without wrapping; the wire carries the low 16 bits. One thread, which follows the session table, says what is
+/// Counted without wrapping; the wire carries the low 16 bits, or 24 in L2TPv3. One thread, which follows the session table, says what is
 /// committed and whether the numbers are given here; another draws.
 #[derive(Debug, Default)]
 pub struct SendSequence {
@@ -39,7 +41,7 @@ pub struct SendSequence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drawn {
     /// `None` if no committed number is left: the packet must not leave.
-    pub ns: Option<u16>,
+    pub ns: Option<u32>,
     /// The control side is to be asked once to commit the block that begins here.
     pub ask: Option<u64>,
 }
@@ -119,7 +121,7 @@ impl SendSequence {
         let left = drawn.map_or(0, |next| limit - next - 1);
         let ask = (left <= BLOCK / 2 && self.asked.swap(limit + 1, Relaxed) != limit + 1).then_some(limit);
         Drawn {
-            ns: drawn.ok().map(|next| next as u16),
+            ns: drawn.ok().map(|next| next as u32),
             ask,
         }
     }
@@ -130,33 +132,61 @@ impl SendSequence {
     }
 }
 
-/// Judges the Ns of received data messages. Lives in the forwarding table of the tunnel's shard.
+/// Judges the numbers of received data messages. Lives in the forwarding table of the tunnel's shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ReceiveSequence {
+pub struct ReceiveSequence<N = u16> {
     /// After a takeover any number may come first. An `Option` would make a session larger than a cache line.
     has_begun: bool,
-    expected: u16,
-    old_next: u16,
+    expected: N,
+    old_next: N,
     old_run: u8,
 }
 
-impl ReceiveSequence {
+/// A sequence number that wraps: `u16` in L2TPv2, and a `u32` with 24 bits in L2TPv3.
+pub trait Number: Copy + PartialEq {
+    /// The number after it.
+    fn next(self) -> Self;
+    /// Whether it is in the half of all numbers that begins with `other`.
+    fn is_from(self, other: Self) -> bool;
+}
+
+impl Number for u16 {
+    fn next(self) -> Self {
+        self.wrapping_add(1)
+    }
+
+    fn is_from(self, other: Self) -> bool {
+        self.wrapping_sub(other) < 0x8000
+    }
+}
+
+impl Number for u32 {
+    fn next(self) -> Self {
+        (self + 1) % SEQUENCE_NUMBERS
+    }
+
+    fn is_from(self, other: Self) -> bool {
+        self.wrapping_sub(other) % SEQUENCE_NUMBERS < SEQUENCE_NUMBERS / 2
+    }
+}
+
+impl<N: Number> ReceiveSequence<N> {
     /// Whether the data message numbered `ns` passes.
-    pub fn accept(&mut self, ns: u16) -> bool {
-        let ahead = !self.has_begun || ns.wrapping_sub(self.expected) < 0x8000;
+    pub fn accept(&mut self, ns: N) -> bool {
+        let ahead = !self.has_begun || ns.is_from(self.expected);
         if !ahead && !self.follows_old(ns) {
             return false;
         }
-        (self.has_begun, self.expected) = (true, ns.wrapping_add(1));
+        (self.has_begun, self.expected) = (true, ns.next());
         self.old_run = 0;
         true
     }
 
     /// Counts the run of old numbers; true when it is long enough to believe the sender.
-    fn follows_old(&mut self, ns: u16) -> bool {
+    fn follows_old(&mut self, ns: N) -> bool {
         let continues = self.old_run > 0 && ns == self.old_next;
         self.old_run = if continues { self.old_run + 1 } else { 1 };
-        self.old_next = ns.wrapping_add(1);
+        self.old_next = ns.next();
         self.old_run >= RESYNC_RUN
     }
 }
@@ -165,7 +195,7 @@ impl ReceiveSequence {
 mod tests {
     use super::*;
 
-    fn drawn(sequence: &SendSequence) -> (Option<u16>, Option<u64>) {
+    fn drawn(sequence: &SendSequence) -> (Option<u32>, Option<u64>) {
         let Drawn { ns, ask } = sequence.draw();
         (ns, ask)
     }
@@ -174,7 +204,7 @@ mod tests {
     fn the_next_block_is_asked_for_once_at_half() {
         let sequence = SendSequence::new(0, BLOCK);
         for n in 0..BLOCK / 2 - 1 {
-            assert_eq!(drawn(&sequence), (Some(n as u16), None));
+            assert_eq!(drawn(&sequence), (Some(n as u32), None));
         }
         assert_eq!(drawn(&sequence), (Some(2047), Some(BLOCK)));
         assert_eq!(drawn(&sequence), (Some(2048), None));
@@ -210,11 +240,11 @@ mod tests {
         assert!(nodes[1].is_used_up() && !nodes[0].is_used_up());
         assert_eq!(drawn(&nodes[1]), (None, Some(BLOCK)));
         grant(2 * BLOCK);
-        assert_eq!(draw(1), Some(BLOCK as u16));
+        assert_eq!(draw(1), Some(BLOCK as u32));
         nodes[1].end_here();
         nodes[0].begin_here();
         grant(3 * BLOCK);
-        assert_eq!(draw(0), Some(2 * BLOCK as u16));
+        assert_eq!(draw(0), Some(2 * BLOCK as u32));
     }
 
     #[test]
@@ -224,22 +254,22 @@ mod tests {
         sequence.begin_here();
         assert_eq!(drawn(&sequence), (None, Some(BLOCK)));
         sequence.grant(2 * BLOCK);
-        assert_eq!(drawn(&sequence).0, Some(BLOCK as u16));
+        assert_eq!(drawn(&sequence).0, Some(BLOCK as u32));
     }
 
     #[test]
     fn no_number_beyond_the_committed_end() {
         let sequence = SendSequence::new(65_535, 65_537);
         assert_eq!(drawn(&sequence), (Some(65_535), Some(65_537)));
-        assert_eq!(drawn(&sequence), (Some(0), None));
+        assert_eq!(drawn(&sequence), (Some(65_536), None));
         assert_eq!(drawn(&sequence), (None, None));
         sequence.grant(65_537 + BLOCK);
-        assert_eq!(drawn(&sequence), (Some(1), None));
+        assert_eq!(drawn(&sequence), (Some(65_537), None));
     }
 
     #[test]
     fn s_95_old_numbers_are_dropped_until_a_run_of_them_shows_a_restart() {
-        let mut receive = ReceiveSequence::default();
+        let mut receive = ReceiveSequence::<u16>::default();
         let passes: Vec<bool> = [100, 101, 103, 102, 103, 104]
             .map(|ns| receive.accept(ns))
             .to_vec();
@@ -250,7 +280,7 @@ mod tests {
 
     #[test]
     fn s_95_scattered_old_numbers_never_resynchronise() {
-        let mut receive = ReceiveSequence::default();
+        let mut receive = ReceiveSequence::<u16>::default();
         assert!(receive.accept(50_000));
         assert!((0..1000).all(|n| !receive.accept(20_000 + 2 * n)));
         assert!(receive.accept(50_001));
@@ -258,7 +288,7 @@ mod tests {
 
     #[test]
     fn numbers_wrap() {
-        let mut receive = ReceiveSequence::default();
+        let mut receive = ReceiveSequence::<u16>::default();
         assert!(receive.accept(65_535) && receive.accept(0) && !receive.accept(65_535));
     }
 }

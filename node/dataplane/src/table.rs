@@ -9,10 +9,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
 use super::counters::{SessionShared, TunnelShared};
+use super::encapsulation::{Encapsulation, Pseudowire};
 use super::entry::{SessionEntry, TableUpdate, TunnelEntry};
 use super::filter::FilterSet;
 use super::ipsec::{Ipsec, Mode, Protection, Rules};
@@ -42,8 +43,8 @@ pub struct Tunnel {
     pub peer: SocketAddr,
     /// See [`TunnelEntry::local`].
     pub local: Option<SocketAddr>,
-    /// See [`TunnelEntry::peer_tunnel`].
-    pub peer_tunnel: TunnelId,
+    /// See [`TunnelEntry::is_v3`].
+    pub is_v3: bool,
     /// See [`TunnelEntry::shared`].
     pub shared: Arc<TunnelShared>,
     /// What IPsec demands of its datagrams.
@@ -65,12 +66,12 @@ impl Tunnel {
 /// A session as forwarding sees it.
 #[derive(Debug)]
 pub struct Session {
-    /// Index of its tunnel.
-    pub tunnel: u32,
+    /// Index of its tunnel, of which there are fewer than 65,536.
+    tunnel: u16,
     /// Our id.
     pub id: SessionId,
-    /// See [`SessionEntry::peer_session`].
-    pub peer_session: SessionId,
+    /// The peer's IDs in L2TPv2. For L2TPv3, see [`ForwardingTable::encapsulation`].
+    peer: Option<SessionIds>,
     /// The largest IP packet, octets, that gets to the subscriber whole: [`SessionEntry::mtu`], or less where the way to his LAC has no
     /// room.
     pub mtu: u16,
@@ -165,11 +166,27 @@ impl Endpoints {
     }
 }
 
-/// The largest packet that gets to a subscriber of `tunnel` who takes `takes` octets.
-fn carried(tunnel: &Tunnel, takes: u16, numbered: bool, encrypted: bool) -> u16 {
-    let overhead = path::overhead(&tunnel.peer, numbered) + if encrypted { mppe::OVERHEAD } else { 0 };
+/// The largest packet that gets to a subscriber of `tunnel` whole.
+fn carried(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
+    let takes = session.shared.takes();
+    let overhead = encapsulation.overhead(&tunnel.peer, session.sequencing)
+        + if session.encrypted { mppe::OVERHEAD } else { 0 };
     let room = path::room(tunnel.shared.path_mtu(), overhead);
     takes.min(room).max(MIN_MTU)
+}
+
+/// The part of an L2TPv3 session that does not fit into a [`Session`].
+#[derive(Debug)]
+pub(crate) struct Wire {
+    pub(crate) pseudowire: Pseudowire,
+    pub(crate) receive: ReceiveSequence<u32>,
+}
+
+fn encapsulation(wires: &AssignedMap<u32, Wire>, tunnel: &Tunnel, session: &Session) -> Encapsulation {
+    match session.peer {
+        Some((tunnel, session)) => Encapsulation::V2(tunnel, session),
+        None => Encapsulation::V3(wires[&key(tunnel.id.get(), session.id.get())].pseudowire),
+    }
 }
 
 /// All tunnels, sessions and routes, as one shard knows them.
@@ -185,6 +202,8 @@ pub struct ForwardingTable {
     protected: Arc<Protected>,
     ipsec: Ipsec,
     ciphers: Ciphers,
+    /// By both IDs, one for each session without `peer`.
+    wires: AssignedMap<u32, Wire>,
     /// Key and index of the session that was last looked up for a datagram: a burst of one session costs one look-up.
     last: Option<(u32, u32)>,
 }
@@ -210,6 +229,7 @@ impl ForwardingTable {
             protected: Arc::default(),
             ipsec: Ipsec::default(),
             ciphers: Ciphers::default(),
+            wires: AssignedMap::default(),
             last: None,
         }
     }
@@ -246,8 +266,24 @@ impl ForwardingTable {
     /// The tunnel of a session.
     pub fn tunnel_of(&self, session: &Session) -> &Tunnel {
         self.tunnels
-            .get(session.tunnel)
+            .get(session.tunnel.into())
             .expect("a tunnel outlives its sessions")
+    }
+
+    /// How frames go to the peer of a session.
+    #[inline]
+    pub fn encapsulation(&self, session: &Session) -> Encapsulation {
+        encapsulation(&self.wires, self.tunnel_of(session), session)
+    }
+
+    /// Whether the session's peer takes frames; see [`Encapsulation::is_active`].
+    #[inline]
+    pub fn is_active(&self, session: &Session) -> bool {
+        session.peer.is_some() || self.encapsulation(session).is_active()
+    }
+
+    pub(crate) fn wire_mut(&mut self, tunnel: u16, session: u16) -> Option<&mut Wire> {
+        self.wires.get_mut(&key(tunnel, session))
     }
 
     /// The sessions of the tunnel with our id `tunnel`.
@@ -319,7 +355,7 @@ impl ForwardingTable {
         let session = self.sessions.get(index)?;
         let (cipher, debt) = self
             .ciphers
-            .get((self.tunnels.get(session.tunnel)?.id, session.id))?;
+            .get((self.tunnels.get(session.tunnel.into())?.id, session.id))?;
         Some((session, cipher, debt))
     }
 
@@ -391,7 +427,7 @@ impl ForwardingTable {
             tunnel: id,
             peer,
             local,
-            peer_tunnel,
+            is_v3,
             ipsec,
             is_dialled,
             shared,
@@ -399,7 +435,7 @@ impl ForwardingTable {
         self.ipsec.is_in_use |= ipsec.is_some();
         if let Some(known) = self.tunnels.get_mut(index) {
             let old = std::mem::replace(&mut known.local, local);
-            (known.peer, known.peer_tunnel, known.shared) = (peer, peer_tunnel, shared);
+            (known.peer, known.is_v3, known.shared) = (peer, is_v3, shared);
             (known.ipsec, known.is_dialled) = (ipsec, is_dialled);
             known.apply_rules(&self.ipsec.rules);
             if let Some(old) = old {
@@ -411,7 +447,7 @@ impl ForwardingTable {
             id,
             peer,
             local,
-            peer_tunnel,
+            is_v3,
             shared,
             protection: Protection::Conflict,
             ipsec,
@@ -433,12 +469,7 @@ impl ForwardingTable {
                 .sessions
                 .get_mut(*session)
                 .expect("a tunnel lists sessions that exist");
-            session.mtu = carried(
-                tunnel,
-                session.shared.takes(),
-                session.sequencing,
-                session.encrypted,
-            );
+            session.mtu = carried(tunnel, session, &encapsulation(&self.wires, tunnel, session));
         }
     }
 
@@ -467,11 +498,19 @@ impl ForwardingTable {
         entry.shared.set_takes(entry.mtu);
         entry.shared.set_interface_id(entry.interface_id);
         entry.shared.set_name_servers(entry.name_servers);
+        let peer = match entry.encapsulation {
+            Encapsulation::V2(tunnel, session) => Some((tunnel, session)),
+            Encapsulation::V3(pseudowire) => {
+                let receive = self.wires.get(&key).map(|wire| wire.receive).unwrap_or_default();
+                self.wires.insert(key, Wire { pseudowire, receive });
+                None
+            }
+        };
         let mut session = Session {
-            tunnel: tunnel_index,
+            tunnel: tunnel_index as u16,
             id: entry.session,
-            peer_session: entry.peer_session,
-            mtu: carried(tunnel, entry.mtu, entry.sequencing, entry.mppe.is_some()),
+            peer,
+            mtu: entry.mtu,
             open: entry.open,
             ipv6: entry.ipv6,
             mss_clamp: entry.mss_clamp,
@@ -486,6 +525,7 @@ impl ForwardingTable {
             shared: entry.shared,
             place: tunnel.sessions.len() as u16,
         };
+        session.mtu = carried(tunnel, &session, &entry.encapsulation);
         let index = match self.session_index.get(&key) {
             Some(index) => {
                 let known = self
@@ -528,7 +568,7 @@ impl ForwardingTable {
         };
         let tunnel = self
             .tunnels
-            .get_mut(removed.tunnel)
+            .get_mut(removed.tunnel.into())
             .expect("a tunnel outlives its sessions");
         tunnel.sessions.swap_remove(removed.place as usize);
         if let Some(moved) = tunnel.sessions.get(removed.place as usize) {
@@ -544,6 +584,7 @@ impl ForwardingTable {
         let session = self.sessions.remove(index)?;
         self.session_index.remove(&key(tunnel.get(), session.id.get()));
         self.ciphers.put((tunnel, session.id), None);
+        self.wires.remove(&key(tunnel.get(), session.id.get()));
         unroute(&mut self.routes, &session, index);
         Some(session)
     }

@@ -5,6 +5,8 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
+use holdfast_protocol::v3::DataError;
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use super::counters::DropReason;
@@ -30,7 +32,7 @@ const PPP_FIRST_CONTROL: u16 = 0x8000;
 const PPP_REQUEST: u8 = 1;
 
 /// Address and Control fields of a PPP frame, all stations and unnumbered information (RFC 1662 §3.1).
-const ADDRESS_CONTROL: [u8; 2] = [0xff, 0x03];
+pub(crate) const ADDRESS_CONTROL: [u8; 2] = [0xff, 0x03];
 
 /// What does not change while a shard runs.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +54,7 @@ pub enum Uplink {
     Control {
         /// Our id as the header carries it; 0 = not known yet.
         tunnel: u16,
-        /// Octets of the message.
+        /// Where the message ends. It begins at [`header::control_start`].
         end: usize,
     },
     /// A PPP frame for the control side.
@@ -137,14 +139,14 @@ pub fn classify(
     datagram: &mut [u8],
     now_ms: u64,
 ) -> Uplink {
-    let header = match header::parse(datagram) {
+    let header = match header::parse_from(&from, datagram) {
         Ok(header) => header,
         Err(reason) => return Uplink::Drop(reason),
     };
     let Some(id) = TunnelId::new(header.tunnel()) else {
         return match header {
             Header::Control { tunnel, end } => Uplink::Control { tunnel, end },
-            Header::Data { .. } => Uplink::Drop(DropReason::UnknownTunnel),
+            Header::Data { .. } | Header::Pseudowire { .. } => Uplink::Drop(DropReason::UnknownTunnel),
         };
     };
     // The kernel may deliver to the wrong shard: a GSO super-packet with several tunnels goes whole to one socket.
@@ -156,12 +158,28 @@ pub fn classify(
         return Uplink::Drop(DropReason::UnknownTunnel);
     };
     // An LNS that we have dialled may answer from any port (RFC 2661 §8.1).
-    let may_be_answer = || matches!(header, Header::Control { .. }) && tunnel.shared.awaits_answer();
+    let may_be_answer = || {
+        matches!(header, Header::Control { .. })
+            && tunnel.shared.awaits_answer()
+            && header::transport(&from) == header::transport(&tunnel.peer)
+    };
     if tunnel.peer.ip() != from.ip() || (tunnel.peer.port() != from.port() && !may_be_answer()) {
         return Uplink::Drop(DropReason::Spoof);
     }
-    tunnel.shared.note_received(now_ms);
+    // In L2TPv3, only a message with the right cookie or digest shows that the peer is alive.
+    if !tunnel.is_v3 {
+        tunnel.shared.note_received(now_ms);
+    }
     match header {
+        Header::Data { .. } if tunnel.is_v3 => Uplink::Drop(DropReason::Version),
+        Header::Pseudowire { .. } if !tunnel.is_v3 => Uplink::Drop(DropReason::Version),
+        Header::Pseudowire { session, .. } => {
+            let Some(index) = table.find_session_again(id.get(), session) else {
+                return Uplink::Drop(DropReason::UnknownSession);
+            };
+            let verdict = classify_pseudowire(table, policy, (id, index), now_ms, datagram);
+            verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason))
+        }
         Header::Control { tunnel, end } => Uplink::Control { tunnel, end },
         Header::Data {
             session, ns, frame, ..
@@ -241,6 +259,47 @@ fn classify_data(
         });
     }
     classify_frame(table, policy, (tunnel, index), now_ms, frame, datagram)
+}
+
+/// A data message of a known L2TPv3 session.
+fn classify_pseudowire(
+    table: &mut ForwardingTable,
+    policy: &Policy,
+    (tunnel, index): (TunnelId, u32),
+    now_ms: u64,
+    datagram: &mut [u8],
+) -> Result<Uplink, DropReason> {
+    let id = table.session(index).id;
+    let wire = table
+        .wire_mut(tunnel.get(), id.get())
+        .ok_or(DropReason::Version)?;
+    let (format, transport) = (wire.pseudowire.receive, wire.pseudowire.transport);
+    let number = format.read(transport, datagram).map_err(|error| match error {
+        DataError::Cookie => DropReason::Cookie,
+        DataError::Sublayer => DropReason::Sublayer,
+        _ => DropReason::Runt,
+    })?;
+    let is_old = number.is_some_and(|number| !wire.receive.accept(number));
+    let session = table.session(index);
+    session.shared.note_received(now_ms);
+    table.tunnel_of(session).shared.note_received(now_ms);
+    let mut frame = format.header_len(transport)..datagram.len();
+    match session.shared.onward() {
+        _ if is_old => Err(DropReason::SequenceOld),
+        Some(to) => {
+            // The next LNS speaks version 2, where LCP needs the fields. They replace the end of the header.
+            if !datagram[frame.clone()].starts_with(&ADDRESS_CONTROL) {
+                frame.start -= ADDRESS_CONTROL.len();
+                datagram[frame.start..][..ADDRESS_CONTROL.len()].copy_from_slice(&ADDRESS_CONTROL);
+            }
+            Ok(Uplink::Onward {
+                session: index,
+                to,
+                frame,
+            })
+        }
+        None => classify_frame(table, policy, (tunnel, index), now_ms, frame, datagram),
+    }
 }
 
 /// Decrypts the MPPE packet of an encrypted session in place. Returns `false` if another node holds the keys.
@@ -418,7 +477,7 @@ fn is_recursion(table: &ForwardingTable, policy: &Policy, view: &View, packet: &
     if !table.is_endpoint(view.destination) {
         return false;
     }
-    if view.destination != IpAddr::V4(policy.own_address) {
+    if view.destination != IpAddr::V4(policy.own_address) || view.protocol == IP_PROTOCOL {
         return true;
     }
     let later_fragment = view.protocol == UDP && view.later_fragment;

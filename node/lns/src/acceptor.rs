@@ -10,6 +10,7 @@ use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::{Message, Sccrq};
+use holdfast_protocol::v3::{self, DigestError, Opening, Secrets};
 use holdfast_protocol::{Connection, Refusal, Secret, Settings, TunnelId};
 
 use super::{Now, rows};
@@ -25,6 +26,23 @@ pub struct LacProfile {
     pub secret: Option<Secret>,
     /// Whether unknown mandatory AVPs of vendors are tolerated.
     pub permissive: bool,
+    /// Whether such a LAC may use L2TPv2.
+    pub allows_v2: bool,
+    /// Whether it may use L2TPv3.
+    pub allows_v3: bool,
+    /// Whether it must authenticate every message, which only L2TPv3 can.
+    pub requires_digest: bool,
+    /// The secret that `secret` is replacing, for L2TPv3.
+    pub previous_secret: Option<Secret>,
+}
+
+impl LacProfile {
+    fn secrets(&self) -> Secrets {
+        Secrets {
+            current: self.secret.clone(),
+            previous: self.previous_secret.clone(),
+        }
+    }
 }
 
 /// An SCCRQ that parses, from a LAC that may open a tunnel.
@@ -36,6 +54,27 @@ pub struct Candidate {
     pub profile: LacProfile,
     /// Over its octets: tells a repeat from a restarted LAC.
     pub hash: u64,
+    /// Set if it is answered in L2TPv3.
+    pub v3: Option<Box<v3::Request>>,
+}
+
+impl Candidate {
+    /// The tunnel ID that the LAC has assigned.
+    pub fn peer_id(&self) -> u32 {
+        self.v3
+            .as_ref()
+            .map_or(self.sccrq.assigned_tunnel_id.get().into(), |request| {
+                request.peer_id()
+            })
+    }
+
+    /// The StopCCN that refuses it. `local` is any ID of ours.
+    pub fn refusal(&self, local: TunnelId, result: ResultCode) -> Refusal {
+        match &self.v3 {
+            Some(request) => request.refuse(local, &self.profile.secrets(), result),
+            None => Refusal::new(local, self.sccrq.assigned_tunnel_id, result),
+        }
+    }
 }
 
 /// A message without a tunnel id of ours.
@@ -44,7 +83,7 @@ pub enum First {
     /// A LAC that may opens a tunnel.
     Request(Box<Candidate>),
     /// A LAC that has not learnt our id gives up the tunnel for which it assigned this one (S-26).
-    Stop(TunnelId),
+    Stop(u32),
 }
 
 /// Why no tunnel comes of an SCCRQ.
@@ -61,6 +100,13 @@ pub enum Rejection {
     },
     /// The message is at fault, or the two sides cannot agree; the StopCCN to send.
     Refused(Refusal),
+    /// Its L2TPv3 digest does not fit the LAC's secret, so nothing is answered.
+    Unauthentic {
+        /// What it calls itself.
+        host_name: Vec<u8>,
+        /// What is wrong.
+        error: DigestError,
+    },
 }
 
 /// Reads a message with tunnel id 0. `local` is any id of ours, to be named in a refusal; `profile` finds the LAC by its host name.
@@ -70,8 +116,14 @@ pub enum Rejection {
 pub fn read(
     datagram: &[u8],
     local: TunnelId,
-    profile: impl FnOnce(&[u8]) -> Option<LacProfile>,
+    profile: impl Fn(&[u8]) -> Option<LacProfile>,
 ) -> Result<First, Rejection> {
+    if let Some(opening) = Opening::of(datagram) {
+        let known = opening.host_name().and_then(|name| profile(&name));
+        if !opening.allows_fallback() || known.as_ref().is_some_and(|profile| profile.allows_v3) {
+            return read_v3(&opening, hash(datagram), local, known);
+        }
+    }
     let Ok(Packet::Control(packet)) = header::decode(datagram) else {
         return Err(Rejection::Drop("not a control message"));
     };
@@ -91,7 +143,7 @@ pub fn read(
         }
         Ok(Message::Sccrq(sccrq)) => sccrq,
         Ok(Message::StopCcn(stop)) => {
-            let named = stop.assigned_tunnel_id.map(First::Stop);
+            let named = stop.assigned_tunnel_id.map(|id| First::Stop(id.get().into()));
             return named.ok_or(Rejection::Drop("StopCCN without an Assigned Tunnel ID"));
         }
         Ok(_) => return Err(Rejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
@@ -104,35 +156,108 @@ pub fn read(
         }
     };
     match known.filter(|profile| profile.allowed) {
+        Some(profile) if !profile.allows_v2 => Err(Rejection::Refused(Refusal::new(
+            local,
+            sccrq.assigned_tunnel_id,
+            other_version(3),
+        ))),
         Some(profile) => Ok(First::Request(Box::new(Candidate {
+            v3: None,
             sccrq,
             profile,
             hash: hash(datagram),
         }))),
-        None => {
-            let result = ResultCode::with_error(stop_result::NOT_AUTHORIZED, error_code::NONE, "unknown LAC");
-            Err(Rejection::NotAllowed {
-                refusal: Refusal::new(local, sccrq.assigned_tunnel_id, result),
-                host_name: sccrq.host_name,
-            })
-        }
+        None => Err(Rejection::NotAllowed {
+            refusal: Refusal::new(local, sccrq.assigned_tunnel_id, unknown_lac()),
+            host_name: sccrq.host_name,
+        }),
     }
 }
 
-/// The first row of the tunnel `local`, with the SCCRP in it.
+fn read_v3(
+    opening: &Opening<'_>,
+    hash: u64,
+    local: TunnelId,
+    known: Option<LacProfile>,
+) -> Result<First, Rejection> {
+    const UNREADABLE: Rejection =
+        Rejection::Drop("malformed L2TPv3 SCCRQ, or another message without a Control Connection ID");
+    let secrets = known.as_ref().map(LacProfile::secrets).unwrap_or_default();
+    let host_name = opening.host_name().unwrap_or_default();
+    let read = opening.read(
+        local,
+        &secrets,
+        known.as_ref().is_some_and(|profile| profile.permissive),
+    );
+    // A digest with the secret would let anybody guess it offline.
+    let signer = if matches!(read, Err(v3::Rejection::Digest(_))) {
+        Secrets::default()
+    } else {
+        secrets
+    };
+    let refuse = |result| opening.refuse(local, &signer, result).ok_or(UNREADABLE);
+    match (read, known.filter(|profile| profile.allowed)) {
+        (Ok(v3::First::Stop(id)), _) => Ok(First::Stop(id)),
+        (_, None) => Err(Rejection::NotAllowed {
+            refusal: refuse(unknown_lac())?,
+            host_name,
+        }),
+        (_, Some(profile)) if !profile.allows_v3 => Err(Rejection::Refused(refuse(other_version(2))?)),
+        (Ok(v3::First::Request(request)), Some(profile))
+            if profile.requires_digest && !request.is_authenticated() =>
+        {
+            let text = "message digest authentication is required";
+            Err(Rejection::Refused(refuse(ResultCode::with_error(
+                stop_result::NOT_AUTHORIZED,
+                error_code::NONE,
+                text,
+            ))?))
+        }
+        (Ok(v3::First::Request(request)), Some(profile)) => {
+            let sccrq = request.sccrq.clone();
+            Ok(First::Request(Box::new(Candidate {
+                sccrq,
+                profile,
+                hash,
+                v3: Some(request),
+            })))
+        }
+        (Err(v3::Rejection::Digest(error)), _) => Err(Rejection::Unauthentic { host_name, error }),
+        (Err(v3::Rejection::Refused(refusal)), _) => Err(Rejection::Refused(refusal)),
+        _ => Err(UNREADABLE),
+    }
+}
+
+fn unknown_lac() -> ResultCode {
+    ResultCode::with_error(stop_result::NOT_AUTHORIZED, error_code::NONE, "unknown LAC")
+}
+
+fn other_version(allowed: u16) -> ResultCode {
+    ResultCode::with_error(
+        stop_result::VERSION_UNSUPPORTED,
+        allowed,
+        format!("only L2TPv{allowed} is allowed for this LAC"),
+    )
+}
+
+/// The first row of the tunnel `local`, with the SCCRP in it. `fresh` is used only in L2TPv3.
 ///
 /// # Errors
 /// The StopCCN to send.
 pub fn first_row(
     now: Now,
     settings: Settings,
-    local: TunnelId,
+    (local, fresh): (TunnelId, v3::Local),
     candidate: &Candidate,
     from: SocketAddr,
     to: SocketAddr,
 ) -> Result<TunnelRow, Rejection> {
-    let connection =
-        Connection::respond(settings, now.monotonic, local, &candidate.sccrq).map_err(Rejection::Refused)?;
+    let previous = candidate.profile.previous_secret.clone();
+    let connection = match &candidate.v3 {
+        Some(request) => Connection::respond_v3(settings, previous, now.monotonic, (local, fresh), request),
+        None => Connection::respond(settings, now.monotonic, local, &candidate.sccrq),
+    };
+    let connection = connection.map_err(Rejection::Refused)?;
     Ok(TunnelRow {
         local: Some(to.into()),
         peer: Some(from.into()),
@@ -158,7 +283,7 @@ pub fn refuse(local: TunnelId, candidate: &Candidate, why: NoRoom) -> Refusal {
         NoRoom::Draining => (error_code::TRY_ANOTHER, "shutting down"),
     };
     let result = ResultCode::with_error(stop_result::GENERAL_ERROR, code, text);
-    Refusal::new(local, candidate.sccrq.assigned_tunnel_id, result)
+    candidate.refusal(local, result)
 }
 
 /// FNV-1a, 64 bits. The function is fixed: the row is read by other versions and other nodes. An attacker who could make
@@ -178,6 +303,11 @@ mod tests {
 
     const LNS: &str = "192.0.2.1:1701";
     const LAC: &str = "198.51.100.7:1701";
+    const FRESH: v3::Local = v3::Local {
+        router_id: 1,
+        id_suffix: 2,
+        nonce: [3; 16],
+    };
 
     fn id(id: u16) -> TunnelId {
         TunnelId::new(id).expect("not zero")
@@ -190,13 +320,17 @@ mod tests {
         lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
     }
 
-    fn known(secret: Option<Secret>) -> impl FnOnce(&[u8]) -> Option<LacProfile> {
+    fn known(secret: Option<Secret>) -> impl Fn(&[u8]) -> Option<LacProfile> {
         move |_| {
             Some(LacProfile {
                 name: "lac".into(),
                 allowed: true,
-                secret,
+                secret: secret.clone(),
                 permissive: false,
+                allows_v2: true,
+                allows_v3: false,
+                requires_digest: false,
+                previous_secret: None,
             })
         }
     }
@@ -214,12 +348,107 @@ mod tests {
         first_row(
             now,
             Settings::default(),
-            id(local),
+            (id(local), FRESH),
             candidate,
             address(from),
             address(LNS),
         )
         .expect("acceptable")
+    }
+
+    #[test]
+    fn v_07_the_profile_decides_the_version() {
+        let offer = |fallback| {
+            let offer = v3::Offer {
+                digest: None,
+                fallback,
+            };
+            let mut lac = Connection::initiate_v3(Settings::default(), Duration::ZERO, (id(7), FRESH), offer);
+            lac.accept(Duration::ZERO, lac.progress());
+            lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
+        };
+        let version = |datagram: &[u8], (allows_v2, allows_v3)| {
+            let profile = |name: &[u8]| {
+                known(None)(name).map(|profile| LacProfile {
+                    allows_v2,
+                    allows_v3,
+                    ..profile
+                })
+            };
+            match read(datagram, id(9), profile) {
+                Ok(First::Request(candidate)) => Ok(2 + u8::from(candidate.v3.is_some())),
+                Err(Rejection::Refused(refusal)) => Err(refusal.result.result),
+                other => panic!("{other:?}"),
+            }
+        };
+        let (profiles, refused) = (
+            [(true, false), (true, true), (false, true)],
+            Err(stop_result::VERSION_UNSUPPORTED),
+        );
+        assert_eq!(
+            profiles.map(|allowed| version(&sccrq(7, Settings::default()), allowed)),
+            [Ok(2), Ok(2), refused]
+        );
+        assert_eq!(
+            profiles.map(|allowed| version(&offer(true), allowed)),
+            [Ok(2), Ok(3), Ok(3)]
+        );
+        assert_eq!(
+            profiles.map(|allowed| version(&offer(false), allowed)),
+            [refused, Ok(3), Ok(3)]
+        );
+    }
+
+    fn v3_sccrq(secret: &str, digest: Option<v3::Algorithm>) -> Vec<u8> {
+        let settings = Settings {
+            secret: Some(Secret::new(secret)),
+            challenge: Some([7; 16]),
+            ..Settings::default()
+        };
+        let mut lac = Connection::initiate_v3(
+            settings,
+            Duration::ZERO,
+            (id(7), FRESH),
+            v3::Offer {
+                digest,
+                fallback: false,
+            },
+        );
+        lac.accept(Duration::ZERO, lac.progress());
+        lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
+    }
+
+    #[test]
+    fn a_profile_can_refuse_the_challenge_in_place_of_digests() {
+        let strict = |name: &[u8]| {
+            known(Some(Secret::new("s")))(name).map(|profile| LacProfile {
+                allows_v3: true,
+                requires_digest: true,
+                ..profile
+            })
+        };
+        assert!(matches!(
+            read(&v3_sccrq("s", Some(v3::Algorithm::Md5)), id(9), strict),
+            Ok(First::Request(_))
+        ));
+        assert!(matches!(
+            read(&v3_sccrq("s", None), id(9), strict),
+            Err(Rejection::Refused(_))
+        ));
+    }
+
+    #[test]
+    fn a_stranger_gets_no_digest_that_depends_on_the_secret() {
+        let refusal = |secret: &str| match read(
+            &v3_sccrq("guess", Some(v3::Algorithm::Md5)),
+            id(9),
+            known(Some(Secret::new(secret))),
+        ) {
+            Err(Rejection::Refused(refusal)) => refusal.octets,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(refusal("one"), refusal("two"));
+        assert_ne!(refusal("one"), refusal("guess"));
     }
 
     #[test]
@@ -268,7 +497,7 @@ mod tests {
         let refused = first_row(
             Now::default(),
             Settings::default(),
-            id(1),
+            (id(1), FRESH),
             &candidate,
             address(LAC),
             address(LNS),
@@ -322,7 +551,7 @@ mod tests {
             };
             read(&Message::StopCcn(stop).encode(header, None), id(9), known(None))
         };
-        assert!(matches!(stop(Some(id(0x1001))), Ok(First::Stop(peer)) if peer == id(0x1001)));
+        assert!(matches!(stop(Some(id(0x1001))), Ok(First::Stop(peer)) if peer == 0x1001));
         assert!(matches!(stop(None), Err(Rejection::Drop(_))));
     }
 }

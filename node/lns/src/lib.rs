@@ -40,6 +40,7 @@ pub mod terminate_cause;
 pub mod timeouts;
 pub mod timers;
 pub mod tunnel;
+pub mod v3;
 pub mod waiting;
 
 /// The clocks of an input.

@@ -12,8 +12,9 @@ use std::net::SocketAddr;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_protocol::TunnelId;
 
-/// What an SCCRQ is recognised by: the peer's address and port and the tunnel id that it assigned.
-pub type PeerKey = (SocketAddr, TunnelId);
+/// What an SCCRQ is recognised by: the peer's address and port and the tunnel ID that it assigned, which
+/// has 32 bits in L2TPv3.
+pub type PeerKey = (SocketAddr, u32);
 
 /// Duplicates of an SCCRQ that may come after the SCCCN: one that was overtaken on its way.
 const LATE_DUPLICATES: u32 = 1;

@@ -18,7 +18,7 @@ use holdfast_protocol::{
 
 use super::kind::L2tpCall;
 use super::session::{Grant, SEQUENCE_BLOCK};
-use super::{Now, access_line, granted, mppe, terminate_cause};
+use super::{Now, access_line, granted, mppe, terminate_cause, v3};
 
 /// What a tunnel's connection is born from.
 ///
@@ -84,12 +84,12 @@ pub fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
     let left = snapshot.deadline.map_or(0, |deadline| {
         u64::try_from(deadline.saturating_sub(now.monotonic).as_millis()).unwrap_or(u64::MAX)
     });
-    TunnelRow {
+    let mut row = TunnelRow {
         tunnel_id: u32::from(snapshot.local.get()),
         state: TunnelState::HalfOpen.into(),
         created_ms: now.table_ms,
         deadline_ms: now.table_ms + left,
-        peer_tunnel_id: snapshot.peer.tunnel.map_or(0, |id| u32::from(id.get())),
+        peer_tunnel_id: peer_tunnel_id(connection).unwrap_or(0),
         host_name: snapshot.peer.host_name,
         vendor_name: snapshot.peer.vendor_name.unwrap_or_default(),
         firmware: snapshot.peer.firmware.map_or(0, u32::from),
@@ -112,7 +112,19 @@ pub fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
             })
             .collect(),
         ..TunnelRow::default()
-    }
+    };
+    row.set_control(connection.control().map(v3::control_row));
+    row
+}
+
+/// The ID that the peer has assigned, in either version.
+pub(crate) fn peer_tunnel_id(connection: &Connection) -> Option<u32> {
+    let id = connection.peer().tunnel?;
+    Some(
+        connection
+            .control()
+            .map_or(id.get().into(), |control| control.peer_id),
+    )
 }
 
 /// The row's state for a connection's.

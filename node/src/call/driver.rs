@@ -4,6 +4,9 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use holdfast_protocol::v3::Transport;
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
+use socket2::{Domain, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
@@ -29,7 +32,15 @@ pub async fn dial(lns: SocketAddr, plan: Plan, tell: impl FnMut(Done)) -> Option
 async fn call(lns: SocketAddr, plan: Plan, mut tell: impl FnMut(Done)) -> io::Result<Option<Failure>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let socket = connect(lns).await?;
+    let is_over_ip = plan
+        .v3
+        .as_ref()
+        .is_some_and(|dialling| dialling.transport == Transport::Ip);
+    let socket = if is_over_ip {
+        connect_raw(lns)?
+    } else {
+        connect(lns).await?
+    };
     let started = Instant::now();
     let mut call = Call::dial(Duration::ZERO, plan, rand::random::<[u8; 16]>());
     let mut buffer = vec![0; DATAGRAM_MAX];
@@ -47,7 +58,11 @@ async fn call(lns: SocketAddr, plan: Plan, mut tell: impl FnMut(Done)) -> io::Re
         }
         tokio::select! {
             received = socket.recv(&mut buffer) => match received {
-                Ok(length) => call.handle_input(started.elapsed(), &buffer[..length]),
+                Ok(length) => {
+                    // A raw IPv4 socket delivers the IP header too.
+                    let start = if is_over_ip && lns.is_ipv4() { usize::from(buffer[0] & 0x0f) * 4 } else { 0 };
+                    call.handle_input(started.elapsed(), &buffer[start.min(length)..length]);
+                }
                 Err(error) => call.handle_unreachable(started.elapsed(), explain(lns, &error)),
             },
             () = tokio::time::sleep_until(started + call.poll_timeout()) => {}
@@ -67,6 +82,18 @@ async fn connect(lns: SocketAddr) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind(own).await?;
     socket.connect(lns).await?;
     Ok(socket)
+}
+
+/// A raw socket for IP protocol 115. It sends and receives like a connected UDP socket.
+fn connect_raw(lns: SocketAddr) -> io::Result<UdpSocket> {
+    let protocol = Some(i32::from(IP_PROTOCOL).into());
+    let socket =
+        crate::io::host::with_raw_sockets(|| Socket::new(Domain::for_address(lns), Type::RAW, protocol));
+    let socket = socket
+        .map_err(|error| io::Error::other(format!("IP protocol 115 needs root or CAP_NET_RAW: {error}")))?;
+    socket.set_nonblocking(true)?;
+    socket.connect(&SocketAddr::new(lns.ip(), 0).into())?;
+    UdpSocket::from_std(socket.into())
 }
 
 fn explain(lns: SocketAddr, error: &io::Error) -> String {

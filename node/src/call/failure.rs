@@ -9,6 +9,7 @@ use std::time::Duration;
 use holdfast_ppp::{Cause, ClientFailure};
 use holdfast_protocol::avp::{DisconnectCause, ResultCode};
 use holdfast_protocol::iana::{call_result, disconnect, error_code, stop_result};
+use holdfast_protocol::v3::iana::call_result as v3;
 use holdfast_protocol::{CallEnd, CloseReason};
 
 use super::{ECHOES, Step};
@@ -90,7 +91,7 @@ impl Failure {
             }
             (Reason::Silence(_), Step::Tunnel) => {
                 "check that the LNS is running, that it is configured to accept this LAC, and that no \
-                 firewall blocks its UDP port"
+                 firewall blocks L2TP; in L2TPv3, a wrong tunnel secret gets no answer either"
             }
             (Reason::Tunnel { end, has_secret }, Step::Tunnel) => match (end, has_secret) {
                 (CloseReason::Local(ours), true) if is_unauthorized(ours) => {
@@ -142,6 +143,9 @@ impl fmt::Display for Reason {
                 write!(f, "the LNS ended the session: ")?;
                 result(f, call_result_text(cdn.result.result), &cdn.result)?;
                 cdn.disconnect.iter().try_for_each(|cause| ppp_cause(f, cause))
+            }
+            Self::Call(CallEnd::Local(ours)) if ours.result == v3::UNSUPPORTED_TYPE => {
+                write!(f, "{}", Escaped(&ours.text))
             }
             Self::Call(CallEnd::Local(ours)) => {
                 write!(f, "protocol error in a message from the LNS: ")?;
@@ -298,6 +302,9 @@ fn call_result_text(result: u16) -> &'static str {
         call_result::NOT_ESTABLISHED_IN_TIME => "not established in time",
         call_result::NO_FRAMING => "no appropriate framing detected",
         call_result::STATE_MACHINE_ERROR => "state machine error",
+        call_result::LOST_TIE_BREAKER => "lost the tie breaker",
+        v3::UNSUPPORTED_TYPE => "pseudowire type not supported",
+        v3::SEQUENCING_WITHOUT_SUBLAYER => "sequencing needs a sublayer",
         _ => "unknown result",
     }
 }

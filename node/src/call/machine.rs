@@ -12,6 +12,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::{self, DataHeader, Packet};
 use holdfast_protocol::iana::{bearer, call_result, framing, stop_result};
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Ocrq};
+use holdfast_protocol::v3::{self, Transport};
 use holdfast_protocol::{
     Connection, Dial, Event, ExtendedEvent, Secret, SessionId, Settings, State, TunnelId,
 };
@@ -19,6 +20,7 @@ use holdfast_protocol::{
 use super::encryption::Encryption;
 use super::ping::{Next, Pings};
 use super::{Achievement, Done, ECHOES, Failure, Plan, Reason, Step};
+use crate::dataplane::header::control_start;
 
 /// How long the far end may take over the end of PPP, and again over that of the tunnel.
 const FAREWELL: Duration = Duration::from_secs(3);
@@ -56,8 +58,8 @@ pub struct Call {
     session: SessionId,
     /// The LNS's, once it has taken the call, and while it has it.
     peer: Option<SessionId>,
-    /// The next Ns of a data message, if the OCCN has asked for sequence numbers.
-    data_ns: Option<u16>,
+    /// The next Ns of a data message, if the LNS has asked for sequence numbers.
+    data_ns: Option<u32>,
     client: Option<Client>,
     /// Set if the LNS has negotiated MPPE.
     encryption: Option<Encryption>,
@@ -90,10 +92,22 @@ impl Call {
             connect_timeout: plan.timeout * 2,
             ..Settings::default()
         };
+        let connection = match &plan.v3 {
+            Some(dialling) => {
+                let [a, b, c, d, e, f, ..] = random.block();
+                let fresh = v3::Local {
+                    router_id: u32::from_be_bytes([a, b, c, d]),
+                    id_suffix: u16::from_be_bytes([e, f]),
+                    nonce: random.block(),
+                };
+                Connection::initiate_v3(settings, now, (tunnel, fresh), dialling.offer)
+            }
+            None => Connection::initiate(settings, now, tunnel),
+        };
         let mut call = Self {
             plan,
             random,
-            connection: Connection::initiate(settings, now, tunnel),
+            connection,
             session,
             peer: None,
             data_ns: None,
@@ -145,6 +159,44 @@ impl Call {
 
     /// A datagram from the LNS's address.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
+        match self.connection.control() {
+            Some(_) => self.handle_v3(now, datagram),
+            None => self.handle_v2(now, datagram),
+        }
+        self.settle(now);
+    }
+
+    fn transport(&self) -> Transport {
+        self.plan
+            .v3
+            .as_ref()
+            .map_or(Transport::Udp, |dialling| dialling.transport)
+    }
+
+    fn handle_v3(&mut self, now: Duration, datagram: &[u8]) {
+        let (transport, own) = (
+            self.transport(),
+            v3::session_id((self.connection.local(), self.session)),
+        );
+        let format = self.connection.pseudowire(self.session).map(|wire| wire.receive);
+        match (transport.session_id(datagram), format) {
+            (None, _) => {
+                let message = datagram.get(control_start(transport)..).unwrap_or_default();
+                // Over IP, this socket also gets the packets of other connections, and its own if the LNS is on this host.
+                // The connection drops those that have another ID.
+                if v3::Opening::of(message).is_none() {
+                    let _ = self.connection.handle_input(now, message);
+                }
+            }
+            (Some(id), Some(format)) if id == own && format.read(transport, datagram).is_ok() => {
+                self.connection.note_received(now);
+                self.handle_frame(now, &datagram[format.header_len(transport)..]);
+            }
+            (Some(_), _) => {}
+        }
+    }
+
+    fn handle_v2(&mut self, now: Duration, datagram: &[u8]) {
         let tunnel = self.connection.local();
         match header::decode(datagram) {
             // An LNS that could not read our id answers to none.
@@ -158,7 +210,6 @@ impl Call {
             }
             Ok(_) | Err(_) => {}
         }
-        self.settle(now);
     }
 
     /// The network says that nothing gets there. Once the LNS has answered that may pass.
@@ -203,6 +254,14 @@ impl Call {
                         self.data_ns = occn.sequencing_required.then_some(0);
                         self.handle_tunnel_event(now, Event::CallAnswered { local, peer });
                     }
+                    ExtendedEvent::DigestRefused(error) if self.step == Step::Tunnel => {
+                        self.fail(
+                            now,
+                            Reason::Unreachable(format!(
+                                "the LNS has answered, but {error}; check the tunnel secret"
+                            )),
+                        );
+                    }
                     _ => {}
                 }
             }
@@ -225,6 +284,7 @@ impl Call {
     fn transmit(&mut self, now: Duration) {
         self.connection.accept(now, self.connection.progress());
         while let Some(datagram) = self.connection.poll_transmit(now) {
+            let datagram = [&v3::CONTROL_OVER_IP[..control_start(self.transport())], &datagram].concat();
             self.outputs.push_back(Output::Send(Secret::new(datagram)));
         }
     }
@@ -241,22 +301,50 @@ impl Call {
         match event {
             Event::Established => {
                 let lns = self.connection.peer().host_name.clone();
-                self.advance(now, Step::Session, Some(Achievement::Tunnel { lns }));
+                self.advance(
+                    now,
+                    Step::Session,
+                    Some(Achievement::Tunnel {
+                        lns,
+                        is_v3: self.connection.control().is_some(),
+                    }),
+                );
                 // Refused where a StopCCN came along: that is the next event.
                 let _ = match self.plan.outgoing.clone() {
                     Some(number) => {
                         self.connection
                             .place_outgoing_call(now, self.session, self.request(number))
                     }
-                    None => self.connection.place_call(now, self.session, self.offer()),
+                    None => {
+                        let random = u128::from_be_bytes(self.random.block()) as u64;
+                        let wire = self.plan.v3.as_ref().map(|dialling| dialling.pseudowire(random));
+                        self.connection.place_pseudowire(
+                            now,
+                            self.session,
+                            self.offer(),
+                            wire.unwrap_or_default(),
+                        )
+                    }
                 };
             }
             Event::CallAnswered { peer, .. } => {
                 self.peer = Some(peer);
-                let ids = self.connection.peer().tunnel.map(|tunnel| Achievement::Session {
-                    tunnel,
-                    session: peer,
-                });
+                let ids = match self
+                    .connection
+                    .control()
+                    .zip(self.connection.pseudowire(self.session))
+                {
+                    Some((control, wire)) => {
+                        self.data_ns = wire.send.sequencing.then_some(0);
+                        Some((control.peer_id, wire.peer_id))
+                    }
+                    None => self
+                        .connection
+                        .peer()
+                        .tunnel
+                        .map(|tunnel| (tunnel.get().into(), peer.get().into())),
+                };
+                let ids = ids.map(|(tunnel, session)| Achievement::Session { tunnel, session });
                 self.advance(now, Step::Link, ids);
                 let client = Client::dial(now, self.plan.login.clone(), self.random.block());
                 self.client.insert(client).accept_mppe();
@@ -364,13 +452,20 @@ impl Call {
         let ids = self.connection.peer().tunnel.zip(self.peer);
         let ns = self.data_ns;
         self.data_ns = ns.map(|ns| ns.wrapping_add(1));
-        let datagram = ids.and_then(|(tunnel, session)| {
-            DataHeader {
-                ns,
-                ..DataHeader::short(tunnel, session)
-            }
-            .message(frame)
-        });
+        let datagram = ids.and_then(
+            |(tunnel, session)| match self.connection.pseudowire(self.session) {
+                Some(wire) => {
+                    let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
+                    wire.is_active()
+                        .then(|| wire.send.message(self.transport(), wire.peer_id, ns, frame))
+                }
+                None => DataHeader {
+                    ns: ns.map(|ns| ns as u16),
+                    ..DataHeader::short(tunnel, session)
+                }
+                .message(frame),
+            },
+        );
         self.outputs
             .extend(datagram.map(|datagram| Output::Send(Secret::new(datagram))));
     }

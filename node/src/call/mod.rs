@@ -23,7 +23,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use holdfast_ppp::{AuthMethod, Login};
-use holdfast_protocol::{Secret, SessionId, TunnelId};
+use holdfast_protocol::Secret;
 
 pub use driver::dial;
 pub use failure::{Failure, Reason};
@@ -48,6 +48,8 @@ pub struct Plan {
     pub calling_number: Option<Vec<u8>>,
     /// Request an outgoing call to this number, instead of an incoming call.
     pub outgoing: Option<Vec<u8>>,
+    /// Set if L2TPv3 is offered.
+    pub v3: Option<crate::lns::v3::Dialling>,
     /// What to ping, at most [`MAX_TARGETS`]. Empty: the LNS's own address inside the session.
     pub targets: Vec<Ipv4Addr>,
     /// When the attempt is given up. To end it properly takes some seconds more at worst.
@@ -77,9 +79,9 @@ pub struct Done {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Achievement {
     /// With an LNS of this Host Name: any octets.
-    Tunnel { lns: Vec<u8> },
+    Tunnel { lns: Vec<u8>, is_v3: bool },
     /// By the LNS's own ids, which its operator sees too.
-    Session { tunnel: TunnelId, session: SessionId },
+    Session { tunnel: u32, session: u32 },
     /// `None`: the LNS wanted no proof.
     Authentication(Option<AuthMethod>),
     /// The subscriber's address, and the LNS's if it told.

@@ -29,6 +29,7 @@ fn plan() -> Plan {
         login: Login::new(*b"ada", holdfast_ppp::Secret::new(*b"hunter2")).expect("short"),
         calling_number: None,
         outgoing: None,
+        v3: None,
         targets: Vec::new(),
         timeout: Duration::from_secs(30),
     }
@@ -280,10 +281,13 @@ fn a_good_call_goes_through_every_step_and_ends_in_order() {
     );
     assert_eq!(world.play(), None);
     let expected = [
-        Achievement::Tunnel { lns: b"lns".to_vec() },
+        Achievement::Tunnel {
+            lns: b"lns".to_vec(),
+            is_v3: false,
+        },
         Achievement::Session {
-            tunnel: TUNNEL,
-            session: SESSION,
+            tunnel: TUNNEL.get().into(),
+            session: SESSION.get().into(),
         },
         Achievement::Authentication(Some(AuthMethod::Pap)),
         Achievement::Address {

@@ -1,5 +1,7 @@
 //! `holdfast call`: the arguments of a test call, and the output for its steps.
 
+mod v3;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -51,6 +53,8 @@ pub struct CallArgs {
     /// Request an outgoing call (OCRQ) to this number, instead of an incoming call
     #[arg(long, value_name = "NUMBER", value_parser = parse_name, conflicts_with = "calling_number")]
     outgoing: Option<String>,
+    #[command(flatten)]
+    v3: v3::V3Args,
     /// Give up after this time, from 1s to 10m
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_timeout)]
     timeout: Duration,
@@ -154,6 +158,10 @@ fn plan(args: CallArgs) -> Result<Plan, CliError> {
         )));
     }
     let secret = password::given(args.secret_file.as_deref(), "HOLDFAST_CALL_SECRET")?;
+    let has_secret = secret.as_ref().is_some_and(|secret| !secret.is_empty());
+    let v3 = args
+        .v3
+        .dialling(&args.user, has_secret, args.outgoing.is_some())?;
     let password = match password::given(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")? {
         Some(password) => Some(password),
         None => password::ask(&format!("Password for {}: ", Escaped(args.user.as_bytes())))?,
@@ -163,9 +171,11 @@ fn plan(args: CallArgs) -> Result<Plan, CliError> {
         CliError::Usage(text.to_owned())
     })?;
     let login = Login::new(args.user, holdfast_ppp::Secret::new(password));
+    let secret = secret.filter(|secret| !secret.is_empty()).map(Secret::new);
     Ok(Plan {
+        v3,
         host_name: args.host_name.into_bytes(),
-        secret: secret.filter(|secret| !secret.is_empty()).map(Secret::new),
+        secret,
         login: login.map_err(|error| CliError::Usage(error.to_string()))?,
         calling_number: args.calling_number.map(String::into_bytes),
         outgoing: args.outgoing.map(String::into_bytes),
@@ -205,7 +215,13 @@ fn method_name(method: AuthMethod) -> &'static str {
 /// For people: what, how, and how long it took.
 fn as_line(done: &Done) -> String {
     let (name, text) = match &done.what {
-        Achievement::Tunnel { lns } => ("tunnel", format!("established with \"{}\"", Escaped(lns))),
+        Achievement::Tunnel { lns, is_v3 } => {
+            let version = if *is_v3 { " in L2TPv3" } else { "" };
+            (
+                "tunnel",
+                format!("established with \"{}\"{version}", Escaped(lns)),
+            )
+        }
         Achievement::Session { tunnel, session } => ("session", format!("{tunnel}/{session} at the LNS")),
         Achievement::Authentication(None) => ("authentication", "not requested by the LNS".to_owned()),
         Achievement::Authentication(Some(method)) => (
@@ -242,9 +258,11 @@ fn milliseconds(time: Duration) -> String {
 
 fn as_json(done: &Done) -> Value {
     let mut step = match &done.what {
-        Achievement::Tunnel { lns } => json!({"step": "tunnel", "lns": names::text(lns)}),
+        Achievement::Tunnel { lns, is_v3 } => {
+            json!({"step": "tunnel", "lns": names::text(lns), "version": if *is_v3 { 3 } else { 2 }})
+        }
         Achievement::Session { tunnel, session } => {
-            json!({"step": "session", "tunnel_id": tunnel.get(), "session_id": session.get()})
+            json!({"step": "session", "tunnel_id": tunnel, "session_id": session})
         }
         Achievement::Authentication(method) => {
             json!({"step": "authentication", "method": method.map(method_name)})
@@ -312,6 +330,7 @@ mod tests {
         let done = Done {
             what: Achievement::Tunnel {
                 lns: b"a\n\x1b[2J".to_vec(),
+                is_v3: false,
             },
             took: Duration::from_micros(1500),
         };
@@ -321,7 +340,7 @@ mod tests {
         );
         assert_eq!(
             as_json(&done),
-            json!({"step": "tunnel", "lns": "a\n\x1b[2J", "seconds": 0.0015})
+            json!({"step": "tunnel", "lns": "a\n\x1b[2J", "version": 2, "seconds": 0.0015})
         );
     }
 }

@@ -244,7 +244,7 @@ fn tunnels(client: &mut Client) -> Result<Vec<TunnelInfo>, CliError> {
     let mut tunnels = Vec::new();
     client.request(Request::Tunnels, |reply| match reply {
         Reply::Tunnel(tunnel) => {
-            tunnels.push(tunnel);
+            tunnels.push(*tunnel);
             Ok(())
         }
         _ => Err(query::unexpected()),

@@ -31,10 +31,11 @@ pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
         ("UNACKED", Right),
         ("WINDOW", Right),
         ("AGE", Right),
+        ("L2TP", Left),
         ("IPSEC", Left),
     ]);
     let pick = |reply| match reply {
-        Reply::Tunnel(info) => Some(info),
+        Reply::Tunnel(info) => Some(*info),
         _ => None,
     };
     list(
@@ -45,7 +46,7 @@ pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     )
 }
 
-fn tunnel_row(info: &TunnelInfo) -> [String; 13] {
+fn tunnel_row(info: &TunnelInfo) -> [String; 14] {
     [
         info.tunnel_id.to_string(),
         info.peer.clone(),
@@ -59,6 +60,10 @@ fn tunnel_row(info: &TunnelInfo) -> [String; 13] {
         info.unacknowledged.to_string(),
         info.peer_window.to_string(),
         human::duration(info.age_seconds),
+        match (info.version, info.transport.as_str()) {
+            (3, transport) => format!("v3/{transport}"),
+            _ => "v2".to_owned(),
+        },
         info.ipsec
             .as_ref()
             .map_or_else(String::new, |ipsec| ipsec.text.clone()),

@@ -207,7 +207,15 @@ fn packet(from: SocketAddr, to: SocketAddr, datagram: &[u8]) -> Option<Vec<u8>> 
         }
         _ => return None,
     };
-    for word in [from.port(), to.port(), length, 0] {
+    // L2TPv3 over IP has no ports, and is shown as if it used UDP.
+    let port = |end: SocketAddr| {
+        if end.port() == 0 {
+            holdfast_protocol::iana::UDP_PORT
+        } else {
+            end.port()
+        }
+    };
+    for word in [port(from), port(to), length, 0] {
         packet.extend(word.to_be_bytes());
     }
     packet.extend_from_slice(datagram);

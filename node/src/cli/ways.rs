@@ -18,7 +18,7 @@ type EgressPath = (String, SocketAddr, u16);
 
 /// Says so if the narrowest path has no room for what sessions may carry.
 pub fn narrow(config: &Config) -> Option<String> {
-    let room = |(_, peer, mtu): &EgressPath| path::room(*mtu, path::overhead(peer, false));
+    let room = |(_, peer, mtu): &EgressPath| path::room(*mtu, path::overhead(peer));
     let egress = egress_paths(config).into_iter().min_by_key(room)?;
     let (room, wanted) = (room(&egress), config.ppp.mtu);
     let (name, peer, mtu) = egress;
@@ -27,7 +27,7 @@ pub fn narrow(config: &Config) -> Option<String> {
             "{name} has an MTU of {mtu} bytes, which leaves {room} bytes for subscriber packets, less than \
              [ppp] mtu = {wanted}; larger packets are fragmented, or their sender gets an ICMP error. To \
              avoid this, raise the path MTU to the LACs to {}",
-            u32::from(wanted) + u32::from(path::overhead(&peer, false))
+            u32::from(wanted) + u32::from(path::overhead(&peer))
         )
     })
 }

@@ -51,6 +51,8 @@ pub struct Process {
     pub has_tun: bool,
     /// The TUN device's state in words.
     pub tun_text: String,
+    /// Whether the sockets for L2TPv3 over IP are open.
+    pub over_ip: super::OverIp,
     /// What the packet threads let pass, with its counters.
     pub filters: ArcSwap<Filters>,
     /// Traffic counters as last written.
@@ -194,6 +196,7 @@ impl NodeBackend {
         let said = |one: &Hindrance| !self.process.has_tun && *one == Hindrance::NoWayToCore;
         warnings.extend(hindrances.filter(|one| !said(one)).map(|one| one.text()));
         warnings.extend(ipsec::warnings(shared));
+        warnings.extend(self.process.over_ip.warning(&shared.engine.config.load()));
         warnings.extend(self.process.unsupervised());
         warnings.extend(health::unwatched(&self.process.pulses));
         warnings.extend(shared.engine.subscribers.unknown_names().warning());
@@ -572,7 +575,16 @@ fn tunnel_info(id: TunnelId, row: &TunnelRow, sessions: usize, shards: usize, no
     };
     TunnelInfo {
         tunnel_id: id.get(),
-        peer_tunnel_id: row.peer_tunnel_id as u16,
+        peer_tunnel_id: row.peer_tunnel_id,
+        version: if row.is_v3() { 3 } else { 2 },
+        transport: if row.peer.as_ref().is_some_and(|peer| peer.port == 0) {
+            "ip"
+        } else {
+            "udp"
+        }
+        .into(),
+        digest: crate::lns::v3::control(row)
+            .and_then(|control| Some(format!("{:?}", control.digest?).to_lowercase())),
         peer: shown(crate::lns::rows::peer(row).map(Into::into).as_ref()),
         local: shown(row.local.as_ref()),
         profile: row.profile.clone(),

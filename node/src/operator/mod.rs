@@ -27,6 +27,7 @@ pub mod leader_orders;
 pub mod link_resets;
 pub mod membership;
 pub mod observer;
+mod over_ip;
 mod reload;
 pub mod role;
 mod search;
@@ -45,6 +46,7 @@ use crate::config::Config;
 
 pub use backend::{NodeBackend, Process};
 pub use health::Watched;
+pub use over_ip::OverIp;
 
 /// Where the configuration came from, so that it can be read again.
 #[derive(Clone)]

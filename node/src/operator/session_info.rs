@@ -62,7 +62,8 @@ pub fn tell(
         filter_rules: service.rules,
         tunnel_id: tunnel.get(),
         session_id: session.get(),
-        peer_session_id: row.peer_session_id as u16,
+        peer_session_id: row.peer_session_id,
+        pseudowire: pseudowire_info(row),
         user: row.user().map_or_else(String::new, names::text),
         address: ppp
             .and_then(|_| forwarding::address(row))
@@ -132,4 +133,18 @@ pub fn state(row: &SessionRow) -> &'static str {
             "negotiating"
         }
     }
+}
+
+fn pseudowire_info(row: &SessionRow) -> Option<crate::api::types::PseudowireInfo> {
+    let wire = crate::lns::v3::pseudowire(row)?;
+    Some(crate::api::types::PseudowireInfo {
+        // Both are the tunnel ID followed by the session ID.
+        local_session_id: row.nas_port,
+        remote_end_id: crate::lns::v3::remote_end_text(&wire.remote_end_id),
+        cookie_bytes_down: wire.send.cookie.as_bytes().len() as u8,
+        cookie_bytes_up: wire.receive.cookie.as_bytes().len() as u8,
+        sublayer: wire.send.sublayer,
+        sequencing: wire.send.sequencing,
+        circuit_active: wire.is_active(),
+    })
 }

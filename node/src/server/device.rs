@@ -131,6 +131,7 @@ pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
         return None;
     }
     let mut ports: Vec<u16> = config.node.listen.iter().map(SocketAddr::port).collect();
+    ports.extend(config.uses_ip_transport().then_some(0));
     ports.sort_unstable();
     ports.dedup();
     let made = Untracked::make(&config.tun.name, &ports);

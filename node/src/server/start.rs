@@ -139,7 +139,8 @@ impl Node {
         let tun = open_tun(&config, count, claim.tun.take())?;
         front.open_on_tun(&config).await?;
         let untracked = pass_over(&config, tun.is_ok());
-        let sockets = SocketGroup::adopt(&config.node.listen, count, std::mem::take(&mut claim.sockets))?;
+        let mut sockets = SocketGroup::adopt(&config.node.listen, count, std::mem::take(&mut claim.sockets))?;
+        let over_ip = crate::operator::OverIp::open(&config, &mut sockets);
         let own = what_to_leave(&config, &sockets, tun.as_ref().ok(), &mut claim);
         let coa = CoaSocket::open(&config.coa.listen)?;
         let pulses = Arc::new(Pulses::default());
@@ -229,6 +230,7 @@ impl Node {
             started: clock::since_boot(),
             has_tun,
             tun_text,
+            over_ip,
             filters: ArcSwap::from(filters),
             history: History::start(common.clone(), checkpoint.clone())?,
             checkpoint,

@@ -59,13 +59,16 @@ pub fn carried(common: &Common, tunnel: TunnelId, row: &SessionRow) -> u16 {
         .as_ref()
         .filter(|_| !common.table.published().owns(tunnel));
     let told = members.and_then(|members| members.reports().way(owner, facts.peer.ip()));
-    let overhead = path::overhead(&facts.peer, row.sequencing_required);
+    let encapsulation = crate::lns::v3::encapsulation(&facts.peer, facts.peer_tunnel, row);
+    let overhead = encapsulation.map_or(path::overhead(&facts.peer), |known| {
+        known.overhead(&facts.peer, row.sequencing_required)
+    });
     path::room(told.unwrap_or_else(|| facts.shared.path_mtu()), overhead)
 }
 
 /// Says once of each size that it is less than sessions may have.
 fn say(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
-    let overhead = path::overhead(&tunnel.peer, false);
+    let overhead = path::overhead(&tunnel.peer);
     let room = path::room(mtu, overhead);
     if room >= wanted || said.len() >= SAID_MAX || !said.insert(room) {
         return;

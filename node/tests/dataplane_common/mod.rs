@@ -82,7 +82,7 @@ impl Lns {
             tunnel: tunnel_id(id),
             peer,
             local: Some(local),
-            peer_tunnel: tunnel_id(id),
+            is_v3: false,
             shared: Arc::new(TunnelShared::default()),
         };
         self.update(TableUpdate::Tunnel(entry));
@@ -93,7 +93,7 @@ impl Lns {
         SessionEntry {
             tunnel: tunnel_id(tunnel),
             session: session_id(session),
-            peer_session: session_id(session),
+            encapsulation: holdfast::dataplane::Encapsulation::V2(tunnel_id(tunnel), session_id(session)),
             open: true,
             ipv6: true,
             interface_id: 1,

@@ -76,6 +76,7 @@ pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std
     let bed = Bed::build(&chaos::Settings {
         ipsec: false,
         mppe: false,
+        l2tpv3: None,
         program: setting.program.clone(),
         next_program: None,
         nodes: NODES,

@@ -5,6 +5,7 @@ mod client;
 mod encrypted;
 mod lac;
 mod scripted;
+pub mod v3;
 
 pub use client::{Client, Event, Fall};
 pub use encrypted::PACKETS_PER_PING;

@@ -24,10 +24,10 @@ use super::lines::{self, FarEnd};
 use super::membership;
 use super::mesh::{self, Mesh};
 use super::next_lns;
-use super::node::{Common, Node, View};
+use super::node::{Common, Node, View, lac_keys};
 use super::relay::Relay;
 use super::router::{Router, Routers, Side};
-use super::scenarios::{ipsec, mppe, radius};
+use super::scenarios::{ipsec, l2tpv3, mppe, radius};
 use super::wall;
 use crate::lab::freeradius::FreeRadius;
 use crate::lab::namespace::Namespace;
@@ -73,6 +73,8 @@ pub struct Settings {
     pub ipsec: bool,
     /// The subscribers must use MPPE.
     pub mppe: bool,
+    /// The transport of the simulated LACs, if they use L2TPv3.
+    pub l2tpv3: Option<crate::caller::v3::Transport>,
     /// The nodes dial out themselves.
     pub lines: bool,
     pub seed: u64,
@@ -161,7 +163,11 @@ impl Bed {
             false => None,
         };
         let far_end = match settings.lines {
-            true => Some(FarEnd::start(&settings.program, &lac, settings.mppe)?),
+            true => Some(FarEnd::start(
+                &settings.program,
+                &lac,
+                lac_keys(settings.mppe, settings.l2tpv3.is_some()),
+            )?),
             false => None,
         };
         let start = |namespace, number| {
@@ -192,6 +198,7 @@ impl Bed {
                 ipv6,
                 ipsec: settings.ipsec,
                 mppe: settings.mppe,
+                l2tpv3: settings.l2tpv3,
                 sections: [
                     (settings.radius, radius::sections as fn() -> String),
                     (settings.onward, next_lns::sections),
@@ -309,6 +316,14 @@ impl Bed {
             user: user.into(),
             password: password.into(),
             ..Plan::default()
+        }
+    }
+
+    /// Switches the simulated LACs to L2TPv3, if the nodes expect that.
+    pub fn with_version(&self, plan: Plan) -> Plan {
+        match self.common.l2tpv3 {
+            Some(transport) => l2tpv3::plan(plan, transport),
+            None => plan,
         }
     }
 

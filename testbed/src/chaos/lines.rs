@@ -23,13 +23,13 @@ const POLL: Duration = Duration::from_millis(50);
 /// What the nodes of the cluster say of them.
 pub fn sections() -> String {
     let line = |number: usize| {
-        let outgoing = if number.is_multiple_of(2) {
+        let keys = if number.is_multiple_of(2) {
             "call_number = \"0800\"\n"
         } else {
-            ""
+            "versions = [2, 3]\n"
         };
         format!(
-            "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\nmppe = \"optional\"\n{outgoing}\n"
+            "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\nmppe = \"optional\"\n{keys}\n"
         )
     };
     (1..=LINES).map(line).collect()
@@ -44,19 +44,15 @@ pub struct FarEnd {
 }
 
 impl FarEnd {
-    /// Starts it where the LACs are. The lines agree to MPPE if it asks for that.
-    pub fn start(program: &Path, lac: &Namespace, mppe: bool) -> Result<Self> {
+    /// Starts it where the LACs are. The lines agree to MPPE and to L2TPv3 if its `[[lac]]` has them.
+    pub fn start(program: &Path, lac: &Namespace, lac_keys: &'static str) -> Result<Self> {
         lac.ip(&format!("addr add {ADDRESS}/32 dev lo"))?;
         let user = |number: usize| format!("[[user]]\nname = \"line{number}\"\npassword = \"line\"\n\n");
         let settings = Settings {
             shards: 1,
             listen: Some((ADDRESS, 1701).into()),
             pool: "100.120.0.0/16",
-            lac: if mppe {
-                super::scenarios::mppe::LAC
-            } else {
-                Settings::default().lac
-            },
+            lac: lac_keys,
             sections: (1..=LINES).map(user).collect(),
             launcher: ["ip", "netns", "exec", lac.name()].map(str::to_owned).to_vec(),
             ..Settings::default()

@@ -43,6 +43,7 @@ pub use verdict::{Spread, Summary, Verdict};
 
 use stage::ROUNDS;
 
+use crate::caller::v3::Transport;
 use crate::lab::image::Image;
 use crate::lab::{apt, cleanup};
 use crate::node_program;
@@ -106,6 +107,9 @@ pub struct Options {
     /// Require MPPE in the scenarios that need no special configuration
     #[arg(long)]
     mppe: bool,
+    /// Make the LACs and the sites use L2TPv3 in the scenarios that need no special configuration
+    #[arg(long, value_name = "TRANSPORT", conflicts_with = "mppe")]
+    l2tpv3: Option<Transport>,
     /// Do not start the real client (a virtual machine with xl2tpd and pppd)
     #[arg(long)]
     without_client: bool,
@@ -196,6 +200,10 @@ impl Options {
             onward: kind == BedKind::WithNextLns,
             ipsec: kind == BedKind::WithIpsec,
             mppe: kind == BedKind::WithMppe || (self.mppe && kind == BedKind::Standing),
+            l2tpv3: match kind {
+                BedKind::WithL2tpv3 => self.l2tpv3.or(Some(Transport::Ip)),
+                _ => self.l2tpv3.filter(|_| kind == BedKind::Standing),
+            },
             lines: true,
             seed,
         }
@@ -245,6 +253,7 @@ enum BedKind {
     WithNextLns,
     WithIpsec,
     WithMppe,
+    WithL2tpv3,
 }
 
 impl BedKind {
@@ -258,6 +267,7 @@ impl BedKind {
             Needs::Onward => Self::WithNextLns,
             Needs::Ipsec => Self::WithIpsec,
             Needs::Mppe => Self::WithMppe,
+            Needs::L2tpv3 => Self::WithL2tpv3,
         }
     }
 }

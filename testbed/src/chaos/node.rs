@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::ailments::{self, Ailment};
 use super::bed::{ANYCAST, POOL, router6};
 use super::error::{Error, Result};
-use super::scenarios::{ipsec, mppe, site};
+use super::scenarios::{ipsec, l2tpv3, mppe, site};
 use super::speaker::{NODES_AS, ROUTERS_AS, Speaker};
 use crate::daemon::Daemon;
 use crate::lab::http::get;
@@ -53,6 +53,8 @@ pub struct Common {
     pub ipsec: bool,
     /// See [`mppe`].
     pub mppe: bool,
+    /// See [`l2tpv3`].
+    pub l2tpv3: Option<crate::caller::v3::Transport>,
     /// Further sections of every node's configuration.
     pub sections: String,
 }
@@ -148,7 +150,7 @@ pub struct TunnelInfo {
     pub tunnel_id: u16,
     /// Address and port of the LAC, and its id of the tunnel.
     pub peer: String,
-    pub peer_tunnel_id: u16,
+    pub peer_tunnel_id: u32,
     /// The node that owns it; 0: the one that answers.
     pub owner: u64,
 }
@@ -229,10 +231,8 @@ impl Node {
             tun: "always",
             lac: if self.common.ipsec {
                 ipsec::LAC
-            } else if self.common.mppe {
-                mppe::LAC
             } else {
-                Settings::default().lac
+                lac_keys(self.common.mppe, self.common.l2tpv3.is_some())
             },
             pool: POOL,
             pool_lines: match self.common.ipv6 {
@@ -488,4 +488,13 @@ fn arguments(namespace: &Namespace, program: &Path, config: &Path) -> Vec<String
     let enter = ["netns", "exec", namespace.name()].map(str::to_owned);
     let run = [program, "run".into(), "--config".into(), config];
     enter.into_iter().chain(run).collect()
+}
+
+/// The keys of the `[[lac]]`, for the nodes and for the far end of their sites.
+pub fn lac_keys(has_mppe: bool, is_v3: bool) -> &'static str {
+    match (has_mppe, is_v3) {
+        (true, _) => mppe::LAC,
+        (false, true) => l2tpv3::LAC,
+        (false, false) => Settings::default().lac,
+    }
 }

@@ -4,6 +4,7 @@ mod half_dead;
 pub mod ipsec;
 mod ipv6;
 mod kill;
+pub mod l2tpv3;
 mod links;
 mod members;
 mod moments;
@@ -50,6 +51,8 @@ pub enum Needs {
     Ipsec,
     /// Several nodes whose subscribers must use MPPE.
     Mppe,
+    /// Several nodes whose LACs and sites use L2TPv3.
+    L2tpv3,
 }
 
 /// All of them, in the order in which `--all` plays them.
@@ -346,6 +349,12 @@ pub const ALL: &[Scenario] = &[
         about: "MPPE: block UDP between the members, so that they pass packets over TLS",
         needs: Needs::Mppe,
         play: mppe::without_udp,
+    },
+    Scenario {
+        name: "l2tpv3",
+        about: "L2TPv3 over IP, with digests and cookies: kill -9 the owner",
+        needs: Needs::L2tpv3,
+        play: l2tpv3::kill_owner,
     },
     Scenario {
         name: "radius-kill",

@@ -112,7 +112,7 @@ impl Stage {
             seed: setting.seed,
             ..bed.plan()
         };
-        let simulator = Simulator::spawn_by(bed.lac.command(own_program()), &plan)?;
+        let simulator = Simulator::spawn_by(bed.lac.command(own_program()), &bed.with_version(plan))?;
         let mut stage = Self {
             simulator,
             real: None,
@@ -540,7 +540,9 @@ impl Stage {
 fn lac_and_id(tunnel: &TunnelInfo) -> Option<(u16, u16)> {
     let peer: SocketAddrV4 = tunnel.peer.parse().ok()?;
     let number = u32::from(*peer.ip()).checked_sub(u32::from(FIRST_LAC))?;
-    Some((u16::try_from(number).ok()?, tunnel.peer_tunnel_id))
+    // In L2TPv3 it is the upper half.
+    let id = u16::try_from(tunnel.peer_tunnel_id).unwrap_or((tunnel.peer_tunnel_id >> 16) as u16);
+    Some((u16::try_from(number).ok()?, id))
 }
 
 fn difference(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BTreeMap<String, u64> {

@@ -81,6 +81,7 @@ impl Show {
         let bed = Bed::build(&chaos::Settings {
             ipsec: false,
             mppe: false,
+            l2tpv3: None,
             program: program.to_owned(),
             next_program: None,
             nodes: NODES,

@@ -32,7 +32,7 @@ pub fn status(socket: &Path) -> Result<StatusReport, ClientError> {
 pub fn tunnels(socket: &Path) -> Result<Vec<TunnelInfo>, ClientError> {
     let replies = ask(socket, Request::Tunnels)?;
     let tunnels = replies.into_iter().filter_map(|reply| match reply {
-        Reply::Tunnel(tunnel) => Some(tunnel),
+        Reply::Tunnel(tunnel) => Some(*tunnel),
         _ => None,
     });
     Ok(tunnels.collect())

@@ -49,10 +49,14 @@ impl Invariant for Acknowledged {
             .iter()
             .find(|message| message.ns == u32::from(packet.header.ns));
         match queued {
-            Some(queued) if !packet.is_zlb() && !same_but_nr(&queued.octets, octets) => Err(format!(
-                "node {node} sends another message {} of tunnel {tunnel} than its row holds",
-                packet.header.ns
-            )),
+            Some(queued)
+                if !packet.is_zlb() && !same_but_nr(&crate::caller::v3::unsigned(&queued.octets), octets) =>
+            {
+                Err(format!(
+                    "node {node} sends another message {} of tunnel {tunnel} than its row holds",
+                    packet.header.ns
+                ))
+            }
             _ => Ok(()),
         }
     }

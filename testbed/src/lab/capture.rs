@@ -43,11 +43,16 @@ impl Capture {
 
     /// These fields of each packet so far, one line per packet and separated by tabs. dumpcap writes with a delay.
     pub fn fields(&self, fields: &[&str]) -> Result<String> {
+        self.fields_with("ip.defragment:false", fields)
+    }
+
+    /// The same with another preference of tshark.
+    pub fn fields_with(&self, preference: &str, fields: &[&str]) -> Result<String> {
         let mut tshark = Command::new("tshark");
         tshark
             .arg("-r")
             .arg(&self.file)
-            .args(["-o", "ip.defragment:false", "-T", "fields"]);
+            .args(["-o", preference, "-T", "fields"]);
         run(tshark.args(fields.iter().flat_map(|field| ["-e", field])))
     }
 }

@@ -9,11 +9,13 @@ use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeSpec;
 use nix::unistd::Pid;
+use socket2::{Domain, Socket, Type};
 
 use super::fleet::{Fast, Fleet, Transmit};
 use super::impairment::Link;
@@ -118,7 +120,7 @@ impl Driver {
     /// Binds the LACs' sockets and tells that they are ready.
     pub fn new(plan: Plan, port: ControlPort) -> io::Result<Self> {
         let sockets = (0..plan.lacs)
-            .map(|lac| bind(plan.source(lac)))
+            .map(|lac| bind(plan.source(lac), plan.is_over_ip()))
             .collect::<io::Result<Vec<_>>>()?;
         Self::with_sockets(plan, port, sockets)
     }
@@ -263,7 +265,13 @@ impl Driver {
                 Err(error) => return Err(error),
             };
             let now = self.now();
-            let arrival = (lac, from, buffer[..len].to_vec());
+            // A raw socket delivers the IP header too.
+            let start = if self.fleet.plan().is_over_ip() {
+                usize::from(buffer[0] & 0x0f) * 4
+            } else {
+                0
+            };
+            let arrival = (lac, from, buffer[start..len].to_vec());
             let fleet = &mut self.fleet;
             self.inbound.offer(now, arrival, |(lac, from, octets)| {
                 fleet.handle_datagram(now, lac, from, &octets)
@@ -407,9 +415,17 @@ fn send(sockets: &[UdpSocket], transmit: &Transmit) {
     let _ = sockets[usize::from(transmit.lac)].send_to(&transmit.octets, transmit.to);
 }
 
-fn bind(source: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = UdpSocket::bind(source)
-        .map_err(|error| io::Error::new(error.kind(), format!("cannot bind {source}: {error}")))?;
+fn bind(source: SocketAddr, is_over_ip: bool) -> io::Result<UdpSocket> {
+    let raw = || {
+        let socket = Socket::new(Domain::IPV4, Type::RAW, Some(i32::from(IP_PROTOCOL).into()))?;
+        socket.bind(&source.into()).map(|()| socket.into())
+    };
+    let socket = if is_over_ip {
+        raw()
+    } else {
+        UdpSocket::bind(source)
+    }
+    .map_err(|error| io::Error::new(error.kind(), format!("cannot bind {source}: {error}")))?;
     socket.set_nonblocking(true)?;
     if setsockopt(&socket, sockopt::RcvBufForce, &BUFFER).is_err() {
         setsockopt(&socket, sockopt::RcvBuf, &BUFFER)?;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::impairment::Impairment;
 use super::ppp::{Authentication, Login};
+use crate::caller::v3;
 
 /// The whole cast, fixed when the simulator starts. Nothing dials before it is told to.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
@@ -59,6 +60,12 @@ pub struct Plan {
     /// Make every eighth subscriber request an outgoing call, without proxy LCP or sequence numbers
     #[arg(long, conflicts_with_all = ["proxy", "sequencing"])]
     pub outgoing: bool,
+    /// Use L2TPv3 over this transport; over IP, each LAC needs its own IPv4 address
+    #[arg(long, value_name = "TRANSPORT", conflicts_with_all = ["outgoing", "trusting"])]
+    pub l2tpv3: Option<v3::Transport>,
+    /// Length of the cookies in L2TPv3
+    #[arg(long, value_name = "BYTES", default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
+    pub cookie: u8,
     /// Start LCP as soon as the call is up, instead of waiting one second for the LNS to start
     #[arg(long)]
     pub eager: bool,
@@ -107,6 +114,8 @@ impl Default for Plan {
             proxy: false,
             sequencing: false,
             outgoing: false,
+            l2tpv3: None,
+            cookie: 0,
             eager: false,
             mru: None,
             ipv6: false,
@@ -136,6 +145,21 @@ impl Plan {
             mru: self.mru,
             ipv6: self.ipv6,
         }
+    }
+
+    /// `None` in L2TPv2.
+    pub fn translator(&self) -> Option<v3::Translator> {
+        Some(v3::Translator::new(v3::Options {
+            transport: self.l2tpv3?,
+            secret: self.secret.clone().map(String::into_bytes),
+            cookie: self.cookie.into(),
+            sequencing: self.sequencing,
+        }))
+    }
+
+    /// Whether the LACs use IP protocol 115.
+    pub fn is_over_ip(&self) -> bool {
+        self.l2tpv3 == Some(v3::Transport::Ip)
     }
 
     /// The Host Name of one LAC.

@@ -362,6 +362,8 @@ pub struct CallIds {
     /// The LNS's.
     pub peer_tunnel: u16,
     pub peer_session: u16,
+    /// Each side's two IDs together are an L2TPv3 Session ID.
+    pub is_v3: bool,
 }
 
 /// Where a subscriber stands.

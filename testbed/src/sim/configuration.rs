@@ -12,6 +12,9 @@ use super::{far, lac};
 /// The secret of both RADIUS servers.
 pub const RADIUS_SECRET: &str = "known to both the client and the server";
 
+/// The secret of the LACs that use L2TPv3 with digests.
+pub const TUNNEL_SECRET: &str = "known to both ends of the tunnel";
+
 /// Whether RADIUS authenticates the subscriber, in a run that has RADIUS servers.
 pub fn is_of_radius(user: &[u8]) -> bool {
     user.last().is_some_and(|last| last % 2 == 1)
@@ -25,7 +28,7 @@ pub fn of(setup: &Setup) -> Config {
         l2tp = {{ hello_interval = "20s" }}
         ppp = {{ auth = ["pap", "ms-chap-v2"], echo_interval = "{echoes}s" }}
         pool = [{{ name = "pool", prefixes = {prefixes:?}, link_prefixes = ["2001:db8:100::/48"], delegated_prefixes = ["2001:db8:200::/40"] }}]
-        lac = [{{ name = "first", addresses = ["{first}/32"], ipsec = "routed" }}, {{ name = "others", host_name = "*" }}]
+        lac = [{{ name = "first", addresses = ["{first}/32"], ipsec = "routed", versions = [2, 3] }}, {{ name = "signed", host_name = "signed*", versions = [3], secret = "{TUNNEL_SECRET}" }}, {{ name = "others", host_name = "*" }}]
         "#,
         shards = setup.shards,
         echoes = if setup.echoes { 20 } else { 0 },

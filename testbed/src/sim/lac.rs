@@ -10,12 +10,19 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Settings, TunnelId};
 
+use super::configuration::TUNNEL_SECRET;
 use super::dice::Dice;
 use super::facts::{About, Attempt, CallNumber, Fact, Loss};
-use crate::caller::{self, Client};
+use crate::caller::{self, Client, v3};
 
 /// The subscriber of each LAC that requests outgoing calls.
 const OUTGOING: usize = 3;
+
+/// How often, per mille, a LAC uses L2TPv3.
+const WITH_L2TPV3: u64 = 300;
+
+/// Bytes of the cookie of such a LAC.
+pub(super) const COOKIE: usize = 8;
 
 /// How long a LAC goes on acknowledging in a tunnel that is over (RFC 2661 §5.7).
 const MOURNING: Duration = Duration::from_secs(31);
@@ -40,6 +47,8 @@ pub struct Lac {
     pub number: usize,
     pub address: SocketAddr,
     line: caller::Lac,
+    /// Set if the LAC uses L2TPv3.
+    v3: Option<v3::Translator>,
     attempt: Attempt,
     established: bool,
     /// When the next tunnel is opened, if this one is over; until then it goes on acknowledging.
@@ -66,8 +75,21 @@ pub fn address(number: usize) -> SocketAddr {
 
 impl Lac {
     pub fn new(now: Duration, number: usize, subscribers: usize, mut dice: Dice) -> Self {
+        // The first LAC has IPsec instead of a secret.
+        let secret = (number > 0).then(|| TUNNEL_SECRET.into());
+        let options = v3::Options {
+            secret,
+            cookie: COOKIE,
+            ..v3::Options::default()
+        };
+        let v3 = dice.happens(WITH_L2TPV3).then(|| v3::Translator::new(options));
+        let name = if v3.is_some() && number > 0 {
+            "signed"
+        } else {
+            "lac"
+        };
         let settings = Settings {
-            host_name: format!("lac{number}").into_bytes(),
+            host_name: format!("{name}{number}").into_bytes(),
             hello_interval: dice.millis(4_000, 15_000),
             ..Settings::default()
         };
@@ -77,6 +99,7 @@ impl Lac {
             number,
             address: address(number),
             line: caller::Lac::new(now, local, settings.clone()),
+            v3,
             attempt: 0,
             established: false,
             reopen_at: None,
@@ -143,6 +166,11 @@ impl Lac {
 
     /// A datagram from the LNS.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8], about: About) {
+        let translated = self
+            .v3
+            .as_mut()
+            .map(|v3| v3.incoming(datagram).unwrap_or_default());
+        let datagram = translated.as_deref().unwrap_or(datagram);
         match header::decode(datagram) {
             Ok(Packet::Control(packet)) => {
                 if packet.header.tunnel == Some(self.line.connection.local()) {
@@ -246,7 +274,11 @@ impl Lac {
 
     /// Datagrams for the LNS.
     pub fn take_out(&mut self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut self.out)
+        let out = std::mem::take(&mut self.out);
+        match &mut self.v3 {
+            Some(v3) => out.iter().filter_map(|datagram| v3.outgoing(datagram)).collect(),
+            None => out,
+        }
     }
 
     pub fn take_facts(&mut self) -> Vec<Fact> {
@@ -427,7 +459,7 @@ impl Lac {
         let mut client = Client::new(&user.to_string(), 0x5000_0000 | serial);
         client.wants_ipv6 = !subscriber.is_multiple_of(3);
         self.line.calling_number = Some(format!("030{user}").into_bytes());
-        self.line.called_number = (subscriber == OUTGOING).then(|| b"0800".to_vec());
+        self.line.called_number = (subscriber == OUTGOING && self.v3.is_none()).then(|| b"0800".to_vec());
         if !self.line.place_call(now, local, serial, client) {
             self.subscribers[subscriber] = Subscriber::Waiting {
                 until: now + Duration::from_secs(1),

@@ -24,12 +24,13 @@ pub fn run(context: &Context) -> Outcome {
             chart: context.workspace.join("helm"),
             programs: programs.clone(),
         };
-        let tests: [(&str, &dyn Fn() -> Result<()>); 7] = [
+        let tests: [(&str, &dyn Fn() -> Result<()>); 8] = [
             ("lint, by Helm 3 and 4", &|| chart.lint()),
             ("twice the same, whoever renders", &|| chart.repeats()),
             ("right for Kubernetes", &|| chart.validate()),
             ("parts fit together", &|| chart.fits()),
             ("the budget protects the quorum", &|| chart.protects_quorum()),
+            ("NET_RAW only for L2TPv3 over IP", &|| chart.adds_net_raw()),
             ("mistakes are named", &|| chart.names_mistakes()),
             ("the manual's values", &|| chart.takes_the_manuals()),
         ];
@@ -124,6 +125,28 @@ impl Chart {
             let allowed = budget.map(|budget| &budget["spec"]["maxUnavailable"]);
             expect_that(allowed == Some(&json!(expected)), || {
                 format!("{replicas} members may lose {allowed:?}")
+            })?;
+        }
+        Ok(())
+    }
+
+    fn adds_net_raw(&self) -> Result<()> {
+        let lac = |versions| json!([{"name": "any", "host_name": "*", "versions": versions}]);
+        let site = json!([{"name": "s", "endpoints": ["192.0.2.9"], "user": "u", "password_file": "s", "versions": [3], "transport": "ip"}]);
+        let cases = [
+            (json!({"lac": lac(json!([2]))}), false),
+            (json!({"lac": lac(json!([2, 3]))}), true),
+            (json!({"lac": lac(json!([3])), "l2tp": {"over_ip": false}}), false),
+            (json!({"site": site}), true),
+        ];
+        for (sections, expected) in cases {
+            let mut values = values();
+            for (name, section) in sections.as_object().expect("an object") {
+                values["config"][name] = section.clone();
+            }
+            let has_it = self.render("helm", &values, &[])?.contains("PERFMON, NET_RAW]");
+            expect_that(has_it == expected, || {
+                format!("NET_RAW with {sections}: {has_it}")
             })?;
         }
         Ok(())

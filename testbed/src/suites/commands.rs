@@ -19,6 +19,15 @@ const CHAOS_LIMIT: Duration = Duration::from_secs(900);
 const LONG_CHAOS_LIMIT: Duration = Duration::from_secs(2400);
 /// One scenario of each kind of bed between routers of another make.
 const WITH_FRR: &[&str] = &["chaos", "kill-owner", "core-link", "--routers", "frr"];
+const WITH_L2TPV3: &[&str] = &[
+    "chaos",
+    "burst-kill",
+    "stop-owner",
+    "partition-owner",
+    "--l2tpv3",
+    "udp",
+    "--sequencing",
+];
 const FAULTS_LIMIT: Duration = Duration::from_secs(400);
 
 /// What people see first, with root and without.
@@ -73,7 +82,8 @@ pub fn chaos(context: &Context) -> Outcome {
                 })
             };
             let each = crate::chaos::scenario_names().map(|name| play(&["chaos", name]));
-            each.chain(std::iter::once_with(|| play(WITH_FRR))).collect()
+            each.chain([WITH_FRR, WITH_L2TPV3].into_iter().map(play))
+                .collect()
         });
     }
     let arguments = [
@@ -91,6 +101,7 @@ pub fn chaos(context: &Context) -> Outcome {
         "forwarded",
         "ipsec",
         "mppe",
+        "l2tpv3",
         "--sessions",
         "200",
     ];

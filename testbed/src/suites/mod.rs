@@ -12,6 +12,7 @@ pub mod ipsec;
 mod keeper;
 mod kernel;
 mod kubernetes;
+mod l2tpv3;
 pub mod lab;
 pub mod libraries;
 mod module_cycles;
@@ -212,6 +213,13 @@ pub const ALL: &[Suite] = &[
         load: Load::Waits,
         after: None,
         run: commands::restart,
+    },
+    Suite {
+        name: "l2tpv3",
+        about: "L2TPv3 between two nodes, against SoftEther, and with tshark as the judge of digests",
+        load: Load::Waits,
+        after: None,
+        run: l2tpv3::run,
     },
     Suite {
         name: "nics",

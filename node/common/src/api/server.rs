@@ -233,7 +233,7 @@ async fn answer<B: Backend>(
             .map(|report| Reply::Status(Box::new(report))),
         Request::Tunnels => {
             let page = |after| backend.tunnels(after, PAGE);
-            return stream_pages(page, Reply::Tunnel, writer).await;
+            return stream_pages(page, |info| Reply::Tunnel(Box::new(info)), writer).await;
         }
         Request::Sites => {
             let page = async |_| {

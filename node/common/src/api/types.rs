@@ -129,7 +129,7 @@ pub enum Reply {
     /// To [`Request::Status`].
     Status(Box<StatusReport>),
     /// One of [`Request::Tunnels`].
-    Tunnel(TunnelInfo),
+    Tunnel(Box<TunnelInfo>),
     /// One of [`Request::Sites`].
     Site(Box<SiteInfo>),
     /// One of [`Request::Sessions`].
@@ -471,7 +471,14 @@ pub struct TunnelInfo {
     /// Our id.
     pub tunnel_id: u16,
     /// The peer's id; 0 when not known yet.
-    pub peer_tunnel_id: u16,
+    pub peer_tunnel_id: u32,
+    /// The L2TP version: 2 or 3.
+    pub version: u8,
+    /// `udp`, or `ip` for IP protocol 115. `peer` and `local` have the port 0 then.
+    pub transport: String,
+    /// In L2TPv3: `md5` or `sha1`, if control messages have a digest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
     /// Address and port of the LAC.
     pub peer: String,
     /// Address and port that it dialled.
@@ -507,6 +514,26 @@ pub struct TunnelInfo {
     pub ipsec: Option<TunnelIpsec>,
 }
 
+/// What an L2TPv3 session has negotiated.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PseudowireInfo {
+    /// The 32-bit Session ID that this side has assigned.
+    pub local_session_id: u32,
+    /// As text, as a number or in hex.
+    pub remote_end_id: String,
+    /// Bytes of the cookie in data messages to the peer.
+    pub cookie_bytes_down: u8,
+    /// The same from the peer.
+    pub cookie_bytes_up: u8,
+    /// Whether data messages to the peer have the default sublayer.
+    pub sublayer: bool,
+    /// Whether they have sequence numbers.
+    pub sequencing: bool,
+    /// `false` while the peer reports its circuit as down or in standby.
+    pub circuit_active: bool,
+}
+
 /// `holdfast sessions`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -516,7 +543,10 @@ pub struct SessionInfo {
     /// Our id.
     pub session_id: u16,
     /// The peer's id.
-    pub peer_session_id: u16,
+    pub peer_session_id: u32,
+    /// Only in L2TPv3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pseudowire: Option<PseudowireInfo>,
     /// As authenticated, odd octets escaped; empty before.
     pub user: String,
     /// The subscriber's; `None` before IPCP is open.
@@ -737,7 +767,7 @@ mod tests {
     fn replies_both_ways() {
         let replies = [
             Reply::Status(Box::default()),
-            Reply::Tunnel(TunnelInfo::default()),
+            Reply::Tunnel(Box::default()),
             Reply::Session(Box::new(SessionInfo {
                 address: Some("100.64.0.2".into()),
                 ..SessionInfo::default()

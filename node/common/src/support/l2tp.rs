@@ -2,11 +2,15 @@
 
 use holdfast_protocol::header::CONTROL_HEADER_LEN;
 use holdfast_protocol::iana::{MessageType, attribute};
+use holdfast_protocol::v3::iana as v3;
 
 use super::shown;
 
 /// Octets of an AVP's header.
 const AVP_HEADER: usize = 6;
+
+/// Cisco's AVPs for the cookie and the digest.
+const CISCO_SECRETS: [u16; 2] = [5, 12];
 
 /// What of a call its control message says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,15 +48,16 @@ impl Call {
             let number = u16::from_be_bytes([*high, *low]);
             let is_ietf = vendor == [0, 0];
             let is_hidden = first & 0x40 != 0;
-            if is_hidden || (is_ietf && is_secret(number)) {
+            if is_hidden
+                || (is_ietf && is_secret(number))
+                || (vendor == [0, 9] && CISCO_SECRETS.contains(&number))
+            {
                 call.datagram[at + AVP_HEADER..at + length].fill(b'*');
             } else if is_ietf && number == attribute::MESSAGE_TYPE {
-                let kind = value
-                    .try_into()
-                    .map(u16::from_be_bytes)
-                    .ok()
-                    .and_then(MessageType::from_wire);
-                name = Some(kind.map_or("unknown message type".to_owned(), |kind| kind.to_string()));
+                let wire = value.try_into().map(u16::from_be_bytes).ok();
+                let kind = wire.and_then(MessageType::from_wire);
+                name = (wire != Some(v3::ACK))
+                    .then(|| kind.map_or("unknown message type".to_owned(), |kind| kind.to_string()));
             } else if is_ietf {
                 match number {
                     attribute::CALLING_NUMBER => call.calling_number = value.to_vec(),
@@ -74,7 +79,11 @@ impl Call {
 const fn is_secret(number: u16) -> bool {
     matches!(
         number,
-        attribute::CHALLENGE_RESPONSE | attribute::PROXY_AUTHEN_RESPONSE | attribute::RANDOM_VECTOR
+        attribute::CHALLENGE_RESPONSE
+            | attribute::PROXY_AUTHEN_RESPONSE
+            | attribute::RANDOM_VECTOR
+            | v3::attribute::MESSAGE_DIGEST
+            | v3::attribute::ASSIGNED_COOKIE
     )
 }
 
@@ -102,6 +111,15 @@ fn avp(number: u16, value: &[u8]) -> Option<String> {
         attribute::ASSIGNED_TUNNEL_ID => format!("tunnel {}", words.first()?),
         attribute::ASSIGNED_SESSION_ID => format!("session {}", words.first()?),
         attribute::PROXY_AUTHEN_NAME => format!("user {}", shown(value)),
+        v3::attribute::ASSIGNED_CONNECTION_ID => {
+            format!("L2TPv3 connection {}", u32::from_be_bytes(value.try_into().ok()?))
+        }
+        v3::attribute::LOCAL_SESSION_ID => format!("session {}", u32::from_be_bytes(value.try_into().ok()?)),
+        v3::attribute::REMOTE_END_ID => format!("remote end {}", shown(value)),
+        v3::attribute::PSEUDOWIRE_TYPE => format!("pseudowire type {}", words.first()?),
+        v3::attribute::CIRCUIT_STATUS => format!("circuit status {:#x}", words.first()?),
+        v3::attribute::SUBLAYER => format!("sublayer {}", words.first()?),
+        v3::attribute::DATA_SEQUENCING => format!("sequencing {}", words.first()?),
         _ => return None,
     })
 }

@@ -53,6 +53,11 @@ name = "near"
 addresses = ["10.9.0.0/16"]
 secret = "s"
 [[lac]]
+name = "modern"
+host_name = "modern"
+secret = "s"
+versions = [3]
+[[lac]]
 name = "far"
 host_name = "far"
 [[forward]]
@@ -65,6 +70,12 @@ name = "paris"
 endpoints = ["192.0.2.8"]
 user = "rome"
 password = "x"
+[[site]]
+name = "nice"
+endpoints = ["192.0.2.10"]
+user = "rome"
+password = "x"
+versions = [3]
 [[site]]
 name = "lyon"
 endpoints = ["192.0.2.9"]

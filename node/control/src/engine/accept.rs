@@ -10,11 +10,14 @@ use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::{AuthMethod, LinkConfig};
-use holdfast_protocol::iana::bearer;
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{bearer, stop_result};
+use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{Group, Refusal, Settings, Tie, TunnelId, resolve_tie};
 
-use super::{Output, ShardContext, SharedState, ipsec, relay, traced};
-use crate::config::{self, Config, LacConfig};
+use super::{Output, ShardContext, SharedState, ipsec, relay, traced, v3};
+use crate::config::{self, Config, LacConfig, Version};
+use crate::dataplane::header;
 use crate::dataplane::ipsec::Mode;
 use crate::io::Inbound;
 use crate::lns::acceptor::{self, Candidate, First, LacProfile, NoRoom, Rejection};
@@ -186,7 +189,11 @@ fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
         }
         return false;
     };
-    let find = |host_name: &[u8]| config.lac(host_name, from.ip()).map(profile);
+    let find = |host_name: &[u8]| {
+        config
+            .lac(host_name, from.ip())
+            .map(|lac| profile(shared, lac, from))
+    };
     match acceptor::read(datagram, local, find) {
         Ok(First::Request(candidate)) => {
             let claimed = on_candidate(shard, &config, local, &candidate, from, to, datagram);
@@ -202,7 +209,7 @@ fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
 }
 
 /// Passes a StopCCN with tunnel ID 0 to the peer's half-open tunnel, or drops it if there is none.
-fn on_stop(shard: &ShardContext, from: SocketAddr, to: SocketAddr, peer_tunnel: TunnelId, datagram: &[u8]) {
+fn on_stop(shard: &ShardContext, from: SocketAddr, to: SocketAddr, peer_tunnel: u32, datagram: &[u8]) {
     let shared = &shard.shared;
     let key: PeerKey = (from, peer_tunnel);
     match shared.directory.half_open(&key) {
@@ -239,7 +246,7 @@ fn on_candidate(
     datagram: &[u8],
 ) -> bool {
     let shared = &shard.shared;
-    let key = (from, candidate.sccrq.assigned_tunnel_id);
+    let key = (from, candidate.peer_id());
     match shared.directory.repeated(&key, candidate.hash) {
         Some(Repeat::Duplicate(tunnel)) => {
             hand_over(shard, tunnel, from, to, datagram);
@@ -251,7 +258,7 @@ fn on_candidate(
         }
         Some(Repeat::Restarted) | None => {}
     }
-    if !may_cross(shared, from, candidate) {
+    if !may_cross(shard, (from, to), local, candidate) {
         return false;
     }
     if let Some((limit, why)) = no_room(shared, config, &candidate.profile.name) {
@@ -267,7 +274,8 @@ fn on_candidate(
         }
     };
     let settings = settings(config, &candidate.profile.name, Some(shard.random_block()));
-    match acceptor::first_row(shared.now(), settings, local, candidate, from, to) {
+    let fresh = v3::fresh(shard, config);
+    match acceptor::first_row(shared.now(), settings, (local, fresh), candidate, from, to) {
         Ok(mut row) => {
             note_mode(&mut row, mode);
             let claim = Known::claimed(local, candidate.hash, row.created_ms);
@@ -313,8 +321,13 @@ fn refuse_for_ipsec(
 /// Whether the peer may open a tunnel while this node is opening one to the same peer. If both ends want a single
 /// tunnel, both send a tie breaker (RFC 2661 §4.4.3). A peer that sends none may be opening a tunnel for another
 /// purpose.
-fn may_cross(shared: &SharedState, from: SocketAddr, candidate: &Candidate) -> bool {
-    let theirs = candidate.sccrq.tie_breaker;
+fn may_cross(
+    shard: &ShardContext,
+    (from, to): (SocketAddr, SocketAddr),
+    local: TunnelId,
+    candidate: &Candidate,
+) -> bool {
+    let (shared, theirs) = (&shard.shared, candidate.sccrq.tie_breaker);
     let crossing = theirs.and_then(|_| shared.directory.being_opened(from.ip()));
     // A tunnel that another node is opening is ignored here. If both tunnels come up, `sites` closes the surplus one.
     let ours = crossing.filter(|(tunnel, _)| shared.table.published().owns(*tunnel));
@@ -324,7 +337,15 @@ fn may_cross(shared: &SharedState, from: SocketAddr, candidate: &Candidate) -> b
         let order = TunnelOrder::Cross(Box::new(candidate.sccrq.clone()));
         shared.order_tunnel(tunnel, order);
     }
-    // The loser discards its own tunnel silently.
+    // In L2TPv2 the loser discards its own tunnel silently. In L2TPv3 the winner refuses it (RFC 3931 §5.4.3).
+    if tie == Tie::Won && candidate.v3.is_some() {
+        answer(
+            shard,
+            from,
+            to,
+            &candidate.refusal(local, ResultCode::new(stop_result::ALREADY_EXISTS)),
+        );
+    }
     matches!(tie, Tie::Lost | Tie::Independent)
 }
 
@@ -432,9 +453,25 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
             );
             answer(shard, from, to, &refusal);
         }
+        Rejection::Unauthentic { host_name, error } => {
+            v3::report_digest(&shard.shared, from, error);
+            turned_away(
+                &shard.shared,
+                from,
+                &host_name,
+                Vec::new(),
+                reason::of(Why::LacSecret, error.to_string()),
+            );
+        }
         Rejection::Refused(refusal) => {
             metrics.count(Counter::LacRefused);
-            throttled!(of Some(from.ip()) => warn, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused");
+            let remedy = match refusal.result.result {
+                stop_result::VERSION_UNSUPPORTED => {
+                    ": check versions in its [[lac]]; L2TPv3 also needs session table version 10"
+                }
+                _ => "",
+            };
+            throttled!(of Some(from.ip()) => warn, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused{remedy}");
             answer(shard, from, to, &refusal);
         }
     }
@@ -471,8 +508,14 @@ fn answer(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal: &Refu
     });
 }
 
-fn profile(lac: &LacConfig) -> LacProfile {
+fn profile(shared: &SharedState, lac: &LacConfig, from: SocketAddr) -> LacProfile {
+    // A site can be the reason why there are sockets for IP protocol 115.
+    let has_transport = header::transport(&from) == Transport::Udp || shared.config.load().l2tp.over_ip;
     LacProfile {
+        allows_v2: lac.versions.contains(&Version::V2),
+        allows_v3: lac.versions.contains(&Version::V3) && has_transport && v3::is_supported(shared),
+        requires_digest: lac.require_digest,
+        previous_secret: lac.previous_secret.as_ref().map(protocol_secret),
         name: lac.name.clone(),
         allowed: lac.allowed,
         secret: lac.secret.as_ref().map(protocol_secret),

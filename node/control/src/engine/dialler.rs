@@ -11,9 +11,10 @@ use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
+use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{CloseReason, NOT_IN_TIME, Settings, TunnelId};
 
-use super::{ShardContext, SharedState, accept, ipsec};
+use super::{ShardContext, SharedState, accept, ipsec, v3};
 use crate::config::Config;
 use crate::lns::endpoints::{Destination, Endpoints, Offer};
 use crate::lns::ipsec::note_mode;
@@ -134,8 +135,18 @@ fn open(
         tie_breaker,
         ..settings(&config, target.offer.clone(), Some(shard.random_block()))
     };
-    let ends = (source(&config, target, address), address);
-    let mut row = first_row(now, settings, local, &target.name, ends);
+    let mut ends = (source(&config, target, address), address);
+    if target.v3.as_ref().is_some_and(|v3| v3.transport == Transport::Ip) {
+        ends.0
+            .iter_mut()
+            .chain([&mut ends.1])
+            .for_each(|end| end.set_port(0));
+    }
+    let offer = target
+        .v3
+        .as_ref()
+        .map(|dialling| (v3::fresh(shard, &config), dialling.offer));
+    let mut row = first_row(now, settings, local, &target.name, ends, offer);
     note_endpoint(&mut row, &target.endpoint);
     note_mode(&mut row, mode);
     if let Some(epoch) = shared.table.published().own_epoch(local.group()) {
@@ -199,6 +210,7 @@ fn settings(config: &Config, (secret, host_name): Offer, challenge: Option<[u8; 
 /// Handles the end of an outbound tunnel: records what it reveals about the LNS, and logs the cause and the remedy.
 pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: SocketAddr, closed: &CloseReason) {
     let facts = shared.directory.tunnel(tunnel);
+    let is_v3 = facts.as_ref().is_some_and(|facts| facts.is_v3);
     let endpoint = facts.map_or(peer, |facts| facts.dialled_address());
     let cause = passing::tunnel_end(closed);
     let is_late = |result: &ResultCode| result.text == NOT_IN_TIME.as_bytes();
@@ -237,6 +249,9 @@ pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: Socke
         {
             ": authorization failed; check that the other LNS has the same secret as the local \
              [[forward]], [[site]] or Tunnel-Password, and that it allows this node's host name"
+        }
+        _ if is_silent && is_v3 => {
+            ": the LNS does not answer; check that it is running, is reachable by this transport and has the same secret"
         }
         _ if is_silent => ": the LNS does not answer; check that it is running and reachable over UDP",
         _ => "",

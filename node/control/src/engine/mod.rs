@@ -33,6 +33,7 @@ pub mod subscriber;
 pub mod supervision;
 pub mod traced;
 mod tunnel;
+mod v3;
 
 pub use authentication::token as radius_token;
 pub use context::{ShardContext, TimerKey};

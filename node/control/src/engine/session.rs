@@ -151,8 +151,7 @@ pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: V
         session,
         local: way.local,
         peer: way.peer,
-        peer_tunnel: way.peer_tunnel,
-        peer_session: call.peer_session,
+        encapsulation: call.encapsulation,
         sequencing: call.row.sequencing_required,
         shared: call.shared,
     };

@@ -191,6 +191,9 @@ fn hindrance(shared: &SharedState, site: &SiteConfig) -> Option<&'static str> {
     if site.call_number.is_some() && shared.table.published().version() < OUTGOING_CALLS_FROM {
         return Some("a cluster member runs an older version that does not support outgoing calls");
     }
+    if site.v3().is_some() && !super::v3::is_supported(shared) {
+        return Some("a cluster member runs an older version that does not support L2TPv3");
+    }
     let is_closed = shared.all_calls_refused().next().is_some();
     is_closed.then_some("this node does not accept calls; see \"holdfast status\"")
 }
@@ -274,7 +277,7 @@ pub(super) fn place_call(core: &mut Tunnel, now: Now, site: &SiteConfig) {
     };
     match &site.call_number {
         Some(number) => core.call_site(now, stored, number.as_bytes()),
-        None => core.dial_out(now, stored),
+        None => core.dial_out(now, stored, site.v3().as_ref()),
     }
 }
 

@@ -108,7 +108,8 @@ fn line(
     said: &Said<'_>,
 ) -> TraceEvent {
     let tunnel = shared.directory.tunnel(ids.0);
-    let theirs = tunnel.as_ref().map_or(0, |tunnel| tunnel.peer_tunnel.get());
+    // The frames of an L2TPv3 session get an L2TPv2 header too, which Wireshark decodes without the session's setup.
+    let theirs = tunnel.as_ref().map_or(0, |tunnel| tunnel.peer_tunnel as u16);
     let (text, datagram) = match said {
         Said::Words(text) => (text.clone(), Vec::new()),
         Said::Came(frame) => {

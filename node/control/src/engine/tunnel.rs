@@ -207,7 +207,11 @@ impl TunnelEngine {
         let max_sessions = self.shard.shared.config.load().l2tp.max_sessions_per_tunnel;
         let shared = self.shared.clone();
         let holds_calls = self.shard.shared.gate.departures.holds_calls(self.id.group());
+        let v3 = core.is_v3().then(|| self.v3_settings()).flatten();
         let survived = contain(|| {
+            if let Some(settings) = v3 {
+                core.set_v3(settings);
+            }
             core.refuse_calls(refused);
             core.hold_calls(holds_calls);
             core.set_max_sessions(max_sessions);
@@ -235,6 +239,10 @@ impl TunnelEngine {
         for command in commands {
             self.carry_out(command);
         }
+    }
+
+    fn v3_settings(&self) -> Option<crate::lns::tunnel::V3Settings> {
+        super::v3::settings(&self.shard.shared, self.id, self.initiator, &self.profile)
     }
 
     /// Enters the tunnel's log span. That costs as much as handling a message, so it is done only where something is
@@ -266,6 +274,7 @@ impl TunnelEngine {
                     .tell_session((self.id, session), SessionOrder::Accepted(serial));
             }
             Command::NotBrought { caller, reason } => not_brought(&self.shard.shared, &caller, reason),
+            Command::PseudowireRefused(result) => self.on_pseudowire_refused(&result),
             Command::Established => {
                 let _span = self.span();
                 accept::on_established(&self.shard, self.id);

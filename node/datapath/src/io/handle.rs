@@ -36,10 +36,8 @@ pub struct PppRoute {
     pub local: Option<SocketAddr>,
     /// The LAC's address and port.
     pub peer: SocketAddr,
-    /// The LAC's id of the tunnel.
-    pub peer_tunnel: TunnelId,
-    /// The LAC's id of the session.
-    pub peer_session: SessionId,
+    /// How the LAC knows the session.
+    pub encapsulation: crate::dataplane::Encapsulation,
     /// Whether the LAC required sequence numbers (AVP 39).
     pub sequencing: bool,
     /// The same as in the session's forwarding entry.

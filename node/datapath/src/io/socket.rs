@@ -1,15 +1,19 @@
-//! The L2TP UDP sockets (RFC 2661 §8.1): one `SO_REUSEPORT` group per listen address, with one socket per shard.
+//! The L2TP sockets (RFC 2661 §8.1): one `SO_REUSEPORT` group per listen address, with one socket per shard, and as many raw
+//! sockets for L2TPv3 over IP.
 //!
 //! A second daemon that sets `SO_REUSEPORT` would silently join the group. A plain bind without the option therefore
 //! comes first, and fails if the port is in use. Sockets that are inherited from the previous process are used as they
 //! are, so the port never closes.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
+use holdfast_protocol::v3::Transport;
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use libc::c_int;
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -66,7 +70,7 @@ pub enum SocketError {
 /// One socket of one shard.
 #[derive(Debug)]
 pub struct ShardSocket {
-    /// Where it listens; the address may be a wildcard.
+    /// Where it listens; the address may be a wildcard. A raw socket for L2TPv3 over IP has the port 0.
     pub address: SocketAddr,
     socket: Socket,
     /// What the kernel last said of how many messages it had no room for. It counts from when the socket was opened and
@@ -86,6 +90,10 @@ impl ShardSocket {
     /// How many messages the kernel had no room for since it last told; `total` is what it tells now.
     pub(crate) fn newly_dropped(&self, total: u32) -> u64 {
         u64::from(total.wrapping_sub(self.dropped.replace(total)))
+    }
+
+    pub(crate) fn is_raw(&self) -> bool {
+        crate::dataplane::header::transport(&self.address) == Transport::Ip
     }
 
     /// See [`report_marks`].
@@ -160,6 +168,34 @@ impl SocketGroup {
         })
     }
 
+    /// Adds raw sockets for L2TPv3 over IP protocol 115 at the same addresses. This needs `CAP_NET_RAW`.
+    ///
+    /// # Errors
+    /// The first that went wrong; none is added then.
+    pub fn add_ip_transport(&mut self) -> io::Result<()> {
+        let (shards, all) = (self.shards(), || self.addresses.iter().map(SocketAddr::ip));
+        // A wildcard socket also gets the packets for the other addresses of its family.
+        let is_covered = |ip: &IpAddr| {
+            !ip.is_unspecified() && all().any(|any| any.is_unspecified() && any.is_ipv4() == ip.is_ipv4())
+        };
+        let mut opened = Vec::new();
+        for ip in all().filter(|ip| !is_covered(ip)).collect::<BTreeSet<_>>() {
+            for shard in 0..shards {
+                opened.push((
+                    shard,
+                    open_raw(ip, steering::over_ip(shard as u32, shards as u32, ip.is_ipv6()))?,
+                ));
+            }
+            // The kernel answers "protocol unreachable" if all sockets are full, as they are while only the keeper holds
+            // them. This one never fills up.
+            opened.push((0, open_raw(ip, steering::nothing())?));
+        }
+        opened
+            .into_iter()
+            .for_each(|(shard, socket)| self.by_shard[shard].push(socket));
+        Ok(())
+    }
+
     /// Where the sockets listen, in the order of the configuration.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
@@ -178,6 +214,31 @@ impl SocketGroup {
     /// The sockets of each shard, one a listening address.
     pub(crate) fn into_shards(self) -> Vec<Vec<ShardSocket>> {
         self.by_shard
+    }
+}
+
+fn open_raw(ip: IpAddr, mut filter: Vec<libc::sock_filter>) -> io::Result<ShardSocket> {
+    let address = SocketAddr::new(ip, 0);
+    let protocol = Protocol::from(c_int::from(IP_PROTOCOL));
+    let socket = super::host::with_raw_sockets(|| {
+        Socket::new(Domain::for_address(address), Type::RAW, Some(protocol))
+    })?;
+    set_option(
+        &socket,
+        libc::SOL_SOCKET,
+        libc::SO_ATTACH_FILTER,
+        program(&mut filter),
+    )?;
+    socket.set_nonblocking(true)?;
+    set_options(&socket, ip.is_ipv6())?;
+    socket.bind(&address.into())?;
+    Ok(ShardSocket::new(address, socket))
+}
+
+fn program(instructions: &mut [libc::sock_filter]) -> libc::sock_fprog {
+    libc::sock_fprog {
+        len: instructions.len() as u16,
+        filter: instructions.as_mut_ptr(),
     }
 }
 
@@ -327,17 +388,18 @@ fn steer(socket: &Socket, address: SocketAddr, shards: usize) -> Result<(), Sock
 }
 
 /// Sets the program that selects a socket in the `SO_REUSEPORT` group of `socket`.
-pub(super) fn attach(socket: &Socket, mut program: Vec<libc::sock_filter>) -> io::Result<()> {
-    let filter = libc::sock_fprog {
-        len: program.len() as u16,
-        filter: program.as_mut_ptr(),
-    };
-    set_option(socket, libc::SOL_SOCKET, libc::SO_ATTACH_REUSEPORT_CBPF, filter)
+pub(super) fn attach(socket: &Socket, mut instructions: Vec<libc::sock_filter>) -> io::Result<()> {
+    set_option(
+        socket,
+        libc::SOL_SOCKET,
+        libc::SO_ATTACH_REUSEPORT_CBPF,
+        program(&mut instructions),
+    )
 }
 
 pub(super) fn set_option<T: Copy>(socket: &Socket, level: c_int, name: c_int, value: T) -> io::Result<()> {
     // SAFETY: the pointer and the length describe `value`, which lives through the call; what it points to itself (the
-    // filter of `attach`) does too, and the kernel copies it.
+    // instructions of a `program`) does too, and the kernel copies it.
     let result = unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),

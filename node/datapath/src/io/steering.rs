@@ -11,6 +11,8 @@ use libc::{BPF_NET_OFF, sock_filter};
 mod code {
     pub(super) const LOAD_WORD: u16 = 0x20; // LD | W | ABS
     pub(super) const LOAD_HALF: u16 = 0x28; // LD | H | ABS
+    pub(super) const LOAD_WORD_AT_X: u16 = 0x40; // LD | W | IND
+    pub(super) const LOAD_X_CONSTANT: u16 = 0x01; // LDX | W | IMM
     pub(super) const LOAD_HALF_AT_X: u16 = 0x48; // LD | H | IND
     pub(super) const LOAD_MEMORY: u16 = 0x60; // LD | MEM
     pub(super) const LOAD_X_IPV4_HEADER: u16 = 0xb1; // LDX | B | MSH: X = 4 * (octet & 0xf)
@@ -30,6 +32,8 @@ mod code {
 
 /// The L bit of the header: a Length field stands before the tunnel id.
 const LENGTH: u32 = 0x4000;
+/// The bit that tells version 3 from version 2.
+const ODD_VERSION: u32 = 0x0001;
 
 const fn step(code: u16, k: u32) -> sock_filter {
     sock_filter {
@@ -47,23 +51,17 @@ const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> sock_filter {
 /// The program for a group of `shards` sockets (at least one) of one address family.
 pub(crate) fn program(shards: u32, ipv6: bool) -> Vec<sock_filter> {
     let network = BPF_NET_OFF as u32; // a negative offset: from the network header instead of the payload
+    // The ID is at offset 4 behind a Length field and in version 3, and otherwise at offset 2.
     let mut program = vec![
         /* 0 */ step(code::LOAD_HALF, 0),
-        /* 1 */ jump(code::JUMP_ANY_BIT, LENGTH, 2, 0),
+        /* 1 */ jump(code::JUMP_ANY_BIT, LENGTH | ODD_VERSION, 2, 0),
         /* 2 */ step(code::LOAD_HALF, 2),
         /* 3 */ step(code::JUMP, 1),
         /* 4 */ step(code::LOAD_HALF, 4),
-        /* 5 */ jump(code::JUMP_EQUAL, 0, 8, 0),
-        /* 6 */ step(code::STORE, 0),
-        /* 7 */ step(code::SHIFT_RIGHT, 8),
-        /* 8 */ step(code::TO_X, 0),
-        /* 9 */ step(code::LOAD_MEMORY, 0),
-        /* 10 */ step(code::AND, 0xff),
-        /* 11 */ step(code::ADD_X, 0),
-        /* 12 */ step(code::MODULO, shards),
-        /* 13 */ step(code::RETURN, 0),
     ];
-    // 14: tunnel id 0. The source port is the first field of the UDP header.
+    program.extend(shard_of_tunnel(shards));
+    program.push(step(code::RETURN, 0));
+    // Tunnel ID 0. The source port is the first field of the UDP header.
     if ipv6 {
         program.push(step(code::LOAD_HALF, network.wrapping_add(40)));
     } else {
@@ -73,6 +71,54 @@ pub(crate) fn program(shards: u32, ipv6: bool) -> Vec<sock_filter> {
     program.push(step(code::MODULO, shards));
     program.push(step(code::RETURN, 0));
     program
+}
+
+/// Turns the tunnel ID in the accumulator into its shard. For the ID 0, it skips the instruction that follows these.
+fn shard_of_tunnel(shards: u32) -> [sock_filter; 8] {
+    [
+        jump(code::JUMP_EQUAL, 0, 8, 0),
+        step(code::STORE, 0),
+        step(code::SHIFT_RIGHT, 8),
+        step(code::TO_X, 0),
+        step(code::LOAD_MEMORY, 0),
+        step(code::AND, 0xff),
+        step(code::ADD_X, 0),
+        step(code::MODULO, shards),
+    ]
+}
+
+/// The socket filter of one shard's raw socket for IP protocol 115. Every raw socket gets a copy of each packet, so each
+/// filter passes only those of its own shard. An SCCRQ goes by its source address.
+///
+/// For IPv4 the kernel runs the filter with the IP header at offset 0, and for IPv6 with the payload there.
+pub(crate) fn over_ip(shard: u32, shards: u32, ipv6: bool) -> Vec<sock_filter> {
+    let (to_payload, source_end) = match ipv6 {
+        true => (step(code::LOAD_X_CONSTANT, 0), 20),
+        false => (step(code::LOAD_X_IPV4_HEADER, 0), 12),
+    };
+    let mut program = vec![
+        to_payload,
+        step(code::LOAD_WORD_AT_X, 0),
+        jump(code::JUMP_EQUAL, 0, 0, 1),
+        // Session ID 0: the Control Connection ID of the message behind it.
+        step(code::LOAD_WORD_AT_X, 8),
+        step(code::SHIFT_RIGHT, 16),
+    ];
+    program.extend(shard_of_tunnel(shards));
+    program.extend([
+        step(code::JUMP, 2),
+        step(code::LOAD_WORD, (BPF_NET_OFF as u32).wrapping_add(source_end)),
+        step(code::MODULO, shards),
+        jump(code::JUMP_EQUAL, shard, 0, 1),
+        step(code::RETURN_CONSTANT, u32::MAX),
+        step(code::RETURN_CONSTANT, 0),
+    ]);
+    program
+}
+
+/// A socket filter that passes nothing.
+pub(crate) fn nothing() -> Vec<sock_filter> {
+    vec![step(code::RETURN_CONSTANT, 0)]
 }
 
 /// The program for the cluster port, whose first socket belongs to the peers thread. A datagram that begins with `magic`

@@ -4,7 +4,7 @@
 //!   TableUpdate --> Plan --> write a slot | name it | take a name away | retire a slot
 //! ```
 //!
-//! It takes open sessions, and those that are passed on to another LNS. Sequenced sessions, sites and tunnels with IPsec use the slow
+//! It takes open sessions, and those that are passed on to another LNS. Anchored sessions, sites, switched L2TPv3 sessions and tunnels with IPsec use the slow
 //! path, which serves all sessions.
 //!
 //! A slot is written before anything names it and never changed while something does: who changes gets another one. So no packet sees half
@@ -26,7 +26,7 @@ use super::table::{ForwardingTable, Session};
 use lists::Lists;
 pub use lists::{List, XdpRule};
 use way::key;
-pub use way::{Ends6, FlowEntry, OUTER6, Ways};
+pub use way::{Ends6, Extras, FlowEntry, OUTER6, VERSION_3, Ways};
 
 mod lists;
 #[cfg(test)]

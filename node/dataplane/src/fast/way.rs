@@ -3,11 +3,14 @@
 use std::net::{IpAddr, SocketAddr};
 
 use holdfast_protocol::SessionIds;
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
+use holdfast_protocol::v3::{Format, Transport};
 
+use crate::ip::UDP;
 use crate::ipsec::Protection;
-use crate::path;
 use crate::rate::{Limit, Tariff};
 use crate::table::{ForwardingTable, Session};
+use crate::{Encapsulation, header, path};
 
 /// IPv6 may pass. See `enum trait` of `node/bpf/fast.h`, as for the others.
 const IPV6: u8 = 1;
@@ -15,6 +18,9 @@ const CLAMP: u8 = 2;
 const ONWARD: u8 = 4;
 /// Outside is IPv6.
 pub const OUTER6: u8 = 8;
+/// The session uses L2TPv3.
+pub const VERSION_3: u8 = 16;
+const OVER_IP: u8 = 32;
 
 /// Numbers of filters that have rules in the kernel; sessions with others go the slow way.
 pub const FILTERS_MAX: u16 = 1024;
@@ -46,8 +52,8 @@ pub struct FlowEntry {
     pub traits: u8,
     /// See [`Tariff`].
     pub shift: u8,
-    /// To fill a cache line.
-    pub spare: u16,
+    /// In L2TPv3: how many words of [`Extras`] follow the Session ID in this direction.
+    pub words: u16,
     /// Written by the fast path alone: packets and octets.
     pub counted: [u64; 2],
     /// See [`crate::counters::FastSlot::until`].
@@ -70,6 +76,11 @@ pub struct Ends6 {
     pub sum: u32,
 }
 
+/// The cookie and the sublayer of an L2TPv3 session, upstream and then downstream, as they are on the wire.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(C)]
+pub struct Extras(pub [[u8; 12]; 2]);
+
 /// The flow entries of a session: upstream, then downstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ways {
@@ -77,6 +88,8 @@ pub struct Ways {
     pub both: [FlowEntry; 2],
     /// With [`OUTER6`] alone.
     pub ends: Option<Ends6>,
+    /// Only if a direction has `words`.
+    pub extras: Option<Extras>,
 }
 
 impl Ways {
@@ -84,12 +97,12 @@ impl Ways {
     pub(super) fn of(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
         let is_plain = session.open && !session.shared.is_line() && session.filters < FILTERS_MAX;
-        if session.is_anchored() || !(is_plain || onward.is_some()) {
+        if session.is_anchored() || !(is_plain || onward.is_some()) || !table.is_active(session) {
             return None;
         }
         let tunnel = table.tunnel_of(session);
         let local = tunnel.local.filter(|_| tunnel.protection == Protection::Plain)?;
-        if local.port() != port || local.ip().is_unspecified() {
+        if ![port, 0].contains(&local.port()) || local.ip().is_unspecified() {
             return None;
         }
         let (outside, ends) = outside(tunnel.peer, local)?;
@@ -97,19 +110,34 @@ impl Ways {
             lac_port: tunnel.peer.port().to_be_bytes(),
             ..outside
         };
-        let [ours, theirs] = [
-            (tunnel.id, session.id),
-            (tunnel.peer_tunnel, session.peer_session),
-        ];
+        let (theirs, words, extras, version) = match table.encapsulation(session) {
+            Encapsulation::V2(tunnel, session) => (key((tunnel, session)), [0; 2], None, 0),
+            Encapsulation::V3(wire) if onward.is_some() || wire.receive.sequencing => return None,
+            Encapsulation::V3(wire) => {
+                let [(up, from), (down, to)] = [wire.receive, wire.send].map(extra_words);
+                (
+                    wire.peer_id,
+                    [up, down],
+                    (up + down > 0).then_some(Extras([from, to])),
+                    VERSION_3,
+                )
+            }
+        };
         let ways = |up, down| {
-            let both = [(up, ours), (down, theirs)].map(|(entry, ids)| FlowEntry {
-                ids: key(ids).to_be_bytes(),
+            let both = [
+                (up, key((tunnel.id, session.id)), words[0]),
+                (down, theirs, words[1]),
+            ];
+            let both = both.map(|(entry, ids, words): (FlowEntry, u32, u16)| FlowEntry {
+                ids: ids.to_be_bytes(),
+                words,
+                traits: entry.traits | version,
                 ..entry
             });
-            Some(Self { both, ends })
+            Some(Self { both, ends, extras })
         };
         if let Some(to) = onward {
-            let room = path::room(tunnel.shared.path_mtu(), path::overhead(&tunnel.peer, false));
+            let room = path::room(tunnel.shared.path_mtu(), path::overhead(&tunnel.peer));
             let onward = FlowEntry {
                 inner: key(to).to_be_bytes(),
                 mtu: room.saturating_add(path::PPP_HEADER as u16),
@@ -165,15 +193,27 @@ fn held_to(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
     })
 }
 
+/// The cookie, and a sublayer without a number. A packet whose sublayer has any bit set takes the slow path.
+fn extra_words(format: Format) -> (u16, [u8; 12]) {
+    let (cookie, mut bytes) = (format.cookie.as_bytes(), [0; 12]);
+    bytes[..cookie.len()].copy_from_slice(cookie);
+    (cookie.len() as u16 / 4 + u16::from(format.sublayer), bytes)
+}
+
 fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ends6>)> {
+    let (protocol, traits) = match header::transport(&lac) {
+        Transport::Udp => (UDP, 0),
+        Transport::Ip => (IP_PROTOCOL, OVER_IP),
+    };
     match (lac.ip(), lns.ip()) {
         (IpAddr::V4(lac), IpAddr::V4(lns)) => {
             let (lac, lns) = (lac.octets(), lns.octets());
-            const TTL_AND_UDP: [u8; 2] = [64, 17];
-            let fixed = [[0x45, 0], TTL_AND_UDP].concat();
+            const TTL: u8 = 64;
+            let fixed = [0x45, 0, TTL, protocol];
             let entry = FlowEntry {
                 lac,
                 lns,
+                traits,
                 outer_sum: fold(sum(&lac) + sum(&lns) + sum(&fixed)),
                 ..FlowEntry::default()
             };
@@ -183,7 +223,7 @@ fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ends6>
             let (lac, lns) = (lac.octets(), lns.octets());
             let sum = fold(sum(&lac) + sum(&lns)).into();
             let entry = FlowEntry {
-                traits: OUTER6,
+                traits: traits | OUTER6,
                 ..FlowEntry::default()
             };
             Some((entry, Some(Ends6 { lac, lns, sum })))

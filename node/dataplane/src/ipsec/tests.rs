@@ -105,6 +105,22 @@ fn clients_behind_one_nat_are_told_apart_and_each_gets_its_own_sa() {
 }
 
 #[test]
+fn ip_protocol_115_counts_as_protected_only_in_routed_mode() {
+    let table = table();
+    let sccrq = [0, 0, 0, 0, 0xc8, 3, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
+    let is_admitted = |ip, mark, interface| {
+        admits(
+            &table,
+            table.ipsec().arrival(at(ip, 0), LNS, mark, interface),
+            LNS,
+            &sccrq,
+        )
+    };
+    assert!(!is_admitted(NAT, 1, ETHERNET) && !is_admitted("203.0.113.7", 0, ETHERNET));
+    assert!(is_admitted("203.0.113.7", 0, VTI));
+}
+
+#[test]
 fn a_new_sa_carries_data_only_after_the_peer_was_heard_through_it() {
     let mut table = table();
     open(&mut table, 4, at(NAT, 4500), Some(Mode::Transport));

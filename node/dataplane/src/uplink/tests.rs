@@ -8,6 +8,8 @@ use crate::TableUpdate;
 use crate::samples::entries::{SHARDS, peer, session, session_id, tunnel, tunnel_id};
 use crate::table::Session;
 
+mod v3;
+
 const OWN: Ipv4Addr = Ipv4Addr::new(10, 9, 9, 9);
 const SUBSCRIBER: [u8; 4] = [10, 0, 0, 1];
 const ENDPOINT: [u8; 4] = [198, 51, 100, 1];

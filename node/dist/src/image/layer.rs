@@ -12,12 +12,12 @@ use tar::{Builder, EntryType, Header};
 /// Whom the programs run as unless somebody says otherwise: no user of the host.
 pub const USER: u32 = 1701;
 
-/// `CAP_NET_ADMIN`, `CAP_PERFMON` and `CAP_BPF` as the kernel stores them with a file (capability.h, version 2): permitted, and for the program to
+/// `CAP_NET_ADMIN`, `CAP_NET_RAW`, `CAP_PERFMON` and `CAP_BPF` as the kernel stores them with a file (capability.h, version 2): permitted, and for the program to
 /// take up. Were they effective at once, it would not start in a container that lacks one of them.
 const CAPABILITIES: [u8; 20] = {
     let mut stored = [0; 20];
     stored[3] = 2;
-    stored[5] = 1 << (12 - 8);
+    stored[5] = 1 << (12 - 8) | 1 << (13 - 8);
     stored[12] = 1 << (38 - 32) | 1 << (39 - 32);
     stored
 };

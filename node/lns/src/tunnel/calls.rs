@@ -9,7 +9,7 @@ use holdfast_protocol::{CallEnd, SessionId};
 use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel, dialled, put};
 use crate::kind::L2tpCall;
 use crate::reason::{self, End};
-use crate::{Now, rows, terminate_cause};
+use crate::{Now, rows, terminate_cause, v3};
 
 /// Draws of a session id before the tunnel counts as full. With half of the ids in use, 64 draws fail once in 2^64.
 const SESSION_ID_DRAWS: u32 = 64;
@@ -27,17 +27,31 @@ impl Tunnel {
 
     pub(super) fn on_call_requested(&mut self, now: Now, peer: SessionId, icrq: &Icrq) {
         self.count(Occurrence::CallReceived);
+        let format = self.format_for(peer);
         let accepted = match self.call_refusal() {
             Some(why) => Err(why),
             None => (self.draw_session_id())
-                .filter(|session| self.connection.accept_call(now.monotonic, peer, *session).is_ok())
+                .filter(|session| {
+                    self.connection
+                        .accept_pseudowire(now.monotonic, peer, *session, format)
+                        .is_ok()
+                })
                 .ok_or(CallRefusal::NoSessionId),
         };
         let session = match accepted {
             Ok(session) => session,
             Err(why) => return self.refuse_call(now, peer, why, why.incoming_result()),
         };
-        let row = rows::session_from_icrq(self.id, session, icrq, self.accounting_id(), now.table_ms);
+        let mut row = rows::session_from_icrq(self.id, session, icrq, self.accounting_id(), now.table_ms);
+        // The Remote End ID says which circuit is called, and RADIUS gets it as the Called-Station-Id.
+        if let Some(wire) = self
+            .connection
+            .pseudowire(session)
+            .filter(|_| row.called_number.is_empty())
+        {
+            row.called_number = v3::remote_end_text(&wire.remote_end_id).into_bytes();
+        }
+        self.complete(session, &mut row);
         self.sessions.insert(session);
         self.waiting.insert(session, row.clone());
         self.changes.push_back(put(row, None));
@@ -81,6 +95,7 @@ impl Tunnel {
             return;
         };
         rows::add_iccn(&mut row, iccn);
+        self.complete(session, &mut row);
         self.under_way.put(session, &row);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
         self.changes.push_back(put(row.clone(), None));

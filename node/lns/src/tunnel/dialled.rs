@@ -14,17 +14,18 @@ use holdfast_cluster::commands::TunnelUpdate;
 use holdfast_cluster::records::{
     Caller, Reason, SessionRow, SessionState, Site, TunnelRow, TunnelState, Why,
 };
-use holdfast_protocol::avp::{Context, ResultCode};
+use holdfast_protocol::avp::{Avps, ResultCode};
 use holdfast_protocol::header::{CONTROL_HEADER_LEN, ControlHeader};
-use holdfast_protocol::iana::{call_result, error_code, framing, stop_result};
+use holdfast_protocol::iana::{VENDOR_IETF, attribute, call_result, error_code, framing, stop_result};
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Ocrq, Sccrq};
+use holdfast_protocol::v3::{Local, Offer, Pseudowire};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Dial, SessionId, SessionIds, Settings, TunnelId};
 
 use super::{Command, Occurrence, Purpose, Tunnel, outgoing, put};
 use crate::endpoint::Endpoint;
 use crate::kind::{L2tpCall, Leg, SessionKind};
 use crate::reason::{self, End};
-use crate::{Now, passing, rows, terminate_cause};
+use crate::{Now, passing, rows, terminate_cause, v3};
 
 /// One that carries no call is closed after this long: its `[[forward]]` may be gone.
 const IDLE: Duration = Duration::from_secs(300);
@@ -50,7 +51,8 @@ pub struct Bring {
 /// A call that this side requests.
 #[derive(Debug)]
 pub(super) enum OwnCall {
-    Incoming(Box<Dial>),
+    /// The pseudowire is used only in L2TPv3.
+    Incoming(Box<Dial>, Box<Pseudowire>),
     Outgoing(Ocrq),
 }
 
@@ -60,6 +62,8 @@ pub(super) struct Dialling {
     peer: Option<SocketAddr>,
     /// The peer has answered from another port than the one that was dialled.
     has_moved: bool,
+    /// The row has the state of L2TPv3, which the peer's answer replaces.
+    offered_v3: bool,
     /// The last acknowledged Ns, and when the tunnel stalls if that stays so.
     stalls: Option<(u16, Duration)>,
 }
@@ -69,6 +73,7 @@ impl Dialling {
         Self {
             peer: rows::peer(row),
             has_moved: rows::peer(row) != row.peer.as_ref().and_then(|dialled| dialled.to_std()),
+            offered_v3: row.is_v3(),
             stalls: None,
         }
     }
@@ -100,8 +105,12 @@ pub fn first_row(
     local: TunnelId,
     name: &str,
     (from, to): (Option<SocketAddr>, SocketAddr),
+    v3: Option<(Local, Offer)>,
 ) -> TunnelRow {
-    let connection = Connection::initiate(settings, now.monotonic, local);
+    let connection = match v3 {
+        Some((fresh, offer)) => Connection::initiate_v3(settings, now.monotonic, (local, fresh), offer),
+        None => Connection::initiate(settings, now.monotonic, local),
+    };
     TunnelRow {
         local: from.map(Into::into),
         peer: Some(to.into()),
@@ -166,7 +175,7 @@ impl Tunnel {
     pub fn bring(&mut self, now: Now, bring: Bring) {
         let Bring { caller, dial } = bring;
         if self
-            .place(now, OwnCall::Incoming(Box::new(dial)), |row| {
+            .place(now, OwnCall::Incoming(Box::new(dial), Box::default()), |row| {
                 row.caller = Some(caller)
             })
             .is_none()
@@ -179,10 +188,13 @@ impl Tunnel {
     }
 
     /// Brings the call of a line of our own, unless it is there. The tunnel is closed with it.
-    pub fn dial_out(&mut self, now: Now, site: Site) {
+    pub fn dial_out(&mut self, now: Now, site: Site, v3: Option<&v3::Dialling>) {
         if self.is_up() && self.sessions.is_empty() {
             let dial = own_call(self.entropy.next_u64() as u32);
-            self.place_for_site(now, OwnCall::Incoming(Box::new(dial)), site);
+            let wire = v3
+                .map(|v3| v3.pseudowire(self.entropy.next_u64()))
+                .unwrap_or_default();
+            self.place_for_site(now, OwnCall::Incoming(Box::new(dial), Box::new(wire)), site);
         }
     }
 
@@ -217,9 +229,9 @@ impl Tunnel {
         let has_room = self.sessions.len() < self.max_sessions;
         let id = has_room.then(|| self.draw_session_id())??;
         let (icrq, placed) = match call {
-            OwnCall::Incoming(dial) => (
+            OwnCall::Incoming(dial, wire) => (
                 dial.icrq.clone(),
-                self.connection.place_call(now.monotonic, id, *dial),
+                self.connection.place_pseudowire(now.monotonic, id, *dial, *wire),
             ),
             OwnCall::Outgoing(ocrq) => (
                 outgoing::as_icrq(&ocrq),
@@ -298,11 +310,12 @@ impl Tunnel {
 
     pub(super) fn on_call_answered(&mut self, id: SessionId, peer: SessionId) {
         if let Some(row) = self.waiting.remove(&id) {
-            let row = SessionRow {
+            let mut row = SessionRow {
                 peer_session_id: peer.get().into(),
                 state: SessionState::Connected.into(),
                 ..row
             };
+            self.complete(id, &mut row);
             self.changes.push_back(put(row.clone(), None));
             self.under_way.put(id, &row);
             let start = self.start_service(id, Arc::new(row));
@@ -370,22 +383,29 @@ impl Tunnel {
         }
     }
 
-    /// What the peer of a tunnel of ours has told in its SCCRP.
-    pub(super) fn answer_of_peer(&self) -> TunnelUpdate {
-        let peer = self.connection.peer();
-        let (Some(dialling), Some(id)) = (&self.dialling, peer.tunnel) else {
+    /// What the peer of a tunnel of ours has told in its SCCRP. It `is_new` when the tunnel stops being half-open.
+    pub(super) fn answer_of_peer(&self, is_new: bool) -> TunnelUpdate {
+        let (peer, id) = (self.connection.peer(), rows::peer_tunnel_id(&self.connection));
+        let (Some(dialling), Some(id), true) = (&self.dialling, id, is_new) else {
             return TunnelUpdate::default();
         };
         let other_port = dialling
             .peer
             .filter(|_| dialling.has_moved)
             .map(|peer| peer.port());
-        TunnelUpdate {
-            peer_tunnel_id: Some(id.get().into()),
+        let mut update = TunnelUpdate {
+            peer_tunnel_id: Some(id),
             host_name: Some(peer.host_name.clone()),
             peer_window: Some(rows::window_and_port(peer.receive_window, other_port)),
             ..TunnelUpdate::default()
+        };
+        if dialling.offered_v3 {
+            update.set_v3_answer(
+                peer.host_name.clone(),
+                self.connection.control().map(v3::control_row),
+            );
         }
+        update
     }
 }
 
@@ -418,10 +438,13 @@ pub fn tie_breaker(row: &TunnelRow) -> Option<u64> {
         .unacknowledged
         .first()
         .filter(|_| row.initiator() == Initiator::Local)?;
-    match Message::decode(sccrq.octets.get(CONTROL_HEADER_LEN..)?, &Context::default()) {
-        Ok(Message::Sccrq(sccrq)) => sccrq.tie_breaker,
-        _ => None,
-    }
+    let mut avps = Avps::new(sccrq.octets.get(CONTROL_HEADER_LEN..)?).map_while(Result::ok);
+    let avp = avps.find(|avp| (avp.vendor, avp.attribute) == (VENDOR_IETF, attribute::TIE_BREAKER));
+    avp?.value
+        .try_into()
+        .ok()
+        .map(u64::from_be_bytes)
+        .filter(|_| row.state() == TunnelState::HalfOpen)
 }
 
 /// Why an outbound leg has ended. It keeps the CDN, which is relayed to the LAC.

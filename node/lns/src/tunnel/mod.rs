@@ -22,6 +22,7 @@ use holdfast_ppp::Seed;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
+use holdfast_protocol::v3::iana::ACK;
 use holdfast_protocol::{
     CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Settings, TunnelId,
 };
@@ -35,6 +36,7 @@ use super::{Now, ending, rows, terminate_cause};
 mod calls;
 mod dialled;
 mod outgoing;
+mod pseudowires;
 mod refused;
 #[cfg(test)]
 mod tests;
@@ -44,6 +46,8 @@ mod vocabulary;
 use dialled::Dialling;
 pub use dialled::{Bring, dialled_endpoint, first_row, note_endpoint, tie_breaker};
 pub use outgoing::NumberPolicy;
+use pseudowires::Pseudowires;
+pub use pseudowires::V3Settings;
 use refused::Interruption;
 use under_way::UnderWay;
 pub use vocabulary::{CallRefusal, Command, Occurrence, RefusedSession, SessionRequest};
@@ -84,6 +88,8 @@ pub struct Birth<'a> {
     pub accounting_prefix: u64,
     /// The most sessions that the tunnel may have.
     pub max_sessions: usize,
+    /// For a tunnel that uses L2TPv3.
+    pub v3: Option<V3Settings>,
 }
 
 /// See the module.
@@ -108,6 +114,7 @@ pub struct Tunnel {
     /// Every session that the table has or is about to have.
     sessions: BTreeSet<SessionId>,
     under_way: UnderWay,
+    pseudowires: Pseudowires,
     /// Ids that were freed lately, with the time from which they may be drawn again.
     resting: BTreeMap<SessionId, Duration>,
     /// The LAC has forgotten this tunnel: nothing is said any more.
@@ -145,9 +152,7 @@ impl Tunnel {
     /// Born from its row: unacknowledged messages are due at once, connected sessions start at once.
     pub fn born(now: Now, settings: Settings, birth: &Birth<'_>) -> Self {
         let id = birth.row.id().expect("a row in the table has a tunnel id");
-        let connect_timeout = settings.connect_timeout;
-        let snapshot = rows::snapshot(birth.row, birth.sessions, now, connect_timeout);
-        let mut connection = Connection::restore(settings, now.monotonic, &snapshot);
+        let mut connection = pseudowires::restore(now, settings, birth);
         connection.report_outgoing_calls();
         let (purpose, dialling) = match birth.row.initiator() {
             Initiator::Peer => (Purpose::Access, None),
@@ -168,6 +173,7 @@ impl Tunnel {
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
             under_way: UnderWay::default(),
+            pseudowires: Pseudowires::default(),
             resting: BTreeMap::new(),
             // A tombstone whose time is over has nobody to talk to; perhaps its LAC has restarted and forgotten it.
             abandoned: birth.row.state() == TunnelState::Closed && birth.row.deadline_ms <= now.table_ms,
@@ -205,6 +211,7 @@ impl Tunnel {
             let session = row.id().expect("a row in the table has a session id");
             self.sessions.insert(session);
             self.under_way.adopt(session, row);
+            self.pseudowires.adopt(session, row);
             let site = SessionKind::of(row).site();
             self.site_calls
                 .extend(site.map(|site| (session, site.name.clone())));
@@ -342,10 +349,11 @@ impl Tunnel {
             }
             SessionRequest::Put {
                 serial,
-                row,
+                mut row,
                 replaces,
                 inherits,
             } => {
+                self.complete(session, &mut row);
                 self.under_way.put(session, &row);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));
                 self.changes.extend(steps.map(|step| put(step, None)));
@@ -473,6 +481,12 @@ impl Tunnel {
                 ExtendedEvent::OutgoingCallConnected { local, peer, occn } => {
                     self.on_outgoing_call_connected(local, peer, &occn)
                 }
+                ExtendedEvent::CircuitStatus { local } => self.on_circuit_status(local),
+                ExtendedEvent::DigestRefused(error) => self.count(Occurrence::DigestRefused(error)),
+                ExtendedEvent::PseudowireRefused(result) => {
+                    self.count(Occurrence::CallReceived);
+                    self.commands.push_back(Command::PseudowireRefused(result));
+                }
                 // The connection reports later kinds of event only to an owner that asks for them.
                 _ => {}
             }
@@ -528,6 +542,7 @@ impl Tunnel {
         self.ending.clear();
         self.refusals.clear();
         self.under_way.forget_all();
+        self.pseudowires.forget_all();
         self.unsaid.clear();
         self.changes.clear();
     }
@@ -566,6 +581,7 @@ impl Tunnel {
             self.waiting.remove(&session);
             self.beginning_anew.remove(&session);
             self.under_way.forget(session);
+            self.pseudowires.forget(session);
             let End {
                 terminate_cause,
                 reason,
@@ -662,7 +678,7 @@ impl Tunnel {
         if state == self.state {
             return None;
         }
-        self.state = state;
+        let was_half_open = std::mem::replace(&mut self.state, state) == TunnelState::HalfOpen;
         // A tombstone goes on acknowledging; without a peer, or with one that has forgotten the tunnel, there is nothing
         // to acknowledge.
         let mourned = !self.abandoned && !self.connection.is_finished();
@@ -676,7 +692,7 @@ impl Tunnel {
             state: Some(state.into()),
             deadline_ms: Some(self.deadline_ms),
             close_reason: self.close_reason.take().map(|reason| rows::close_reason(&reason)),
-            ..self.answer_of_peer()
+            ..self.answer_of_peer(was_half_open)
         })
     }
 
@@ -693,9 +709,13 @@ fn put(row: SessionRow, replaces: Option<SessionKey>) -> SessionChange {
     PutSession { row, replaces }.into()
 }
 
-/// The Ns of a control message with a body; a ZLB has none of its own.
+/// The Ns of a control message. A ZLB and an ACK have none of their own.
 fn control_ns(datagram: &[u8]) -> Option<u16> {
-    let body_begins = 12;
-    let ns = datagram.get(8..10).filter(|_| datagram.len() > body_begins)?;
-    Some(u16::from_be_bytes([ns[0], ns[1]]))
+    message_type(datagram).filter(|kind| *kind != ACK)?;
+    Some(u16::from_be_bytes([datagram[8], datagram[9]]))
+}
+
+/// The value of a control message's first AVP, which is its type and is never hidden.
+fn message_type(datagram: &[u8]) -> Option<u16> {
+    Some(u16::from_be_bytes(*datagram.get(18..)?.first_chunk()?))
 }

@@ -90,6 +90,7 @@ impl Tunnel {
         match &row {
             Some(row) => {
                 self.under_way.adopt(session, row);
+                self.pseudowires.adopt(session, row);
                 self.beginning_anew.insert(session);
             }
             None => {
@@ -207,6 +208,7 @@ mod tests {
     /// A tunnel that has proposed the first rows of calls, each in a change of its own.
     fn with_calls(calls: &[u16]) -> Tunnel {
         let birth = Birth {
+            v3: None,
             row: &row(1),
             sessions: &[],
             life: Life::new(1),

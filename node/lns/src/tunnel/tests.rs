@@ -23,6 +23,7 @@ fn row(state: TunnelState) -> TunnelRow {
 
 fn born(row: &TunnelRow) -> Tunnel {
     let birth = Birth {
+        v3: None,
         row,
         sessions: &[],
         life: Life::new(1),
@@ -76,6 +77,7 @@ fn a_tombstone_whose_time_is_over_says_nothing() {
         octets: vec![0; 12],
     });
     let birth = Birth {
+        v3: None,
         row: &over,
         sessions: &[],
         life: Life::new(1),

@@ -10,7 +10,11 @@ use std::collections::BTreeSet;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_protocol::SessionId;
-use holdfast_protocol::iana::MessageType;
+use holdfast_protocol::avp::Avps;
+use holdfast_protocol::header::CONTROL_HEADER_LEN;
+use holdfast_protocol::iana::attribute::ASSIGNED_SESSION_ID;
+use holdfast_protocol::iana::{MessageType, VENDOR_IETF};
+use holdfast_protocol::v3::iana::attribute::LOCAL_SESSION_ID;
 
 use super::Tunnel;
 use crate::kind::{self, L2tpCall};
@@ -85,15 +89,21 @@ impl Tunnel {
         false
     }
 
-    /// The call that an ICRP of ours is for. Ours begin with the message's type, never hidden.
+    /// The call that an ICRP of ours is for.
     fn call_answered_by(&self, datagram: &[u8]) -> Option<SessionId> {
-        let number = |at: usize| Some(u16::from_be_bytes([*datagram.get(at)?, *datagram.get(at + 1)?]));
-        let (peer, message_type) = (number(6)?, number(18)?);
-        if MessageType::from_wire(message_type) != Some(MessageType::Icrp) {
+        if super::message_type(datagram) != Some(MessageType::Icrp.wire()) {
             return None;
         }
-        let mut waiting = self.waiting.iter();
-        let found = waiting.find(|(_, row)| row.peer_session_id == u32::from(peer));
-        found.map(|(session, _)| *session)
+        // In both versions, the last two bytes of this AVP are our session ID.
+        let ours = [
+            (VENDOR_IETF, ASSIGNED_SESSION_ID),
+            (VENDOR_IETF, LOCAL_SESSION_ID),
+        ];
+        let mut avps = Avps::new(&datagram[CONTROL_HEADER_LEN..]).map_while(Result::ok);
+        let id = avps
+            .find(|avp| ours.contains(&(avp.vendor, avp.attribute)))?
+            .value;
+        SessionId::new(u16::from_be_bytes(*id.last_chunk()?))
+            .filter(|session| self.waiting.contains_key(session))
     }
 }

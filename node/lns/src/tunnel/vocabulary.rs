@@ -49,6 +49,8 @@ pub enum Command {
         /// Why.
         reason: Reason,
     },
+    /// An L2TPv3 call was refused with this CDN, because of what it asked for.
+    PseudowireRefused(ResultCode),
     /// The tunnel is up.
     Established,
     /// The tunnel is down; a tombstone stays.
@@ -92,6 +94,8 @@ pub enum Occurrence {
     ControlDropped,
     /// A control message of ours is sent again.
     ControlRetransmitted,
+    /// An L2TPv3 control message was dropped because of its digest.
+    DigestRefused(holdfast_protocol::v3::DigestError),
     /// A call is offered.
     CallReceived,
     /// That call is an outgoing call.

@@ -15,7 +15,7 @@ use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use ring::digest::{Context, SHA256};
 
 use crate::config::{
-    Config, DefaultPools, LacConfig, LoginConfig, Mppe, PoolConfig, UserConfig, UserPrefixes,
+    Config, DefaultPools, LacConfig, LoginConfig, Mppe, PoolConfig, UserConfig, UserPrefixes, Version,
 };
 use crate::peers::{Hello, Past};
 
@@ -101,6 +101,9 @@ impl Agreement {
         for lac in &config.lacs {
             subscribers.add(&lac_text(lac));
             subscribers.add_octets(lac.secret.as_ref().map_or(&[], |secret| secret.expose()));
+            if let Some(previous) = &lac.previous_secret {
+                subscribers.add_octets(previous.expose());
+            }
         }
         for user in &config.users {
             subscribers.add(&user_text(user));
@@ -192,6 +195,10 @@ fn lac_text(lac: &LacConfig) -> String {
         permissive,
         ipsec,
         mppe,
+        versions,
+        require_digest,
+        previous_secret: _,
+        cookie: _,
         outgoing_calls,
         called_numbers,
         auth,
@@ -211,6 +218,10 @@ fn lac_text(lac: &LacConfig) -> String {
     let ipsec = ipsec
         .mode()
         .map_or_else(String::new, |mode| format!(" ipsec {mode:?}"));
+    let versions = match versions[..] {
+        [Version::V2] => String::new(),
+        _ => format!(" versions {versions:?} require_digest {require_digest}"),
+    };
     let mppe = match mppe {
         Mppe::Off => String::new(),
         mppe => format!(" mppe {mppe:?}"),
@@ -218,7 +229,7 @@ fn lac_text(lac: &LacConfig) -> String {
     format!(
         "LacConfig {{ name: {name:?}, host_name: {host_name:?}, addresses: {addresses:?}, allowed: {allowed:?}, secret: {secret:?}, \
          require_challenge: {require_challenge:?}, permissive: {permissive:?}, auth: {auth:?}, accept_proxy: {accept_proxy:?}, \
-         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}{outgoing}{ipsec}{mppe}"
+         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}{outgoing}{ipsec}{mppe}{versions}"
     )
 }
 
@@ -649,7 +660,7 @@ mod tests {
         assert_eq!(Agreement::of(&plain), Agreement::of(&narrow));
         let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
         let said_before = said_before.replace(
-            ", ipsec: Off, mppe: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
+            ", versions: [V2], require_digest: false, previous_secret: None, cookie: None, ipsec: Off, mppe: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
             "",
         );
         let said_before = said_before.replace(&format!(", pools: {:?}", DefaultPools::default()), "");

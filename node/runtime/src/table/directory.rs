@@ -37,8 +37,10 @@ pub struct TunnelFacts {
     pub peer: SocketAddr,
     /// Where the LAC sends to.
     pub local: Option<SocketAddr>,
-    /// The LAC's id.
-    pub peer_tunnel: TunnelId,
+    /// The LAC's ID; 0 until a peer that this side has dialled answers.
+    pub peer_tunnel: u32,
+    /// Whether the tunnel uses L2TPv3, or offers it.
+    pub is_v3: bool,
     /// Name of the LAC profile.
     pub profile: Arc<str>,
     /// As the LAC calls itself.
@@ -77,8 +79,8 @@ impl TunnelFacts {
 /// What the actors and the operator need to know of a session without asking the table.
 #[derive(Clone, Debug)]
 pub struct SessionFacts {
-    /// The LAC's id.
-    pub peer_session: SessionId,
+    /// How the LAC knows the session.
+    pub encapsulation: crate::dataplane::Encapsulation,
     /// Shared with the packet threads.
     pub shared: Arc<SessionShared>,
     /// The address that its row holds.
@@ -515,9 +517,7 @@ impl Directory {
     /// A tunnel's row as applied. Gives its state before.
     pub(super) fn put_tunnel(&self, tunnel: TunnelId, row: &TunnelRow) -> Option<TunnelState> {
         let (peer, initiator) = (rows::peer(row)?, row.initiator());
-        // Who has not answered yet has no id. Nothing is sent to him but by his tunnel's actor, which knows that.
-        let unanswered = (initiator == Initiator::Local).then_some(tunnel);
-        let peer_tunnel = TunnelId::new(u16::try_from(row.peer_tunnel_id).ok()?).or(unanswered)?;
+        let peer_tunnel = row.peer_tunnel_id;
         let local = row.local.as_ref().and_then(|address| address.to_std());
         let known = self.tunnels.get(&tunnel).map(|facts| facts.clone());
         let before = known.as_ref().map(|facts| facts.state);
@@ -553,6 +553,7 @@ impl Directory {
             peer,
             local,
             peer_tunnel,
+            is_v3: row.is_v3(),
             profile,
             host_name: row.host_name.as_slice().into(),
             state: row.state(),

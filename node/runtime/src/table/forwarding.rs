@@ -28,11 +28,11 @@ use crate::dataplane::ledger::Ledger;
 use crate::dataplane::rate::Limits;
 use crate::dataplane::sequence::SendSequence;
 use crate::dataplane::table::NO_FILTERS;
-use crate::dataplane::{Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
+use crate::dataplane::{Encapsulation, Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
 use crate::lns::admission::Admission;
 use crate::lns::kind::SessionKind;
 use crate::lns::repeats::PeerKey;
-use crate::lns::{ipv6, mppe, reason, rows};
+use crate::lns::{ipv6, mppe, reason, rows, v3};
 use crate::metrics::{Counter, Metrics};
 use crate::names;
 
@@ -287,7 +287,7 @@ impl Forwarding {
                 tunnel,
                 peer: facts.peer,
                 local: facts.local,
-                peer_tunnel: facts.peer_tunnel,
+                is_v3: facts.is_v3,
                 shared: facts.shared,
             }));
         }
@@ -325,7 +325,10 @@ impl Forwarding {
         if let Some(site) = SessionKind::of(row).site() {
             self.directory.lines().put(&site.name, ids);
         }
-        let Some(peer_session) = u16::try_from(row.peer_session_id).ok().and_then(SessionId::new) else {
+        let facts = self.directory.tunnel(tunnel);
+        let Some(encapsulation) =
+            facts.and_then(|facts| v3::encapsulation(&facts.peer, facts.peer_tunnel, row))
+        else {
             return;
         };
         let known = self.directory.session(tunnel, session);
@@ -342,7 +345,7 @@ impl Forwarding {
         }
         shared.sequence.grant(row.sequence_reserved);
         let facts = SessionFacts {
-            peer_session,
+            encapsulation,
             shared: shared.clone(),
             address: address(row),
             row: row.clone(),
@@ -368,7 +371,7 @@ impl Forwarding {
         }
         // From the ICRQ on: what the subscriber says first may come before the ICCN is accepted.
         let name_servers = self.name_servers.of(row);
-        let entry = self.entry(tunnel, session, peer_session, row, shared);
+        let entry = self.entry(tunnel, session, encapsulation, row, shared);
         self.packets.update(TableUpdate::Session(SessionEntry {
             filters,
             name_servers,
@@ -493,7 +496,7 @@ impl Forwarding {
         &self,
         tunnel: TunnelId,
         session: SessionId,
-        peer_session: SessionId,
+        encapsulation: Encapsulation,
         row: &SessionRow,
         shared: Arc<SessionShared>,
     ) -> SessionEntry {
@@ -502,7 +505,7 @@ impl Forwarding {
         SessionEntry {
             tunnel,
             session,
-            peer_session,
+            encapsulation,
             open: row.is_open(),
             ipv6: rows::has_open(row, Ncp::Ipv6cp),
             interface_id: ppp.map_or(0, ipv6::interface_id),

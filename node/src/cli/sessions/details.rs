@@ -122,6 +122,10 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
             "encryption",
             nonzero(info.mppe.into(), |_| "MPPE, 128-bit, stateless".to_owned()),
         ),
+        (
+            "L2TPv3",
+            info.pseudowire.as_ref().map_or_else(String::new, pseudowire),
+        ),
         ("switched to", info.onward.clone()),
         ("address", optional(&info.address)),
         ("link prefix", optional(&info.link_prefix)),
@@ -131,6 +135,21 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
         ("policy", info.policy.clone()),
         ("filters", filters.join(", ")),
     ]
+}
+
+fn pseudowire(wire: &crate::api::types::PseudowireInfo) -> String {
+    let cookies = format!(
+        "cookies of {} bytes up and {} bytes down",
+        wire.cookie_bytes_up, wire.cookie_bytes_down
+    );
+    let parts = [
+        Some(format!("Session ID {}", wire.local_session_id)),
+        (!wire.remote_end_id.is_empty()).then(|| format!("Remote End ID {}", wire.remote_end_id)),
+        (wire.cookie_bytes_up + wire.cookie_bytes_down > 0).then_some(cookies),
+        wire.sequencing.then(|| "sequence numbers".to_owned()),
+        (!wire.circuit_active).then(|| "the peer reports its circuit as down".to_owned()),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {

@@ -83,6 +83,16 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
             "",
             "",
         ),
+        Some(R::Cookie | R::Sublayer) => (
+            "because their L2TPv3 cookie or sublayer was wrong",
+            CARRIER,
+            "Check that the peer sends the cookie and the sublayer that Holdfast has asked for; see [[lac]] cookie.",
+        ),
+        Some(R::CircuitDown) => (
+            "because the L2TPv3 peer has reported its circuit as down",
+            CARRIER,
+            "Check the circuit at the peer.",
+        ),
         Some(R::SequenceOld) => ("because they arrived out of order", CARRIER, "Ask the carrier."),
         Some(R::SequenceMissing) => (
             "because they lacked the sequence numbers that the LAC requested",

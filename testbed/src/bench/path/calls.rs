@@ -36,6 +36,7 @@ pub fn setup(plan: &Plan, bed: &Bed, cores: &Cores, kind: Kind, cell: &Cell) -> 
     };
     let _server = Server::start(kind, bed, cores, settings, &plan.program)?;
     let layout = Layout {
+        is_v3: false,
         lacs: u16::try_from(tunnels).unwrap_or(LACS).min(LACS),
         tunnels,
         sessions: SESSIONS,

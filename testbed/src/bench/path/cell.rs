@@ -268,6 +268,7 @@ pub fn full() -> Vec<Stage> {
         shaped(),
         forwarded(),
         fast(),
+        version_3(),
         fast_crowd(),
         fast_latency(),
         at_rate("rate-1M", 1, 1),
@@ -429,6 +430,16 @@ fn fast() -> Stage {
             Kind::Kernel,
         ],
         cells: [false, true].map(|ipv6| wheels(&[64, 1400], 1000, ipv6)).concat(),
+    }
+}
+
+/// L2TPv3 beside L2TPv2, on both paths.
+fn version_3() -> Stage {
+    Stage {
+        name: "l2tpv3",
+        fast: &[Kind::Holdfast, Kind::V3, Kind::Fast, Kind::FastV3],
+        cells: wheels(&[64, 1400], 1000, false),
+        ..fast()
     }
 }
 

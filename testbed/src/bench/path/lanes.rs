@@ -107,6 +107,7 @@ pub fn bare_path<'a>(
 ) -> Result<Path<'a>> {
     // What a LAC sends and gets, or its sockets would not know it for load.
     let ids = CallIds {
+        is_v3: false,
         lac: 0,
         tunnel: 1,
         session: 1,
@@ -244,6 +245,7 @@ mod tests {
     fn subscriber(lac: u16, session: u16) -> Subscriber {
         Subscriber {
             ids: CallIds {
+                is_v3: false,
                 lac,
                 tunnel: 1,
                 session,

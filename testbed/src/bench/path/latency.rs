@@ -190,6 +190,7 @@ mod tests {
     fn a_probe_carries_its_number_last() {
         let subscriber = Subscriber {
             ids: crate::load_generator::CallIds {
+                is_v3: false,
                 lac: 0,
                 tunnel: 1,
                 session: 1,

@@ -18,7 +18,7 @@ const LENGTH: u8 = 0x40;
 /// PPP's address and control fields and its number for IPv4.
 const PPP_IPV4: [u8; 4] = [0xff, 0x03, 0x00, 0x21];
 pub const PPP_IPV6: [u8; 2] = [0x00, 0x57];
-/// What stands before the IP packet in a data message of ours.
+/// What stands before the IP packet in a data message of ours. L2TPv3 over UDP without a cookie has as many bytes.
 pub const ENCAPSULATION: usize = 10;
 
 /// A UDP datagram in an IPv4 packet of `length` octets, both checksums right. `tos` marks it.
@@ -87,6 +87,10 @@ pub fn data_message(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
 
 /// What [`data_message`] puts before the packet.
 pub fn data_header(ids: &CallIds) -> [u8; ENCAPSULATION] {
+    if ids.is_v3 {
+        let ([a, b], [c, d]) = (ids.peer_tunnel.to_be_bytes(), ids.peer_session.to_be_bytes());
+        return [0, 3, 0, 0, a, b, c, d, PPP_IPV4[2], PPP_IPV4[3]];
+    }
     let mut header = [0; ENCAPSULATION];
     header[..2].copy_from_slice(&DATA_FLAGS);
     header[2..4].copy_from_slice(&ids.peer_tunnel.to_be_bytes());
@@ -166,6 +170,7 @@ mod tests {
     #[test]
     fn a_data_message_names_the_call_as_the_lns_does() {
         let ids = CallIds {
+            is_v3: false,
             lac: 0,
             tunnel: 1,
             session: 2,

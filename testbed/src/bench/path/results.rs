@@ -256,6 +256,8 @@ fn of_fast_path(rows: &[Row]) -> Vec<Comparison> {
         add(Kind::Fast, row, Kind::Holdfast, "its slow path");
         add(Kind::Fast, row, Kind::L2tpns, "l2tpns");
         add(Kind::Fast, row, Kind::Kernel, "a kernel that only routes");
+        add(Kind::V3, row, Kind::Holdfast, "L2TPv2 on the slow path");
+        add(Kind::FastV3, row, Kind::Fast, "L2TPv2 on the fast path");
         add(Kind::Ruled, row, Kind::Fast, WITHOUT_RULES);
         let ipv4 = row.cell.replace("-ipv6", "");
         if let Some(ipv4) = rows.iter().find(|other| other.cell == ipv4 && ipv4 != row.cell) {

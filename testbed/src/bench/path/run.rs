@@ -242,6 +242,7 @@ fn serve(
         tunnels: stage.tunnels,
         sessions,
         ipv6: stage.has_ipv6(),
+        is_v3: kind.is_v3(),
     };
     let mut stand = Stand {
         bed,
@@ -287,6 +288,11 @@ fn settings(stage: &Stage, kind: Kind) -> Settings {
         shards: stage.cores,
         pool_lines: pool.to_owned(),
         sections,
+        lac: if kind.is_v3() {
+            "host_name = \"*\"\nversions = [3]"
+        } else {
+            Settings::default().lac
+        },
         ..Settings::default()
     }
 }

@@ -49,11 +49,23 @@ pub enum Kind {
     /// The same with a rate and filters for each session.
     #[value(skip)]
     Ruled,
+    /// Holdfast with L2TPv3.
+    #[value(skip)]
+    V3,
+    /// The same with its fast path.
+    #[value(skip)]
+    FastV3,
     /// No LNS: the kernel routes the bare packets.
     #[value(skip)]
     Kernel,
     /// A minimal forwarder between a TUN device and a socket, which shows the limit of the offloads
     Bare,
+}
+
+impl Kind {
+    pub fn is_v3(self) -> bool {
+        matches!(self, Self::V3 | Self::FastV3)
+    }
 }
 
 impl fmt::Display for Kind {
@@ -65,6 +77,8 @@ impl fmt::Display for Kind {
             Self::Forwarding => "forwarding",
             Self::Fast => "fast-path",
             Self::Ruled => "fast-path-with-rules",
+            Self::V3 => "l2tpv3",
+            Self::FastV3 => "fast-path-l2tpv3",
             Self::Kernel => "kernel",
             Self::Bare => "bare",
         })
@@ -83,8 +97,14 @@ impl Server {
     pub fn start(kind: Kind, bed: &Bed, cores: &Cores, settings: Settings, program: &Path) -> Result<Self> {
         let list = cores.server_list();
         match kind {
-            Kind::Holdfast | Kind::Rated | Kind::Forwarding | Kind::Fast | Kind::Ruled => {
-                let tun_lines = if matches!(kind, Kind::Fast | Kind::Ruled) {
+            Kind::Holdfast
+            | Kind::Rated
+            | Kind::Forwarding
+            | Kind::Fast
+            | Kind::Ruled
+            | Kind::V3
+            | Kind::FastV3 => {
+                let tun_lines = if matches!(kind, Kind::Fast | Kind::Ruled | Kind::FastV3) {
                     FAST_PATH
                 } else {
                     SLOW_PATH

@@ -28,6 +28,8 @@ pub struct Layout {
     pub sessions: u32,
     /// Whether they have IPv6, too.
     pub ipv6: bool,
+    /// Whether they use L2TPv3 over UDP.
+    pub is_v3: bool,
 }
 
 /// One session that is up.
@@ -68,6 +70,7 @@ impl Sessions {
             tunnels: layout.tunnels,
             sessions: layout.sessions,
             ipv6: layout.ipv6,
+            l2tpv3: layout.is_v3.then_some(crate::caller::v3::Transport::Udp),
             user: USER.into(),
             password: USER.into(),
             ..Plan::default()

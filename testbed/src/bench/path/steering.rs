@@ -45,6 +45,8 @@ mod code {
 const NOT_PLAIN: u32 = 0x8a00;
 /// The L bit.
 const LENGTH: u32 = 0x4000;
+/// Set in L2TPv3, whose header is as long as one with a Length field.
+const ODD_VERSION: u32 = 0x0001;
 const TCP: u32 = 6;
 const UDP: u32 = 17;
 
@@ -59,7 +61,7 @@ const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> sock_filter {
 const PROGRAM: [sock_filter; 21] = [
     /*  0 */ step(code::LOAD_HALF, 0),
     /*  1 */ jump(code::JUMP_ANY_BIT, NOT_PLAIN, 16, 0), // 18 or 2
-    /*  2 */ jump(code::JUMP_ANY_BIT, LENGTH, 2, 0), // 5 or 3
+    /*  2 */ jump(code::JUMP_ANY_BIT, LENGTH | ODD_VERSION, 2, 0), // 5 or 3
     /*  3 */ step(code::LOAD_X, 6),
     /*  4 */ step(code::JUMP, 1), // 6
     /*  5 */ step(code::LOAD_X, 8),

@@ -161,6 +161,7 @@ pub fn through(
 pub fn bare(bed: &Bed, cores: &Cores, direction: Direction, flows: u32, seconds: u64) -> Result<Transfer> {
     let io = |source| LabError::io("the bare forwarder", source);
     let ids = CallIds {
+        is_v3: false,
         lac: 0,
         tunnel: 1,
         session: 1,

@@ -14,6 +14,7 @@ mod proxy;
 mod radius;
 mod table;
 mod tunnel;
+mod v3;
 
 /// A function that takes any input.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +32,7 @@ pub const ALL: &[Target] = &[
     target("control", 2048, control::run),
     target("avp", 1100, avp::run),
     target("tunnel", 2048, tunnel::run),
+    target("v3", 2048, v3::run),
     target("ppp", 1024, ppp::run),
     target("proxy", 512, proxy::run),
     target("table", 2048, table::run),

@@ -16,8 +16,10 @@ use holdfast::dataplane::rate::Limits;
 use holdfast::dataplane::sequence::SendSequence;
 use holdfast::dataplane::uplink::{Policy, Uplink, classify, classify_passed};
 use holdfast::dataplane::{
-    ForwardingTable, Magics, Protected, SessionEntry, SessionShared, TableUpdate, TunnelEntry, ecn, gateway,
+    Encapsulation, ForwardingTable, Magics, Protected, Pseudowire, SessionEntry, SessionShared, TableUpdate,
+    TunnelEntry, ecn, gateway,
 };
+use holdfast_protocol::v3::{Cookie, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
 
 const LAC: ([u8; 4], u16) = ([192, 0, 2, 1], 1701);
@@ -27,7 +29,17 @@ const ENCRYPTED: u16 = 0x4007;
 const MPPE_KEY: [u8; 16] = [7; 16];
 
 pub fn run(datagram: &[u8]) {
-    let mut table = table();
+    for v3 in [None, Some(Transport::Udp), Some(Transport::Ip)] {
+        in_tunnel(v3, datagram);
+    }
+    filtered(datagram);
+    large(datagram);
+    joined(datagram);
+}
+
+/// `v3` is the transport of the tunnel, if it uses L2TPv3.
+fn in_tunnel(v3: Option<Transport>, datagram: &[u8]) {
+    let mut table = table(v3);
     let policy = Policy {
         shard: 0,
         shards: 1,
@@ -37,7 +49,7 @@ pub fn run(datagram: &[u8]) {
     for has_tun in [true, false] {
         let mut octets = datagram.to_vec();
         let policy = Policy { has_tun, ..policy };
-        match classify(&mut table, &policy, SocketAddr::from(LAC), &mut octets, 1) {
+        match classify(&mut table, &policy, peer(v3), &mut octets, 1) {
             Uplink::Packet { packet, .. } => {
                 let _ = ecn::carry(&mut octets[packet], 3);
             }
@@ -65,9 +77,10 @@ pub fn run(datagram: &[u8]) {
     // Whatever the datagram would carry, sent the other way.
     down(&table, &policy, datagram);
     down(&table, &policy, datagram.get(8..).unwrap_or_default());
-    filtered(datagram);
-    large(datagram);
-    joined(datagram);
+}
+
+fn peer(v3: Option<Transport>) -> SocketAddr {
+    SocketAddr::from((LAC.0, if v3 == Some(Transport::Ip) { 0 } else { LAC.1 }))
 }
 
 /// A frame that another node has passed: first as it is, then as the content of a correctly encrypted packet.
@@ -187,19 +200,37 @@ fn down(table: &ForwardingTable, policy: &Policy, packet: &[u8]) {
 }
 
 /// One tunnel 0x2002 with the sessions 0x4004, 0x4005 (sequence numbers), 0x4006 (switched) and 0x4007 (MPPE).
-fn table() -> ForwardingTable {
+fn table(v3: Option<Transport>) -> ForwardingTable {
     let mut table = ForwardingTable::new(&["192.0.2.9:1701".parse().expect("an address")]);
     let id = |number| TunnelId::new(number).expect("not zero");
     let tunnel = TunnelEntry {
         ipsec: None,
         is_dialled: false,
         tunnel: id(0x2002),
-        peer: SocketAddr::from(LAC),
+        peer: peer(v3),
         local: None,
-        peer_tunnel: id(0x1001),
+        is_v3: v3.is_some(),
         shared: Arc::default(),
     };
     table.apply(TableUpdate::Tunnel(tunnel));
+    let encapsulation = |sequencing| {
+        let format = Format {
+            cookie: Cookie::new(&[0xc0; 4]).expect("a valid length"),
+            sublayer: sequencing,
+            sequencing,
+        };
+        let wire = |transport| Pseudowire {
+            peer_id: 9,
+            transport,
+            send: format,
+            receive: format,
+            is_active: true,
+        };
+        v3.map(wire).map_or(
+            Encapsulation::V2(id(0x1001), SessionId::new(0x3003).expect("not zero")),
+            Encapsulation::V3,
+        )
+    };
     // Half of both internets, so that most packets are held against what passes all the same.
     let ours = ["128.0.0.0/1", "8000::/1"].map(|net| net.parse().expect("a prefix"));
     table.apply(TableUpdate::Protected(Arc::new(Protected::new(
@@ -216,7 +247,7 @@ fn table() -> ForwardingTable {
         table.apply(TableUpdate::Session(SessionEntry {
             tunnel: id(0x2002),
             session: SessionId::new(session).expect("not zero"),
-            peer_session: SessionId::new(0x3003).expect("not zero"),
+            encapsulation: encapsulation(sequencing),
             open: true,
             ipv6: true,
             interface_id: 1,

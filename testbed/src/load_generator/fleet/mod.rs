@@ -56,6 +56,8 @@ pub struct Fleet {
     rng: StdRng,
     /// One a LAC.
     traits: Vec<Traits>,
+    /// One for each LAC in L2TPv3, and none in L2TPv2.
+    translators: Vec<crate::caller::v3::Translator>,
     /// One a LAC: our tunnel ids, and which tunnel has them.
     ids: Vec<HashMap<TunnelId, u32>>,
     tunnels: Vec<Tunnel>,
@@ -86,7 +88,11 @@ pub struct Fleet {
 impl Fleet {
     /// The cast that `plan` describes; nobody dials yet.
     pub fn new(plan: Plan) -> Self {
-        let secret = plan.secret.as_deref().map(Secret::new);
+        let secret = plan
+            .secret
+            .as_deref()
+            .filter(|_| plan.l2tpv3.is_none())
+            .map(Secret::new);
         let traits = (0..plan.lacs)
             .map(|lac| Traits {
                 host_name: plan.host_name(lac),
@@ -104,6 +110,7 @@ impl Fleet {
         Self {
             rng: StdRng::seed_from_u64(plan.seed),
             traits,
+            translators: (0..plan.lacs).filter_map(|_| plan.translator()).collect(),
             ids: vec![HashMap::new(); usize::from(plan.lacs)],
             tunnels,
             subscribers,
@@ -161,7 +168,11 @@ impl Fleet {
     /// A datagram has arrived at a LAC's socket.
     pub fn handle_datagram(&mut self, now: Duration, lac: u16, from: SocketAddr, octets: &[u8]) {
         self.counts.received += 1;
-        match header::decode(octets) {
+        let translated = self
+            .translators
+            .get_mut(usize::from(lac))
+            .map(|v3| v3.incoming(octets).unwrap_or_default());
+        match header::decode(translated.as_deref().unwrap_or(octets)) {
             Ok(Packet::Control(packet)) => self.handle_control(now, lac, from, &packet),
             Ok(Packet::Data(packet)) => self.handle_data(now, lac, &packet),
             Err(_) => self.counts.undecodable += 1,
@@ -201,7 +212,12 @@ impl Fleet {
 
     /// The next datagram to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
-        let transmit = self.outbox.pop_front()?;
+        let mut transmit = self.outbox.pop_front()?;
+        if let Some(v3) = self.translators.get_mut(usize::from(transmit.lac)) {
+            transmit.octets = v3
+                .outgoing(&transmit.octets)
+                .expect("a LAC uses only IDs that the LNS has assigned");
+        }
         self.counts.sent += 1;
         Some(transmit)
     }

@@ -174,6 +174,7 @@ impl Fleet {
             session: call.local.get(),
             peer_tunnel: tunnel.peer()?.get(),
             peer_session: call.peer?.get(),
+            is_v3: self.plan.l2tpv3.is_some(),
         })
     }
 

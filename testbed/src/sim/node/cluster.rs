@@ -16,6 +16,7 @@ use holdfast_cluster::liveness::{self, View};
 use holdfast_cluster::{NodeId, Timers};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
+use holdfast_protocol::v3::Transport;
 
 use super::process::{Out, Process};
 use super::wire::Wire;
@@ -101,6 +102,12 @@ impl Relayable {
     pub(super) fn note_datagram(&mut self, octets: &[u8]) {
         match header::decode(octets) {
             Ok(Packet::Data(packet)) => self.note(packet.payload),
+            // An L2TPv3 frame gains its Address and Control fields if its session is switched.
+            Err(_) if octets.starts_with(&[0, 3]) => {
+                let frame = &octets[Transport::Udp.lead() + crate::sim::lac::COOKIE..];
+                self.note(frame);
+                self.note(&[&[0xff, 0x03], frame].concat());
+            }
             Ok(Packet::Control(_)) | Err(_) => self.note(octets),
         }
     }

@@ -265,7 +265,7 @@ impl Process {
                     node,
                     tunnel,
                     to,
-                    octets: octets.clone(),
+                    octets: crate::caller::v3::unsigned(&octets),
                 });
                 self.out.push(Out::Datagram { to, octets, about });
             }

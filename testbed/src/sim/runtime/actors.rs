@@ -21,7 +21,7 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Event;
-use crate::caller::data_message;
+use super::packets::data_message;
 
 /// As in actix, an actor that was stopped lives until it has handled the mail that it has.
 #[derive(Clone, Debug)]
@@ -303,7 +303,7 @@ fn frame_event(sender: Option<&Actor>, route: &holdfast::io::PppRoute, frame: Ve
     Event::Frame {
         ids,
         to: route.peer,
-        message: data_message(route.peer_tunnel, route.peer_session, &frame),
+        message: data_message(route.encapsulation, &frame),
         frame,
         known,
     }

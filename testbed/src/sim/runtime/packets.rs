@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 
 use holdfast::config::Config;
 use holdfast::dataplane::downlink::{self, HEADROOM};
-use holdfast::dataplane::header::DATA_HEADER;
+use holdfast::dataplane::encapsulation::HEADER_MAX;
 use holdfast::dataplane::ipsec::{self, Channels, Interface, Payload};
 use holdfast::dataplane::uplink::{self, Policy, Uplink};
-use holdfast::dataplane::{ForwardingTable, TableUpdate, lcp_echo};
+use holdfast::dataplane::{Encapsulation, ForwardingTable, TableUpdate, lcp_echo};
 use holdfast::engine::SharedState;
 use holdfast::io::Inbound;
 use holdfast::io::inbound::is_terminate_request;
@@ -19,7 +19,7 @@ use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 
 use super::Event;
-use crate::caller::{PACKETS_PER_PING, data_message};
+use crate::caller::PACKETS_PER_PING;
 
 /// One packet thread serves all shards.
 const POLICY: Policy = Policy {
@@ -207,7 +207,12 @@ fn answer_ping(
     let tunnel = table.tunnel_of(session);
     if let Some(message) = last {
         events.push(Event::KeysUsed { from, until });
-        events.push(send(table, index, message[DATA_HEADER..].to_vec()));
+        let packet = &message[table.encapsulation(session).lead(false)..];
+        events.push(send(
+            table,
+            index,
+            frame::encode(crate::load_generator::PROTOCOL_MPPE, packet),
+        ));
     }
     request.map(|request| Inbound::Mppe {
         tunnel: tunnel.id,
@@ -222,8 +227,14 @@ fn send(table: &ForwardingTable, session: u32, frame: Vec<u8>) -> Event {
     Event::Frame {
         ids: (tunnel.id, session.id),
         to: tunnel.peer,
-        message: data_message(tunnel.peer_tunnel, session.peer_session, &frame),
+        message: data_message(table.encapsulation(session), &frame),
         frame,
         known: None,
     }
+}
+
+pub(super) fn data_message(encapsulation: Encapsulation, frame: &[u8]) -> Vec<u8> {
+    let mut buffer = [&[0; HEADER_MAX], frame].concat();
+    let start = encapsulation.write(&mut buffer, HEADER_MAX, None);
+    buffer.split_off(start)
 }

@@ -294,6 +294,7 @@ fn dial(node: &Node<'_>, count: u32) -> Result<Sessions> {
         Ok(node_api::sessions(&node.own.socket()).is_ok())
     })?;
     let layout = Layout {
+        is_v3: false,
         lacs: LACS,
         tunnels: 100,
         sessions: count,

@@ -28,6 +28,8 @@ pub struct Target {
     /// Which details of the call are sent to this LNS.
     pub told: Told,
     pub(super) sharing: Sharing,
+    /// Set if L2TPv3 is offered.
+    pub(super) v3: Option<crate::lns::v3::Dialling>,
 }
 
 /// Whether calls to a target share a tunnel.
@@ -57,6 +59,7 @@ impl Target {
             source: forward.source,
             told: forward.told,
             sharing: Sharing::Shared,
+            v3: None,
         };
         (0..).zip(&forward.endpoints).map(target).collect()
     }
@@ -78,6 +81,7 @@ impl Target {
                 line: false,
                 proxy: false,
             },
+            v3: site.v3(),
             sharing: Sharing::Dedicated {
                 needs_tie_breaker: site.peer_user.is_some(),
             },
@@ -110,6 +114,7 @@ impl Target {
                 proxy: true,
             },
             sharing: Sharing::Shared,
+            v3: None,
         }
     }
 

@@ -10,7 +10,6 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::message::Proxy;
 
 use super::SessionEngine;
-use crate::dataplane::path;
 use crate::engine::supervision::contain;
 use crate::engine::{sites, subscriber};
 use crate::lns::kind::{self, SessionKind};
@@ -93,7 +92,9 @@ impl SessionEngine {
         // packet needs it.
         let needs_numbers = session.shared.sequence.is_used_up() && row.sequencing_required;
         self.shared = Some(session.shared);
-        let overhead = path::overhead(&tunnel.peer, row.sequencing_required);
+        let overhead = session
+            .encapsulation
+            .overhead(&tunnel.peer, row.sequencing_required);
         self.path = Some((tunnel.shared, overhead));
         self.start_core(row, proxy, &tunnel.profile, needs_numbers);
     }

@@ -3,10 +3,11 @@
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{Reason, Why};
 use holdfast_protocol::CloseReason;
+use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 
 use super::TunnelEngine;
-use crate::engine::{accept, dialler, traced};
+use crate::engine::{accept, dialler, traced, v3};
 use crate::lns::reason;
 use crate::lns::tunnel::{CallRefusal, Occurrence, RefusedSession};
 use crate::logging::Escaped;
@@ -74,6 +75,13 @@ impl TunnelEngine {
         throttled!(of self.shard.shared.lac(self.id) => info, profile = self.profile, reason = words::tunnel_end(reason), "tunnel closed");
     }
 
+    pub(super) fn on_pseudowire_refused(&self, result: &ResultCode) {
+        let _span = self.span();
+        self.shard.shared.metrics.count(Counter::CallsRefused);
+        throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, why = %Escaped(&result.text), "call refused");
+        self.turned_away(reason::of(Why::CallRefused, &result.text));
+    }
+
     pub(super) fn trace(&self, came: bool, datagram: &[u8]) {
         let shared = &self.shard.shared;
         if shared.table.published().tracer.is_active() {
@@ -110,6 +118,9 @@ impl TunnelEngine {
             self.turned_away(reason::of(Why::CallRefused, why.text()));
         }
         metrics.count(match occurrence {
+            Occurrence::DigestRefused(error) => {
+                return v3::report_digest(&self.shard.shared, self.peer, error);
+            }
             Occurrence::ControlReceived => Counter::ControlReceived,
             Occurrence::ControlDuplicate => Counter::ControlDuplicate,
             Occurrence::ControlDropped => Counter::ControlDropped,

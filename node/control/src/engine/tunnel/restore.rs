@@ -87,6 +87,7 @@ impl TunnelEngine {
             seed: self.shard.seed(),
             accounting_prefix: self.shard.shared.table.published().incarnation(),
             max_sessions: config.l2tp.max_sessions_per_tunnel,
+            v3: row.is_v3().then(|| self.v3_settings()).flatten(),
         };
         let settings = match self.initiator {
             Initiator::Local => Settings {

@@ -36,6 +36,8 @@ pub(crate) struct ReceiveBatch {
     /// The next call asks for one alone.
     one: bool,
     lost: u64,
+    /// The messages begin with their IP header, as they do on a raw IPv4 socket.
+    has_ip_headers: bool,
 }
 
 /// One message: a datagram, or several of one size but a shorter last.
@@ -64,6 +66,7 @@ impl ReceiveBatch {
             wanted: BATCH,
             one: false,
             lost: 0,
+            has_ip_headers: false,
         };
         // The vectors never grow, so what the headers point to stays where it is.
         for (at, buffer) in batch.octets.chunks_exact_mut(STRIDE).enumerate() {
@@ -82,6 +85,7 @@ impl ReceiveBatch {
     /// many; 0 if nothing is there.
     pub(crate) fn receive(&mut self, socket: &ShardSocket) -> io::Result<usize> {
         self.make_ready();
+        self.has_ip_headers = socket.is_raw() && socket.address.is_ipv4();
         let most = if std::mem::take(&mut self.one) {
             1
         } else {
@@ -138,7 +142,10 @@ impl ReceiveBatch {
         let length = (header.msg_len as usize).min(MESSAGE);
         let from = read_address(&self.vectors.names[at], header.msg_hdr.msg_namelen)?;
         let controls = Controls::of(&header.msg_hdr);
-        let start = at * STRIDE;
+        let (mut start, end) = (at * STRIDE, at * STRIDE + length);
+        if self.has_ip_headers {
+            start = end.min(start + usize::from(self.octets[start] & 0x0f) * 4);
+        }
         Some(Received {
             from,
             to: controls.to,
@@ -146,7 +153,7 @@ impl ReceiveBatch {
             mark: controls.mark,
             interface: controls.interface,
             truncated: header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0,
-            segments: Segments::new(start..start + length, controls.segment.unwrap_or(length)),
+            segments: Segments::new(start..end, controls.segment.unwrap_or(length)),
         })
     }
 

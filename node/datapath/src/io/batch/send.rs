@@ -29,7 +29,7 @@ use libc::{c_int, iovec, mmsghdr, msghdr, sockaddr_storage};
 use socket2::SockAddr;
 
 use super::{CONTROL, ControlBuffer, put_control};
-use crate::dataplane::downlink::{DATA_LEAD, HEADROOM};
+use crate::dataplane::downlink::HEADROOM;
 use crate::dataplane::ipsec::Via;
 use crate::dataplane::offload::Split;
 use crate::dataplane::offload::vnet::VNET_HEADER;
@@ -75,6 +75,7 @@ pub(crate) struct SendBatch {
     bursts: Bursts,
     vectors: Vectors,
     sockets: Vec<Segmentation>,
+    lacking: usize,
     too_big: Vec<Vec<u8>>,
 }
 
@@ -118,8 +119,12 @@ impl SendBatch {
             refusals: 0,
             held_back: 0,
         };
+        let lacking = sockets
+            .iter()
+            .filter(|socket| !socket.is_raw() && !knows_segments(socket))
+            .count();
         let sockets: Vec<_> = sockets.iter().map(segmentation).collect();
-        if sockets.iter().any(|socket| socket.segments == 1) {
+        if lacking > 0 {
             SAID.call_once(|| {
                 tracing::warn!(
                     "the kernel does not support UDP segmentation offload (added in Linux 4.18): downstream \
@@ -135,13 +140,14 @@ impl SendBatch {
             bursts: Bursts::new(),
             vectors: Vectors::new(),
             sockets,
+            lacking,
             too_big: Vec::new(),
         }
     }
 
-    /// How many of the sockets do not send several datagrams at once.
+    /// How many of the UDP sockets do not send several datagrams at once.
     pub(crate) fn lacks(&self) -> usize {
-        self.sockets.iter().filter(|socket| socket.segments == 1).count()
+        self.lacking
     }
 
     /// Whether there may be no room for one more datagram in a slot.
@@ -202,7 +208,7 @@ impl SendBatch {
 
     /// Whether packets of `split` may be pushed right now.
     pub(crate) fn has_room_for(&self, split: &Split) -> bool {
-        !self.bursts.is_full() && self.headers + DATA_LEAD + split.headers() <= self.data.len()
+        !self.bursts.is_full() && self.headers + HEADROOM + split.headers() <= self.data.len()
     }
 
     /// Packet `number` of the held large packet at `at` is to leave, `lead` before it. Returns its octets without that. There
@@ -210,16 +216,16 @@ impl SendBatch {
     pub(crate) fn push_part(
         &mut self,
         destination: &Destination,
-        lead: &[u8; DATA_LEAD],
+        lead: &[u8],
         split: &Split,
         number: usize,
         at: usize,
     ) -> usize {
         let (packets, headers) = self.data.split_at_mut(HEADERS);
         let out = &mut headers[self.headers - HEADERS..];
-        out[..DATA_LEAD].copy_from_slice(lead);
-        let payload = split.write_headers(&packets[at..], number, &mut out[DATA_LEAD..]);
-        let header = self.headers..self.headers + DATA_LEAD + split.headers();
+        out[..lead.len()].copy_from_slice(lead);
+        let payload = split.write_headers(&packets[at..], number, &mut out[lead.len()..]);
+        let header = self.headers..self.headers + lead.len() + split.headers();
         self.headers = header.end;
         let length = split.headers() + payload.len();
         let payload = at + payload.start..at + payload.end;
@@ -292,6 +298,10 @@ impl SendBatch {
     fn refused(&mut self, at: usize, error: &io::Error, socket: &ShardSocket, flushed: &mut Flushed) {
         let burst = &self.bursts.all()[at];
         let kind = error.raw_os_error();
+        // Nothing in such a datagram says where its packet begins, so it cannot be judged again.
+        if socket.is_raw() && kind == Some(libc::EMSGSIZE) {
+            return flushed.too_big += 1;
+        }
         let as_burst = matches!(kind, Some(libc::EIO | libc::EINVAL | libc::EMSGSIZE));
         if burst.datagrams == 1 || !as_burst {
             let all = burst.each(self.bursts.sorted());
@@ -520,7 +530,7 @@ fn knows_segments(socket: &ShardSocket) -> bool {
             &raw mut length,
         )
     };
-    result == 0
+    result == 0 && !socket.is_raw()
 }
 
 #[cfg(test)]

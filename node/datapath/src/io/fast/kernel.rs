@@ -15,7 +15,7 @@ use ipnet::IpNet;
 use super::FastPathConfig;
 use super::ports::index_of;
 use crate::dataplane::counters::{FastSlot, FastSlots};
-use crate::dataplane::fast::{Change, Ends6, FlowEntry, List, OUTER6, PAIRS_MAX, Ways};
+use crate::dataplane::fast::{Change, Ends6, Extras, FlowEntry, List, OUTER6, PAIRS_MAX, VERSION_3, Ways};
 use crate::dataplane::ledger::CacheLine;
 use crate::io::memory::Mapping;
 
@@ -91,6 +91,8 @@ unsafe impl Pod for Raw<FlowEntry> {}
 // SAFETY: the same.
 unsafe impl Pod for Raw<Ends6> {}
 // SAFETY: the same.
+unsafe impl Pod for Raw<Extras> {}
+// SAFETY: the same.
 unsafe impl Pod for Raw<List> {}
 
 /// A slot as it is read here: the middle of it moves.
@@ -158,6 +160,7 @@ pub struct Kernel {
     policed: &'static [CacheLine],
     ways: Array<MapData, Raw<FlowEntry>>,
     ends6: HashMap<MapData, u32, Raw<Ends6>>,
+    extras: HashMap<MapData, u32, Raw<Extras>>,
     lists: Array<MapData, Raw<List>>,
     list_of: Array<MapData, u32>,
     by_id: Names,
@@ -184,7 +187,7 @@ impl Kernel {
         let (ways, ends6, lists, list_of) = (take("ways"), take("ends6"), take("lists"), take("list_of"));
         let (by_id, by_address) = (take("by_id"), take("by_address"));
         let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
-        let (lease, outcomes) = (take("lease"), take("outcomes"));
+        let (lease, outcomes, extras) = (take("lease"), take("outcomes"), take("extras"));
         let maps = Maps {
             lease: descriptor(&lease)?,
             slots: descriptor(&ways)?,
@@ -205,6 +208,7 @@ impl Kernel {
             policed: policed.for_good(),
             ways: ways.try_into().map_err(refused)?,
             ends6: ends6.try_into().map_err(refused)?,
+            extras: extras.try_into().map_err(refused)?,
             lists: lists.try_into().map_err(refused)?,
             list_of: list_of.try_into().map_err(refused)?,
             by_id: by_id.try_into().map_err(refused)?,
@@ -241,6 +245,10 @@ impl Kernel {
         if self.slots[pair as usize * 2].way[TRAITS] & OUTER6 != 0 {
             // It may be gone with the program.
             let _ = self.ends6.remove(&pair);
+        }
+        if self.slots[pair as usize * 2].way[TRAITS] & VERSION_3 != 0 {
+            // Not every such session has an entry.
+            let _ = self.extras.remove(&pair);
         }
     }
 
@@ -293,6 +301,9 @@ impl Kernel {
     fn write(&mut self, ways: &Ways) -> Result<(), MapError> {
         if let Some(ends) = ways.ends {
             self.ends6.insert(ways.pair(), Raw(ends), 0)?;
+        }
+        if let Some(extras) = ways.extras {
+            self.extras.insert(ways.pair(), Raw(extras), 0)?;
         }
         self.policed(ways.pair()).store(0, Relaxed);
         let at = ways.pair() * 2;

@@ -6,6 +6,7 @@
 
 use std::io::{self, Read, Write};
 
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::{HEADER, PATIENCE, Request};
@@ -40,7 +41,7 @@ const NAME: usize = 16;
 pub struct Untracked(#[allow(dead_code, reason = "it keeps the table")] Socket);
 
 impl Untracked {
-    /// For subscribers behind the interface `tun`, and LACs that reach us at these ports.
+    /// For subscribers behind the interface `tun`, and LACs that reach us at these ports. The port 0 stands for IP protocol 115.
     ///
     /// # Errors
     /// EPERM without CAP_NET_ADMIN; EOPNOTSUPP or ENOENT where the kernel lacks nf_tables or a part of it.
@@ -97,7 +98,11 @@ fn batch(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
         rule(&table, "in", &[way_out(), is(&name(tun))]),
         rule(&table, "out", &[meta(OUTPUT_INTERFACE), is(&name(tun))]),
     ];
-    for port in ports {
+    if ports.contains(&0) {
+        messages
+            .extend(["in", "out"].map(|chain| rule(&table, chain, &[meta(PROTOCOL), is(&[IP_PROTOCOL])])));
+    }
+    for port in ports.iter().filter(|port| **port != 0) {
         for (chain, at) in [("in", DESTINATION), ("out", SOURCE)] {
             let udp = [meta(PROTOCOL), is(&[libc::IPPROTO_UDP as u8])];
             let port = [port_at(at), is(&port.to_be_bytes())];

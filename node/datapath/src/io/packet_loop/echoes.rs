@@ -4,7 +4,7 @@ use super::Worker;
 use super::egress::CONTROL_TOS;
 use crate::dataplane::downlink::{self, HEADROOM};
 use crate::dataplane::ip::View;
-use crate::dataplane::{DropReason, gateway, header, icmp, lcp_echo};
+use crate::dataplane::{DropReason, gateway, icmp, lcp_echo};
 
 /// LCP Echo-Requests that a shard answers in one second at most; more are dropped and counted as `echo_rate`. 200,000 subscribers
 /// that ask every ten seconds stay below it.
@@ -24,15 +24,17 @@ impl Worker {
             Ok(destination) => destination,
             Err(reason) => return self.shard.counters.count_drop(reason),
         };
-        let (magics, peer_session, peer_tunnel) = (session.magics, session.peer_session, tunnel.peer_tunnel);
+        let (magics, encapsulation) = (session.magics, self.table.encapsulation(session));
+        if !encapsulation.is_active() {
+            return self.shard.counters.count_drop(DropReason::CircuitDown);
+        }
         let slot = self.free_slot();
         let (frame, packet) =
             slot[HEADROOM..][..LCP_FRAME.len() + request.len()].split_at_mut(LCP_FRAME.len());
         frame.copy_from_slice(&LCP_FRAME);
         packet.copy_from_slice(request);
         lcp_echo::answer(packet, magics);
-        let start = header::write_data(slot, HEADROOM, peer_tunnel.get(), peer_session.get(), None);
-        header::set_priority(slot, start);
+        let start = encapsulation.write_urgent(slot, HEADROOM, None);
         let end = HEADROOM + LCP_FRAME.len() + request.len();
         self.send.push(&destination, start..end, false);
         self.shard.counters.count_lcp_echo();

@@ -99,11 +99,12 @@ impl Worker {
     ) -> Result<(), DropReason> {
         let egress = self.egress(tunnel, (local, peer), Payload::Control);
         let destination = destination(&self.shard.sockets, local, egress, CONTROL_TOS)?;
-        self.free_slot()
-            .get_mut(..datagram.len())
-            .ok_or(DropReason::Oversize)?
-            .copy_from_slice(datagram);
-        self.send.push(&destination, 0..datagram.len(), true);
+        let start = header::control_start(header::transport(&peer));
+        let slot = self.free_slot().get_mut(..start + datagram.len());
+        let (lead, message) = slot.ok_or(DropReason::Oversize)?.split_at_mut(start);
+        lead.fill(0);
+        message.copy_from_slice(datagram);
+        self.send.push(&destination, 0..start + datagram.len(), true);
         Ok(())
     }
 
@@ -118,6 +119,9 @@ impl Worker {
         }
         if frame.len() > MAX_DATAGRAM {
             return Err(DropReason::Oversize);
+        }
+        if !route.encapsulation.is_active() {
+            return Err(DropReason::CircuitDown);
         }
         if let Some(packet) = downlink::packet_of(frame)
             && self.send_if_encrypted(route, packet)?
@@ -140,14 +144,7 @@ impl Worker {
         }
         let slot = self.free_slot();
         slot[HEADROOM..HEADROOM + frame.len()].copy_from_slice(frame);
-        let start = header::write_data(
-            slot,
-            HEADROOM,
-            route.peer_tunnel.get(),
-            route.peer_session.get(),
-            ns,
-        );
-        header::set_priority(slot, start);
+        let start = route.encapsulation.write_urgent(slot, HEADROOM, ns);
         self.send.push(&destination, start..HEADROOM + frame.len(), true);
         Ok(())
     }
@@ -189,6 +186,9 @@ impl Worker {
     /// Encapsulates the packet of `length` octets at `at` in the free slot; see [`downlink::encapsulate`].
     pub(super) fn depart(&mut self, index: u32, at: usize, length: usize, tos: u8) {
         let session = self.table.session(index);
+        if !self.table.is_active(session) {
+            return self.count_drops_of(index, DropReason::CircuitDown, 1);
+        }
         if session.encrypted {
             return self.depart_encrypted(index, length);
         }
@@ -273,7 +273,7 @@ impl Worker {
 }
 
 /// By which socket and from which address a datagram to `peer` leaves: from where the peer sends to (RFC 2661 §8.1), or
-/// if that is not known, or no longer listened at, from the first socket of its family.
+/// if that is not known, or no longer listened at, from the first socket of its family and transport.
 fn destination(
     sockets: &[ShardSocket],
     local: Option<SocketAddr>,
@@ -286,7 +286,10 @@ fn destination(
         let address = socket.address;
         address.port() == local.port() && (address.ip() == local.ip() || address.ip().is_unspecified())
     };
-    let of_family = |socket: &&ShardSocket| socket.address.is_ipv4() == peer.is_ipv4();
+    let of_family = |socket: &&ShardSocket| {
+        socket.address.is_ipv4() == peer.is_ipv4()
+            && header::transport(&socket.address) == header::transport(&peer)
+    };
     let candidates = || sockets.iter().enumerate().filter(|(_, socket)| of_family(socket));
     let exact = local.and_then(|local| candidates().find(|(_, socket)| listens(socket, local)));
     let (socket, _) = exact
@@ -428,8 +431,7 @@ pub(super) mod tests {
             session: numbered.session,
             local: None,
             peer: lac.address,
-            peer_tunnel: tunnel.peer_tunnel,
-            peer_session: numbered.peer_session,
+            encapsulation: numbered.encapsulation,
             sequencing: true,
             shared: numbered.shared,
         };

@@ -103,7 +103,14 @@ impl Worker {
 
     fn leaves_as_it_is(&self, session: u32, length: usize) -> bool {
         let session = self.table.session(session);
-        downlink::is_plain(session, length) && !downlink::lacks_ipsec(&self.table, session)
+        downlink::is_plain(session, length)
+            && self.table.is_active(session)
+            && !downlink::lacks_ipsec(&self.table, session)
+    }
+
+    /// Whether the headers of a session fit in front of a packet where it was read. An L2TPv3 cookie can be too long.
+    fn fits_in_place(&self, session: u32) -> bool {
+        self.table.encapsulation(self.table.session(session)).lead(false) <= DATA_LEAD
     }
 
     fn take_whole(&mut self, header: &VnetHeader, session: u32, view: View) {
@@ -111,7 +118,10 @@ impl Worker {
         if let Err(reason) = finish_checksum(header, &mut self.send.read_room()[octets.clone()]) {
             return self.shard.counters.count_drop(reason);
         }
-        if self.leaves_as_it_is(session, view.length) && self.passes(session, view.length) {
+        if self.leaves_as_it_is(session, view.length)
+            && self.fits_in_place(session)
+            && self.passes(session, view.length)
+        {
             let packet = &mut self.send.read_room()[octets];
             downlink::clamp_mss(self.table.session(session), packet, &view);
             self.depart(session, DATA_LEAD, view.length, view.dscp_bits);
@@ -140,12 +150,13 @@ impl Worker {
             Ok(destination) => destination,
             Err(reason) => return self.shard.counters.count_drops(reason, split.packets() as u64),
         };
-        let lead = downlink::lead(&self.table, entry, view.source.is_ipv4());
+        let mut buffer = [0; HEADROOM];
+        let lead = downlink::lead(&self.table, entry, view.source.is_ipv4(), &mut buffer);
         for number in 0..split.packets() {
             if !self.send.has_room_for(split) {
                 self.flush();
             }
-            let length = self.send.push_part(&destination, &lead, split, number, at);
+            let length = self.send.push_part(&destination, lead, split, number, at);
             let shared = &self.table.session(session).shared;
             shared.count_sent(self.shard.policy.shard, length);
             self.shard.counters.count_downlink();

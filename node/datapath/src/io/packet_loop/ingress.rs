@@ -8,10 +8,10 @@ use holdfast_protocol::{SessionId, TunnelId};
 
 use super::Worker;
 use super::cross_shard::Origin;
-use crate::dataplane::DropReason;
 use crate::dataplane::ecn::{self, ECN};
 use crate::dataplane::ipsec::{self, Via};
 use crate::dataplane::uplink::{self, Uplink};
+use crate::dataplane::{DropReason, header};
 use crate::io::MAX_DATAGRAM;
 use crate::io::batch::{ReceiveBatch, Segments};
 use crate::io::inbound::{Inbound, is_terminate_request};
@@ -52,6 +52,13 @@ impl Worker {
                 self.shard
                     .counters
                     .count_drops(DropReason::Truncated, message.segments.datagrams() as u64);
+                continue;
+            }
+            // The port 0 stands for IP protocol 115, so no UDP datagram may have it.
+            if header::transport(&message.from) != header::transport(&listen) {
+                self.shard
+                    .counters
+                    .count_drops(DropReason::Spoof, message.segments.datagrams() as u64);
                 continue;
             }
             let (to, ipsec) = (message.to.unwrap_or(listen.ip()), self.table.ipsec());
@@ -167,7 +174,7 @@ impl Worker {
         }
         match judged {
             Uplink::Control { tunnel, end } => {
-                let datagram = octets[..end].to_vec();
+                let datagram = octets[header::control_start(header::transport(&from))..end].to_vec();
                 if self.tell(Inbound::Control {
                     from,
                     to,

@@ -9,8 +9,8 @@ use holdfast_protocol::SessionIds;
 use super::Worker;
 use super::egress::NUMBERED_TOS;
 use crate::dataplane::downlink::{self, HEADROOM};
-use crate::dataplane::header::{self, DATA_HEADER, Header, SEQUENCED_DATA_HEADER};
-use crate::dataplane::{DropReason, path};
+use crate::dataplane::header::{self, DATA_HEADER, Header};
+use crate::dataplane::{DropReason, Encapsulation, path};
 
 impl Worker {
     /// Sends a frame of the session at index `from` out by session `to`. `tos` is that of the datagram in which it came.
@@ -85,14 +85,22 @@ impl Worker {
         let entry = self.table.session(to);
         let way = self.table.tunnel_of(entry);
         // Two nodes send from one address, so a datagram in fragments would not come together again.
-        let room = path::room(way.shared.path_mtu(), path::overhead(&way.peer, entry.sequencing));
+        let encapsulation = self.table.encapsulation(entry);
+        let room = path::room(
+            way.shared.path_mtu(),
+            encapsulation.overhead(&way.peer, entry.sequencing),
+        );
         if frame.len() > usize::from(room) + path::PPP_HEADER {
             return Err(DropReason::TooBig);
         }
+        if !encapsulation.is_active() {
+            return Err(DropReason::CircuitDown);
+        }
         let (is_numbered, mut ns) = (entry.sequencing, None);
-        let (tos, head) = match is_numbered {
-            true => (NUMBERED_TOS, SEQUENCED_DATA_HEADER),
-            false => (tos, DATA_HEADER),
+        let tos = if is_numbered { NUMBERED_TOS } else { tos };
+        let head = match encapsulation {
+            Encapsulation::V2(..) => encapsulation.lead(is_numbered) - path::PPP_HEADER,
+            Encapsulation::V3(wire) => wire.send.header_len(wire.transport),
         };
         let destination = self.destination_of(way, tos)?;
         if is_numbered {
@@ -101,14 +109,13 @@ impl Worker {
             self.ask_for_numbers(way.id, entry.id, &entry.shared, ask);
             ns = number.map_err(|_| DropReason::SequenceExhausted)?.0;
         }
-        let (peer_tunnel, peer_session) = (way.peer_tunnel.get(), entry.peer_session.get());
         let slot = self.free_slot();
         // Right behind the datagram before it, so that the kernel copies both at once.
         let end = head + frame.len();
         slot.get_mut(head..end)
             .ok_or(DropReason::Oversize)?
             .copy_from_slice(frame);
-        let start = header::write_data(slot, head, peer_tunnel, peer_session, ns);
+        let start = encapsulation.write(slot, head, ns);
         self.send.push(&destination, start..end, is_numbered);
         self.table.session(to).shared.count_sent(shard, frame.len());
         self.shard.counters.count_downlink();

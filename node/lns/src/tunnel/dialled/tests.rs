@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::session_change::Change;
+use holdfast_protocol::avp::Context;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::message::{Iccn, Icrq, Proxy};
 use holdfast_protocol::{Event, Secret};
@@ -85,7 +86,7 @@ impl Pair {
     fn new(secret: Option<&'static str>) -> Self {
         let tunnel = TunnelId::new(7).expect("not zero");
         let endpoint = SocketAddr::from(([192, 0, 2, 7], 1701));
-        let row = first_row(NOW, settings(secret), tunnel, "next", (None, endpoint));
+        let row = first_row(NOW, settings(secret), tunnel, "next", (None, endpoint), None);
         let row = TunnelRow { revision: 1, ..row };
         Self {
             ours: born(&row, &[], secret),
@@ -178,6 +179,7 @@ impl Pair {
 
 fn born(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secret: Option<&str>) -> Tunnel {
     let birth = Birth {
+        v3: None,
         row,
         sessions,
         life: Life::new(1),
@@ -214,7 +216,7 @@ fn the_port_of_the_sccrp_is_the_peers_port_from_then_on() {
 #[test]
 fn the_row_keeps_the_endpoint_that_was_dialled() {
     let tunnel = TunnelId::new(7).expect("not zero");
-    let mut row = first_row(NOW, settings(None), tunnel, "next", (None, lns_at(1701)));
+    let mut row = first_row(NOW, settings(None), tunnel, "next", (None, lns_at(1701)), None);
     assert_eq!(dialled_endpoint(&row), Some(Endpoint::Address(lns_at(1701))));
     let name = "lns.example:1701".parse().expect("a name");
     note_endpoint(&mut row, &name);
@@ -446,10 +448,11 @@ fn s_208_who_loses_the_tie_leaves_without_a_word() {
         tie_breaker: Some(tie_breaker),
         ..settings(None)
     };
-    let row = first_row(NOW, with(5), tunnel, "berlin", (None, endpoint));
+    let row = first_row(NOW, with(5), tunnel, "berlin", (None, endpoint), None);
     assert_eq!(tie_breaker(&row), Some(5), "a new owner knows it, too");
     for (theirs, stays) in [(4, false), (6, true)] {
         let birth = Birth {
+            v3: None,
             row: &TunnelRow {
                 revision: 1,
                 ..row.clone()
@@ -461,7 +464,7 @@ fn s_208_who_loses_the_tie_leaves_without_a_word() {
             max_sessions: 2,
         };
         let mut ours = Tunnel::born(NOW, with(5), &birth);
-        ours.dial_out(NOW, site());
+        ours.dial_out(NOW, site(), None);
         while ours.poll_output().is_some() {}
         let Ok(Message::Sccrq(mut sccrq)) =
             Message::decode(&row.unacknowledged[0].octets[12..], &Context::default())
@@ -482,7 +485,7 @@ fn s_208_who_loses_the_tie_leaves_without_a_word() {
 #[test]
 fn s_212_a_line_of_our_own_begins_and_ends_with_its_tunnel() {
     let mut pair = Pair::new(Some("hunter2"));
-    pair.ours.dial_out(NOW, site());
+    pair.ours.dial_out(NOW, site(), None);
     assert!(pair.talk().iter().any(is_connected));
     let row = pair.rows.last().expect("it is in the table").clone();
     assert_eq!(
@@ -502,10 +505,11 @@ fn s_212_a_line_of_our_own_begins_and_ends_with_its_tunnel() {
             pair.ours.id(),
             "berlin",
             (None, SocketAddr::from(([192, 0, 2, 7], 1701))),
+            None,
         )
     };
     let mut heir = born(&tunnel, &[row.into()], None);
-    heir.dial_out(NOW, site());
+    heir.dial_out(NOW, site(), None);
     let commands: Vec<Command> = std::iter::from_fn(|| heir.poll_output()).collect();
     let is_first = matches!(&commands[0], Command::StartSession { proxy: None, .. });
     let changes = commands

@@ -146,6 +146,7 @@ pub mod tests {
         Member {
             address: IpAddr::from([100, 64, 0, number]),
             ids: Some(CallIds {
+                is_v3: false,
                 lac: 1,
                 tunnel: 0x0102,
                 session: number.into(),

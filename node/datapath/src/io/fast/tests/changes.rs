@@ -48,7 +48,9 @@ fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
     let (begun, mut his, mut astray) = (Instant::now(), 0, 0);
     while begun.elapsed() < TIME {
         match try_out(program, core, &frame) {
-            (REDIRECT, out) if out[SESSION_AT..][..2] == to.peer_session.get().to_be_bytes() => his += 1,
+            (REDIRECT, out) if out[SESSION_AT..][..2] == (0x7000 | to.session.get()).to_be_bytes() => {
+                his += 1
+            }
             (REDIRECT, _) => astray += 1,
             (verdict, out) => assert_eq!((verdict, &out), (PASS, &frame)),
         }

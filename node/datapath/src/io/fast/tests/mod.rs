@@ -30,6 +30,7 @@ mod onward;
 mod resets;
 mod routes;
 mod same;
+mod v3;
 
 const DROP: u32 = 1;
 const PASS: u32 = 2;

@@ -37,7 +37,7 @@ fn frames_go_from_tunnel_to_tunnel_as_they_are() {
             assert_eq!(verdict, REDIRECT, "{:?}", bed.kernel.counted());
             let mut expected = [&[0; DATA_LEAD][..], &frame].concat();
             let session = 0x7000 | ids[other].1.get();
-            let start = header::write_data(&mut expected, DATA_LEAD, to.peer_tunnel.get(), session, None);
+            let start = header::write_data(&mut expected, DATA_LEAD, 0x7000 | to.tunnel.get(), session, None);
             let mut back = to.clone();
             (back.peer, back.local) = (to.local.expect("an address"), Some(to.peer));
             let mut expected = from_lac(&back, 0x49, &expected[start..]);

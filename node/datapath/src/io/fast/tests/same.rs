@@ -120,7 +120,7 @@ pub(super) fn turned(packet: &[u8]) -> Vec<u8> {
 }
 
 /// What the kernel does to each packet that it forwards.
-fn one_hop_less(packet: &mut [u8]) {
+pub(super) fn one_hop_less(packet: &mut [u8]) {
     if packet[0] >> 4 == 4 {
         packet[8] -= 1;
         let header = usize::from(packet[0] & 15) * 4;

@@ -1,0 +1,71 @@
+//! Where rows and commands keep the state of L2TPv3. Their types are public and cannot gain fields, so that state is encoded
+//! into fields that they already have.
+
+use prost::Message;
+
+use crate::commands::{TunnelAnswer, TunnelUpdate};
+use crate::records::{ControlRow, LineAttribute, PseudowireRow, SessionRow, TunnelRow};
+
+/// The number of the entry of `line` that holds a [`PseudowireRow`]. Attribute types have 16 bits.
+const PSEUDOWIRE: u32 = 1 << 16;
+
+impl TunnelRow {
+    /// Whether the tunnel uses L2TPv3, or has offered it and has no answer yet.
+    pub fn is_v3(&self) -> bool {
+        !self.expected_response.is_empty()
+    }
+
+    /// `None` unless [`Self::is_v3`].
+    pub fn control(&self) -> Option<ControlRow> {
+        self.is_v3()
+            .then(|| ControlRow::decode(self.expected_response.as_slice()).unwrap_or_default())
+    }
+
+    /// `None` makes it a tunnel of L2TPv2.
+    pub fn set_control(&mut self, control: Option<ControlRow>) {
+        let encoded = control.map(|control| {
+            ControlRow {
+                version: 3,
+                ..control
+            }
+            .encode_to_vec()
+        });
+        self.expected_response = encoded.unwrap_or_default();
+    }
+
+    /// Applies the `host_name` of a [`TunnelUpdate`].
+    pub(crate) fn take_answer(&mut self, host_name: Vec<u8>) -> Result<(), prost::DecodeError> {
+        if !self.is_v3() {
+            self.host_name = host_name;
+            return Ok(());
+        }
+        let answer = TunnelAnswer::decode(host_name.as_slice())?;
+        self.host_name = answer.host_name;
+        self.set_control(answer.control);
+        Ok(())
+    }
+}
+
+impl TunnelUpdate {
+    /// Sets what the peer has answered, for a row that [`TunnelRow::is_v3`]. Without `control`, it stops being one.
+    pub fn set_v3_answer(&mut self, host_name: Vec<u8>, control: Option<ControlRow>) {
+        self.host_name = Some(TunnelAnswer { host_name, control }.encode_to_vec());
+    }
+}
+
+impl SessionRow {
+    /// `None` in a tunnel of L2TPv2.
+    pub fn pseudowire(&self) -> Option<PseudowireRow> {
+        let entry = self.line.iter().find(|entry| entry.number == PSEUDOWIRE)?;
+        Some(PseudowireRow::decode(entry.value.as_slice()).unwrap_or_default())
+    }
+
+    /// Adds or replaces it.
+    pub fn set_pseudowire(&mut self, pseudowire: &PseudowireRow) {
+        self.line.retain(|entry| entry.number != PSEUDOWIRE);
+        self.line.push(LineAttribute {
+            number: PSEUDOWIRE,
+            value: pseudowire.encode_to_vec(),
+        });
+    }
+}

@@ -1,0 +1,76 @@
+//! What the configuration says about an L2TPv3 tunnel, and the reports of its failures.
+
+use std::net::SocketAddr;
+
+use holdfast_cluster::Initiator;
+use holdfast_cluster::limits::L2TPV3_FROM;
+use holdfast_protocol::TunnelId;
+use holdfast_protocol::v3::{DigestError, Local, Secrets};
+
+use super::accept::protocol_secret;
+use super::{ShardContext, SharedState};
+use crate::config::Config;
+use crate::lns::tunnel::V3Settings;
+use crate::metrics::Counter;
+use crate::throttled;
+
+/// Whether all members can take over an L2TPv3 tunnel.
+pub(super) fn is_supported(shared: &SharedState) -> bool {
+    shared.table.published().version() >= L2TPV3_FROM
+}
+
+/// This side's values for a new control connection.
+pub(super) fn fresh(shard: &ShardContext, config: &Config) -> Local {
+    let id_suffix = shard.entropy.borrow_mut().next_u16();
+    Local {
+        router_id: config.router_id(),
+        id_suffix,
+        nonce: shard.random_block(),
+    }
+}
+
+/// `None` if the tunnel's `[[lac]]` or `[[site]]` has been removed. After a `[[lac]]` has been renamed, the one that now
+/// matches the peer counts.
+pub(super) fn settings(
+    shared: &SharedState,
+    tunnel: TunnelId,
+    initiator: Initiator,
+    profile: &str,
+) -> Option<V3Settings> {
+    let config = shared.config.load();
+    let matching = || {
+        shared
+            .directory
+            .tunnel(tunnel)
+            .and_then(|facts| config.lac(&facts.host_name, facts.peer.ip()))
+    };
+    let (current, previous, cookie) = match initiator {
+        Initiator::Peer => {
+            let lac = config
+                .lacs
+                .iter()
+                .find(|lac| lac.name == profile)
+                .or_else(matching)?;
+            (&lac.secret, &lac.previous_secret, lac.cookie)
+        }
+        Initiator::Local => config
+            .site(profile)
+            .map(|site| (&site.secret, &site.previous_secret, None))?,
+    };
+    let secrets = Secrets {
+        current: current.as_ref().map(protocol_secret),
+        previous: previous.as_ref().map(protocol_secret),
+    };
+    Some(V3Settings { secrets, cookie })
+}
+
+/// The peer gets no answer, so the operator has only this report.
+pub(super) fn report_digest(shared: &SharedState, peer: SocketAddr, error: DigestError) {
+    shared.metrics.count(Counter::DigestRefused);
+    throttled!(
+        of Some(peer.ip()) => warn,
+        %peer,
+        "L2TPv3 control message dropped: {error}; configure the same secret on the peer and in its [[lac]] or [[site]], \
+         and turn on the peer's digest authentication"
+    );
+}

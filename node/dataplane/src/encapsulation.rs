@@ -1,0 +1,92 @@
+//! The L2TP header in front of the PPP frames that go to a peer, in either version.
+
+use std::net::SocketAddr;
+
+use holdfast_protocol::v3::{self, Format, Transport};
+use holdfast_protocol::{SessionId, TunnelId};
+
+use super::header::{self, DATA_HEADER, SEQUENCED_DATA_HEADER};
+use super::path::{self, PPP_HEADER};
+use super::uplink::ADDRESS_CONTROL;
+
+/// Bytes of the longest header.
+pub const HEADER_MAX: usize = v3::DATA_HEADER_MAX;
+
+/// How the peer knows a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encapsulation {
+    /// By its tunnel ID and session ID.
+    V2(TunnelId, SessionId),
+    /// By its Session ID, and perhaps a cookie.
+    V3(Pseudowire),
+}
+
+/// What forwarding needs to know about an L2TPv3 session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pseudowire {
+    /// The peer's Session ID.
+    pub peer_id: u32,
+    /// That of its tunnel.
+    pub transport: Transport,
+    /// The format of the data messages to the peer.
+    pub send: Format,
+    /// The format of those from the peer.
+    pub receive: Format,
+    /// Whether the peer's circuit takes frames.
+    pub is_active: bool,
+}
+
+impl Encapsulation {
+    /// Whether frames may be sent. An L2TPv3 peer can report its circuit as down.
+    pub fn is_active(&self) -> bool {
+        !matches!(self, Self::V3(wire) if !wire.is_active)
+    }
+
+    /// Bytes in front of an IP packet, from the L2TP header on.
+    pub fn lead(&self, sequenced: bool) -> usize {
+        match self {
+            Self::V2(..) if sequenced => SEQUENCED_DATA_HEADER + PPP_HEADER,
+            Self::V2(..) => DATA_HEADER + PPP_HEADER,
+            Self::V3(wire) => wire.send.header_len(wire.transport) + PPP_HEADER - ADDRESS_CONTROL.len(),
+        }
+    }
+
+    /// The same from the outer IP header on.
+    pub fn overhead(&self, peer: &SocketAddr, sequenced: bool) -> u16 {
+        (path::outer_headers(peer) + self.lead(sequenced)) as u16
+    }
+
+    /// Writes the header in front of the PPP frame in `buffer[frame_at..]`, and returns where it begins. `buffer` must have
+    /// room for it: [`HEADER_MAX`] bytes are always enough.
+    ///
+    /// In version 3, the header replaces the Address and Control fields, because peers expect the frame without them.
+    #[inline]
+    pub fn write(&self, buffer: &mut [u8], frame_at: usize, sequence: Option<u32>) -> usize {
+        match self {
+            Self::V2(tunnel, session) => header::write_data(
+                buffer,
+                frame_at,
+                tunnel.get(),
+                session.get(),
+                sequence.map(|ns| ns as u16),
+            ),
+            Self::V3(wire) => {
+                let has_fields = buffer[frame_at..].starts_with(&ADDRESS_CONTROL);
+                let end = frame_at + if has_fields { ADDRESS_CONTROL.len() } else { 0 };
+                let start = end - wire.send.header_len(wire.transport);
+                wire.send
+                    .write(wire.transport, wire.peer_id, sequence, &mut buffer[start..end]);
+                start
+            }
+        }
+    }
+
+    /// As [`Self::write`], for a frame that keeps the link alive. Only version 2 can mark it (RFC 2661 §3.1).
+    pub fn write_urgent(&self, buffer: &mut [u8], frame_at: usize, sequence: Option<u32>) -> usize {
+        let start = self.write(buffer, frame_at, sequence);
+        if matches!(self, Self::V2(..)) {
+            header::set_priority(buffer, start);
+        }
+        start
+    }
+}

@@ -1,0 +1,107 @@
+//! What a tunnel does in addition when it uses L2TPv3.
+//!
+//! The connection knows each session's pseudowire, and the tunnel writes it into every row that it proposes. A session's
+//! core can therefore ignore it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_protocol::v3::{Format, Secrets};
+use holdfast_protocol::{Connection, SessionId, Settings};
+
+use super::{Birth, Tunnel, put};
+use crate::v3::{self, CookieLength};
+use crate::{Now, rows};
+
+/// The settings of an L2TPv3 tunnel that a reload can change.
+#[derive(Clone, Debug, Default)]
+pub struct V3Settings {
+    /// They sign every message.
+    pub secrets: Secrets,
+    /// For new sessions of the peer; see [`v3::mirror`].
+    pub cookie: Option<CookieLength>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Pseudowires {
+    cookie: Option<CookieLength>,
+    /// The last row of each session. The row must change together with the acknowledgement of an SLI, so the tunnel
+    /// cannot leave that to the session.
+    rows: BTreeMap<SessionId, Arc<SessionRow>>,
+}
+
+/// The connection of a tunnel's rows, in either version.
+pub(super) fn restore(now: Now, settings: Settings, birth: &Birth<'_>) -> Connection {
+    let snapshot = rows::snapshot(birth.row, birth.sessions, now, settings.connect_timeout);
+    let Some(control) = v3::control(birth.row) else {
+        return Connection::restore(settings, now.monotonic, &snapshot);
+    };
+    let mut wires: BTreeMap<_, _> = birth
+        .sessions
+        .iter()
+        .filter_map(|row| row.id().zip(v3::pseudowire(row)))
+        .collect();
+    let mut connection = Connection::restore_v3(settings, now.monotonic, snapshot, control, |id| {
+        wires.remove(&id).unwrap_or_default()
+    });
+    if let Some(settings) = &birth.v3 {
+        connection.set_secrets(settings.secrets.clone());
+    }
+    connection
+}
+
+impl Pseudowires {
+    /// The table has this row.
+    pub(super) fn adopt(&mut self, session: SessionId, row: &Arc<SessionRow>) {
+        if row.pseudowire().is_some() {
+            self.rows.insert(session, row.clone());
+        }
+    }
+
+    pub(super) fn forget(&mut self, session: SessionId) {
+        self.rows.remove(&session);
+    }
+
+    pub(super) fn forget_all(&mut self) {
+        self.rows.clear();
+    }
+}
+
+impl Tunnel {
+    /// Whether the tunnel uses L2TPv3.
+    pub fn is_v3(&self) -> bool {
+        self.connection.control().is_some()
+    }
+
+    /// Takes over the current configuration before an input.
+    pub fn set_v3(&mut self, settings: V3Settings) {
+        self.connection.set_secrets(settings.secrets);
+        self.pseudowires.cookie = settings.cookie;
+    }
+
+    /// What the peer is asked for in the call that it has requested.
+    pub(super) fn format_for(&mut self, peer: SessionId) -> Format {
+        let theirs = self.connection.requested_pseudowire(peer).map(|wire| wire.send);
+        theirs.map_or_else(Format::default, |theirs| {
+            v3::mirror(theirs, self.pseudowires.cookie, self.entropy.next_u64())
+        })
+    }
+
+    /// Adds the pseudowire to a row that is about to be proposed.
+    pub(super) fn complete(&mut self, session: SessionId, row: &mut SessionRow) {
+        if let Some(wire) = self.connection.pseudowire(session) {
+            v3::store_pseudowire(row, wire);
+            self.pseudowires.rows.insert(session, Arc::new(row.clone()));
+        }
+    }
+
+    pub(super) fn on_circuit_status(&mut self, session: SessionId) {
+        if let Some(row) = self.pseudowires.rows.get(&session) {
+            let mut row = SessionRow::clone(row);
+            self.complete(session, &mut row);
+            self.changes.push_back(put(row, None));
+        }
+    }
+}
