@@ -26,7 +26,7 @@ pub enum NoAddress {
 /// The subscriber would have no address.
 pub fn complete(config: &Config, lac: &str, profile: &mut Profile) -> Result<(), NoAddress> {
     let login = &config.login;
-    let lac = config.lacs.iter().find(|known| known.name == lac);
+    let lac = config.lac_named(lac);
     let named = |kind: fn(&DefaultPools) -> &Option<String>| {
         let of_lac = lac.and_then(|lac| kind(&lac.pools).clone());
         of_lac.or_else(|| kind(&login.pools).clone())

@@ -139,4 +139,9 @@ impl Config {
     pub fn lac(&self, host_name: &[u8], address: IpAddr) -> Option<&LacConfig> {
         self.lacs.iter().find(|lac| lac.matches(host_name, address))
     }
+
+    /// The `[[lac]]` with this name.
+    pub fn lac_named(&self, name: &str) -> Option<&LacConfig> {
+        self.lacs.iter().find(|lac| lac.name == name)
+    }
 }

@@ -306,7 +306,7 @@ impl Config {
             .realms
             .iter()
             .find(|known| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.name.as_bytes())));
-        let lac = || self.lacs.iter().find(|lac| lac.name == profile);
+        let lac = || self.lac_named(profile);
         match of_realm {
             Some(realm) => &realm.radius,
             None => lac()

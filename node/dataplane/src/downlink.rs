@@ -5,7 +5,8 @@
 
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 
-use super::counters::{DropReason, SessionShared};
+use super::counters::SessionShared;
+use super::drop_reason::DropReason;
 use super::encapsulation::HEADER_MAX;
 use super::filter::Direction;
 use super::header::{self, DATA_HEADER};

@@ -9,7 +9,7 @@ use std::ops::Range;
 use holdfast_protocol::v3::iana::VERSION as VERSION_3;
 use holdfast_protocol::v3::{CONTROL_OVER_IP, Transport};
 
-use super::counters::DropReason;
+use super::drop_reason::DropReason;
 
 const TYPE: u16 = 0x8000;
 const LENGTH: u16 = 0x4000;

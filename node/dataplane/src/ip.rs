@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::counters::DropReason;
+use super::drop_reason::DropReason;
 
 /// IANA protocol numbers.
 pub const ICMP: u8 = 1;

@@ -18,8 +18,10 @@
 pub mod checksum;
 pub mod counters;
 pub mod downlink;
+pub mod drop_reason;
 pub mod ecn;
 pub mod encapsulation;
+mod endpoints;
 pub mod entry;
 pub mod fast;
 pub mod filter;
@@ -51,7 +53,8 @@ extern crate self as holdfast_dataplane;
 #[path = "../samples/mod.rs"]
 mod samples;
 
-pub use counters::{DropReason, SessionShared, SessionTotals, ShardCounters, ShardTotals, TunnelShared};
+pub use counters::{SessionShared, SessionTotals, ShardCounters, ShardTotals, TunnelShared};
+pub use drop_reason::DropReason;
 pub use encapsulation::{Encapsulation, Pseudowire};
 pub use entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 pub use lcp_echo::Magics;

@@ -12,7 +12,7 @@
 
 use std::net::Ipv6Addr;
 
-use super::counters::DropReason;
+use super::drop_reason::DropReason;
 use super::gateway;
 use super::ip::{ICMPV6, View};
 

@@ -14,6 +14,7 @@ use ipnet::IpNet;
 
 use super::counters::{SessionShared, TunnelShared};
 use super::encapsulation::{Encapsulation, Pseudowire};
+use super::endpoints::Endpoints;
 use super::entry::{SessionEntry, TableUpdate, TunnelEntry};
 use super::filter::FilterSet;
 use super::ipsec::{Ipsec, Mode, Protection, Rules};
@@ -140,32 +141,6 @@ impl Session {
     }
 }
 
-/// The addresses and ports at which we are a tunnel endpoint, for the check against recursion (S-100).
-#[derive(Debug, Default)]
-struct Endpoints {
-    /// With how many tunnels (or sockets) use each. A node has few addresses, so a scan is quick.
-    addresses: Vec<(IpAddr, u32)>,
-    ports: Vec<u16>,
-}
-
-impl Endpoints {
-    fn add(&mut self, address: IpAddr) {
-        match self.addresses.iter_mut().find(|(known, _)| *known == address) {
-            Some((_, users)) => *users += 1,
-            None => self.addresses.push((address, 1)),
-        }
-    }
-
-    fn remove(&mut self, address: IpAddr) {
-        if let Some(at) = self.addresses.iter().position(|(known, _)| *known == address) {
-            self.addresses[at].1 -= 1;
-            if self.addresses[at].1 == 0 {
-                self.addresses.swap_remove(at);
-            }
-        }
-    }
-}
-
 /// The largest packet that gets to a subscriber of `tunnel` whole.
 fn carried(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
     let takes = session.shared.takes();
@@ -182,10 +157,16 @@ pub(crate) struct Wire {
     pub(crate) receive: ReceiveSequence<u32>,
 }
 
-fn encapsulation(wires: &AssignedMap<u32, Wire>, tunnel: &Tunnel, session: &Session) -> Encapsulation {
+/// `tunnel` is called only in L2TPv3, so that a packet of L2TPv2 does not pay for the lookup.
+#[inline]
+fn encapsulation(
+    wires: &AssignedMap<u32, Wire>,
+    session: &Session,
+    tunnel: impl FnOnce() -> TunnelId,
+) -> Encapsulation {
     match session.peer {
         Some((tunnel, session)) => Encapsulation::V2(tunnel, session),
-        None => Encapsulation::V3(wires[&key(tunnel.id.get(), session.id.get())].pseudowire),
+        None => Encapsulation::V3(wires[&key(tunnel().get(), session.id.get())].pseudowire),
     }
 }
 
@@ -211,20 +192,13 @@ pub struct ForwardingTable {
 impl ForwardingTable {
     /// An empty table of a node that listens at `listen`.
     pub fn new(listen: &[SocketAddr]) -> Self {
-        let mut endpoints = Endpoints::default();
-        for address in listen {
-            if !address.ip().is_unspecified() {
-                endpoints.add(address.ip());
-            }
-            endpoints.ports.push(address.port());
-        }
         Self {
             tunnel_index: vec![NONE; TUNNEL_IDS].into_boxed_slice(),
             tunnels: Slab::default(),
             sessions: Slab::default(),
             session_index: AssignedMap::default(),
             routes: Routes::default(),
-            endpoints,
+            endpoints: Endpoints::new(listen),
             filters: AssignedMap::default(),
             protected: Arc::default(),
             ipsec: Ipsec::default(),
@@ -273,13 +247,13 @@ impl ForwardingTable {
     /// How frames go to the peer of a session.
     #[inline]
     pub fn encapsulation(&self, session: &Session) -> Encapsulation {
-        encapsulation(&self.wires, self.tunnel_of(session), session)
+        encapsulation(&self.wires, session, || self.tunnel_of(session).id)
     }
 
     /// Whether the session's peer takes frames; see [`Encapsulation::is_active`].
     #[inline]
     pub fn is_active(&self, session: &Session) -> bool {
-        session.peer.is_some() || self.encapsulation(session).is_active()
+        self.encapsulation(session).is_active()
     }
 
     pub(crate) fn wire_mut(&mut self, tunnel: u16, session: u16) -> Option<&mut Wire> {
@@ -392,15 +366,12 @@ impl ForwardingTable {
 
     /// Whether `address` is a tunnel endpoint of ours.
     pub fn is_endpoint(&self, address: IpAddr) -> bool {
-        self.endpoints
-            .addresses
-            .iter()
-            .any(|(known, _)| *known == address)
+        self.endpoints.has_address(address)
     }
 
     /// Whether we listen for L2TP at `port`.
     pub fn is_listening(&self, port: u16) -> bool {
-        self.endpoints.ports.contains(&port)
+        self.endpoints.has_port(port)
     }
 
     /// How many tunnels and sessions there are.
@@ -469,7 +440,11 @@ impl ForwardingTable {
                 .sessions
                 .get_mut(*session)
                 .expect("a tunnel lists sessions that exist");
-            session.mtu = carried(tunnel, session, &encapsulation(&self.wires, tunnel, session));
+            session.mtu = carried(
+                tunnel,
+                session,
+                &encapsulation(&self.wires, session, || tunnel.id),
+            );
         }
     }
 

@@ -9,7 +9,7 @@ use holdfast_protocol::v3::DataError;
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
-use super::counters::DropReason;
+use super::drop_reason::DropReason;
 use super::header::{self, Header};
 use super::icmp;
 use super::ip::{UDP, View};

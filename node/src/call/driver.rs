@@ -5,8 +5,6 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_protocol::v3::Transport;
-use holdfast_protocol::v3::iana::IP_PROTOCOL;
-use socket2::{Domain, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
@@ -86,10 +84,7 @@ async fn connect(lns: SocketAddr) -> io::Result<UdpSocket> {
 
 /// A raw socket for IP protocol 115. It sends and receives like a connected UDP socket.
 fn connect_raw(lns: SocketAddr) -> io::Result<UdpSocket> {
-    let protocol = Some(i32::from(IP_PROTOCOL).into());
-    let socket =
-        crate::io::host::with_raw_sockets(|| Socket::new(Domain::for_address(lns), Type::RAW, protocol));
-    let socket = socket
+    let socket = crate::io::socket::raw_socket(lns)
         .map_err(|error| io::Error::other(format!("IP protocol 115 needs root or CAP_NET_RAW: {error}")))?;
     socket.set_nonblocking(true)?;
     socket.connect(&SocketAddr::new(lns.ip(), 0).into())?;

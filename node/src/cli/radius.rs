@@ -148,11 +148,7 @@ struct WithServer<'a> {
 
 /// The groups of servers that a login would ask.
 fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [String], CliError> {
-    if let Some(lac) = test
-        .lac
-        .as_ref()
-        .filter(|name| !config.lacs.iter().any(|lac| lac.name == **name))
-    {
+    if let Some(lac) = test.lac.as_ref().filter(|name| config.lac_named(name).is_none()) {
         return Err(CliError::Usage(format!(
             "the configuration has no [[lac]] section named {lac:?}"
         )));

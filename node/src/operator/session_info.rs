@@ -63,7 +63,7 @@ pub fn tell(
         tunnel_id: tunnel.get(),
         session_id: session.get(),
         peer_session_id: row.peer_session_id,
-        pseudowire: pseudowire_info(row),
+        pseudowire: pseudowire_info((tunnel, session), row),
         user: row.user().map_or_else(String::new, names::text),
         address: ppp
             .and_then(|_| forwarding::address(row))
@@ -135,11 +135,13 @@ pub fn state(row: &SessionRow) -> &'static str {
     }
 }
 
-fn pseudowire_info(row: &SessionRow) -> Option<crate::api::types::PseudowireInfo> {
+fn pseudowire_info(
+    ids: holdfast_protocol::SessionIds,
+    row: &SessionRow,
+) -> Option<crate::api::types::PseudowireInfo> {
     let wire = crate::lns::v3::pseudowire(row)?;
     Some(crate::api::types::PseudowireInfo {
-        // Both are the tunnel ID followed by the session ID.
-        local_session_id: row.nas_port,
+        local_session_id: holdfast_protocol::v3::session_id(ids),
         remote_end_id: crate::lns::v3::remote_end_text(&wire.remote_end_id),
         cookie_bytes_down: wire.send.cookie.as_bytes().len() as u8,
         cookie_bytes_up: wire.receive.cookie.as_bytes().len() as u8,

@@ -9,13 +9,11 @@ use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeSpec;
 use nix::unistd::Pid;
-use socket2::{Domain, Socket, Type};
 
 use super::fleet::{Fast, Fleet, Transmit};
 use super::impairment::Link;
@@ -417,7 +415,7 @@ fn send(sockets: &[UdpSocket], transmit: &Transmit) {
 
 fn bind(source: SocketAddr, is_over_ip: bool) -> io::Result<UdpSocket> {
     let raw = || {
-        let socket = Socket::new(Domain::IPV4, Type::RAW, Some(i32::from(IP_PROTOCOL).into()))?;
+        let socket = holdfast::io::socket::raw_socket(source)?;
         socket.bind(&source.into()).map(|()| socket.into())
     };
     let socket = if is_over_ip {

@@ -158,11 +158,7 @@ fn of_refusal(packet: &Packet<'_>) -> Vec<AttributeReport> {
 
 fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) -> Result<Granted, String> {
     let is_local = profile.next.is_empty();
-    let of_lac = config
-        .lacs
-        .iter()
-        .find(|known| known.name == lac)
-        .map(|lac| lac.mppe.mode());
+    let of_lac = config.lac_named(lac).map(|lac| lac.mppe.mode());
     match of_lac.max(profile.mppe) {
         Some(Mode::Required) if !is_local => return Err(mppe::SWITCHED.to_owned()),
         Some(Mode::Required) if mppe::lacks_keys(&profile) => return Err(mppe::WITHOUT_KEYS.to_owned()),

@@ -369,7 +369,7 @@ fn hand_over(shard: &ShardContext, tunnel: TunnelId, from: SocketAddr, to: Socke
 }
 
 fn no_room(shared: &SharedState, config: &Config, profile: &str) -> Option<(Limit, NoRoom)> {
-    let lac = config.lacs.iter().find(|lac| lac.name == profile);
+    let lac = config.lac_named(profile);
     let profile_limit = lac.and_then(|lac| lac.max_tunnels);
     if shared.is_closing() {
         Some((Limit::Tunnels, NoRoom::Draining))
@@ -529,7 +529,7 @@ pub(super) fn protocol_secret(secret: &config::Secret) -> holdfast_protocol::Sec
 
 /// The settings of a tunnel of this profile. A restored tunnel takes its challenge from its row.
 pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> Settings {
-    let lac = config.lacs.iter().find(|lac| lac.name == profile);
+    let lac = config.lac_named(profile);
     Settings {
         host_name: config.node.host_name.clone().into_bytes(),
         receive_window: config.l2tp.window,
@@ -555,7 +555,7 @@ pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> 
 
 /// The settings of a PPP link in a tunnel of this profile.
 pub fn link_config(config: &Config, profile: &str) -> Arc<LinkConfig> {
-    let lac = config.lacs.iter().find(|lac| lac.name == profile);
+    let lac = config.lac_named(profile);
     let auth = lac.and_then(|lac| lac.auth.as_ref()).unwrap_or(&config.ppp.auth);
     let link = LinkConfig {
         mru: config.ppp.mru,

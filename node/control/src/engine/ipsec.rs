@@ -56,7 +56,7 @@ pub(super) fn admit(
     (from, to): (SocketAddr, SocketAddr),
 ) -> Result<Option<Mode>, Refusal> {
     let mode = config.ipsec_mode(to.ip(), from.ip());
-    let profile = config.lacs.iter().find(|lac| lac.name == profile);
+    let profile = config.lac_named(profile);
     let demanded = profile.and_then(|lac| lac.ipsec.mode());
     let published = shared.table.published();
     match mode {

@@ -16,7 +16,7 @@ pub(super) fn of_lac(shared: &SharedState, tunnel: TunnelId) -> Mode {
     let Some(facts) = shared.directory.tunnel(tunnel) else {
         return Mode::Off;
     };
-    let opened_with = config.lacs.iter().find(|lac| *lac.name == *facts.profile);
+    let opened_with = config.lac_named(&facts.profile);
     let lacs = opened_with
         .into_iter()
         .chain(config.lac(&facts.host_name, facts.peer.ip()));

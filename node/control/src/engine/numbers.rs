@@ -22,7 +22,7 @@ impl NumberPolicy for ConfiguredNumbers {
         let Some(facts) = self.shared.directory.tunnel(self.tunnel) else {
             return Some(CallRefusal::NotAllowed);
         };
-        let opened_with = config.lacs.iter().find(|lac| *lac.name == *facts.profile);
+        let opened_with = config.lac_named(&facts.profile);
         let matching = config.lac(&facts.host_name, facts.peer.ip());
         opened_with
             .into_iter()

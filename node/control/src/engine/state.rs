@@ -286,7 +286,7 @@ impl SharedState {
         if now.is_some_and(|lac| !lac.allowed) {
             return Some(CallRefusal::NotAllowed);
         }
-        let lac = config.lacs.iter().find(|lac| lac.name == profile);
+        let lac = config.lac_named(profile);
         let profile_limit = lac.and_then(|lac| lac.max_sessions);
         // A switched session needs no TUN device. A call that turns out to be local is cleared after authentication.
         let applies = |why: &CallRefusal| *why != CallRefusal::NoTun || !config.may_switch(profile);

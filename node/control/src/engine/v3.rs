@@ -46,11 +46,7 @@ pub(super) fn settings(
     };
     let (current, previous, cookie) = match initiator {
         Initiator::Peer => {
-            let lac = config
-                .lacs
-                .iter()
-                .find(|lac| lac.name == profile)
-                .or_else(matching)?;
+            let lac = config.lac_named(profile).or_else(matching)?;
             (&lac.secret, &lac.previous_secret, lac.cookie)
         }
         Initiator::Local => config

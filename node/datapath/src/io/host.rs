@@ -27,7 +27,7 @@ pub fn take_up_capabilities() {
 }
 
 /// Opens raw sockets with `CAP_NET_RAW`, if this thread may have it. Nothing else needs it, so it is not kept.
-pub fn with_raw_sockets<T>(open: impl FnOnce() -> T) -> T {
+pub(super) fn with_raw_sockets<T>(open: impl FnOnce() -> T) -> T {
     let is_raised = !caps::has_cap(None, CapSet::Effective, Capability::CAP_NET_RAW).unwrap_or(true)
         && caps::raise(None, CapSet::Effective, Capability::CAP_NET_RAW).is_ok();
     let opened = open();

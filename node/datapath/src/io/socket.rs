@@ -217,12 +217,15 @@ impl SocketGroup {
     }
 }
 
+/// An unbound socket for IP protocol 115, in the family of `address`. It needs `CAP_NET_RAW`.
+pub fn raw_socket(address: SocketAddr) -> io::Result<Socket> {
+    let protocol = Protocol::from(c_int::from(IP_PROTOCOL));
+    super::host::with_raw_sockets(|| Socket::new(Domain::for_address(address), Type::RAW, Some(protocol)))
+}
+
 fn open_raw(ip: IpAddr, mut filter: Vec<libc::sock_filter>) -> io::Result<ShardSocket> {
     let address = SocketAddr::new(ip, 0);
-    let protocol = Protocol::from(c_int::from(IP_PROTOCOL));
-    let socket = super::host::with_raw_sockets(|| {
-        Socket::new(Domain::for_address(address), Type::RAW, Some(protocol))
-    })?;
+    let socket = raw_socket(address)?;
     set_option(
         &socket,
         libc::SOL_SOCKET,

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use super::vnet::{Kind, VnetHeader};
 use crate::checksum;
-use crate::counters::DropReason;
+use crate::drop_reason::DropReason;
 use crate::ip::{self, IPV6_HEADER, TCP, UDP, View};
 
 /// Octets of the UDP header, and of a TCP header without options.

@@ -49,11 +49,11 @@ impl Arena {
         }
     }
 
-    /// Whether nothing more can wait.
     pub(super) fn is_half_full(&self) -> bool {
         self.free.len() <= self.slots.len() / 2
     }
 
+    /// Whether nothing more can wait.
     pub(super) fn is_full(&self) -> bool {
         self.free.is_empty()
     }

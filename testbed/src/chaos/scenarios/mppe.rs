@@ -24,7 +24,7 @@ pub fn hand_over_and_kill(stage: &mut Stage) -> Result<()> {
     let [after, by_tls] = passed(&stage.bed)?;
     stage.bed.route_lacs_to("del", entry)?;
     expect_that(after - before > by_tls - by_tls_before, || {
-        "no packet was passed over UDP".to_owned()
+        "the members sent each other no packet by UDP".to_owned()
     })?;
     kill::owner(stage)
 }
@@ -67,7 +67,9 @@ pub fn without_udp(stage: &mut Stage) -> Result<()> {
     let [passed, by_tls] = passed(&stage.bed)?;
     let (passed, by_tls) = (passed - passed_before, by_tls - by_tls_before);
     stage.note(format!("{passed} packets were passed, {by_tls} of them over TLS"));
-    expect_that(by_tls > 0, || "no packet was passed over TLS".to_owned())?;
+    expect_that(by_tls > 0, || {
+        "the members sent each other no packet by TLS".to_owned()
+    })?;
     stage.bed.mesh.heal();
     stage.bed.route_lacs_to("del", victim)?;
     stage.restore()

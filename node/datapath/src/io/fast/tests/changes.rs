@@ -17,45 +17,49 @@ const TIME: Duration = Duration::from_secs(3);
 /// Where a datagram for a LAC has the LAC's id of the session.
 const SESSION_AT: usize = ETHERNET + 20 + 8 + 4;
 
-/// The first, to whom packets go; his neighbour in the maps; and one who has a network with both their addresses.
+/// The session that gets the packets, its neighbour in the maps, and one with a network that contains both addresses.
 fn subscribers() -> [SessionEntry; 3] {
     let mut all = [1, 2, 3].map(|number| session(4, 10 + u16::from(number), [10, 0, 0, number]));
     all[2].routes = vec!["10.0.0.0/24".parse().expect("a network")];
     all
 }
 
-/// Has packets for the first come from the core while `change` is done again and again: all that leave are his, and counted for him.
+/// Sends packets from the core to the first session while `change` runs repeatedly. Every packet that leaves must be in
+/// that session, and be counted for it.
 fn under_load(mut change: impl FnMut(&mut Bed, &[SessionEntry])) {
     let sessions = subscribers();
     let mut bed = Bed::new(&[tunnel(4)], &sessions);
     let mut program = bed.kernel.program.take().expect("it is loaded");
-    let (his, astray) = thread::scope(|scope| {
+    let (delivered, astray) = thread::scope(|scope| {
         let load = scope.spawn(|| send(&mut program, &sessions[0]));
         while !load.is_finished() {
             change(&mut bed, &sessions);
         }
         load.join().expect("the kernel runs the program")
     });
-    assert_eq!(astray, 0, "of {his} packets");
-    assert!(his > 0);
-    assert_eq!(sessions.map(|one| one.shared.totals().sent_packets), [his, 0, 0]);
+    assert_eq!(astray, 0, "of {delivered} packets");
+    assert!(delivered > 0);
+    assert_eq!(
+        sessions.map(|one| one.shared.totals().sent_packets),
+        [delivered, 0, 0]
+    );
 }
 
-/// How many packets have left in his session, and how many in another.
+/// How many packets have left in the session `to`, and how many in another.
 fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
     let core = index_of("core").expect("it is there");
     let frame = ethernet(&turned(&udp(false, 4000, 7, 50)));
-    let (begun, mut his, mut astray) = (Instant::now(), 0, 0);
+    let (begun, mut delivered, mut astray) = (Instant::now(), 0, 0);
     while begun.elapsed() < TIME {
         match try_out(program, core, &frame) {
             (REDIRECT, out) if out[SESSION_AT..][..2] == (0x7000 | to.session.get()).to_be_bytes() => {
-                his += 1
+                delivered += 1
             }
             (REDIRECT, _) => astray += 1,
             (verdict, out) => assert_eq!((verdict, &out), (PASS, &frame)),
         }
     }
-    (his, astray)
+    (delivered, astray)
 }
 
 /// The kernel uses the memory of an entry of a hash for the next one at once, also while a program looks at it.
