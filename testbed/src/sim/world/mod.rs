@@ -189,7 +189,8 @@ impl World {
             world.setup.fault_every * 2 + Duration::from_secs(5),
         );
         world.agenda.at(first, Happening::Trouble);
-        if world.setup.meddled {
+        // Meddling ends with panics after the faults, which a run without faults must not get.
+        if world.setup.meddled && !world.setup.troubled.is_zero() {
             world
                 .agenda
                 .at(2 * FIRST_LACS, Happening::Meddling(Dice::new(seed, 12)));
