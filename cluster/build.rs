@@ -9,12 +9,13 @@ const NEXT_FIELD: &str =
 
 /// Public messages and `oneof`s that may gain fields or variants. The names have no leading dot, because a fully
 /// qualified name would also match the types nested in it.
-const EXTENSIBLE: [&str; 8] = [
+const EXTENSIBLE: [&str; 9] = [
     "commands.ExtendedBatch",
     "commands.ExtendedCommand",
     "commands.ExtendedCommand.kind",
     "commands.TunnelAnswer",
     "records.ControlRow",
+    "records.EthernetRow",
     "records.FormatRow",
     "records.PseudowireRow",
     "records.TimersRow",

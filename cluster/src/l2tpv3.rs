@@ -4,10 +4,12 @@
 use prost::Message;
 
 use crate::commands::{TunnelAnswer, TunnelUpdate};
-use crate::records::{ControlRow, LineAttribute, PseudowireRow, SessionRow, TunnelRow};
+use crate::records::{ControlRow, EthernetRow, LineAttribute, PseudowireRow, SessionRow, TunnelRow};
 
 /// The number of the entry of `line` that holds a [`PseudowireRow`]. Attribute types have 16 bits.
 const PSEUDOWIRE: u32 = 1 << 16;
+/// The same for an [`EthernetRow`].
+const ETHERNET: u32 = PSEUDOWIRE + 1;
 
 impl TunnelRow {
     /// Whether the tunnel uses L2TPv3, or has offered it and has no answer yet.
@@ -56,16 +58,40 @@ impl TunnelUpdate {
 impl SessionRow {
     /// `None` in a tunnel of L2TPv2.
     pub fn pseudowire(&self) -> Option<PseudowireRow> {
-        let entry = self.line.iter().find(|entry| entry.number == PSEUDOWIRE)?;
-        Some(PseudowireRow::decode(entry.value.as_slice()).unwrap_or_default())
+        self.extension(PSEUDOWIRE)
     }
 
     /// Adds or replaces it.
     pub fn set_pseudowire(&mut self, pseudowire: &PseudowireRow) {
-        self.line.retain(|entry| entry.number != PSEUDOWIRE);
-        self.line.push(LineAttribute {
-            number: PSEUDOWIRE,
-            value: pseudowire.encode_to_vec(),
-        });
+        self.set_extension(PSEUDOWIRE, pseudowire);
+    }
+
+    /// Whether the session carries Ethernet frames instead of PPP.
+    pub fn is_ethernet(&self) -> bool {
+        self.line.iter().any(|entry| entry.number == ETHERNET)
+    }
+
+    /// `None` unless [`Self::is_ethernet`].
+    pub fn ethernet(&self) -> Option<EthernetRow> {
+        self.extension(ETHERNET)
+    }
+
+    /// Adds or replaces it.
+    pub fn set_ethernet(&mut self, ethernet: &EthernetRow) {
+        self.set_extension(ETHERNET, ethernet);
+    }
+
+    fn extension<M: Message + Default>(&self, number: u32) -> Option<M> {
+        let entry = self.line.iter().find(|entry| entry.number == number)?;
+        Some(M::decode(entry.value.as_slice()).unwrap_or_default())
+    }
+
+    /// Keeps the order of the entries, so that equal contents give equal rows.
+    fn set_extension(&mut self, number: u32, message: &impl Message) {
+        let value = message.encode_to_vec();
+        match self.line.iter_mut().find(|entry| entry.number == number) {
+            Some(entry) => entry.value = value,
+            None => self.line.push(LineAttribute { number, value }),
+        }
     }
 }

@@ -44,7 +44,7 @@ pub const OUTGOING_CALLS_FROM: u32 = 10;
 /// From this version on a tunnel's row may say that the tunnel uses IPsec.
 pub const IPSEC_FROM: u32 = 10;
 
-/// From this version on a tunnel may use L2TPv3.
+/// From this version on a tunnel may use L2TPv3, for PPP and for Ethernet.
 pub const L2TPV3_FROM: u32 = 10;
 
 /// From this version on a session's row may hold MPPE keys.

@@ -68,6 +68,8 @@ pub enum Bug {
     LifeReused,
     /// A former owner keeps encrypting with the MPPE keys that its successor reserves
     FormerOwnerEncrypts,
+    /// A new owner uses the trunk for a pseudowire without waiting for the former one
+    TrunkShared,
     /// All nodes allocate addresses from the same slice, which is harmless because the session table checks them
     SliceShared,
 }

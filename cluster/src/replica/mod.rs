@@ -204,6 +204,8 @@ pub struct Replica {
     /// Committed, and not applied yet.
     unapplied: VecDeque<Committed>,
     outputs: VecDeque<Output>,
+    /// See [`Self::take_fenced`].
+    fenced: Vec<NodeId>,
     /// See [`Self::set_needed_timeout`].
     needed_timeout: Duration,
     /// Progress towards Raft's next tick, which is due when this reaches the failure timeout.
@@ -267,6 +269,7 @@ impl Replica {
             sequence: 0,
             unapplied: committed.into(),
             outputs: VecDeque::new(),
+            fenced: Vec::new(),
             needed_timeout: Duration::ZERO,
             pace: Duration::ZERO,
             ticked: None,
@@ -541,12 +544,32 @@ impl Replica {
         kept.into_iter().unzip()
     }
 
+    /// The nodes whose groups the leader has reassigned in the last batch that was applied. It has waited for their leases
+    /// to end first, which is not so for a planned handover.
+    pub fn take_fenced(&mut self) -> Vec<NodeId> {
+        std::mem::take(&mut self.fenced)
+    }
+
     fn apply(&mut self, index: u64, data: &[u8]) -> Result<(), ReplicaError> {
         let batch = decode_batch(index, data)?;
         let ours = (batch.origin, batch.boot) == (self.config.node_id.get(), self.config.boot);
         let sequence = batch.sequence;
         let mut effects = Vec::new();
+        let judged_down = |(at, command): (usize, &ExtendedCommand)| match &command.kind {
+            Some(crate::commands::extended_command::Kind::Assign(assign)) if assign.term != 0 => {
+                Some((at, NodeId::new(assign.from)))
+            }
+            _ => None,
+        };
+        let assigns: Vec<_> = batch
+            .commands
+            .iter()
+            .enumerate()
+            .filter_map(judged_down)
+            .collect();
         let verdicts = self.table.apply_extended(index, batch, &mut effects);
+        let accepted = assigns.into_iter().filter(|(at, _)| verdicts[*at].is_accepted());
+        self.fenced = accepted.map(|(_, node)| node).collect();
         self.outputs.extend(effects.into_iter().map(Output::Effect));
         let judged = self
             .unjudged

@@ -325,6 +325,8 @@ counters! {
          current time.";
     Reloads => "reloads_total", "Successful configuration reloads.";
     SitesDialled => "sites_dialled_total", "Attempts to dial a site-to-site tunnel.";
+    TrunkHandovers => "trunk_handovers_total",
+        "Times that this node handed Ethernet pseudowires over because it could not use their trunk.";
     LnsHeldDown => "lns_held_down_total",
         "Times that a next LNS was skipped because it was in hold-down after refusing a tunnel.";
     LnsLookupsFailed => "lns_lookups_failed_total", "Failed DNS lookups of another LNS's name.";

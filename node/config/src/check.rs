@@ -59,6 +59,12 @@ pub fn check(config: &Config, reader: &Reader) {
         reader,
     );
     unique("site", config.sites.iter().map(|site| site.name.as_str()), reader);
+    unique(
+        "pseudowire",
+        config.pseudowires.iter().map(|wire| wire.name.as_str()),
+        reader,
+    );
+    super::pseudowire::check(config, reader);
     cluster::check(config, reader);
     forward::check(config, reader);
     site::check(config, &Own::of(config), reader);
@@ -205,7 +211,7 @@ fn unique<'c>(list: &str, names: impl Iterator<Item = &'c str>, reader: &Reader)
 }
 
 fn pools(config: &Config, reader: &Reader) {
-    if config.pools.is_empty() {
+    if config.pools.is_empty() && config.pseudowires.is_empty() {
         reader.mistake(
             "pool",
             "at least one [[pool]] is required for subscriber addresses",

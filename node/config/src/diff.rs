@@ -83,6 +83,9 @@ impl Report {
             named("lac", &old.lacs, &new.lacs, |lac| &lac.name),
             named("forward", &old.forwards, &new.forwards, |forward| &forward.name),
             named("site", &old.sites, &new.sites, |site| &site.name),
+            named("pseudowire", &old.pseudowires, &new.pseudowires, |wire| {
+                &wire.name
+            }),
             named("radius", &old.radius, &new.radius, |server| &server.label),
             named("coa_client", old_clients, new_clients, |client| &client.label),
             named("realm", &old.realms, &new.realms, |realm| &realm.name),

@@ -77,11 +77,14 @@ impl Config {
         deciding.find(|profile| profile.is_at(lac))?.ipsec.mode()
     }
 
-    /// The mode of the tunnels to the `[[forward]]` or `[[site]]` with this name.
+    /// The mode of the dialled tunnels with this profile: of a `[[forward]]`, a `[[site]]`, or the pseudowires of a `[[lac]]`.
     pub fn ipsec_mode_of_peer(&self, name: &str) -> Option<Mode> {
-        self.routed_peers()
-            .any(|routed| routed == name)
-            .then_some(Mode::Routed)
+        let lac = name
+            .strip_prefix(crate::lns::ethernet::PREFIX)
+            .and_then(|lac| self.lac_named(lac));
+        let is_routed = lac.is_some_and(|lac| lac.ipsec == LacIpsec::Routed)
+            || self.routed_peers().any(|routed| routed == name);
+        is_routed.then_some(Mode::Routed)
     }
 
     /// Whether any section has `ipsec = "routed"`.

@@ -9,8 +9,8 @@ use ipnet::IpNet;
 use super::{
     AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, FilterConfig,
     ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig,
-    MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, RadiusConfig, RealmConfig,
-    SiteConfig, TunConfig, UserConfig,
+    MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, PseudowireConfig,
+    RadiusConfig, RealmConfig, SiteConfig, TunConfig, UserConfig,
 };
 
 /// All that an operator can set.
@@ -52,6 +52,8 @@ pub struct Config {
     pub forwards: Vec<ForwardConfig>,
     /// Lines of our own to other sites; names are unique, among `forwards` too.
     pub sites: Vec<SiteConfig>,
+    /// Ethernet pseudowires; names are unique, and so are their VLANs on each trunk.
+    pub pseudowires: Vec<PseudowireConfig>,
     /// What products are held to, in the file's order; names are unique.
     pub policies: Vec<PolicyConfig>,
     /// What sessions may send and receive, in the file's order; names are unique.

@@ -6,12 +6,12 @@ use crate::read::Section;
 use crate::{
     AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, Config, FilterConfig,
     ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig,
-    MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, RadiusConfig,
-    RateAttribute, RealmConfig, SiteConfig, TunConfig, UserConfig,
+    MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, PseudowireConfig,
+    RadiusConfig, RateAttribute, RealmConfig, SiteConfig, TunConfig, UserConfig,
 };
 use crate::{
     accounting, attribute_settings, cluster, coa, filter, forward, l2tp, login, node, policy, pool, ppp,
-    protect, radius, site, user,
+    protect, pseudowire, radius, site, user,
 };
 
 /// A section and its keys.
@@ -48,6 +48,7 @@ pub const SECTIONS: &[SectionInfo] = &[
     list::<LacConfig>("lac"),
     list::<ForwardConfig>("forward"),
     list::<SiteConfig>("site"),
+    list::<PseudowireConfig>("pseudowire"),
     list::<PolicyConfig>("policy"),
     list::<FilterConfig>("filter"),
     list::<UserConfig>("user"),
@@ -107,6 +108,7 @@ pub fn read(mut root: Section<'_>) -> Config {
         lacs: root.each("lac", l2tp::lac_rules),
         forwards: root.each("forward", forward::forward_rules),
         sites: root.each("site", site::site_rules),
+        pseudowires: root.each("pseudowire", pseudowire::pseudowire_rules),
         policies: root.each("policy", policy::policy_rules),
         filters: root.each("filter", filter::filter_rules),
         users: root.each("user", user::user_rules),

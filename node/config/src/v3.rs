@@ -106,7 +106,12 @@ impl Config {
     /// Whether the node needs sockets for IP protocol 115.
     pub fn uses_ip_transport(&self) -> bool {
         let answers = self.l2tp.over_ip && self.lacs.iter().any(|lac| lac.versions.contains(&Version::V3));
-        answers || self.sites.iter().any(|site| site.transport == SiteTransport::Ip)
+        answers
+            || self.sites.iter().any(|site| site.transport == SiteTransport::Ip)
+            || self
+                .pseudowires
+                .iter()
+                .any(|wire| wire.transport() == v3::Transport::Ip)
     }
 
     /// The Router ID for L2TPv3.

@@ -77,11 +77,25 @@ drop_reasons! {
     Sublayer = "sublayer",
     /// For an L2TPv3 peer that has reported its circuit as down or in standby (V-40).
     CircuitDown = "circuit_down",
+    /// An Ethernet frame without a header or a valid source address, or without the tag that its pseudowire carries.
+    MalformedFrame = "ethernet_malformed",
+    /// An Ethernet frame for the switch itself, such as a BPDU.
+    LinkControl = "ethernet_link_control",
+    /// A broadcast or multicast frame beyond the pseudowire's `broadcast_rate`.
+    BroadcastRate = "ethernet_broadcast_rate",
+    /// For a trunk that the owner cannot use, or may not use yet, or not without a lease.
+    TrunkDown = "trunk_down",
     /// This node may not forward: it has not followed the cluster for the isolation limit, or not yet.
     Isolated = "isolated",
 
     /// The TUN device did not take the packet.
     TunRefused = "tun_refused",
+    /// A frame that exceeds the MTU of its trunk.
+    TrunkTooBig = "trunk_too_big",
+    /// The trunk did not take a frame, or its socket had no room for one.
+    TrunkFull = "trunk_full",
+    /// The trunk's NIC has merged frames in a way that cannot be undone.
+    TrunkOffload = "trunk_offload",
     /// Shorter than the smallest header (S-1).
     Runt = "runt",
     /// Not L2TP version 2 or 3 (S-2), or not the version of its tunnel (V-06).

@@ -81,6 +81,14 @@ impl Encapsulation {
         }
     }
 
+    /// The L2TPv3 state; `None` in version 2.
+    pub fn pseudowire(&self) -> Option<&Pseudowire> {
+        match self {
+            Self::V2(..) => None,
+            Self::V3(wire) => Some(wire),
+        }
+    }
+
     /// As [`Self::write`], for a frame that keeps the link alive. Only version 2 can mark it (RFC 2661 §3.1).
     pub fn write_urgent(&self, buffer: &mut [u8], frame_at: usize, sequence: Option<u32>) -> usize {
         let start = self.write(buffer, frame_at, sequence);

@@ -8,6 +8,7 @@ use ipnet::IpNet;
 
 use super::counters::{SessionShared, TunnelShared};
 use super::encapsulation::Encapsulation;
+use super::ethernet::CircuitEntry;
 use super::filter::FilterSet;
 use super::ipsec::{Channels, Mode, Rules};
 use super::lcp_echo::Magics;
@@ -126,6 +127,10 @@ pub enum TableUpdate {
     RemoveTunnel(TunnelId),
     /// A new session, or new values of a known one. Ignored if its tunnel is not known.
     Session(SessionEntry),
+    /// The session carries Ethernet. This comes before each [`Self::Session`] of that session.
+    Circuit(SessionIds, Box<CircuitEntry>),
+    /// Whether this node may use the trunk for that session from now on, as long as it has a lease.
+    Attach(SessionIds, bool),
     /// The session is gone.
     RemoveSession(TunnelId, SessionId),
     /// All frames that come from the first session leave by the second one from now on; `None`: they are for us again. Ignored if the

@@ -23,6 +23,7 @@ pub mod ecn;
 pub mod encapsulation;
 mod endpoints;
 pub mod entry;
+pub mod ethernet;
 pub mod fast;
 pub mod filter;
 pub mod fragment;

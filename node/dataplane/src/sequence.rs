@@ -19,6 +19,10 @@ use holdfast_protocol::v3::SEQUENCE_NUMBERS;
 /// Numbers in one committed block.
 pub const BLOCK: u64 = 4096;
 
+/// The same for an Ethernet pseudowire, which sends far more frames. A successor skips at most one and a half blocks, and a
+/// receiver accepts a jump of 32.
+pub const ETHERNET_BLOCK: u64 = 1 << 18;
+
 /// Consecutive old numbers after which the receiver follows the sender.
 pub const RESYNC_RUN: u8 = 5;
 
@@ -111,6 +115,11 @@ impl SendSequence {
 
     /// Draws the next number. There is none, and nothing to ask for, where another node gives them.
     pub fn draw(&self) -> Drawn {
+        self.draw_from(BLOCK)
+    }
+
+    /// As [`Self::draw`], with blocks of this size.
+    pub fn draw_from(&self, block: u64) -> Drawn {
         let limit = self.limit.load(Acquire);
         if !self.is_here() {
             return Drawn { ns: None, ask: None };
@@ -119,7 +128,7 @@ impl SendSequence {
             .next
             .fetch_update(Relaxed, Relaxed, |next| (next < limit).then_some(next + 1));
         let left = drawn.map_or(0, |next| limit - next - 1);
-        let ask = (left <= BLOCK / 2 && self.asked.swap(limit + 1, Relaxed) != limit + 1).then_some(limit);
+        let ask = (left <= block / 2 && self.asked.swap(limit + 1, Relaxed) != limit + 1).then_some(limit);
         Drawn {
             ns: drawn.ok().map(|next| next as u32),
             ask,

@@ -16,6 +16,7 @@ use super::counters::{SessionShared, TunnelShared};
 use super::encapsulation::{Encapsulation, Pseudowire};
 use super::endpoints::Endpoints;
 use super::entry::{SessionEntry, TableUpdate, TunnelEntry};
+use super::ethernet::{Circuit, Circuits};
 use super::filter::FilterSet;
 use super::ipsec::{Ipsec, Mode, Protection, Rules};
 use super::lcp_echo::Magics;
@@ -185,6 +186,7 @@ pub struct ForwardingTable {
     ciphers: Ciphers,
     /// By both IDs, one for each session without `peer`.
     wires: AssignedMap<u32, Wire>,
+    circuits: Circuits,
     /// Key and index of the session that was last looked up for a datagram: a burst of one session costs one look-up.
     last: Option<(u32, u32)>,
 }
@@ -204,6 +206,7 @@ impl ForwardingTable {
             ipsec: Ipsec::default(),
             ciphers: Ciphers::default(),
             wires: AssignedMap::default(),
+            circuits: Circuits::default(),
             last: None,
         }
     }
@@ -223,6 +226,8 @@ impl ForwardingTable {
             TableUpdate::Path(tunnel) => self.follow_path(tunnel.get()),
             TableUpdate::RemoveTunnel(tunnel) => self.remove_tunnel(tunnel),
             TableUpdate::Session(entry) => self.put_session(entry),
+            TableUpdate::Circuit(ids, entry) => self.circuits.put(ids, *entry),
+            TableUpdate::Attach(ids, is_attached) => self.circuits.attach(ids, is_attached),
             TableUpdate::RemoveSession(tunnel, session) => self.remove_session(tunnel, session),
             TableUpdate::Onward((tunnel, session), onward) => {
                 if let Some(index) = self.find_session(tunnel.get(), session.get()) {
@@ -254,6 +259,26 @@ impl ForwardingTable {
     #[inline]
     pub fn is_active(&self, session: &Session) -> bool {
         self.encapsulation(session).is_active()
+    }
+
+    /// The Ethernet pseudowires.
+    #[inline]
+    pub fn circuits(&self) -> &Circuits {
+        &self.circuits
+    }
+
+    /// The session at this index with its tunnel and its pseudowire, if it carries Ethernet.
+    pub fn circuit_mut(&mut self, index: u32) -> Option<(&Tunnel, &Session, &mut Circuit)> {
+        let session = self.sessions.get(index)?;
+        let tunnel = self.tunnels.get(session.tunnel.into())?;
+        Some((tunnel, session, self.circuits.get_mut((tunnel.id, session.id))?))
+    }
+
+    /// Whether the session carries Ethernet instead of PPP.
+    pub fn is_ethernet(&self, session: &Session) -> bool {
+        self.circuits
+            .get((self.tunnel_of(session).id, session.id))
+            .is_some()
     }
 
     pub(crate) fn wire_mut(&mut self, tunnel: u16, session: u16) -> Option<&mut Wire> {
@@ -314,7 +339,7 @@ impl ForwardingTable {
             .expect("indexes come from this table and no update lies between")
     }
 
-    /// Whether this node holds the MPPE keys of the sessions of this session's tunnel.
+    /// Whether the anchored sessions of this session's tunnel are anchored at this node.
     pub fn is_anchor(&self, session: &Session) -> bool {
         self.ciphers.is_anchor(self.tunnel_of(session).id)
     }
@@ -560,6 +585,7 @@ impl ForwardingTable {
         self.session_index.remove(&key(tunnel.get(), session.id.get()));
         self.ciphers.put((tunnel, session.id), None);
         self.wires.remove(&key(tunnel.get(), session.id.get()));
+        self.circuits.remove((tunnel, session.id));
         unroute(&mut self.routes, &session, index);
         Some(session)
     }

@@ -5,8 +5,8 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
-use holdfast_protocol::v3::DataError;
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
+use holdfast_protocol::v3::{DataError, Format};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use super::drop_reason::DropReason;
@@ -112,6 +112,13 @@ pub enum Uplink {
         /// From the Address field, if there is one.
         frame: Range<usize>,
     },
+    /// A frame of an Ethernet pseudowire.
+    Ethernet {
+        /// Index of the session it came from.
+        session: u32,
+        /// From the destination address on.
+        frame: Range<usize>,
+    },
     /// Whatever comes from a session that is passed on.
     Onward {
         /// Index of the session it came from.
@@ -194,6 +201,20 @@ pub fn classify(
     }
 }
 
+/// As [`classify`], if the datagram belongs to a static pseudowire. Any shard may handle it.
+pub fn classify_static(
+    table: &mut ForwardingTable,
+    policy: &Policy,
+    (from, to): (SocketAddr, IpAddr),
+    datagram: &mut [u8],
+    now_ms: u64,
+) -> Option<Uplink> {
+    let (tunnel, session) = table.circuits().find_static(from, to, datagram)?;
+    let index = table.find_session_again(tunnel.get(), session.get())?;
+    let verdict = classify_pseudowire(table, policy, (tunnel, index), now_ms, datagram);
+    Some(verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason)))
+}
+
 /// As [`classify`], for the frame of an [`Uplink::Anchored`] that another node has passed here. `ids` are the local IDs of
 /// its tunnel and session.
 pub fn classify_passed(
@@ -270,11 +291,20 @@ fn classify_pseudowire(
     datagram: &mut [u8],
 ) -> Result<Uplink, DropReason> {
     let id = table.session(index).id;
+    let circuit = table.circuits().get((tunnel, id));
+    let (is_ethernet, previous_cookie) = (
+        circuit.is_some(),
+        circuit.and_then(|circuit| circuit.entry.previous_cookie),
+    );
     let wire = table
         .wire_mut(tunnel.get(), id.get())
         .ok_or(DropReason::Version)?;
     let (format, transport) = (wire.pseudowire.receive, wire.pseudowire.transport);
-    let number = format.read(transport, datagram).map_err(|error| match error {
+    let number = match (format.read(transport, datagram), previous_cookie) {
+        (Err(DataError::Cookie), Some(cookie)) => Format { cookie, ..format }.read(transport, datagram),
+        (read, _) => read,
+    };
+    let number = number.map_err(|error| match error {
         DataError::Cookie => DropReason::Cookie,
         DataError::Sublayer => DropReason::Sublayer,
         _ => DropReason::Runt,
@@ -286,6 +316,11 @@ fn classify_pseudowire(
     let mut frame = format.header_len(transport)..datagram.len();
     match session.shared.onward() {
         _ if is_old => Err(DropReason::SequenceOld),
+        _ if is_ethernet && !session.open => Err(DropReason::NotOpen),
+        _ if is_ethernet => Ok(Uplink::Ethernet {
+            session: index,
+            frame,
+        }),
         Some(to) => {
             // The next LNS speaks version 2, where LCP needs the fields. They replace the end of the header.
             if !datagram[frame.clone()].starts_with(&ADDRESS_CONTROL) {

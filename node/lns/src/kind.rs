@@ -1,6 +1,6 @@
 //! What kind of session a row describes.
 //!
-//! The stored row only implies its kind, by the optional fields `site`, `caller` and `onward`. The daemon tests those fields only here.
+//! The stored row only implies its kind, by the optional fields `site`, `caller` and `onward`, and by its Ethernet part. The daemon tests those fields only here.
 //! Three questions have separate types, because their answers do not follow from each other: an outgoing call (RFC 2661 §7.5) is placed
 //! by the side that also terminates PPP.
 //!
@@ -11,6 +11,7 @@
 //! | switched, outbound leg | local, LAC | relay |
 //! | site | local, LAC | client |
 //! | site with a number to call | local, LNS | client |
+//! | Ethernet | peer, LNS; or local, LAC | absent |
 //!
 //! An outgoing call that we have answered is connected in its first row, and counts as an incoming call from then on.
 //!
@@ -30,6 +31,8 @@ pub enum SessionKind<'a> {
     Switched(Leg<'a>),
     /// A site-to-site link that this side has dialled.
     Site(&'a Site),
+    /// An Ethernet pseudowire.
+    Ethernet,
 }
 
 /// Which of a switched session's two calls a row describes.
@@ -59,12 +62,15 @@ pub enum PppRole {
     Client,
     /// Forwards the frames unchanged.
     Relay,
+    /// The session has no PPP.
+    Absent,
 }
 
 impl<'a> SessionKind<'a> {
     /// Decodes a row. A row has at most one of the three fields.
     pub fn of(row: &'a SessionRow) -> Self {
         match (&row.site, &row.caller, &row.onward) {
+            (None, None, None) if row.is_ethernet() => Self::Ethernet,
             (None, None, None) => Self::Terminated,
             (None, None, Some(onward)) => Self::Switched(Leg::Inbound(onward)),
             (None, Some(caller), _) => Self::Switched(Leg::Outbound(caller)),
@@ -78,6 +84,7 @@ impl<'a> SessionKind<'a> {
             Self::Terminated => PppRole::Server,
             Self::Switched(_) => PppRole::Relay,
             Self::Site(_) => PppRole::Client,
+            Self::Ethernet => PppRole::Absent,
         }
     }
 
@@ -85,14 +92,14 @@ impl<'a> SessionKind<'a> {
     pub fn has_subscriber(self) -> bool {
         match self {
             Self::Terminated | Self::Switched(_) => true,
-            Self::Site(_) => false,
+            Self::Site(_) | Self::Ethernet => false,
         }
     }
 
     /// Whether the row appears in lists, counts and the history. A switched session appears once, as its inbound leg.
     pub fn is_listed(self) -> bool {
         match self {
-            Self::Terminated | Self::Switched(Leg::Inbound(_)) | Self::Site(_) => true,
+            Self::Terminated | Self::Switched(Leg::Inbound(_)) | Self::Site(_) | Self::Ethernet => true,
             Self::Switched(Leg::Outbound(_)) => false,
         }
     }
@@ -101,7 +108,7 @@ impl<'a> SessionKind<'a> {
     pub fn site(self) -> Option<&'a Site> {
         match self {
             Self::Site(site) => Some(site),
-            Self::Terminated | Self::Switched(_) => None,
+            Self::Terminated | Self::Switched(_) | Self::Ethernet => None,
         }
     }
 
@@ -114,7 +121,7 @@ impl<'a> SessionKind<'a> {
     pub fn next_lns(self) -> Option<&'a Onward> {
         match self {
             Self::Switched(Leg::Inbound(onward)) => Some(onward),
-            Self::Terminated | Self::Switched(Leg::Outbound(_)) | Self::Site(_) => None,
+            Self::Terminated | Self::Switched(Leg::Outbound(_)) | Self::Site(_) | Self::Ethernet => None,
         }
     }
 
@@ -122,7 +129,7 @@ impl<'a> SessionKind<'a> {
     pub fn caller(self) -> Option<(SessionIds, u32)> {
         match self {
             Self::Switched(Leg::Outbound(caller)) => Some((caller.ids()?, caller.attempt)),
-            Self::Terminated | Self::Switched(Leg::Inbound(_)) | Self::Site(_) => None,
+            Self::Terminated | Self::Switched(Leg::Inbound(_)) | Self::Site(_) | Self::Ethernet => None,
         }
     }
 }
@@ -131,7 +138,10 @@ impl L2tpCall {
     /// Decodes a row.
     pub fn of(row: &SessionRow) -> Self {
         let (initiator, role) = match SessionKind::of(row) {
-            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {
+            SessionKind::Ethernet if row.ethernet().is_some_and(|circuit| circuit.is_dialled) => {
+                (Initiator::Local, CallRole::Lac)
+            }
+            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) | SessionKind::Ethernet => {
                 (Initiator::Peer, CallRole::Lns)
             }
             SessionKind::Site(_) if !row.called_number.is_empty() => (Initiator::Local, CallRole::Lns),
@@ -155,7 +165,7 @@ impl L2tpCall {
 pub fn is_connecting(row: &SessionRow) -> bool {
     match SessionKind::of(row).ppp_role() {
         PppRole::Server | PppRole::Client => !row.is_open(),
-        PppRole::Relay => false,
+        PppRole::Relay | PppRole::Absent => false,
     }
 }
 
@@ -165,7 +175,7 @@ pub fn may_be_switched(row: &SessionRow) -> bool {
     match SessionKind::of(row) {
         SessionKind::Terminated => !row.is_open(),
         SessionKind::Switched(_) => true,
-        SessionKind::Site(_) => false,
+        SessionKind::Site(_) | SessionKind::Ethernet => false,
     }
 }
 

@@ -16,6 +16,7 @@ pub mod ending;
 pub mod endpoint;
 pub mod endpoints;
 pub mod entropy;
+pub mod ethernet;
 pub mod granted;
 pub mod handover;
 pub mod inherited;

@@ -37,7 +37,7 @@ impl CookieLength {
         self.0
     }
 
-    fn cookie(self, random: u64) -> Cookie {
+    pub(crate) fn cookie(self, random: u64) -> Cookie {
         Cookie::new(&random.to_be_bytes()[..self.0.into()]).expect("the length is valid")
     }
 }
@@ -46,11 +46,7 @@ impl Dialling {
     /// The session to request. `random` becomes its cookie.
     pub fn pseudowire(&self, random: u64) -> Pseudowire {
         let mut wire = Pseudowire::default();
-        // Cisco's circuit IDs are numbers of four bytes, and other vendors use text.
-        wire.remote_end_id = match self.remote_end_id.parse::<u32>() {
-            Ok(number) if number.to_string() == self.remote_end_id => number.to_be_bytes().to_vec(),
-            _ => self.remote_end_id.clone().into_bytes(),
-        };
+        wire.remote_end_id = remote_end_id(&self.remote_end_id);
         wire.receive = Format {
             cookie: self.cookie.cookie(random),
             sublayer: self.sequencing,
@@ -69,6 +65,14 @@ pub fn mirror(theirs: Format, cookie: Option<CookieLength>, random: u64) -> Form
     Format {
         cookie: length.cookie(random),
         ..theirs
+    }
+}
+
+/// The Remote End ID that is sent for a configured one. Cisco's circuit IDs are numbers of four bytes, and other vendors use text.
+pub fn remote_end_id(configured: &str) -> Vec<u8> {
+    match configured.parse::<u32>() {
+        Ok(number) if number.to_string() == configured => number.to_be_bytes().to_vec(),
+        _ => configured.as_bytes().to_vec(),
     }
 }
 

@@ -23,6 +23,7 @@ mod output;
 mod owner;
 mod password;
 mod pools;
+mod pseudowires;
 mod query;
 mod radius;
 mod recover;
@@ -140,6 +141,13 @@ enum Command {
     },
     /// List site-to-site tunnels and their state
     Sites {
+        #[command(flatten)]
+        node: NodeArgs,
+        #[command(flatten)]
+        format: list::Format,
+    },
+    /// List Ethernet pseudowires, and why any of them is down
+    Pseudowires {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
@@ -402,6 +410,7 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Anycast(AnycastCommand::Watch { config })) => anycast::watch(&config),
         Some(Command::Status { counters, node, json }) => status::status(&node, counters, json),
         Some(Command::Tunnels { node, format }) => query::tunnels(&node, format),
+        Some(Command::Pseudowires { node, format }) => pseudowires::list(&node, format),
         Some(Command::Sites { node, format }) => query::sites(&node, format),
         Some(Command::Pools { node, format }) => pools::pools(&node, format),
         Some(Command::Sessions { which, node, format }) => sessions::sessions(&node, which, format),

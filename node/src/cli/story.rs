@@ -10,6 +10,7 @@ use crate::api::{PastCall, SessionInfo, SiteInfo, Subscriber, WhyReport};
 
 pub mod drops;
 pub mod findings;
+mod pseudowire;
 
 /// This many disconnects within a day are a fault.
 const DISCONNECTS_MIN: usize = 3;
@@ -87,6 +88,15 @@ impl Story {
 
 /// Tells what a node has answered about the search text `who`.
 pub fn tell(who: &str, report: &WhyReport, clock: Clock) -> Story {
+    // Its calls can look like several subscribers. A subscriber with the same name who is online goes first.
+    let is_pseudowire = |session: &SessionInfo| session.user.starts_with(crate::lns::ethernet::PREFIX);
+    if let Some(wire) = report
+        .pseudowire
+        .as_ref()
+        .filter(|_| report.sessions.iter().all(is_pseudowire))
+    {
+        return pseudowire::tell(wire, report, clock);
+    }
     if report.subscribers_total > 1 {
         return several(who, report, clock);
     }

@@ -29,7 +29,14 @@ pub fn log_over((tunnel, session): SessionIds, record: &Record) {
     let address = record
         .address()
         .map_or_else(String::new, |address| address.to_string());
-    if record.is_line {
+    if let Some(name) = record
+        .user
+        .strip_prefix(crate::lns::ethernet::PREFIX.as_bytes())
+        .filter(|_| record.was_online())
+    {
+        let (pseudowire, seconds) = (Escaped(name), record.online_ms / 1_000);
+        tracing::warn!(target: TARGET, suppressed, %tunnel, session = session.get(), %pseudowire, seconds, "pseudowire is down: {cause}");
+    } else if record.is_line {
         let seconds = record.online_ms / 1_000;
         match words.side {
             Side::Nowhere => {

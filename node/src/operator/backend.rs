@@ -20,9 +20,9 @@ use crate::aaa::radius::client::ServerState;
 use crate::accounting::Checkpoint;
 use crate::actors::context::Shared;
 use crate::api::{
-    ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, Fault, Page, RadiusStatus, ReloadReport,
-    Reply, SessionInfo, ShardStatus, SiteInfo, StateCount, StatusReport, Target, TraceLine, TunStatus,
-    TunnelInfo, WhyReport,
+    ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, EthernetInfo, Fault, Page, RadiusStatus,
+    ReloadReport, Reply, SessionInfo, ShardStatus, SiteInfo, StateCount, StatusReport, Target, TraceLine,
+    TunStatus, TunnelInfo, WhyReport,
 };
 use crate::history::History;
 use crate::io::{Pulses, clock};
@@ -197,6 +197,7 @@ impl NodeBackend {
         warnings.extend(hindrances.filter(|one| !said(one)).map(|one| one.text()));
         warnings.extend(ipsec::warnings(shared));
         warnings.extend(self.process.over_ip.warning(&shared.engine.config.load()));
+        warnings.extend(super::pseudowires::warnings(shared));
         warnings.extend(self.process.unsupervised());
         warnings.extend(health::unwatched(&self.process.pulses));
         warnings.extend(shared.engine.subscribers.unknown_names().warning());
@@ -317,6 +318,15 @@ impl Backend for NodeBackend {
     async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
         let elapsed_ms = self.ask(Table::elapsed_ms).await?;
         Ok(sites::tell(&self.shared, elapsed_ms))
+    }
+
+    async fn pseudowires(&self) -> Result<Vec<EthernetInfo>, ApiError> {
+        let elapsed_ms = self.ask(Table::elapsed_ms).await?;
+        Ok(super::pseudowires::all(
+            &self.shared,
+            &self.process.checkpoint,
+            elapsed_ms,
+        ))
     }
 
     async fn sessions(

@@ -291,8 +291,15 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
         let cause = ErrorCause::MultipleSessionSelectionUnsupported;
         return Err(Refusal::new(cause, why));
     }
+    if !end && found.iter().any(|(_, row)| row.is_ethernet()) {
+        let why = "the session is an Ethernet pseudowire, whose rates only its [[pseudowire]] section sets";
+        return Err(Refusal::new(ErrorCause::UnsupportedService, why));
+    }
     let can_apply = |row: &SessionRow| match SessionKind::of(row) {
-        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Switched(Leg::Outbound(_)) => true,
+        SessionKind::Terminated
+        | SessionKind::Site(_)
+        | SessionKind::Ethernet
+        | SessionKind::Switched(Leg::Outbound(_)) => true,
         SessionKind::Switched(Leg::Inbound(_)) => passing::can_apply(&change),
     };
     if !end && !found.iter().all(|(_, row)| can_apply(row)) {

@@ -21,6 +21,7 @@ pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
     if let Some(Ok(fast)) = common.dataplane.fast_path() {
         rows.extend(of_fast_path(&fast.counted()));
     }
+    rows.extend(of_trunks(common.dataplane.trunks()));
     for (shard, totals) in common.dataplane.totals().iter().enumerate() {
         let labels = |reason: Option<&str>| {
             let mut labels = vec![("shard", shard.to_string())];
@@ -110,6 +111,29 @@ pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
         }));
     }
     rows
+}
+
+fn of_trunks(trunks: &crate::io::trunk::Trunks) -> [CounterRow; 3] {
+    [
+        (
+            "ethernet_fragmented_total",
+            &trunks.fragmented,
+            "Ethernet frames that were sent in IP fragments, because the path to the peer is too small.",
+        ),
+        (
+            "ethernet_unlearned_total",
+            &trunks.unlearned,
+            "Ethernet frames whose source address was not learned, because of max_addresses.",
+        ),
+        (
+            "ethernet_announced_total",
+            &trunks.announced,
+            "Frames that announced a host behind a pseudowire to the switch.",
+        ),
+    ]
+    .map(|(name, value, help)| {
+        CounterRow::new(name, &[], value.load(std::sync::atomic::Ordering::Relaxed), help)
+    })
 }
 
 /// Beside the reasons what the shards count too, so that sums over all of them hold whichever way a packet takes.

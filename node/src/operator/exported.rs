@@ -51,6 +51,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     }
     pools(&mut out, shared);
     sites(&mut out, shared);
+    pseudowires(&mut out, shared, process);
     for server in shared.radius.servers() {
         radius(&mut out, &server);
     }
@@ -278,6 +279,52 @@ fn pools(out: &mut Exposition, shared: &Shared) {
 }
 
 /// Each has its line, so that an alert can name it before it ever came up.
+fn pseudowires(out: &mut Exposition, shared: &Shared, process: &Process) {
+    for wire in super::pseudowires::all(shared, &process.checkpoint, 0) {
+        let name = ("pseudowire", wire.name.as_str());
+        out.gauge(
+            "pseudowire_up",
+            "1 while the Ethernet pseudowire forwards frames.",
+            &[name],
+            u8::from(wire.is_up()),
+        );
+        // Only the owner reports the totals of the cluster, so that a sum over the nodes is right.
+        if wire.owner != shared.table.published().me() {
+            continue;
+        }
+        out.gauge(
+            "pseudowire_addresses",
+            "MAC addresses that have been learned behind the peer.",
+            &[name],
+            wire.addresses,
+        );
+        out.counter(
+            "pseudowire_drops_total",
+            "Frames that were dropped in the pseudowire's session.",
+            &[name],
+            wire.drops,
+        );
+        for (direction, frames, bytes) in [
+            ("rx", wire.rx_frames, wire.rx_bytes),
+            ("tx", wire.tx_frames, wire.tx_bytes),
+        ] {
+            let labels = [name, ("direction", direction)];
+            out.counter(
+                "pseudowire_frames_total",
+                "Frames of the pseudowire's session; rx is from the peer.",
+                &labels,
+                frames,
+            );
+            out.counter(
+                "pseudowire_bytes_total",
+                "Bytes of those frames, without the FCS.",
+                &labels,
+                bytes,
+            );
+        }
+    }
+}
+
 fn sites(out: &mut Exposition, shared: &Shared) {
     for site in super::sites::tell(shared, 0) {
         let help = "1 while the site-to-site session is up, regardless of which end dialled.";

@@ -28,6 +28,7 @@ pub mod link_resets;
 pub mod membership;
 pub mod observer;
 mod over_ip;
+mod pseudowires;
 mod reload;
 pub mod role;
 mod search;
@@ -36,6 +37,7 @@ mod session_info;
 mod sites;
 mod subscribers;
 pub mod trace;
+pub mod trunks;
 pub mod turns;
 mod why;
 

@@ -76,7 +76,9 @@ pub fn tell(
         acct_session_id: row.acct_session_id.clone(),
         auth_method: method.map_or_else(String::new, |method| method.name().into()),
         mppe: ppp.is_some_and(mppe::is_on),
-        mru: ppp.map_or(0, |ppp| rows::link_mtu(Some(ppp), mtu)),
+        mru: ppp
+            .filter(|_| !row.is_ethernet())
+            .map_or(0, |ppp| rows::link_mtu(Some(ppp), mtu)),
         tx_bits_per_second: row.tx_speed,
         rx_bits_per_second: row.rx_speed,
         connected_seconds: ppp.map(|ppp| ppp.lasted(elapsed_ms).as_secs()),
@@ -128,10 +130,11 @@ pub fn state(row: &SessionRow) -> &'static str {
     }
     match SessionKind::of(row) {
         SessionKind::Switched(Leg::Inbound(_)) => "forwarded",
-        SessionKind::Terminated | SessionKind::Site(_) if row.is_open() => "open",
-        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Switched(Leg::Outbound(_)) => {
-            "negotiating"
-        }
+        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Ethernet if row.is_open() => "open",
+        SessionKind::Terminated
+        | SessionKind::Site(_)
+        | SessionKind::Ethernet
+        | SessionKind::Switched(Leg::Outbound(_)) => "negotiating",
     }
 }
 

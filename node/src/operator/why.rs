@@ -14,9 +14,12 @@ use super::search::{self, FOUND_MAX as COUNTED, Names, There};
 use super::subscribers::{self, Call};
 use super::{diagnosis, session_info, sites};
 use crate::actors::context::Shared;
-use crate::api::{ApiError, ErrorCode, PastCall, Reply, SessionInfo, SiteInfo, Target, WhyReport};
+use crate::api::{
+    ApiError, ErrorCode, EthernetInfo, PastCall, Reply, SessionInfo, SiteInfo, Target, WhyReport,
+};
 use crate::history::{Found, Record};
 use crate::io::clock;
+use crate::lns::ethernet::listed_as;
 use crate::lns::kind::is_connecting;
 use crate::members::history;
 use crate::members::inquiries::Question;
@@ -101,7 +104,9 @@ fn look(shared: &Shared, process: &Process, who: &Who, names: &Names) -> Result<
     } = process.history.search(who, SHOWN).map_err(unreadable)?;
     let (quality, mut there) = search::best(shared, who, names);
     let site = site(shared, who);
-    let best = quality.max(past.quality).max(site.as_ref().map(|_| Match::Name));
+    let pseudowire = pseudowire(shared, process, who);
+    let configured = (site.is_some() || pseudowire.is_some()).then_some(Match::Name);
+    let best = quality.max(past.quality).max(configured);
     there.retain(|_| quality == best);
     if past.quality < best {
         past = Default::default();
@@ -125,6 +130,7 @@ fn look(shared: &Shared, process: &Process, who: &Who, names: &Names) -> Result<
         subscribers_total,
         subscribers_more: past.has_more_subscribers || there.len() == COUNTED,
         site,
+        pseudowire,
         unnamed_session: unnamed.as_ref().map(tell_of(shared, process)),
         unnamed_call: last.and(past.later.as_ref()).map(past_call),
         sessions_total: there.len() as u64,
@@ -150,6 +156,28 @@ fn site(shared: &Shared, who: &Who) -> Option<SiteInfo> {
     sites::tell(shared, shared.table.published().elapsed_ms())
         .into_iter()
         .find(is_meant)
+}
+
+/// The `[[pseudowire]]` that has this name, with or without the prefix that it has in session lists.
+fn pseudowire(shared: &Shared, process: &Process, who: &Who) -> Option<EthernetInfo> {
+    let is_name = |name: &str| {
+        who.matches(&Identity {
+            site: name,
+            ..Identity::default()
+        }) == Some(Match::Name)
+    };
+    let config = shared.config.load();
+    let wire = config
+        .pseudowires
+        .iter()
+        .find(|wire| is_name(&wire.name) || is_name(&listed_as(&wire.name)))?;
+    Some(super::pseudowires::info(
+        shared,
+        &process.checkpoint,
+        &config,
+        wire,
+        shared.table.published().elapsed_ms(),
+    ))
 }
 
 /// A call from this line that is not online yet.

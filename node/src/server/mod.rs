@@ -152,6 +152,9 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
         tokio::spawn(serving::keep(process.sources(shared))),
         tokio::spawn(handover::comeback::keep(shared.clone(), process.pulses.clone())),
         tokio::spawn(path_mtu::keep(common())),
+        tokio::spawn(crate::watchers::trunks::keep(common())),
+        tokio::spawn(crate::operator::trunks::report(shared.clone())),
+        tokio::spawn(crate::operator::trunks::hand_over(shared.clone())),
         tokio::spawn(ipsec::keep(shared.clone())),
         tokio::spawn(disk_space::keep(
             process.space.clone(),

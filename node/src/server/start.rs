@@ -157,6 +157,7 @@ impl Node {
         if let Some(members) = &members {
             // Not before this process has followed the group.
             dataplane.set_forward_until(Duration::ZERO);
+            dataplane.trunks().set_lease(Duration::ZERO);
             members.open(dataplane.entrance());
         }
         device::start_fast_path(

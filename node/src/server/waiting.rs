@@ -131,6 +131,10 @@ impl Backend for Waiting {
         self.refusal()
     }
 
+    async fn pseudowires(&self) -> Result<Vec<crate::api::EthernetInfo>, ApiError> {
+        self.refusal()
+    }
+
     async fn sessions(
         &self,
         _user: Option<&str>,

@@ -11,4 +11,5 @@ pub mod protect;
 pub mod removed;
 pub mod serving;
 pub mod too_early;
+pub mod trunks;
 pub mod ways;

@@ -51,6 +51,11 @@ fn early(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
             IPSEC_FROM,
             config.uses_routed_ipsec() || config.uses_transport_ipsec(),
         ),
+        (
+            "[[pseudowire]]",
+            holdfast_cluster::limits::L2TPV3_FROM,
+            !config.pseudowires.is_empty(),
+        ),
         ("[[site]]", SITES_FROM, !config.sites.is_empty()),
         (
             "call_number in [[site]]",

@@ -136,7 +136,7 @@ impl Connection {
             .and_then(|peer| self.v3.is_none().then_some(peer).ok_or(CallError::Unknown))
     }
 
-    fn connected(&self, local: SessionId) -> Result<Option<SessionId>, CallError> {
+    pub(super) fn connected(&self, local: SessionId) -> Result<Option<SessionId>, CallError> {
         let call = self
             .calls
             .get(local)

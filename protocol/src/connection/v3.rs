@@ -170,7 +170,7 @@ impl Connection {
             .map_or(wires.placed(local), |handle| wires.get(handle))
     }
 
-    /// The pseudowire that the peer has requested with this handle.
+    /// The pseudowire that the peer has requested with this handle. Check its type before you accept the call.
     pub fn requested_pseudowire(&self, peer: SessionId) -> Option<&Pseudowire> {
         self.calls.request(peer).and(self.v3.as_ref()?.wires.get(peer))
     }
@@ -202,6 +202,18 @@ impl Connection {
             v3.wires.place(local, wire);
         }
         self.request_call(now, local, crate::call::Request::Incoming(Box::new(dial)))
+    }
+
+    /// Reports the [`circuit_status`](iana::circuit_status) of a connected call to the peer, in an SLI.
+    pub fn send_circuit_status(&mut self, local: SessionId, status: u16) -> Result<(), CallError> {
+        self.connected(local)?;
+        let (control, wire) = self
+            .control()
+            .zip(self.pseudowire(local))
+            .ok_or(CallError::Unknown)?;
+        let ns = self.channel.progress().queued;
+        let message = Encoder::new(control, self.local).link_info(ns, local, wire, status);
+        Ok(self.channel.queue(|_| message)?)
     }
 }
 
@@ -487,7 +499,7 @@ fn judge_request(
     if wire.peer_id == 0 {
         return Err(general(error_code::INVALID_SESSION, "no Local Session ID"));
     }
-    if wire.kind != pseudowire_type::PPP {
+    if !pseudowire_type::SUPPORTED.contains(&wire.kind) {
         return refuse(
             iana::call_result::UNSUPPORTED_TYPE,
             &format!("pseudowire type {} is not supported", wire.kind),

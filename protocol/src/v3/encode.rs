@@ -6,7 +6,7 @@ use super::{Control, Format, Header, Pseudowire, session_id};
 use crate::avp::{Avp, MAX_VALUE_LEN, ResultCode};
 use crate::header::ControlHeader;
 use crate::iana::attribute::*;
-use crate::iana::{VENDOR_IETF, call_result};
+use crate::iana::{MessageType, VENDOR_IETF, call_result};
 use crate::ids::{SessionId, TunnelId};
 use crate::message::{Cdn, Message};
 
@@ -46,28 +46,33 @@ impl<'a> Encoder<'a> {
         local: Option<SessionId>,
         wire: Option<&Pseudowire>,
     ) -> Vec<u8> {
-        let header = ControlHeader {
-            tunnel: None,
-            session: None,
-            ns,
-            nr: 0,
-        };
+        let header = header(ns);
         // Version 2 AVPs first, and the others without the M bit, make an SCCRQ that both versions accept.
         if self.control.may_fall_back && matches!(message, Message::Sccrq(_)) {
             self.out = message.encode(header, None);
             self.identity();
         } else {
-            self.out = header.encode(0).to_vec();
-            Header::patch_id(&mut self.out, self.control.peer_id);
-            self.optional(
-                MESSAGE_TYPE,
-                message.message_type().map(|kind| kind.wire().to_be_bytes()),
-            );
+            self.begin(header, message.message_type());
             self.tunnel_message(message);
             self.session_message(message, local, wire.unwrap_or(&Pseudowire::default()));
         }
         Header::patch_length(&mut self.out);
         self.out
+    }
+
+    /// An SLI with this side's Circuit Status. A [`Message`] cannot hold it.
+    pub(crate) fn link_info(mut self, ns: u16, local: SessionId, wire: &Pseudowire, status: u16) -> Vec<u8> {
+        self.begin(header(ns), Some(MessageType::Sli));
+        self.ids(Some(local), wire);
+        self.put(CIRCUIT_STATUS, status.to_be_bytes());
+        Header::patch_length(&mut self.out);
+        self.out
+    }
+
+    fn begin(&mut self, header: ControlHeader, kind: Option<MessageType>) {
+        self.out = header.encode(0).to_vec();
+        Header::patch_id(&mut self.out, self.control.peer_id);
+        self.optional(MESSAGE_TYPE, kind.map(|kind| kind.wire().to_be_bytes()));
     }
 
     fn tunnel_message(&mut self, message: &Message) {
@@ -139,7 +144,8 @@ impl<'a> Encoder<'a> {
             ASSIGNED_CONNECTION_ID,
             control.local_id(self.tunnel).to_be_bytes(),
         );
-        self.put(PSEUDOWIRE_CAPABILITIES, pseudowire_type::PPP.to_be_bytes());
+        let types = pseudowire_type::SUPPORTED.map(u16::to_be_bytes);
+        self.put(PSEUDOWIRE_CAPABILITIES, types.as_flattened());
         self.optional(NONCE, control.is_authenticated().then_some(&control.nonce));
         if control.is_cisco {
             self.avp(true, (VENDOR_CISCO, cisco::DRAFT_VERSION), &1_u16.to_be_bytes());
@@ -226,5 +232,14 @@ impl<'a> Encoder<'a> {
             value,
         }
         .encode(&mut self.out);
+    }
+}
+
+const fn header(ns: u16) -> ControlHeader {
+    ControlHeader {
+        tunnel: None,
+        session: None,
+        ns,
+        nr: 0,
     }
 }

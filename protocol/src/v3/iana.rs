@@ -36,8 +36,14 @@ pub mod attribute {
 
 /// Values of the Pseudowire Type AVP.
 pub mod pseudowire_type {
+    /// The Ethernet frames of one VLAN, with their tag (RFC 4719).
+    pub const ETHERNET_VLAN: u16 = 4;
+    /// Ethernet frames, unchanged (RFC 4719).
+    pub const ETHERNET: u16 = 5;
     /// PPP frames.
     pub const PPP: u16 = 7;
+    /// The types that a connection lists, and reports to its owner when the peer requests them.
+    pub const SUPPORTED: [u16; 3] = [PPP, ETHERNET, ETHERNET_VLAN];
 }
 
 /// Bits of the Circuit Status AVP (RFC 5641 §3).
@@ -46,6 +52,8 @@ pub mod circuit_status {
     pub const ACTIVE: u16 = 0x01;
     /// The status belongs to a new circuit.
     pub const NEW: u16 = 0x02;
+    /// The attachment circuit can neither receive nor send.
+    pub const ATTACHMENT_FAULT: u16 = 0x04 | 0x08;
     /// The circuit carries no user frames for now.
     pub const STANDBY: u16 = 0x40;
 }

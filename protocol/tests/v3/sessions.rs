@@ -118,7 +118,7 @@ fn v_26_v_27_a_cdn_ends_only_a_session_of_its_own_connection() {
 
 #[test]
 fn v_28_only_listed_types_are_requested_or_accepted() {
-    assert_eq!(refusal(&[avp(68, [0, 5])]), (14, 14, 0));
+    assert_eq!(refusal(&[avp(68, [0, 6])]), (14, 14, 0));
     let (peer, sent) = dialled(5, None);
     assert!(
         sent.is_empty()

@@ -362,6 +362,11 @@ impl Bed {
         Ok([self.common.program.clone(), next])
     }
 
+    /// The program that the nodes run at first.
+    pub fn program(&self) -> &Path {
+        &self.common.program
+    }
+
     /// Where logs and data lie.
     pub fn folder(&self) -> &Path {
         &self.folder.0

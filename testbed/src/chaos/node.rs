@@ -251,6 +251,12 @@ impl Node {
         Ok(())
     }
 
+    /// Changes the text of the configuration, and reloads it.
+    pub fn reconfigure(&self, change: impl FnOnce(String) -> String) -> Result<()> {
+        fs::write(&self.config, change(fs::read_to_string(&self.config)?))?;
+        self.ask(&["reload"]).map(drop)
+    }
+
     /// Starts the process and waits until it answers; BIRD too, if it does not run.
     pub fn start(&mut self) -> Result<()> {
         self.spawn()?;

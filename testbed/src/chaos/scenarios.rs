@@ -1,5 +1,6 @@
 //! What is done to the cluster, by the numbers of what it must show.
 
+mod ethernet;
 mod half_dead;
 pub mod ipsec;
 mod ipv6;
@@ -355,6 +356,12 @@ pub const ALL: &[Scenario] = &[
         about: "L2TPv3 over IP, with digests and cookies: kill -9 the owner",
         needs: Needs::L2tpv3,
         play: l2tpv3::kill_owner,
+    },
+    Scenario {
+        name: "ethernet",
+        about: "Ethernet pseudowires: kill -9, SIGSTOP, partition and drain the owner, and pull its trunk",
+        needs: Needs::L2tpv3,
+        play: ethernet::lose_the_owner,
     },
     Scenario {
         name: "radius-kill",

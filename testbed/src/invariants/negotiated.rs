@@ -53,6 +53,7 @@ impl Invariant for Negotiated {
                         PppRole::Server | PppRole::Relay => row.is_open(),
                         // Only the server waits for its commit.
                         PppRole::Client => true,
+                        PppRole::Absent => false,
                     },
                     LCP if code <= TERMINATE_ACK => self.may_negotiate((*tunnel, *session), row, known),
                     _ => true,

@@ -44,7 +44,7 @@ impl Invariant for Opened {
                 ..
             } => match SessionKind::of(row) {
                 SessionKind::Terminated => self.row_opens((*tunnel, *session), row),
-                SessionKind::Switched(_) | SessionKind::Site(_) => Ok(()),
+                SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet => Ok(()),
             },
             // Who is passed on has his address of another LNS.
             Fact::ClientUp { lac, .. } if world.next_lns(*lac).is_some() => Ok(()),

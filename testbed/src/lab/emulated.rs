@@ -110,6 +110,8 @@ pub struct Machine {
     igb: Option<Igb>,
     /// Further programs, by their names in `/bin`.
     programs: Vec<(&'static str, PathBuf)>,
+    /// Loaded after [`MODULES`].
+    more_modules: &'static [&'static str],
 }
 
 /// Emulated igb NICs.
@@ -169,6 +171,19 @@ impl Machine {
         self
     }
 
+    /// Adds kernel modules, each after those that it needs.
+    pub fn with_modules(self, more_modules: &'static [&'static str]) -> Self {
+        Self { more_modules, ..self }
+    }
+
+    /// As [`Self::command`], for a shell script.
+    pub fn script(&self, text: &str, folder: &Path) -> Result<Command> {
+        let own = folder.join("own");
+        let written = fs::create_dir_all(&own).and_then(|()| fs::write(own.join("script"), text));
+        written.map_err(|source| LabError::io(&own, source))?;
+        self.command(&self.root.join("bin/dash"), &["/script"], folder)
+    }
+
     fn with_kernel(kernel: &str) -> Result<Self> {
         apt::install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
         let newest = apt::download(&cache_folder().join("packages"), &[kernel])?;
@@ -189,6 +204,7 @@ impl Machine {
             root: apt::unpacked(&root_name(), PACKAGES)?,
             igb: None,
             programs: Vec::new(),
+            more_modules: &[],
         })
     }
 
@@ -225,7 +241,13 @@ impl Machine {
         let of_igb = IGB_MODULES.iter().filter(|_| self.igb.is_some());
         let written = fs::create_dir_all(&modules)
             .and_then(|()| fs::create_dir(own.join("bin")))
-            .and_then(|()| of_igb.chain(MODULES).enumerate().try_for_each(take))
+            .and_then(|()| {
+                of_igb
+                    .chain(MODULES)
+                    .chain(self.more_modules)
+                    .enumerate()
+                    .try_for_each(take)
+            })
             .and_then(|()| fs::write(&init, INIT))
             .and_then(|()| fs::set_permissions(&init, Permissions::from_mode(0o755)));
         written.map_err(|source| LabError::io(&own, source))?;

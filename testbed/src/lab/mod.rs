@@ -22,6 +22,7 @@ pub mod dhcp6;
 pub mod dialup;
 pub mod emulated;
 pub mod error;
+pub mod ethernet;
 pub mod freeradius;
 pub mod frr;
 pub mod guest;

@@ -102,6 +102,7 @@ pub fn chaos(context: &Context) -> Outcome {
         "ipsec",
         "mppe",
         "l2tpv3",
+        "ethernet",
         "--sessions",
         "200",
     ];

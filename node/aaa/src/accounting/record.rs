@@ -60,7 +60,7 @@ pub fn content(nas: &Nas, request: &Request) -> Result<Content, TooLong> {
 pub fn is_tunnel_link(row: &SessionRow) -> bool {
     match SessionKind::of(row) {
         SessionKind::Switched(_) => true,
-        SessionKind::Terminated | SessionKind::Site(_) => false,
+        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Ethernet => false,
     }
 }
 

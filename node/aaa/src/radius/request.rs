@@ -85,8 +85,11 @@ pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &Sessi
             &format!("{}/{}", facts.tunnel, row.session_id),
         )
         .u32(attribute::NAS_PORT_TYPE, NAS_PORT_TYPE_VIRTUAL)
-        .u32(attribute::SERVICE_TYPE, service_type::FRAMED)
-        .u32(attribute::FRAMED_PROTOCOL, FRAMED_PROTOCOL_PPP)
+        .u32(attribute::SERVICE_TYPE, service_type::FRAMED);
+    if !row.is_ethernet() {
+        packet.u32(attribute::FRAMED_PROTOCOL, FRAMED_PROTOCOL_PPP);
+    }
+    packet
         .clipped(attribute::CALLED_STATION_ID, &row.called_number)
         .clipped(attribute::CALLING_STATION_ID, &row.calling_number)
         .text(attribute::ACCT_SESSION_ID, &row.acct_session_id);

@@ -8,6 +8,7 @@ mod audit;
 pub mod client;
 pub mod cluster;
 pub mod listener;
+mod pseudowire;
 pub mod server;
 mod site;
 #[cfg(test)]
@@ -19,6 +20,7 @@ pub use attribute::AttributeCount;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOrder, ClusterStatus, NodeStatus, RevokedCertificate};
 pub use listener::{BindError, Listener};
+pub use pseudowire::EthernetInfo;
 pub use server::{Backend, serve};
 pub use site::SiteInfo;
 pub use types::{

@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
 use super::cluster::{ClusterOrder, ClusterStatus};
+use super::pseudowire::EthernetInfo;
 use super::site::SiteInfo;
 use super::types::{
     ApiError, Envelope, ErrorCode, Fault, Page, ReloadReport, Reply, Request, SessionInfo, StatusReport,
@@ -48,6 +49,8 @@ pub trait Backend: Send + Sync + 'static {
 
     /// All lines of our own.
     fn sites(&self) -> impl Future<Output = Result<Vec<SiteInfo>, ApiError>> + Send;
+    /// All Ethernet pseudowires.
+    fn pseudowires(&self) -> impl Future<Output = Result<Vec<EthernetInfo>, ApiError>> + Send;
 
     /// Up to `limit` tunnels in the order of their ids, from just after `after`.
     fn tunnels(
@@ -241,6 +244,13 @@ async fn answer<B: Backend>(
                 Ok(Page { items, after: None })
             };
             return stream_pages(page, |info| Reply::Site(Box::new(info)), writer).await;
+        }
+        Request::Pseudowires => {
+            let page = async |_| {
+                let items = backend.pseudowires().await?;
+                Ok(Page { items, after: None })
+            };
+            return stream_pages(page, |info| Reply::Pseudowire(Box::new(info)), writer).await;
         }
         Request::Sessions { user } => {
             let page = |after| backend.sessions(user.as_deref(), after, PAGE);

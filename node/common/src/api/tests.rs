@@ -55,6 +55,10 @@ impl Backend for Fake {
         Err(ApiError::new(ErrorCode::Unavailable, "still starting"))
     }
 
+    async fn pseudowires(&self) -> Result<Vec<super::EthernetInfo>, ApiError> {
+        Ok(Vec::new())
+    }
+
     async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
         Ok(Vec::new())
     }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::attribute::AttributeCount;
 use super::cluster::{ClusterOrder, ClusterStatus};
+use super::pseudowire::EthernetInfo;
 use super::site::SiteInfo;
 use super::why::{Diagnosis, TraceLine, WhyReport};
 use crate::metrics::{CounterRow, LimitRow};
@@ -44,6 +45,8 @@ pub enum Request {
     Tunnels,
     /// Answered by a [`Reply::Site`] each.
     Sites,
+    /// The Ethernet pseudowires.
+    Pseudowires,
     /// Answered by a [`Reply::Session`] each.
     Sessions {
         /// Only those of this user.
@@ -132,6 +135,8 @@ pub enum Reply {
     Tunnel(Box<TunnelInfo>),
     /// One of [`Request::Sites`].
     Site(Box<SiteInfo>),
+    /// One of [`Request::Pseudowires`].
+    Pseudowire(Box<EthernetInfo>),
     /// One of [`Request::Sessions`].
     Session(Box<SessionInfo>),
     /// To [`Request::Why`].

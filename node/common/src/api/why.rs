@@ -19,6 +19,8 @@ pub struct WhyReport {
     pub subscribers_more: bool,
     /// The `[[site]]` that has this name.
     pub site: Option<SiteInfo>,
+    /// The `[[pseudowire]]` with this name.
+    pub pseudowire: Option<super::EthernetInfo>,
     /// A call from the newest call's line that is negotiating now and has sent no user name yet.
     pub unnamed_session: Option<SessionInfo>,
     /// A later call from that line that ended without a user name.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
+use super::pseudowires::Pseudowires;
 use super::sites::Sites;
 use super::{Mail, Output, SessionInput, SharedState, TunnelInput, relay};
 use crate::lns::Now;
@@ -55,6 +56,8 @@ pub struct ShardContext {
     pub(super) backlog: Cell<usize>,
     pub(super) entropy: RefCell<Entropy>,
     pub(super) sites: RefCell<Sites>,
+    /// The same for Ethernet pseudowires.
+    pub(super) pseudowires: RefCell<Pseudowires>,
     outputs: RefCell<VecDeque<Output>>,
 }
 
@@ -76,6 +79,7 @@ impl ShardContext {
             backlog: Cell::default(),
             entropy: RefCell::new(Entropy::new(seed)),
             sites: RefCell::default(),
+            pseudowires: RefCell::default(),
             outputs: RefCell::default(),
         }
     }

@@ -8,7 +8,7 @@ use std::sync::MutexGuard;
 
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
-use holdfast_cluster::records::{Reason, TunnelState, Why};
+use holdfast_cluster::records::{Reason, TunnelRow, TunnelState, Why};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::v3::Transport;
@@ -17,6 +17,7 @@ use holdfast_protocol::{CloseReason, NOT_IN_TIME, Settings, TunnelId};
 use super::{ShardContext, SharedState, accept, ipsec, v3};
 use crate::config::Config;
 use crate::lns::endpoints::{Destination, Endpoints, Offer};
+use crate::lns::ethernet::static_tunnel;
 use crate::lns::ipsec::note_mode;
 use crate::lns::tunnel::{first_row, note_endpoint};
 use crate::lns::{passing, reason};
@@ -135,45 +136,58 @@ fn open(
         tie_breaker,
         ..settings(&config, target.offer.clone(), Some(shard.random_block()))
     };
-    let mut ends = (source(&config, target, address), address);
-    if target.v3.as_ref().is_some_and(|v3| v3.transport == Transport::Ip) {
-        ends.0
-            .iter_mut()
-            .chain([&mut ends.1])
-            .for_each(|end| end.set_port(0));
-    }
-    let offer = target
-        .v3
-        .as_ref()
-        .map(|dialling| (v3::fresh(shard, &config), dialling.offer));
+    let transport = target.v3.map_or(Transport::Udp, |(_, transport)| transport);
+    let ends = ends(&config, target.source, address, transport);
+    let offer = target.v3.map(|(offer, _)| (v3::fresh(shard, &config), offer));
     let mut row = first_row(now, settings, local, &target.name, ends, offer);
     note_endpoint(&mut row, &target.endpoint);
     note_mode(&mut row, mode);
-    if let Some(epoch) = shared.table.published().own_epoch(local.group()) {
+    create(shared, local, row);
+}
+
+/// Creates the tunnel that holds a static pseudowire.
+pub(super) fn open_static(shard: &ShardContext, name: &str, ends: (Option<SocketAddr>, SocketAddr)) {
+    let mut place = shard.shared.directory.place();
+    if let Some(local) = accept::draw_tunnel_id(shard, &mut place, None) {
+        create(
+            &shard.shared,
+            local,
+            static_tunnel(shard.now(), local, name, ends),
+        );
+    }
+}
+
+fn create(shared: &SharedState, tunnel: TunnelId, row: TunnelRow) {
+    if let Some(epoch) = shared.table.published().own_epoch(tunnel.group()) {
         let create = CreateTunnel {
             life: Life::first_of(epoch).get(),
             row: Some(row),
         };
-        let reply = ReplyTo::Birth {
-            tunnel: local,
-            key: None,
-        };
-        shared.table.propose(reply, create);
+        shared.table.propose(ReplyTo::Birth { tunnel, key: None }, create);
     }
 }
 
-/// The source address for a tunnel to `to`: the target's own, or else one that LACs dial. `None` leaves the choice to
-/// the kernel.
-fn source(config: &Config, target: &Target, to: SocketAddr) -> Option<SocketAddr> {
+/// The local and the remote address of a tunnel to `to`. The local one is `source`, or else one that LACs dial. `None`
+/// leaves the choice to the kernel.
+pub(super) fn ends(
+    config: &Config,
+    source: Option<IpAddr>,
+    to: SocketAddr,
+    transport: Transport,
+) -> (Option<SocketAddr>, SocketAddr) {
     let is_fit = |own: &IpAddr| own.is_ipv4() == to.is_ipv4() && !own.is_unspecified();
-    let mut listen = config.node.listen.iter();
-    let port = listen.find(|listen| listen.is_ipv4() == to.is_ipv4())?.port();
-    let own = target
-        .source
-        .into_iter()
-        .chain(own_addresses(config).filter(|own| !config.ipsec.addresses.contains(own)))
-        .find(is_fit);
-    own.map(|own| SocketAddr::new(own, port))
+    let listen = config
+        .node
+        .listen
+        .iter()
+        .find(|listen| listen.is_ipv4() == to.is_ipv4());
+    let others = own_addresses(config).filter(|own| !config.ipsec.addresses.contains(own));
+    let own = source.into_iter().chain(others).find(is_fit);
+    let end = |ip, port| SocketAddr::new(ip, if transport == Transport::Ip { 0 } else { port });
+    (
+        own.zip(listen).map(|(own, listen)| end(own, listen.port())),
+        end(to.ip(), to.port()),
+    )
 }
 
 /// The addresses that LACs dial.

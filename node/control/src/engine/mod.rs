@@ -22,6 +22,7 @@ mod numbers;
 pub mod orders;
 mod output;
 pub mod prefixes;
+pub mod pseudowires;
 pub mod redial;
 mod relay;
 mod session;

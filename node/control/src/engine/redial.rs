@@ -153,7 +153,7 @@ fn earlier(
     let mut sessions = shared.directory.latest_of_user(name, ids);
     let can_be_probed = |theirs: &SessionRow| match SessionKind::of(theirs).ppp_role() {
         PppRole::Server | PppRole::Client => true,
-        PppRole::Relay => false,
+        PppRole::Relay | PppRole::Absent => false,
     };
     let (earlier, facts) =
         sessions.find(|(_, facts)| can_be_probed(&facts.row) && is_same_line(&facts.row))?;

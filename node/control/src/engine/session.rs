@@ -368,7 +368,7 @@ impl SessionEngine {
         }
         match SessionKind::of(core.row()) {
             SessionKind::Site(site) => sites::log_up(&self.shard.shared, self.tunnel, &site.name),
-            SessionKind::Terminated | SessionKind::Switched(_) => {
+            SessionKind::Terminated | SessionKind::Switched(_) | SessionKind::Ethernet => {
                 let tunnel = self.shard.shared.directory.tunnel(self.tunnel);
                 let lac = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
                 online::log_online(self.tunnel, lac, core.row());

@@ -9,11 +9,11 @@ use holdfast_cluster::commands::Reclaim;
 use holdfast_cluster::records::{Reason, TunnelState};
 use holdfast_cluster::{Initiator, Refusal, Table};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_protocol::{Group, SessionId, TunnelId};
+use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
 use super::stale::StalePackets;
 use super::{Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, TunnelInput};
-use super::{accept, relay, session, sites, tunnel};
+use super::{accept, pseudowires, relay, session, sites, tunnel};
 use crate::io::Inbound;
 use crate::io::inbound::is_terminate_request;
 use crate::lns::kind::SessionKind;
@@ -70,6 +70,7 @@ impl ShardEngine {
         accept::make_room(context);
         accept::serve_waiting(context);
         sites::look(context);
+        pseudowires::look(context);
         while let Some(key) = context.timers.borrow_mut().pop_due(now) {
             match key {
                 TimerKey::Tunnel(tunnel) => context.tell_tunnel(tunnel, TunnelInput::Wake),
@@ -125,9 +126,24 @@ impl ShardEngine {
                 tunnel,
                 session,
                 order,
-            } => self.context.tell_session((tunnel, session), order),
+            } => self.order_session((tunnel, session), order),
             ShardInput::InjectPanic => panic!("injected into shard {}", self.context.index),
         }
+    }
+
+    /// An Ethernet pseudowire has no actor, so its tunnel ends it.
+    fn order_session(&self, ids: SessionIds, order: SessionOrder) {
+        match order {
+            SessionOrder::Close(why) if self.is_ethernet(ids) => self
+                .context
+                .tell_tunnel(ids.0, TunnelOrder::ClearCircuit(ids.1, why, "")),
+            order => self.context.tell_session(ids, order),
+        }
+    }
+
+    fn is_ethernet(&self, (tunnel, session): SessionIds) -> bool {
+        let facts = self.context.shared.directory.session(tunnel, session);
+        facts.is_some_and(|facts| facts.row.is_ethernet())
     }
 
     fn on_tunnel_order(&self, tunnel: TunnelId, order: TunnelOrder) {
@@ -167,9 +183,7 @@ impl ShardEngine {
             Inbound::Disconnect {
                 tunnel,
                 session: Some(session),
-            } => self
-                .context
-                .tell_session((tunnel, session), SessionOrder::administrative_end()),
+            } => self.order_session((tunnel, session), SessionOrder::administrative_end()),
             Inbound::Disconnect {
                 tunnel,
                 session: None,
@@ -221,6 +235,14 @@ impl ShardEngine {
             } => {
                 self.context
                     .tell_session((tunnel, session), SessionOrder::Checkpoint(request));
+            }
+            Inbound::SequenceLow {
+                tunnel,
+                session,
+                reserved,
+            } if self.is_ethernet((tunnel, session)) => {
+                self.context
+                    .tell_tunnel(tunnel, TunnelOrder::ReserveNumbers(session, reserved));
             }
             Inbound::SequenceLow { tunnel, session, .. } => {
                 self.context

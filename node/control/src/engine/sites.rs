@@ -103,7 +103,8 @@ impl Sites {
     }
 }
 
-fn is_looked_after_by(shard: &ShardContext, name: &str) -> bool {
+/// Whether this shard owns the group into which the name hashes.
+pub(super) fn is_looked_after_by(shard: &ShardContext, name: &str) -> bool {
     let shared = &shard.shared;
     let home = home(name);
     let is_ours = shared.table.published().own_epoch(home).is_some();
@@ -263,7 +264,8 @@ fn close(shard: &ShardContext, tunnel: TunnelId) {
     }
 }
 
-fn is_here(shard: &ShardContext, tunnel: TunnelId) -> bool {
+/// Whether this shard runs the tunnel.
+pub(super) fn is_here(shard: &ShardContext, tunnel: TunnelId) -> bool {
     let shared = &shard.shared;
     shared.table.published().owns(tunnel) && tunnel.shard(shared.shards.len()) == shard.index
 }

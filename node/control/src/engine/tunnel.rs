@@ -275,6 +275,7 @@ impl TunnelEngine {
             }
             Command::NotBrought { caller, reason } => not_brought(&self.shard.shared, &caller, reason),
             Command::PseudowireRefused(result) => self.on_pseudowire_refused(&result),
+            Command::CircuitUp(session) => self.on_circuit_up(session),
             Command::Established => {
                 let _span = self.span();
                 accept::on_established(&self.shard, self.id);
@@ -453,6 +454,20 @@ impl TunnelEngine {
                 {
                     self.run(|core, now| sites::place_call(core, now, site));
                 }
+            }
+            TunnelOrder::OpenCircuit(circuit) => self.run(|core, now| core.open_circuit(now, &circuit)),
+            TunnelOrder::UpdateCircuit(session, circuit) => {
+                self.run(|core, now| core.update_circuit(now, session, &circuit))
+            }
+            TunnelOrder::ReserveNumbers(session, from) => {
+                self.run(|core, now| core.reserve_circuit_numbers(now, session, from))
+            }
+            TunnelOrder::ClearCircuit(session, why, detail) => {
+                let end = End {
+                    terminate_cause: terminate_cause::ADMIN_RESET,
+                    reason: reason::of(why, detail),
+                };
+                self.clear(session, "the pseudowire was reset", end);
             }
             TunnelOrder::ClearSite(session) => {
                 let end = End {

@@ -49,9 +49,13 @@ pub(super) fn settings(
             let lac = config.lac_named(profile).or_else(matching)?;
             (&lac.secret, &lac.previous_secret, lac.cookie)
         }
-        Initiator::Local => config
-            .site(profile)
-            .map(|site| (&site.secret, &site.previous_secret, None))?,
+        Initiator::Local => match config.site(profile) {
+            Some(site) => (&site.secret, &site.previous_secret, None),
+            None => {
+                let lac = config.lac_named(profile.strip_prefix(crate::lns::ethernet::PREFIX)?)?;
+                (&lac.secret, &lac.previous_secret, lac.cookie)
+            }
+        },
     };
     let secrets = Secrets {
         current: current.as_ref().map(protocol_secret),

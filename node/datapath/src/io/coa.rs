@@ -115,6 +115,7 @@ impl CoaSocket {
             to,
             source: Some(from).filter(|from| !from.is_unspecified()),
             tos: 0,
+            exceeds_path: false,
         };
         self.send.push(&destination, place, false);
         self.send.flush(&self.sockets);

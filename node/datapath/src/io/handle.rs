@@ -20,6 +20,7 @@ use super::passage::{self, Entrance, Passage};
 use super::pulse::Pulses;
 use super::socket::SocketGroup;
 use super::tap::Tap;
+use super::trunk::Trunks;
 use super::tun::Tun;
 use crate::dataplane::uplink::Policy;
 use crate::dataplane::{SessionShared, ShardCounters, ShardTotals, TableUpdate};
@@ -76,6 +77,7 @@ struct Inner {
     knows_until_ms: Arc<AtomicU64>,
     refused: AtomicU64,
     tap: Arc<Tap>,
+    trunks: Arc<Trunks>,
     addresses: Vec<SocketAddr>,
     fast: OnceLock<Result<FastPath, FastError>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -146,7 +148,7 @@ impl Dataplane {
         let stop = Arc::new(AtomicBool::new(false));
         let forward_until_ms = Arc::new(AtomicU64::new(u64::MAX));
         let knows_until_ms = Arc::new(AtomicU64::new(0));
-        let tap = Arc::<Tap>::default();
+        let (tap, trunks) = (Arc::<Tap>::default(), Arc::<Trunks>::default());
         let mailboxes: Vec<(Mailbox, Remote)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
         let remotes: Vec<Remote> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
@@ -182,6 +184,7 @@ impl Dataplane {
                 knows_until_ms: Arc::clone(&knows_until_ms),
                 accepted,
                 tap: Arc::clone(&tap),
+                trunks: Arc::clone(&trunks),
                 pulse: pulses.sign_on(&name(index), PULSE_LIMIT, clock::since_boot()),
             });
         }
@@ -192,6 +195,7 @@ impl Dataplane {
             knows_until_ms,
             refused: AtomicU64::new(0),
             tap,
+            trunks,
             addresses,
             fast: OnceLock::new(),
             threads: Mutex::default(),
@@ -230,6 +234,11 @@ impl Dataplane {
     /// Where an operator's trace gets subscribers' packets.
     pub fn tap(&self) -> &Tap {
         &self.inner.tap
+    }
+
+    /// The trunks of Ethernet pseudowires.
+    pub fn trunks(&self) -> &Trunks {
+        &self.inner.trunks
     }
 
     /// How many shards there are.
@@ -464,9 +473,10 @@ impl Drop for Inner {
 impl Link {
     fn update(&self, update: TableUpdate) -> Result<(), SendError> {
         // The thread must be awake to make room, so a full channel is told before it is waited for.
+        let is_urgent = matches!(update, TableUpdate::Attach(..));
         let update = match self.remote.updates.try_send(update) {
             Ok(()) => {
-                if self.remote.updates.len() >= UPDATES_WORTH_A_WAKE {
+                if is_urgent || self.remote.updates.len() >= UPDATES_WORTH_A_WAKE {
                     self.remote.wake.notify();
                 }
                 return Ok(());

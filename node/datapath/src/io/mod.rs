@@ -44,6 +44,7 @@ mod stall;
 mod steering;
 pub mod supervisor;
 pub mod tap;
+pub mod trunk;
 pub mod tun;
 mod wake;
 

@@ -12,6 +12,7 @@ pub(in crate::io) mod ipsec;
 mod links;
 mod lookup;
 mod neighbours;
+mod port_guard;
 mod rules;
 mod untracked;
 
@@ -28,6 +29,7 @@ pub use links::{Bond, Link, Vlan};
 pub(in crate::io) use lookup::attribute;
 pub use lookup::{Found, Hop, INTERNET, INTERNET6};
 pub use neighbours::Neighbour;
+pub use port_guard::guard_ports;
 pub use untracked::Untracked;
 
 /// `rtm_protocol` of our routes, by which BIRD tells them from others'; unassigned in the kernel and in iproute2.

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use backlog::Keep;
 use errors::Errors;
+use ethernet::Ethernet;
 use passing::Members;
 use tapping::Tapping;
 use tokio::sync::mpsc;
@@ -39,6 +40,7 @@ use super::pulse::Pulse;
 use super::socket::ShardSocket;
 use super::stall::StallDetector;
 use super::tap::Tap;
+use super::trunk::Trunks;
 use super::tun::{TunQueue, WriteRing};
 use super::{MAX_DATAGRAM, clock};
 use crate::dataplane::ipsec::Mode;
@@ -47,12 +49,14 @@ use crate::dataplane::rate::Shaper;
 use crate::dataplane::uplink::Policy;
 use crate::dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 
+mod announcing;
 mod backlog;
 mod cross_shard;
 mod echoes;
 mod egress;
 mod encryption;
 mod errors;
+mod ethernet;
 mod filtering;
 mod from_core;
 mod ingress;
@@ -86,6 +90,8 @@ pub(crate) struct Shard {
     pub(crate) knows_until_ms: Arc<AtomicU64>,
     /// What the kernel takes from the TUN.
     pub(crate) accepted: Accepted,
+    /// The trunks of Ethernet pseudowires, and the lease for them.
+    pub(crate) trunks: Arc<Trunks>,
     /// Whose packets an operator sees.
     pub(crate) tap: Arc<Tap>,
     /// Who watches over the threads hears of this one each time it wakes up.
@@ -106,6 +112,7 @@ impl Shard {
         let mut worker = Worker::new(self);
         let mut receive = ReceiveBatch::new();
         let mut ready = Ready {
+            trunks: poller.len(),
             poller,
             wake,
             sockets,
@@ -129,6 +136,8 @@ struct Ready {
     sockets: Vec<usize>,
     members: Option<usize>,
     tun: Option<usize>,
+    /// That of the first trunk. The trunks come last, because they change.
+    trunks: usize,
 }
 
 struct Worker {
@@ -145,6 +154,7 @@ struct Worker {
     parcels: Vec<Parcel>,
     /// The other members, in a cluster.
     members: Option<Members>,
+    ethernet: Ethernet,
     /// Holds the packet that is being fragmented.
     scratch: Vec<u8>,
     /// When this round began, since boot.
@@ -199,6 +209,7 @@ impl Worker {
                 .passage
                 .take()
                 .map(|passage| Members::new(passage, &shard.policy)),
+            ethernet: Ethernet::default(),
             scratch: vec![0; MAX_DATAGRAM],
             now,
             forwards: false,
@@ -218,6 +229,7 @@ impl Worker {
     }
 
     fn round(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
+        self.follow_trunks(&mut ready.poller, ready.trunks);
         self.wait(ready, receive);
         self.take_updates();
         self.send_outgoing();
@@ -253,6 +265,8 @@ impl Worker {
                 self.read_tun();
             }
         }
+        self.read_trunks(|trunk| ready.poller.is_ready(ready.trunks + trunk));
+        self.announce();
         self.send_shaped();
         self.flush();
         self.judge_too_big();
@@ -264,7 +278,7 @@ impl Worker {
         let mailbox = &self.shard.mailbox;
         let idle = mailbox.outgoing.is_empty() && mailbox.handed_over.is_empty() && mailbox.passed.is_empty();
         let timeout = if idle {
-            self.shaper_wait(now)
+            self.shaper_wait(now).min(self.ethernet.announcements.wait(now))
         } else {
             Duration::ZERO
         };
@@ -298,6 +312,9 @@ impl Worker {
                     .sockets
                     .iter()
                     .for_each(|socket| _ = socket.report_marks());
+            }
+            if let TableUpdate::Attach(ids, is_attached) = update {
+                self.note_attached(ids, is_attached);
             }
             self.table.apply(update);
         }

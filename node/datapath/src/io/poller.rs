@@ -24,6 +24,16 @@ impl Poller {
         self.descriptors.len() - 1
     }
 
+    /// Keeps only the first `count` descriptors.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.descriptors.truncate(count);
+    }
+
+    /// How many descriptors there are.
+    pub(crate) fn len(&self) -> usize {
+        self.descriptors.len()
+    }
+
     /// Waits until one is ready or `timeout`, counted in whole milliseconds, is over.
     pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<()> {
         let timeout = c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX);

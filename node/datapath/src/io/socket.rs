@@ -96,6 +96,11 @@ impl ShardSocket {
         crate::dataplane::header::transport(&self.address) == Transport::Ip
     }
 
+    /// See [`set_fragmenting`].
+    pub(crate) fn set_fragmenting(&self, fragments: bool) {
+        set_fragmenting(&self.socket, self.address.is_ipv6(), fragments).expect("the option was set before");
+    }
+
     /// See [`report_marks`].
     pub(crate) fn report_marks(&self) -> io::Result<()> {
         report_marks(&self.socket)
@@ -223,19 +228,38 @@ pub fn raw_socket(address: SocketAddr) -> io::Result<Socket> {
     super::host::with_raw_sockets(|| Socket::new(Domain::for_address(address), Type::RAW, Some(protocol)))
 }
 
-fn open_raw(ip: IpAddr, mut filter: Vec<libc::sock_filter>) -> io::Result<ShardSocket> {
+fn open_raw(ip: IpAddr, filter: Vec<libc::sock_filter>) -> io::Result<ShardSocket> {
     let address = SocketAddr::new(ip, 0);
     let socket = raw_socket(address)?;
-    set_option(
-        &socket,
-        libc::SOL_SOCKET,
-        libc::SO_ATTACH_FILTER,
-        program(&mut filter),
-    )?;
+    set_filter(&socket, filter)?;
     socket.set_nonblocking(true)?;
     set_options(&socket, ip.is_ipv6())?;
     socket.bind(&address.into())?;
     Ok(ShardSocket::new(address, socket))
+}
+
+pub(super) fn set_filter(socket: &Socket, mut filter: Vec<libc::sock_filter>) -> io::Result<()> {
+    set_option(
+        socket,
+        libc::SOL_SOCKET,
+        libc::SO_ATTACH_FILTER,
+        program(&mut filter),
+    )
+}
+
+/// Whether the kernel fragments a datagram that exceeds its route's MTU. Otherwise it refuses one that exceeds the interface's.
+/// In both cases it sets no DF bit.
+fn set_fragmenting(socket: &Socket, ipv6: bool, fragments: bool) -> io::Result<()> {
+    // Both families use the same values.
+    let mode = if fragments {
+        libc::IP_PMTUDISC_DONT
+    } else {
+        libc::IP_PMTUDISC_INTERFACE
+    };
+    match ipv6 {
+        true => set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, mode),
+        false => set_option(socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, mode),
+    }
 }
 
 fn program(instructions: &mut [libc::sock_filter]) -> libc::sock_fprog {
@@ -342,22 +366,11 @@ fn set_options(socket: &Socket, ipv6: bool) -> io::Result<()> {
     if ipv6 {
         set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, 1)?;
         set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_RECVTCLASS, 1)?;
-        set_option(
-            socket,
-            libc::IPPROTO_IPV6,
-            libc::IPV6_MTU_DISCOVER,
-            libc::IPV6_PMTUDISC_INTERFACE,
-        )?;
     } else {
         set_option(socket, libc::IPPROTO_IP, libc::IP_PKTINFO, 1)?;
         set_option(socket, libc::IPPROTO_IP, libc::IP_RECVTOS, 1)?;
-        set_option(
-            socket,
-            libc::IPPROTO_IP,
-            libc::IP_MTU_DISCOVER,
-            libc::IP_PMTUDISC_INTERFACE,
-        )?;
     }
+    set_fragmenting(socket, ipv6, false)?;
     // With each message, how many had no room before it.
     set_option(socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
     enlarge_buffers(socket)

@@ -121,6 +121,28 @@ pub(crate) fn nothing() -> Vec<sock_filter> {
     vec![step(code::RETURN_CONSTANT, 0)]
 }
 
+/// A socket filter that passes everything.
+pub(crate) fn everything() -> Vec<sock_filter> {
+    vec![step(code::RETURN_CONSTANT, u32::MAX)]
+}
+
+/// The filter of one shard's packet socket on a trunk: it passes the tagged frames of that shard's VLANs.
+pub(crate) fn by_vlan(shard: u32, shards: u32) -> Vec<sock_filter> {
+    // linux/filter.h: loads from these offsets read the tag that the kernel has removed.
+    const VLAN_TAG: u32 = (libc::SKF_AD_OFF + 44).cast_unsigned();
+    const HAS_VLAN_TAG: u32 = (libc::SKF_AD_OFF + 48).cast_unsigned();
+    vec![
+        step(code::LOAD_WORD, HAS_VLAN_TAG),
+        jump(code::JUMP_EQUAL, 0, 5, 0),
+        step(code::LOAD_WORD, VLAN_TAG),
+        step(code::AND, 0x0fff),
+        step(code::MODULO, shards),
+        jump(code::JUMP_EQUAL, shard, 0, 1),
+        step(code::RETURN_CONSTANT, u32::MAX),
+        step(code::RETURN_CONSTANT, 0),
+    ]
+}
+
 /// The program for the cluster port, whose first socket belongs to the peers thread. A datagram that begins with `magic`
 /// goes to one of the `shards` further sockets, by the 16-bit number at `lane_at`.
 pub(crate) fn by_lane(magic: u32, lane_at: u32, shards: u32) -> Vec<sock_filter> {

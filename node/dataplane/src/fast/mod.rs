@@ -224,6 +224,8 @@ impl Plan {
             }
             TableUpdate::Filters(..)
             | TableUpdate::Anchor(..)
+            | TableUpdate::Circuit(..)
+            | TableUpdate::Attach(..)
             | TableUpdate::Protected(_)
             | TableUpdate::IpsecChannels(_) => BTreeSet::new(),
         }

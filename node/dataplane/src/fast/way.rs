@@ -96,7 +96,8 @@ impl Ways {
     /// `None`: the session goes the slow way. `port` is where we listen.
     pub(super) fn of(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
-        let is_plain = session.open && !session.shared.is_line() && session.filters < FILTERS_MAX;
+        let is_subscriber = !session.shared.is_line() && !table.is_ethernet(session);
+        let is_plain = session.open && is_subscriber && session.filters < FILTERS_MAX;
         if session.is_anchored() || !(is_plain || onward.is_some()) || !table.is_active(session) {
             return None;
         }

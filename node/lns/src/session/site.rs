@@ -24,7 +24,7 @@ impl Session {
     pub(super) fn is_ppp_client(&self) -> bool {
         match SessionKind::of(&self.row).ppp_role() {
             PppRole::Client => true,
-            PppRole::Server | PppRole::Relay => false,
+            PppRole::Server | PppRole::Relay | PppRole::Absent => false,
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::message::{Cdn, Iccn, Icrq};
+use holdfast_protocol::v3::iana::pseudowire_type::PPP;
 use holdfast_protocol::{CallEnd, SessionId};
 
 use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel, dialled, put};
@@ -27,8 +28,17 @@ impl Tunnel {
 
     pub(super) fn on_call_requested(&mut self, now: Now, peer: SessionId, icrq: &Icrq) {
         self.count(Occurrence::CallReceived);
-        let format = self.format_for(peer);
-        let accepted = match self.call_refusal() {
+        let ethernet = self
+            .connection
+            .requested_pseudowire(peer)
+            .filter(|wire| wire.kind != PPP)
+            .cloned();
+        let circuit = match ethernet.map(|wire| self.find_circuit(now, peer, &wire)) {
+            Some(None) => return,
+            found => found.flatten(),
+        };
+        let format = self.format_for(peer, circuit.as_ref());
+        let accepted = match self.call_refusal().filter(|_| circuit.is_none()) {
             Some(why) => Err(why),
             None => (self.draw_session_id())
                 .filter(|session| {
@@ -51,6 +61,10 @@ impl Tunnel {
         {
             row.called_number = v3::remote_end_text(&wire.remote_end_id).into_bytes();
         }
+        if let Some(circuit) = circuit {
+            circuit.write(&mut row);
+            self.circuit_names.insert(circuit.ethernet.name, session);
+        }
         self.complete(session, &mut row);
         self.sessions.insert(session);
         self.waiting.insert(session, row.clone());
@@ -63,7 +77,9 @@ impl Tunnel {
         let foreign = match self.purpose {
             Purpose::Access => None,
             // No `[[lac]]` has admitted the peer of these tunnels.
-            Purpose::Switching | Purpose::Site => Some(CallRefusal::NotAllowed),
+            Purpose::Switching | Purpose::Site | Purpose::Ethernet | Purpose::Static => {
+                Some(CallRefusal::NotAllowed)
+            }
         };
         foreign.or(self.calls_refused).or(full)
     }
@@ -90,11 +106,14 @@ impl Tunnel {
         )
     }
 
-    pub(super) fn on_call_connected(&mut self, session: SessionId, iccn: &Iccn) {
+    pub(super) fn on_call_connected(&mut self, now: Now, session: SessionId, iccn: &Iccn) {
         let Some(mut row) = self.waiting.remove(&session) else {
             return;
         };
         rows::add_iccn(&mut row, iccn);
+        if row.is_ethernet() {
+            return self.on_circuit_connected(now, session, row);
+        }
         self.complete(session, &mut row);
         self.under_way.put(session, &row);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
@@ -115,8 +134,11 @@ impl Tunnel {
         let is_outgoing = |row| L2tpCall::of(row).is_outgoing();
         let reason = match self.purpose {
             _ if self.waiting.get(&session).is_some_and(is_outgoing) => reason::of_unanswered_call(how),
-            Purpose::Access if self.site_calls.contains_key(&session) => reason::of_own_call(how),
+            Purpose::Access if self.site_calls.contains_key(&session) || self.is_circuit(session) => {
+                reason::of_own_call(how)
+            }
             Purpose::Access => reason::of_call(how, was_connected),
+            Purpose::Ethernet | Purpose::Static => reason::of_own_call(how),
             Purpose::Switching => dialled::reason_of_outbound_leg(how),
             Purpose::Site => reason::of_own_call(how),
         };

@@ -124,6 +124,10 @@ impl Tunnel {
     /// A control message from the peer's IP address. An LNS may answer our SCCRQ from any port, which is its port from then on
     /// (RFC 2661 §8.1).
     pub fn handle_input_from(&mut self, now: Now, from: SocketAddr, datagram: &[u8]) {
+        // V-49
+        if self.purpose == Purpose::Static {
+            return self.count(Occurrence::ControlDropped);
+        }
         let has_answered = |tunnel: &Self| tunnel.connection.progress().received != 0;
         if self.dialled_peer().is_none_or(|peer| peer.port() == from.port()) {
             return self.handle_input(now, datagram);
@@ -225,7 +229,12 @@ impl Tunnel {
     }
 
     /// Returns the session's ID, if there was room for the call. `mark` says in its row whose it is.
-    fn place(&mut self, now: Now, call: OwnCall, mark: impl FnOnce(&mut SessionRow)) -> Option<SessionId> {
+    pub(super) fn place(
+        &mut self,
+        now: Now,
+        call: OwnCall,
+        mark: impl FnOnce(&mut SessionRow),
+    ) -> Option<SessionId> {
         let has_room = self.sessions.len() < self.max_sessions;
         let id = has_room.then(|| self.draw_session_id())??;
         let (icrq, placed) = match call {
@@ -257,7 +266,7 @@ impl Tunnel {
     pub(super) fn close_with_call(&mut self, now: Now) {
         let has_one_call = match self.purpose {
             Purpose::Site => true,
-            Purpose::Access | Purpose::Switching => false,
+            Purpose::Access | Purpose::Switching | Purpose::Ethernet | Purpose::Static => false,
         };
         if has_one_call && self.sessions.is_empty() && self.is_up() {
             // Why the line is over stands in its removal; with the tunnel it would go for the tunnel's reason.
@@ -308,13 +317,16 @@ impl Tunnel {
         }
     }
 
-    pub(super) fn on_call_answered(&mut self, id: SessionId, peer: SessionId) {
+    pub(super) fn on_call_answered(&mut self, now: Now, id: SessionId, peer: SessionId) {
         if let Some(row) = self.waiting.remove(&id) {
             let mut row = SessionRow {
                 peer_session_id: peer.get().into(),
                 state: SessionState::Connected.into(),
                 ..row
             };
+            if row.is_ethernet() {
+                return self.on_circuit_connected(now, id, row);
+            }
             self.complete(id, &mut row);
             self.changes.push_back(put(row.clone(), None));
             self.under_way.put(id, &row);
@@ -336,7 +348,10 @@ impl Tunnel {
                     let reason = self.end.reason.clone();
                     self.held.push(Command::NotBrought { caller, reason });
                 }
-                SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) | SessionKind::Site(_) => {}
+                SessionKind::Terminated
+                | SessionKind::Switched(Leg::Inbound(_))
+                | SessionKind::Site(_)
+                | SessionKind::Ethernet => {}
             }
         }
     }
@@ -410,7 +425,7 @@ impl Tunnel {
 }
 
 /// The call of a line of our own: there is nothing to say of a line.
-fn own_call(serial: u32) -> Dial {
+pub(super) fn own_call(serial: u32) -> Dial {
     Dial {
         icrq: Icrq {
             // Set by the connection.

@@ -31,9 +31,10 @@ use super::entropy::Entropy;
 use super::kind::{Leg, SessionKind};
 use super::proposals::Proposals;
 use super::reason::{self, End};
-use super::{Now, ending, rows, terminate_cause};
+use super::{Now, ending, ethernet, rows, terminate_cause};
 
 mod calls;
+mod circuits;
 mod dialled;
 mod outgoing;
 mod pseudowires;
@@ -43,6 +44,7 @@ mod tests;
 mod under_way;
 mod vocabulary;
 
+pub use circuits::CircuitPolicy;
 use dialled::Dialling;
 pub use dialled::{Bring, dialled_endpoint, first_row, note_endpoint, tie_breaker};
 pub use outgoing::NumberPolicy;
@@ -64,6 +66,10 @@ enum Purpose {
     Switching,
     /// The single call of a site-to-site link.
     Site,
+    /// Ethernet pseudowires, in a tunnel that this side has dialled.
+    Ethernet,
+    /// One static Ethernet pseudowire. The tunnel neither sends nor accepts control messages.
+    Static,
 }
 
 /// What acceptance of a change sets free.
@@ -134,6 +140,9 @@ pub struct Tunnel {
     /// `None` if the peer has opened the tunnel.
     dialling: Option<Dialling>,
     numbers: Option<Box<dyn NumberPolicy>>,
+    circuits: Option<Box<dyn CircuitPolicy>>,
+    /// The latest session of each `[[pseudowire]]`.
+    circuit_names: BTreeMap<String, SessionId>,
     /// The sessions that belong to a `[[site]]`, with its name.
     site_calls: BTreeMap<SessionId, String>,
     /// When it is closed if no call comes, as one of ours without any.
@@ -156,6 +165,12 @@ impl Tunnel {
         connection.report_outgoing_calls();
         let (purpose, dialling) = match birth.row.initiator() {
             Initiator::Peer => (Purpose::Access, None),
+            Initiator::Local if ethernet::is_static(birth.row) => {
+                (Purpose::Static, Some(Dialling::new(birth.row)))
+            }
+            Initiator::Local if birth.row.is_v3() && birth.row.profile.starts_with(ethernet::PREFIX) => {
+                (Purpose::Ethernet, Some(Dialling::new(birth.row)))
+            }
             Initiator::Local => (Purpose::Switching, Some(Dialling::new(birth.row))),
         };
         let mut tunnel = Self {
@@ -191,6 +206,8 @@ impl Tunnel {
             purpose,
             dialling,
             numbers: None,
+            circuits: None,
+            circuit_names: BTreeMap::new(),
             site_calls: BTreeMap::new(),
             idle_until: None,
             unsaid: BTreeSet::new(),
@@ -212,6 +229,8 @@ impl Tunnel {
             self.sessions.insert(session);
             self.under_way.adopt(session, row);
             self.pseudowires.adopt(session, row);
+            self.circuit_names
+                .extend(row.ethernet().map(|circuit| (circuit.name, session)));
             let site = SessionKind::of(row).site();
             self.site_calls
                 .extend(site.map(|site| (session, site.name.clone())));
@@ -236,6 +255,7 @@ impl Tunnel {
             // The session of the inbound leg acts for both.
             SessionKind::Switched(Leg::Outbound(_)) => return None,
             SessionKind::Site(_) => self.note_site(),
+            SessionKind::Ethernet => return None,
         }
         let proxy = None;
         Some(Command::StartSession { session, row, proxy })
@@ -365,6 +385,7 @@ impl Tunnel {
             }
             SessionRequest::Refused(Some(reason)) => _ = self.refusals.insert(session, reason),
             SessionRequest::Refused(None) => _ = self.refusals.remove(&session),
+            SessionRequest::End { end, .. } if self.purpose == Purpose::Static => self.end_static(end),
             SessionRequest::End { cdn, end } => {
                 // A full queue keeps the CDN back; the LAC clears the call when its own timers run out.
                 let _ = self.connection.close_call(now.monotonic, session, cdn);
@@ -382,14 +403,20 @@ impl Tunnel {
 
     /// Closes the tunnel and with it its sessions.
     pub fn close(&mut self, now: Now, result: ResultCode, end: impl Into<End>) {
-        self.end = end.into();
-        self.connection.close(now.monotonic, result);
+        if self.purpose == Purpose::Static {
+            self.end_static(end.into());
+        } else {
+            self.end = end.into();
+            self.connection.close(now.monotonic, result);
+        }
         self.settle(now);
     }
 
     /// Sends a HELLO, so that the peer answers.
     pub fn probe(&mut self, now: Now) {
-        self.connection.probe(now.monotonic);
+        if self.purpose != Purpose::Static {
+            self.connection.probe(now.monotonic);
+        }
         self.settle(now);
     }
 
@@ -479,7 +506,7 @@ impl Tunnel {
                     self.on_outgoing_call_requested(now, peer, &ocrq)
                 }
                 ExtendedEvent::OutgoingCallConnected { local, peer, occn } => {
-                    self.on_outgoing_call_connected(local, peer, &occn)
+                    self.on_outgoing_call_connected(now, local, peer, &occn)
                 }
                 ExtendedEvent::CircuitStatus { local } => self.on_circuit_status(local),
                 ExtendedEvent::DigestRefused(error) => self.count(Occurrence::DigestRefused(error)),
@@ -500,7 +527,7 @@ impl Tunnel {
                 self.held.push(Command::Established);
             }
             Event::CallRequested { peer, icrq } => self.on_call_requested(now, peer, &icrq),
-            Event::CallConnected { local, iccn } => self.on_call_connected(local, &iccn),
+            Event::CallConnected { local, iccn } => self.on_call_connected(now, local, &iccn),
             Event::CallClosed {
                 local: Some(session),
                 reason,
@@ -516,13 +543,13 @@ impl Tunnel {
                 match self.purpose {
                     Purpose::Access => {}
                     Purpose::Switching => self.on_next_lns_closed(&reason),
-                    Purpose::Site => self.on_site_closed(),
+                    Purpose::Site | Purpose::Ethernet | Purpose::Static => self.on_site_closed(),
                 }
                 self.drop_sessions();
                 self.held.push(Command::Closed(reason));
             }
             Event::Fault(_) => self.count(Occurrence::Fault),
-            Event::CallAnswered { local, peer } => self.on_call_answered(local, peer),
+            Event::CallAnswered { local, peer } => self.on_call_answered(now, local, peer),
             // What the row needs of these is in the connection's state; the rest is of no use here.
             Event::Finished
             | Event::CallClosed { local: None, .. }
@@ -538,6 +565,7 @@ impl Tunnel {
         }
         self.waiting.clear();
         self.site_calls.clear();
+        self.circuit_names.clear();
         self.beginning_anew.clear();
         self.ending.clear();
         self.refusals.clear();
@@ -576,6 +604,7 @@ impl Tunnel {
         self.ending.remove(&session);
         self.refusals.remove(&session);
         self.site_calls.remove(&session);
+        self.forget_circuit(session);
         if self.sessions.remove(&session) {
             self.resting.insert(session, now.monotonic + SESSION_ID_REST);
             self.waiting.remove(&session);

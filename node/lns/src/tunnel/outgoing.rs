@@ -60,7 +60,7 @@ impl Tunnel {
         );
         self.sessions.insert(session);
         self.waiting.insert(session, row);
-        self.on_call_connected(session, &as_iccn(&occn));
+        self.on_call_connected(now, session, &as_iccn(&occn));
         Some(())
     }
 
@@ -70,6 +70,7 @@ impl Tunnel {
         let may_call = match self.purpose {
             Purpose::Access => self.state == TunnelState::Established && self.calls_refused.is_none(),
             Purpose::Switching | Purpose::Site => self.sessions.is_empty(),
+            Purpose::Ethernet | Purpose::Static => false,
         };
         if may_call && self.is_up() && !self.site_calls.values().any(|name| *name == site.name) {
             let ocrq = request(self.entropy.next_u64() as u32, number);
@@ -77,11 +78,17 @@ impl Tunnel {
         }
     }
 
-    pub(super) fn on_outgoing_call_connected(&mut self, session: SessionId, peer: SessionId, occn: &Occn) {
+    pub(super) fn on_outgoing_call_connected(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        peer: SessionId,
+        occn: &Occn,
+    ) {
         if let Some(row) = self.waiting.get_mut(&session) {
             rows::add_iccn(row, &as_iccn(occn));
         }
-        self.on_call_answered(session, peer);
+        self.on_call_answered(now, session, peer);
     }
 }
 

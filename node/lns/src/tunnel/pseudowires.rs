@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::v3::{Format, Secrets};
 use holdfast_protocol::{Connection, SessionId, Settings};
 
 use super::{Birth, Tunnel, put};
+use crate::ethernet::Circuit;
 use crate::v3::{self, CookieLength};
 use crate::{Now, rows};
 
@@ -33,7 +35,10 @@ pub(super) struct Pseudowires {
 }
 
 /// The connection of a tunnel's rows, in either version.
-pub(super) fn restore(now: Now, settings: Settings, birth: &Birth<'_>) -> Connection {
+pub(super) fn restore(now: Now, mut settings: Settings, birth: &Birth<'_>) -> Connection {
+    if crate::ethernet::is_static(birth.row) {
+        settings.hello_interval = Duration::ZERO;
+    }
     let snapshot = rows::snapshot(birth.row, birth.sessions, now, settings.connect_timeout);
     let Some(control) = v3::control(birth.row) else {
         return Connection::restore(settings, now.monotonic, &snapshot);
@@ -60,6 +65,11 @@ impl Pseudowires {
         }
     }
 
+    /// The last row that was proposed for a session.
+    pub(super) fn row(&self, session: SessionId) -> Option<Arc<SessionRow>> {
+        self.rows.get(&session).cloned()
+    }
+
     pub(super) fn forget(&mut self, session: SessionId) {
         self.rows.remove(&session);
     }
@@ -81,11 +91,18 @@ impl Tunnel {
         self.pseudowires.cookie = settings.cookie;
     }
 
-    /// What the peer is asked for in the call that it has requested.
-    pub(super) fn format_for(&mut self, peer: SessionId) -> Format {
+    /// What the peer is asked for in the call that it has requested. `circuit` is its Ethernet pseudowire, if any.
+    pub(super) fn format_for(&mut self, peer: SessionId, circuit: Option<&Circuit>) -> Format {
+        let cookie = circuit
+            .and_then(|circuit| circuit.cookie)
+            .or(self.pseudowires.cookie);
+        let is_sequenced = circuit.is_some_and(|circuit| circuit.wire.receive.sequencing);
         let theirs = self.connection.requested_pseudowire(peer).map(|wire| wire.send);
         theirs.map_or_else(Format::default, |theirs| {
-            v3::mirror(theirs, self.pseudowires.cookie, self.entropy.next_u64())
+            let mut format = v3::mirror(theirs, cookie, self.entropy.next_u64());
+            format.sublayer |= is_sequenced;
+            format.sequencing |= is_sequenced;
+            format
         })
     }
 

@@ -105,3 +105,21 @@ fn an_id_that_rests_in_the_table_is_not_drawn() {
     tunnel.handle_timeout(later);
     assert!(tunnel.resting.is_empty());
 }
+
+#[test]
+fn v_49_a_static_tunnel_neither_takes_nor_sends_control_messages() {
+    let peer = std::net::SocketAddr::from(([192, 0, 2, 7], 1701));
+    let id = TunnelId::new(7).expect("not zero");
+    let mut tunnel = born(&ethernet::static_tunnel(NOW, id, "wire", (None, peer)));
+    let hello = [0xc8, 3, 0, 20, 0, 7, 0, 0, 0, 0, 0, 0, 0x80, 8, 0, 0, 0, 0, 0, 6];
+    tunnel.handle_input_from(NOW, peer, &hello);
+    tunnel.probe(NOW);
+    assert!(matches!(
+        drain(&mut tunnel)[..],
+        [Command::Count(Occurrence::ControlDropped)]
+    ));
+    tunnel.close(NOW, ResultCode::new(1), terminate_cause::ADMIN_RESET);
+    tunnel.handle_verdict(NOW, 1, None);
+    assert!(matches!(drain(&mut tunnel)[..], [Command::Propose(_)]));
+    assert_eq!(tunnel.state(), TunnelState::Closed);
+}

@@ -51,6 +51,8 @@ pub enum Command {
     },
     /// An L2TPv3 call was refused with this CDN, because of what it asked for.
     PseudowireRefused(ResultCode),
+    /// The row of an open Ethernet pseudowire is accepted.
+    CircuitUp(SessionId),
     /// The tunnel is up.
     Established,
     /// The tunnel is down; a tombstone stays.
@@ -142,7 +144,7 @@ impl CallRefusal {
     }
 
     /// The result code that refuses an ICRQ.
-    pub(super) fn incoming_result(self) -> ResultCode {
+    pub fn incoming_result(self) -> ResultCode {
         let (error, text) = self.answer();
         ResultCode::with_error(call_result::GENERAL_ERROR, error, text)
     }

@@ -49,6 +49,7 @@ pub struct Heard {
     pub(crate) stand_ins: StandIns,
     pub(crate) hosts: Hosts,
     pub(crate) knocks: Knocks,
+    pub(crate) trunks: super::trunks::TrunkReports,
     /// A member was connected, which may know nothing of earlier reports.
     pub(crate) newcomer: AtomicBool,
     /// An operator has drained this node.
@@ -87,6 +88,7 @@ impl Heard {
             stand_ins: StandIns::default(),
             hosts: Hosts::default(),
             knocks: Knocks::default(),
+            trunks: Default::default(),
             newcomer: AtomicBool::new(false),
             drained: AtomicBool::new(false),
             resets_links: AtomicBool::new(false),

@@ -19,6 +19,7 @@ pub mod remote_orders;
 mod stand_ins;
 pub mod traces;
 mod transport;
+pub mod trunks;
 mod turns;
 mod view;
 
@@ -332,6 +333,11 @@ impl Members {
         let ways = self.ways.load();
         let mut others = ways.iter().filter(|(node, _)| **node != me);
         others.any(|(_, ways)| ways.core.is_known())
+    }
+
+    /// What the other members have reported about trunks and pseudowires.
+    pub fn trunks(&self) -> &trunks::TrunkReports {
+        &self.heard.trunks
     }
 
     /// What the others' hosts take themselves.

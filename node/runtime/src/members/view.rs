@@ -21,6 +21,9 @@ pub trait ClusterView: Debug + Send + Sync {
     /// The cluster's timers.
     fn timers(&self) -> Timers;
 
+    /// Whether a member has reported this log entry as applied. `NONE` stands for all members.
+    fn has_applied(&self, node: NodeId, index: u64) -> bool;
+
     /// The last log entry that every node has applied that still forwards.
     fn horizon(&self) -> u64;
 
@@ -43,6 +46,15 @@ pub trait ClusterView: Debug + Send + Sync {
 impl ClusterView for Members {
     fn is_alive(&self, node: NodeId) -> bool {
         self.is_alive(node)
+    }
+
+    fn has_applied(&self, node: NodeId, index: u64) -> bool {
+        let applied = self.applied();
+        let has_applied = |node: &NodeId| applied.get(node).is_some_and(|applied| *applied >= index);
+        match node {
+            NodeId::NONE => self.group().all().iter().all(has_applied),
+            node => has_applied(&node),
+        }
     }
 
     fn fresh_until(&self) -> Duration {

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::io::radius::Answer;
 use crate::lns::change::Change;
+use crate::lns::ethernet::Circuit;
 use crate::lns::session::Progress;
 use crate::lns::terminate_cause;
 use crate::lns::tunnel::{Bring, RefusedSession};
@@ -45,6 +46,14 @@ pub enum TunnelOrder {
     ClearBrought(SessionId, Option<Arc<Reason>>),
     /// The peer is opening a tunnel to this node at the same time, and this tunnel has not won the tie break.
     Cross(Box<Sccrq>),
+    /// Request this Ethernet pseudowire from the peer, or open it if it is static.
+    OpenCircuit(Box<Circuit>),
+    /// Apply these settings to an open Ethernet pseudowire.
+    UpdateCircuit(SessionId, Box<Circuit>),
+    /// Clear an Ethernet pseudowire for this reason, with a detail.
+    ClearCircuit(SessionId, Why, &'static str),
+    /// Reserve the block of an Ethernet pseudowire's sequence numbers that begins here.
+    ReserveNumbers(SessionId, u64),
     /// Place an outgoing call to the site with this name.
     CallSite(String),
     /// Clear a site's session in a LAC's tunnel, because the site is gone or has another session.

@@ -92,6 +92,11 @@ impl Membership {
         }
     }
 
+    /// What this node knows about the members.
+    pub fn view(&self) -> &dyn crate::members::ClusterView {
+        &*self.members
+    }
+
     /// A witness leads only while nobody else can. To be called once a tick of Raft.
     pub fn pass_leadership_on(&mut self, replica: &mut Replica) {
         if !self.members.is_witness(self.node) || !replica.leadership().is_self {

@@ -24,6 +24,7 @@ use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::lns::{ipsec, onward, rows};
 use crate::names;
+use crate::table::circuits::CircuitIndex;
 use crate::table::lines::SiteStatuses;
 use crate::table::names::Names;
 use crate::table::passes::Passes;
@@ -125,6 +126,7 @@ pub struct Directory {
     onward: DashMap<SessionIds, (u32, SessionIds)>,
     passes: Passes,
     lines: SiteStatuses,
+    circuits: CircuitIndex,
     /// By accounting id: sessions that are gone and whose traffic is yet to be told.
     departed: DashMap<String, Departed>,
 }
@@ -209,6 +211,7 @@ impl Directory {
             onward: DashMap::new(),
             passes: Passes::default(),
             lines: SiteStatuses::default(),
+            circuits: CircuitIndex::default(),
             departed: DashMap::new(),
         }
     }
@@ -393,6 +396,11 @@ impl Directory {
     /// The status of the site-to-site tunnels.
     pub fn lines(&self) -> &SiteStatuses {
         &self.lines
+    }
+
+    /// The Ethernet pseudowires.
+    pub fn circuits(&self) -> &CircuitIndex {
+        &self.circuits
     }
 
     fn lock_dialled(&self) -> MutexGuard<'_, Dialled> {
@@ -759,7 +767,10 @@ impl Directory {
     fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
         match SessionKind::of(row) {
             SessionKind::Switched(Leg::Outbound(_)) => self.count_brought(tunnel, more),
-            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) | SessionKind::Site(_) => {
+            SessionKind::Terminated
+            | SessionKind::Switched(Leg::Inbound(_))
+            | SessionKind::Site(_)
+            | SessionKind::Ethernet => {
                 match more {
                     true => self.session_count.fetch_add(1, Relaxed),
                     false => self.session_count.fetch_sub(1, Relaxed),

@@ -29,6 +29,7 @@ use super::published::Published;
 use crate::anycast::Networks;
 use crate::lns::kind::SessionKind;
 use crate::lns::reason;
+use crate::members::ClusterView;
 use crate::messages::{Image, ShardInput, ShardSender, TunnelOrder};
 use crate::metrics::{Counter, Metrics};
 
@@ -173,10 +174,20 @@ impl TableEngine {
             return Ok(Step::Output(output));
         }
         self.handed_out = self.replica.table().applied();
+        for node in self.replica.take_fenced() {
+            self.forwarding.note_fenced(node);
+        }
         Ok(match self.answer_next() || self.replica.apply_next()? {
             true => Step::Progress,
             false => Step::Idle,
         })
+    }
+
+    /// Lets the packet threads use the trunks for the pseudowires whose former owners have left them.
+    pub fn attach_circuits(&mut self, now: Duration, cluster: Option<&dyn ClusterView>) {
+        let patience = cluster.map_or(Duration::ZERO, |cluster| cluster.timers().former_owner());
+        let has_applied = |node, index| cluster.is_some_and(|cluster| cluster.has_applied(node, index));
+        self.forwarding.attach_circuits(now, patience, has_applied);
     }
 
     /// For the failure detector: the nodes whose Assign was decided or lost, each with the last log index that was

@@ -1,6 +1,8 @@
 //! Turns each change of the session table into an update of the packet threads' forwarding tables, and of the pools,
 //! routes and indexes.
 
+mod ethernet;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -15,6 +17,7 @@ use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
 use super::directory::{Directory, SessionFacts};
 use super::filter_sets::{Combination, Combinations};
+use super::holders::Holders;
 use super::lines::LastEnd;
 use super::name_servers::NameServers;
 use super::packet_path::PacketPath;
@@ -76,6 +79,7 @@ pub struct Forwarding {
     numbered: [bool; 256],
     /// The sequenced sessions of all groups.
     sequenced: BTreeMap<SessionIds, Arc<SessionShared>>,
+    holders: Holders,
 }
 
 impl Forwarding {
@@ -89,7 +93,9 @@ impl Forwarding {
         reach: Reach,
         combinations: Combinations,
     ) -> Self {
+        let holders = Holders::new(config.load().node.id);
         Self {
+            holders,
             packets,
             directory,
             admission,
@@ -124,6 +130,7 @@ impl Forwarding {
         if here || (was_here && !is_planted(Bug::FormerOwnerEncrypts)) {
             self.packets.update(TableUpdate::Anchor(group, here));
         }
+        self.holders.set_anchored(group, here);
         for (_, shared) in self.sequenced.range(sessions_of(group)) {
             if here {
                 shared.sequence.begin_here();
@@ -158,7 +165,11 @@ impl Forwarding {
 
     /// Derives everything from the table: data flows before any actor is born.
     pub fn rebuild(&mut self, now: Duration, table: &Table) {
-        self.now = now;
+        (self.now, self.applied) = (now, table.applied());
+        self.change_holders(|holders, applied| {
+            holders.note_history_lost(applied);
+            Group::all().for_each(|group| holders.set_owner(applied, group, table.ownership(group).owner));
+        });
         for (tunnel, free_from_ms) in table.resting_tunnels() {
             self.directory.ids().note_resting(tunnel, free_from_ms);
         }
@@ -177,6 +188,7 @@ impl Forwarding {
         Group::all().for_each(|group| self.set_anchor(group, false));
         let is_there = |(tunnel, session)| table.session(tunnel, session).is_some();
         self.directory.lines().retain(is_there);
+        self.directory.circuits().retain_rows(is_there);
         for caller in self.directory.forget_calls(is_there) {
             self.packets.update(TableUpdate::Onward(caller, None));
         }
@@ -211,6 +223,11 @@ impl Forwarding {
                 reason,
             } => {
                 self.note_line_over((*tunnel, *session), row, reason.as_ref());
+                if let Some(circuit) = row.ethernet() {
+                    self.directory
+                        .circuits()
+                        .remove((*tunnel, *session), &circuit, reason.clone());
+                }
                 self.remove_session(*tunnel, *session);
                 if let Some((caller, _)) = SessionKind::of(row).caller() {
                     self.directory.passes().remove((*tunnel, *session), row);
@@ -219,8 +236,11 @@ impl Forwarding {
                     }
                 }
             }
-            Effect::GroupTaken { .. }
-            | Effect::SessionReplaced { .. }
+            Effect::GroupTaken { group, owner, .. } => {
+                self.change_holders(|holders, applied| holders.set_owner(applied, *group, *owner));
+                self.directory.circuits().note_change();
+            }
+            Effect::SessionReplaced { .. }
             | Effect::AccountingOwed { .. }
             | Effect::AccountingLost { .. }
             | Effect::TableReplaced => {}
@@ -235,6 +255,7 @@ impl Forwarding {
     fn remove_session(&mut self, tunnel: TunnelId, session: SessionId) {
         let ids = (tunnel, session);
         self.sequenced.remove(&ids);
+        self.change_holders(|holders, applied| holders.remove(applied, ids));
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
             self.directory.depart(facts, self.applied);
@@ -260,6 +281,9 @@ impl Forwarding {
         let Some(facts) = self.directory.tunnel(tunnel) else {
             return;
         };
+        if facts.is_v3 {
+            self.follow_carrier(tunnel, row, &facts, before);
+        }
         let is_up = before == Some(TunnelState::HalfOpen) && row.state() == TunnelState::Established;
         // From here on the row has the port and the id of the LNS that we dialled, if it has answered.
         let is_settled = row.initiator() == Initiator::Local
@@ -321,6 +345,7 @@ impl Forwarding {
     fn put_session(&mut self, tunnel: TunnelId, session: SessionId, row: &Arc<SessionRow>) {
         let ids = (tunnel, session);
         self.follow_call(ids, row);
+        self.put_circuit(ids, row);
         // Before the peer has answered, so that a number that still rings is not called a second time.
         if let Some(site) = SessionKind::of(row).site() {
             self.directory.lines().put(&site.name, ids);
@@ -334,7 +359,7 @@ impl Forwarding {
         let known = self.directory.session(tunnel, session);
         let shared = known.map_or_else(|| self.new_shared(row), |facts| facts.shared);
         match SessionKind::of(row) {
-            SessionKind::Terminated => {}
+            SessionKind::Terminated | SessionKind::Ethernet => {}
             // `join` pairs the legs once the packet threads know both.
             SessionKind::Switched(_) => {}
             SessionKind::Site(_) => shared.set_line(rows::ends(row)),
@@ -532,7 +557,7 @@ impl Forwarding {
 }
 
 /// All session ids of a group.
-fn sessions_of(group: Group) -> std::ops::RangeInclusive<SessionIds> {
+pub(super) fn sessions_of(group: Group) -> std::ops::RangeInclusive<SessionIds> {
     let first = (u16::from(group.get()) << 8).max(1);
     let ids = |tunnel, session| {
         let ids = TunnelId::new(tunnel).zip(SessionId::new(session));

@@ -88,7 +88,7 @@ impl Incoming {
         if let Some(is_taken) = self.heard.inquiries.take(from, order) {
             return self.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
         }
-        if traces::take(&self.table.published().tracer, from, order) {
+        if traces::take(&self.table.published().tracer, from, order) || self.heard.trunks.take(from, order) {
             return;
         }
         let told = history::decode(order).map(|record| Event::Told(record.to_vec()));

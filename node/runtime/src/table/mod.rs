@@ -11,6 +11,7 @@
 //! [`Common`] bundles the handles to all of this.
 
 pub mod accounting_notes;
+pub mod circuits;
 mod common;
 pub mod detector;
 pub mod directory;
@@ -18,6 +19,7 @@ pub mod engine;
 pub mod filter_sets;
 pub mod forwarding;
 pub mod handle;
+mod holders;
 pub mod incoming;
 pub mod ipsec_holder;
 mod isolation;

@@ -91,6 +91,8 @@ impl TableThread {
             }
             self.engine.replica_mut().exchange()?;
             self.apply()?;
+            let cluster = self.membership.as_ref().map(Membership::view);
+            self.engine.attach_circuits(clock::since_boot(), cluster);
             self.engine.replica_mut().serve_snapshots()?;
             self.engine.publish();
         }
@@ -141,6 +143,7 @@ impl TableThread {
         };
         let judged = membership.judge(now, self.engine.replica_mut(), own);
         self.dataplane.set_forward_until(judged.forward_until);
+        self.dataplane.trunks().set_lease(membership.view().fresh_until());
         self.dataplane.set_knows_until(judged.knows_until);
         for assign in judged.assigns {
             let reply = ReplyTo::Assign(NodeId::new(assign.from));

@@ -11,6 +11,7 @@ pub const ROUTER: &str = "the subscriber's router";
 pub const ACCOUNT: &str = "the subscriber's account";
 pub const CARRIER: &str = "the carrier";
 pub const PROVIDER: &str = "the provider's network (LNS, RADIUS, address pools)";
+pub const PEER: &str = "the peer, or the [[pseudowire]] section";
 pub const RATE_LIMIT: &str = "the rate limit";
 pub const AT_RATE_LIMIT: &str = "Check what is using the bandwidth, or raise the rate limit in the account.";
 
@@ -56,6 +57,27 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
             "the MTU",
             "If large transfers stall, the sender is not receiving Holdfast's ICMP errors: check [ppp] \
              mss_clamp and the MTU of the CPE.",
+        ),
+        Some(R::MalformedFrame) => (
+            "as malformed, or without the VLAN tag",
+            PEER,
+            "Check that both ends of the pseudowire have the same mode, cookie length and sublayer.",
+        ),
+        Some(R::LinkControl) => (
+            "because they were for the switch itself, such as BPDUs; see link_control",
+            "",
+            "",
+        ),
+        Some(R::BroadcastRate) => (
+            "by the limit on broadcasts and multicast",
+            "a loop, or broadcast_rate",
+            "Look for a loop on either side. If the traffic is wanted, raise broadcast_rate.",
+        ),
+        Some(R::TrunkDown) => ("during a failover, or while the trunk was down", "", ""),
+        Some(R::TrunkOffload) => (
+            "because the trunk's NIC had merged them",
+            "the trunk",
+            "Run \"ethtool -K TRUNK gro off lro off\" on each node.",
         ),
         Some(R::RateUp) => ("by the upstream rate limit", RATE_LIMIT, AT_RATE_LIMIT),
         Some(R::RateDown) => ("by the downstream rate limit", RATE_LIMIT, AT_RATE_LIMIT),

@@ -38,6 +38,16 @@ impl Finding {
     }
 }
 
+/// The findings for the session of an Ethernet pseudowire.
+pub fn of_pseudowire(session: &SessionInfo) -> Vec<Finding> {
+    let diagnosis = session.diagnosis.clone().unwrap_or_default();
+    let mut findings = of_tunnels(session, &diagnosis);
+    findings.extend(at_rate_limit(session, &diagnosis));
+    findings.extend(diagnosis.dropped.iter().map(dropped));
+    findings.extend(missing_nodes(&diagnosis));
+    findings
+}
+
 /// The findings for a session that is online, the most serious first.
 pub fn of(session: &SessionInfo) -> Vec<Finding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();

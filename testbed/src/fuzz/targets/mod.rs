@@ -7,6 +7,7 @@ mod chunks;
 mod config;
 mod control;
 mod dhcp6;
+mod ethernet;
 mod log;
 mod packet;
 mod ppp;
@@ -39,6 +40,7 @@ pub const ALL: &[Target] = &[
     target("log", 120, log::run),
     target("config", 4096, config::run),
     target("packet", 600, packet::run),
+    target("ethernet", 400, ethernet::run),
     target("radius", 1024, radius::run),
     target("dhcp6", 1400, dhcp6::run),
 ];

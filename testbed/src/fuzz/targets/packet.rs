@@ -70,6 +70,7 @@ fn in_tunnel(v3: Option<Transport>, datagram: &[u8]) {
                 assert!(frame.end <= octets.len())
             }
             Uplink::Foreign { shard } => panic!("there is no shard {shard}"),
+            Uplink::Ethernet { .. } => panic!("there is no Ethernet pseudowire"),
             Uplink::Drop(_) => {}
         }
     }

@@ -37,6 +37,7 @@ struct Known {
     fresh_until: Duration,
     timers: Timers,
     horizon: u64,
+    applied: std::collections::BTreeMap<NodeId, u64>,
     frames: Vec<(NodeId, Frame)>,
 }
 
@@ -57,6 +58,14 @@ impl Cluster {
 impl ClusterView for Cluster {
     fn is_alive(&self, node: NodeId) -> bool {
         self.known().others.contains(&node)
+    }
+
+    fn has_applied(&self, node: NodeId, index: u64) -> bool {
+        // Without the list of all members, the simulation always waits for an unknown former owner.
+        self.known()
+            .applied
+            .get(&node)
+            .is_some_and(|applied| *applied >= index)
     }
 
     fn fresh_until(&self) -> Duration {
@@ -225,6 +234,7 @@ impl Process {
             .collect();
         known.fresh_until = self.liveness.fresh_until().unwrap_or(Duration::MAX);
         (known.timers, known.horizon) = (timers, self.liveness.horizon());
+        known.applied = self.liveness.applied();
         drop(known);
         self.give_away_groups();
     }

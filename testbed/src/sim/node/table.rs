@@ -157,6 +157,7 @@ impl Process {
                 Err(error) => break self.die(&error),
             }
         };
+        self.runtime.table.attach_circuits(self.now, Some(&*self.cluster));
         self.runtime.table.publish();
         self.fact(Fact::Turn { node: self.id });
         is_done

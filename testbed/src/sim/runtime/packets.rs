@@ -136,9 +136,11 @@ impl Packets {
                 events.extend(to.map(|to| send(table, to, frame.to_vec())));
                 is_terminate_request(frame).then(|| ppp(table.tunnel_of(entry).id, entry.id, frame))
             }
-            Uplink::Echo { .. } | Uplink::ForeignSource { .. } | Uplink::Foreign { .. } | Uplink::Drop(_) => {
-                None
-            }
+            Uplink::Echo { .. }
+            | Uplink::Ethernet { .. }
+            | Uplink::ForeignSource { .. }
+            | Uplink::Foreign { .. }
+            | Uplink::Drop(_) => None,
         }
     }
 

@@ -1,7 +1,10 @@
 //! L2TPv3 with real processes in two network namespaces.
 
 mod bed;
+mod ethernet;
 mod foreign;
+mod linux;
+mod qemu;
 mod scripted;
 mod sites;
 
@@ -22,6 +25,16 @@ const TESTS: &[Test] = &[
         sites::between_two_nodes(program, true)
     }),
     (
+        "V-28, V-29, V-32, V-42: Ethernet and PPP between two nodes",
+        ethernet::between_two_nodes,
+    ),
+    ("Ethernet with QEMU over UDP and IP", |program| {
+        qemu::pings_and_tcp(program, false)
+    }),
+    ("Ethernet with QEMU over UDP and keyed IPv6", |program| {
+        qemu::pings_and_tcp(program, true)
+    }),
+    (
         "tshark accepts the digests only with the right secret",
         foreign::tshark,
     ),
@@ -33,12 +46,24 @@ const TESTS: &[Test] = &[
     ),
 ];
 
+const LONG_TESTS: &[Test] = &[(
+    "Ethernet with Linux's l2tp_eth and sequence numbers",
+    linux::with_sequence_numbers,
+)];
+
+const PACKAGES: &[(&str, &str)] = &[
+    ("ping", "iputils-ping"),
+    ("tshark", "tshark"),
+    ("qemu-system-x86_64", "qemu-system-x86"),
+];
+
 pub fn run(context: &Context) -> Outcome {
-    if let Err(error) = apt::install_missing(&[("ping", "iputils-ping"), ("tshark", "tshark")]) {
+    if let Err(error) = apt::install_missing(PACKAGES) {
         return Outcome::single("packages", Err(error.to_string()));
     }
     let tests: Vec<_> = TESTS
         .iter()
+        .chain(LONG_TESTS.iter().filter(|_| context.long))
         .filter(|(name, _)| name.contains(&context.filter))
         .collect();
     context.with_node(|program| {

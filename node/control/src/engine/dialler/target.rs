@@ -3,12 +3,22 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use crate::config::{BY_RADIUS, Config, ForwardConfig, SiteConfig};
+use holdfast_protocol::v3;
+
+use crate::config::{BY_RADIUS, Config, Digest, ForwardConfig, PseudowireConfig, SiteConfig};
 use crate::engine::accept;
 use crate::lns::endpoint::Endpoint;
 use crate::lns::endpoints::{Destination, Offer};
+use crate::lns::ethernet::PREFIX;
 use crate::lns::passing::Told;
 use crate::lns::profile::{NextLns, Priority};
+
+/// A call of this node's own has no subscriber whose details could be sent.
+const NOTHING: Told = Told {
+    numbers: false,
+    line: false,
+    proxy: false,
+};
 
 /// An LNS that may take a session, and how it is dialled.
 #[derive(Clone, Debug)]
@@ -29,7 +39,7 @@ pub struct Target {
     pub told: Told,
     pub(super) sharing: Sharing,
     /// Set if L2TPv3 is offered.
-    pub(super) v3: Option<crate::lns::v3::Dialling>,
+    pub(super) v3: Option<(v3::Offer, v3::Transport)>,
 }
 
 /// Whether calls to a target share a tunnel.
@@ -76,12 +86,8 @@ impl Target {
                 site.host_name.clone(),
             ),
             source: site.source,
-            told: Told {
-                numbers: false,
-                line: false,
-                proxy: false,
-            },
-            v3: site.v3(),
+            told: NOTHING,
+            v3: site.v3().map(|v3| (v3.offer, v3.transport)),
             sharing: Sharing::Dedicated {
                 needs_tie_breaker: site.peer_user.is_some(),
             },
@@ -89,11 +95,48 @@ impl Target {
         site.endpoints.iter().map(target).collect()
     }
 
-    /// The targets of the `[[forward]]` or `[[site]]` with this name. No name is used for both.
+    /// The peer of a `[[pseudowire]]` that dials.
+    pub fn of_pseudowire(config: &Config, wire: &PseudowireConfig) -> Option<Self> {
+        let (lac, address) = (
+            config.lac_named(wire.lac.as_ref()?)?,
+            SocketAddr::new(wire.peer?, wire.peer_port),
+        );
+        let offer = v3::Offer {
+            digest: Digest::algorithm(wire.digest, lac.secret.is_some()),
+            fallback: false,
+        };
+        Some(Self {
+            name: format!("{PREFIX}{}", lac.name),
+            endpoint: Endpoint::Address(address),
+            address: Some(address),
+            priority: Priority::default(),
+            offer: (lac.secret.as_ref().map(accept::protocol_secret), None),
+            source: wire.source,
+            told: NOTHING,
+            v3: Some((offer, wire.transport())),
+            sharing: Sharing::Dedicated {
+                needs_tie_breaker: true,
+            },
+        })
+    }
+
+    /// The targets that a dialled tunnel's profile stands for. No name is used for both a `[[forward]]` and a `[[site]]`.
     pub(super) fn named(config: &Config, name: &str) -> Vec<Self> {
         let forward = config.forwards.iter().find(|forward| forward.name == name);
         let of_site = || config.site(name).map(Self::of_site);
-        forward.map(Self::of_forward).or_else(of_site).unwrap_or_default()
+        let of_pseudowire = || {
+            let lac = name.strip_prefix(PREFIX)?;
+            let mut of_lac = config
+                .pseudowires
+                .iter()
+                .filter(|wire| wire.lac.as_deref() == Some(lac));
+            Some(vec![of_lac.find_map(|wire| Self::of_pseudowire(config, wire))?])
+        };
+        forward
+            .map(Self::of_forward)
+            .or_else(of_site)
+            .or_else(of_pseudowire)
+            .unwrap_or_default()
     }
 
     /// A target that a RADIUS server has specified.

@@ -85,7 +85,7 @@ impl SessionEngine {
                 let granted = sites::grant(&self.shard.shared, &site.name);
                 return self.decided(serial, granted);
             }
-            Some(SessionKind::Terminated | SessionKind::Switched(_)) | None => {}
+            Some(SessionKind::Terminated | SessionKind::Ethernet | SessionKind::Switched(_)) | None => {}
         }
         if self.goes_by_name(&request) {
             return;

@@ -109,7 +109,9 @@ impl SessionEngine {
         let shared = &self.shard.shared;
         let config = match SessionKind::of(&row) {
             SessionKind::Site(site) => Arc::new(sites::link_config(&shared.config.load(), &site.name)),
-            SessionKind::Terminated | SessionKind::Switched(_) => shared.link_config(profile),
+            SessionKind::Terminated | SessionKind::Switched(_) | SessionKind::Ethernet => {
+                shared.link_config(profile)
+            }
         };
         let (now, seed) = (self.shard.now(), self.shard.seed());
         let Some(mut core) = contain(|| Box::new(Session::born(now, config, row, proxy, seed))) else {

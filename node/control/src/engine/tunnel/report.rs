@@ -75,6 +75,15 @@ impl TunnelEngine {
         throttled!(of self.shard.shared.lac(self.id) => info, profile = self.profile, reason = words::tunnel_end(reason), "tunnel closed");
     }
 
+    pub(super) fn on_circuit_up(&self, session: holdfast_protocol::SessionId) {
+        let _span = self.span();
+        self.shard.shared.metrics.count(Counter::SessionsOpened);
+        let facts = self.shard.shared.directory.session(self.id, session);
+        if let Some(circuit) = facts.and_then(|facts| facts.row.ethernet()) {
+            tracing::info!(pseudowire = circuit.name, "pseudowire is up");
+        }
+    }
+
     pub(super) fn on_pseudowire_refused(&self, result: &ResultCode) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::CallsRefused);

@@ -13,6 +13,7 @@ use holdfast_protocol::iana::{error_code, stop_result};
 
 use super::{TunnelEngine, stop_sessions};
 use crate::engine::numbers::ConfiguredNumbers;
+use crate::engine::pseudowires::ConfiguredCircuits;
 use crate::engine::shard::reclaim_tunnel;
 use crate::engine::supervision::contain;
 use crate::engine::{TimerKey, accept, dialler, sites};
@@ -117,6 +118,10 @@ impl TunnelEngine {
         match contain(|| Box::new(Tunnel::born(now, settings, &birth))) {
             Some(mut core) => {
                 let (shared, tunnel) = (self.shard.shared.clone(), self.id);
+                if row.is_v3() {
+                    let shared = shared.clone();
+                    core.set_circuit_policy(Box::new(ConfiguredCircuits { shared, tunnel }));
+                }
                 core.set_number_policy(Box::new(ConfiguredNumbers { shared, tunnel }));
                 self.core = Some(core);
             }

@@ -188,8 +188,8 @@ impl SendBatch {
     /// The most datagrams in one burst. IPsec refuses bursts, and its refusals would turn them off for all LACs.
     fn segments(&self, destination: &Destination) -> usize {
         match destination.via {
-            Via::Plain => self.sockets[destination.socket].segments,
-            Via::Sa(_) | Via::Interface(_) => 1,
+            Via::Plain if !destination.exceeds_path => self.sockets[destination.socket].segments,
+            Via::Plain | Via::Sa(_) | Via::Interface(_) => 1,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The IPv4 addresses of this host's interfaces.
+//! The addresses of this host's interfaces.
 
 use std::io;
 
@@ -30,6 +30,23 @@ impl Netlink {
         let mut addresses = Vec::new();
         self.ask_for(question, |_, message| addresses.extend(own_address(message)))?;
         Ok(addresses)
+    }
+
+    /// The indexes of the interfaces that have an address of either family, other than a link-local one.
+    ///
+    /// # Errors
+    /// The kernel did not answer.
+    pub fn addressed_interfaces(&mut self) -> io::Result<Vec<u32>> {
+        let mut question = Request::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
+        question.octets(&[0; ADDRESS_HEADER]);
+        let mut interfaces = Vec::new();
+        self.ask_for(question, |_, message| {
+            let head = message
+                .first_chunk::<ADDRESS_HEADER>()
+                .filter(|head| head[3] != libc::RT_SCOPE_LINK);
+            interfaces.extend(head.and_then(|head| word(&head[4..])));
+        })?;
+        Ok(interfaces)
     }
 }
 

@@ -15,11 +15,11 @@ use super::{HEADER, PATIENCE, Request};
 const NFTABLES: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
-const NEW_TABLE: u16 = NFTABLES << 8;
-const DELETE_TABLE: u16 = NFTABLES << 8 | 2;
-const NEW_CHAIN: u16 = NFTABLES << 8 | 3;
+pub(super) const NEW_TABLE: u16 = NFTABLES << 8;
+pub(super) const DELETE_TABLE: u16 = NFTABLES << 8 | 2;
+pub(super) const NEW_CHAIN: u16 = NFTABLES << 8 | 3;
 const NEW_RULE: u16 = NFTABLES << 8 | 6;
-const NESTED: u16 = 1 << 15;
+pub(super) const NESTED: u16 = 1 << 15;
 const OWNER: u32 = 2;
 /// Before connection tracking.
 const RAW: i32 = -300;
@@ -62,7 +62,7 @@ pub(super) fn table_of(tun: &str) -> String {
 }
 
 /// The kernel takes all of it or nothing.
-fn send(batch: &[u8]) -> io::Result<Socket> {
+pub(super) fn send(batch: &[u8]) -> io::Result<Socket> {
     let family = Domain::from(libc::AF_NETLINK);
     let protocol = Protocol::from(libc::NETLINK_NETFILTER);
     let mut socket = Socket::new(family, Type::RAW, Some(protocol))?;
@@ -109,6 +109,11 @@ fn batch(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
             messages.push(rule(&table, chain, &[udp, port].concat()));
         }
     }
+    transaction(messages)
+}
+
+/// The messages as one batch, of which only the last is acknowledged.
+pub(super) fn transaction(messages: Vec<Request>) -> Vec<u8> {
     let last = messages.len();
     let mut octets = frame(BATCH_BEGIN).finish(0);
     for (index, mut message) in messages.into_iter().enumerate() {
@@ -206,7 +211,7 @@ fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
     }
 }
 
-fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
+pub(super) fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
     let mut inner = Request(Vec::new());
     for (kind, value) in all {
         inner.attribute(*kind, value);
@@ -214,7 +219,7 @@ fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
     inner.0
 }
 
-fn text(text: &str) -> Vec<u8> {
+pub(super) fn text(text: &str) -> Vec<u8> {
     [text.as_bytes(), &[0]].concat()
 }
 

@@ -69,6 +69,7 @@ impl Worker {
     pub(super) fn look_for_stall(&mut self, receive: &mut ReceiveBatch) -> Duration {
         let now = clock::since_boot();
         self.forwards = (now.as_millis() as u64) < self.shard.forward_until_ms.load(Relaxed);
+        self.ethernet.lease = self.shard.trunks.lease();
         let Some(stalled) = self.stall.runs(now) else {
             return now;
         };
@@ -96,6 +97,7 @@ impl Worker {
         let dropped = |worker: &Self| worker.shard.counters.totals().dropped(DropReason::Backlog);
         let before = dropped(self);
         self.clearing = Some(keep);
+        self.ethernet.distrust_backlog();
         for socket in 0..self.shard.sockets.len() {
             let mut messages = 0;
             while messages < BACKLOG_LIMIT
@@ -198,6 +200,7 @@ pub(super) mod tests {
             forward_until_ms: Arc::new(AtomicU64::new(u64::MAX)),
             knows_until_ms: Arc::new(AtomicU64::new(u64::MAX)),
             accepted: Accepted::default(),
+            trunks: Arc::default(),
             tap: Arc::default(),
             pulse: Pulses::default().sign_on("shard-0", Duration::MAX, Duration::ZERO),
         };

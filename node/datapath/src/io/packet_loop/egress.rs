@@ -260,6 +260,7 @@ impl Worker {
 
     pub(super) fn flush(&mut self) {
         self.flush_passed();
+        self.flush_trunks();
         let flushed = self.send.flush(&self.shard.sockets);
         self.shard.counters.count_sent(flushed.sent);
         self.shard
@@ -304,6 +305,7 @@ fn destination(
         source,
         tos,
         via,
+        exceeds_path: false,
     })
 }
 

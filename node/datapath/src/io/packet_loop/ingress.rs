@@ -162,12 +162,20 @@ impl Worker {
         let Origin {
             from, to, tos, via, ..
         } = origin;
-        if self.table.ipsec().is_in_use() && !ipsec::admits(&self.table, (from, via), to.ip(), octets) {
-            self.drop_clear_text(from);
-            return None;
-        }
-        let policy = &self.shard.policy;
-        let judged = uplink::classify(&mut self.table, policy, from, octets, self.now.as_millis() as u64);
+        let (policy, now_ms) = (&self.shard.policy, self.now.as_millis() as u64);
+        let has_static = self.table.circuits().has_static();
+        let judged = match has_static
+            .then(|| uplink::classify_static(&mut self.table, policy, (from, to.ip()), octets, now_ms))
+        {
+            Some(Some(judged)) => judged,
+            _ if self.table.ipsec().is_in_use()
+                && !ipsec::admits(&self.table, (from, via), to.ip(), octets) =>
+            {
+                self.drop_clear_text(from);
+                return None;
+            }
+            _ => uplink::classify(&mut self.table, policy, from, octets, now_ms),
+        };
         if self.clearing.is_some_and(|keep| !keep.covers(&judged, octets)) {
             self.shard.counters.count_drop(DropReason::Backlog);
             return None;
@@ -206,6 +214,7 @@ impl Worker {
             | Uplink::Echo { session, .. }
             | Uplink::LcpEcho { session, .. }
             | Uplink::Anchored { session, .. }
+            | Uplink::Ethernet { session, .. }
                 if !self.forwards =>
             {
                 self.count_drops_of(session, DropReason::Isolated, 1);
@@ -227,6 +236,7 @@ impl Worker {
                 self.count_drops_of(session, DropReason::RateUp, 1);
             }
             Uplink::Anchored { session, frame } => self.pass_upstream(session, &octets[frame], tos),
+            Uplink::Ethernet { session, frame } => self.take_frame(session, &octets[frame]),
             Uplink::Ppp {
                 tunnel,
                 session,
@@ -599,6 +609,7 @@ mod tests {
         lac.send_to(&longer, to).expect("loopback takes it");
         let mut poller = Poller::default();
         let mut ready = Ready {
+            trunks: 0,
             wake: poller.add(&*worker.shard.mailbox.wake),
             sockets: worker
                 .shard

@@ -8,6 +8,7 @@
 //! | 4, 6 | An IP packet for a subscriber. |
 //! | 0 | A frame of a switched session, behind an L2TP header with the local IDs of the leg by which it leaves. |
 //! | 1 | An MPPE frame from a subscriber, behind the outer TOS and the local IDs. |
+//! | 2 | An Ethernet frame from the peer of a pseudowire, behind the same header. |
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use crate::io::socket::ShardSocket;
 
 const SWITCHED: u8 = 0;
 const UPSTREAM: u8 = 1;
+const ETHERNET: u8 = 2;
 
 /// Bytes in front of an upstream frame: the kind, the TOS, the tunnel ID and the session ID.
 const UPSTREAM_HEADER: usize = 6;
@@ -69,7 +71,10 @@ impl Worker {
                     self.shard.counters.count_passed_by_stream();
                 }
             }
-            Err(NotPassed::NoOwner) if !downlink::is_anchored_elsewhere(&self.table, session) => {
+            Err(NotPassed::NoOwner)
+                if !downlink::is_anchored_elsewhere(&self.table, session)
+                    && !self.table.is_ethernet(session) =>
+            {
                 self.shard.counters.count_drop(DropReason::NoIpsec);
             }
             Err(NotPassed::NoOwner) => self.count_drops_of(index, DropReason::NoOwner, 1),
@@ -79,13 +84,27 @@ impl Worker {
 
     /// Passes an MPPE frame from a subscriber to the node that has the session's keys.
     pub(super) fn pass_upstream(&mut self, index: u32, frame: &[u8], tos: u8) {
+        self.pass_with_ids(index, [UPSTREAM << 4, tos], frame);
+    }
+
+    /// Passes a frame of an Ethernet pseudowire to the node that uses the trunk for it.
+    pub(super) fn pass_frame(&mut self, index: u32, frame: &[u8]) {
+        self.pass_with_ids(index, [ETHERNET << 4, 0], frame);
+    }
+
+    fn pass_with_ids(&mut self, index: u32, [kind, tos]: [u8; 2], frame: &[u8]) {
         let session = self.table.session(index);
         let [a, b] = self.table.tunnel_of(session).id.get().to_be_bytes();
         let [c, d] = session.id.get().to_be_bytes();
-        // The frame came behind an L2TP header that is at least as long, so it fits.
-        let (header, rest) = self.free_slot()[HEADROOM..].split_at_mut(UPSTREAM_HEADER);
-        header.copy_from_slice(&[UPSTREAM << 4, tos, a, b, c, d]);
-        rest[..frame.len()].copy_from_slice(frame);
+        let Some(slot) = self
+            .free_slot()
+            .get_mut(HEADROOM..HEADROOM + UPSTREAM_HEADER + frame.len())
+        else {
+            return self.count_drops_of(index, DropReason::TooBig, 1);
+        };
+        let (header, rest) = slot.split_at_mut(UPSTREAM_HEADER);
+        header.copy_from_slice(&[kind, tos, a, b, c, d]);
+        rest.copy_from_slice(frame);
         self.pass(index, UPSTREAM_HEADER + frame.len());
     }
 
@@ -204,6 +223,7 @@ impl Worker {
             let taken = match bytes[place.clone()].first().map(|first| first >> 4) {
                 Some(SWITCHED) => self.take_passed_frame(&bytes[place]),
                 Some(UPSTREAM) => self.take_upstream(bytes, place),
+                Some(ETHERNET) => self.take_passed_ethernet(&bytes[place]),
                 _ => self.take_downstream(&bytes[place]),
             };
             if let Err(reason) = taken {
@@ -223,6 +243,21 @@ impl Worker {
         if let Some(packet) = self.dispatch(judged, tos, frame) {
             self.coalesce(bytes, start + packet.start..start + packet.end);
         }
+        Ok(())
+    }
+
+    fn take_passed_ethernet(&mut self, record: &[u8]) -> Result<(), DropReason> {
+        let (&[_, _, a, b, c, d], frame) = record
+            .split_first_chunk::<UPSTREAM_HEADER>()
+            .ok_or(DropReason::Runt)?;
+        let index = self
+            .table
+            .find_session_again(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
+        let index = index.ok_or(DropReason::UnknownSession)?;
+        if !self.table.is_anchor(self.table.session(index)) {
+            return Err(DropReason::PassAstray);
+        }
+        self.take_frame(index, frame);
         Ok(())
     }
 

@@ -47,6 +47,8 @@ pub(crate) struct Destination {
     pub(crate) tos: u8,
     /// The IPsec SA or interface through which it must leave.
     pub(crate) via: Via,
+    /// The datagram will be fragmented, which a burst cannot be.
+    pub(crate) exceeds_path: bool,
 }
 
 /// Datagrams that leave as one message.
@@ -274,6 +276,7 @@ mod tests {
     fn to(port: u16, tos: u8) -> Destination {
         Destination {
             via: Via::Plain,
+            exceeds_path: false,
             socket: 0,
             to: ([192, 0, 2, 1], port).into(),
             source: None,

@@ -24,6 +24,7 @@ fn lac() -> UdpSocket {
 fn to(lac: &UdpSocket) -> Destination {
     Destination {
         via: Via::Plain,
+        exceeds_path: false,
         socket: 0,
         to: lac.local_addr().expect("it is bound"),
         source: Some([127, 0, 0, 1].into()),

@@ -1,0 +1,63 @@
+use super::*;
+
+const ANSWER: &str = "lac = 'l'\n";
+const STATIC: &str =
+    "signalling = 'static'\npeer = '192.0.2.7'\nsend_session_id = 1\nreceive_session_id = 2\n";
+
+/// Each pseudowire is on the same trunk. The file needs no pool.
+fn parse(wires: &[&str]) -> Result<Config, String> {
+    let mut text = "[[lac]]\nname = 'l'\naddresses = ['192.0.2.0/24']\nversions = [3]\n[[lac]]\nname = 'old'\naddresses = ['198.51.100.1']\n\
+                    [[policy]]\nname = 'timed'\nidle_timeout = '1m'\n"
+        .to_owned();
+    for (number, keys) in wires.iter().enumerate() {
+        text += &format!("[[pseudowire]]\nname = 'w{number}'\ntrunk = 'eth3'\n{keys}\n");
+    }
+    Config::parse("h.toml".as_ref(), &text, []).map_err(|error| error.to_string())
+}
+
+#[test]
+fn what_cannot_be_applied_is_an_error() {
+    for (base, keys, error) in [
+        ("", "", "is required with signalling = \"answer\""),
+        ("", "lac = 'old'", "add 3 to versions"),
+        (
+            ANSWER,
+            "signalling = 'dial'",
+            "is required with signalling = \"dial\"",
+        ),
+        (ANSWER, "peer = '203.0.113.1'", "is not among the addresses"),
+        (ANSWER, "mode = 'vlan'", "needs vlan"),
+        (ANSWER, "send_cookie = '01020304'", "has no effect"),
+        (ANSWER, "policy = 'timed'", "use a policy with rates only"),
+        (ANSWER, "accounting = 'default'", "there is no [[radius]]"),
+        (STATIC, "send_cookie = '+1020304'", "must be 8 or 16 hex digits"),
+        (
+            STATIC,
+            "previous_receive_cookie = '01020304'",
+            "as long as receive_cookie",
+        ),
+        (STATIC, "source = '2001:db8::1'", "same address family"),
+    ] {
+        let said = parse(&[&format!("{base}{keys}")]).expect_err(error);
+        assert!(said.contains(error), "{said}");
+    }
+}
+
+#[test]
+fn no_two_pseudowires_share_a_vlan_or_an_identity() {
+    let [whole, seven, eight] = ["", "vlan = 7", "vlan = 8"].map(|vlan| format!("{ANSWER}{vlan}"));
+    assert!(parse(&[&seven, &eight]).is_ok());
+    for wires in [[&*seven, &seven], [&whole, &seven], [&seven, &whole]] {
+        assert!(parse(&wires).is_err_and(|said| said.contains("already used by the pseudowire \"w0\"")));
+    }
+    let said = parse(&[&format!("{STATIC}vlan = 7"), &format!("{STATIC}vlan = 8")]).expect_err("the same ID");
+    assert!(said.contains("another pseudowire of the same peer"), "{said}");
+}
+
+#[test]
+fn v_30_a_number_matches_as_four_bytes_and_as_text() {
+    let config = parse(&[&format!("{ANSWER}remote_end_id = '1234'")]).expect("valid");
+    let wire = &config.pseudowires[0];
+    assert!(wire.has_id(b"1234") && wire.has_id(&[0, 0, 4, 0xd2]) && !wire.has_id(b"w0"));
+    assert_eq!(wire.wire().remote_end_id, [0, 0, 4, 0xd2]);
+}

@@ -1,0 +1,224 @@
+//! Ethernet pseudowires: which node opens them, and how their sessions follow the configuration and the trunks.
+//!
+//! All pseudowires of a peer share a control connection, whichever end has opened it. If there is none, the owner of the
+//! group into which the peer's address hashes dials. The owner of the connection requests the sessions. A static pseudowire
+//! has a tunnel of its own, which the owner of the group into which its name hashes creates.
+
+mod policy;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use holdfast_cluster::records::{TunnelState, Why};
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::dialler::{self, Target};
+use super::sites::{is_here, is_looked_after_by};
+use super::{ShardContext, SharedState, v3};
+use crate::config::{Config, PseudowireConfig, Signalling};
+use crate::lns::ethernet::{self, STATIC_PREFIX};
+use crate::lns::patience::Patience;
+use crate::messages::TunnelOrder;
+use crate::table::directory::TunnelFacts;
+pub(super) use policy::ConfiguredCircuits;
+use policy::{circuit, lac_of, refusal};
+
+/// How often pseudowires without a session are checked.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// Sessions are compared with the configuration after each change, and this often in case an order was lost.
+const COMPARE: Duration = Duration::from_secs(5);
+
+/// The attempts of one shard. This state is not replicated, so a new owner starts without it.
+#[derive(Debug, Default)]
+pub struct Pseudowires {
+    next_look: Duration,
+    next_comparison: Duration,
+    /// The configuration and the changes of the index at the last comparison.
+    compared: (Weak<Config>, u64),
+    tunnels: BTreeMap<IpAddr, Patience>,
+    sessions: BTreeMap<String, Patience>,
+}
+
+/// If a check is due, opens the pseudowires that are up to this shard, and updates or clears its sessions.
+pub fn look(shard: &ShardContext) {
+    let (shared, now) = (&shard.shared, shard.now().monotonic);
+    let mut state = shard.pseudowires.borrow_mut();
+    if now < state.next_look {
+        return;
+    }
+    state.next_look = now + LOOK;
+    let (config, circuits) = (shared.config.load_full(), shared.directory.circuits());
+    let changes = circuits.changes();
+    let is_same = state.compared.1 == changes && Weak::as_ptr(&state.compared.0) == Arc::as_ptr(&config);
+    if !is_same || now >= state.next_comparison {
+        (state.compared, state.next_comparison) = ((Arc::downgrade(&config), changes), now + COMPARE);
+        state.compare(shard, &config);
+    }
+    let missing = config
+        .pseudowires
+        .iter()
+        .filter(|wire| wire.signalling != Signalling::Answer && !circuits.has_session(&wire.name));
+    for wire in missing.filter(|wire| hindrance(shared, &config, wire).is_none()) {
+        state.open(shard, &config, wire);
+    }
+}
+
+/// Why this node opens no session for a pseudowire.
+pub fn hindrance(shared: &SharedState, config: &Config, wire: &PseudowireConfig) -> Option<&'static str> {
+    if !v3::is_supported(shared) {
+        return Some("a cluster member runs an older version that does not support L2TPv3");
+    }
+    refusal(shared, config, wire.lac.as_deref()).map(|why| why.text())
+}
+
+/// The newest tunnel that can carry a pseudowire, or will once it is established.
+pub fn carrier(
+    shared: &SharedState,
+    config: &Config,
+    wire: &PseudowireConfig,
+) -> Option<(TunnelId, TunnelFacts)> {
+    let tunnels = shared.directory.circuits().tunnels(wire.peer?).into_iter();
+    let tunnels = tunnels.filter_map(|id| Some((id, shared.directory.tunnel(id)?)));
+    // Anybody can forge the SCCRQ of a half-open tunnel.
+    let is_proven = |facts: &TunnelFacts| {
+        facts.state == TunnelState::Established || facts.initiator == holdfast_cluster::Initiator::Local
+    };
+    tunnels
+        .filter(|(_, facts)| is_proven(facts) && can_carry(config, facts, wire))
+        .min_by_key(|(_, facts)| facts.state != TunnelState::Established)
+}
+
+impl Pseudowires {
+    fn open(&mut self, shard: &ShardContext, config: &Config, wire: &PseudowireConfig) {
+        let (shared, now) = (&shard.shared, shard.now().monotonic);
+        let is_due = |patience: &mut Patience| patience.dials(now, shard.entropy.borrow_mut().next_u16());
+        let Some(peer) = wire.peer else { return };
+        match carrier(shared, config, wire) {
+            Some((tunnel, facts)) => {
+                let is_ours = is_here(shard, tunnel) && !shared.gate.departures.is_going(tunnel.group());
+                // A static pseudowire has used its attempt on its tunnel, and cannot fail.
+                if facts.state == TunnelState::Established
+                    && is_ours
+                    && (wire.is_static() || is_due(self.sessions.entry(wire.name.clone()).or_default()))
+                {
+                    shared.order_tunnel(
+                        tunnel,
+                        TunnelOrder::OpenCircuit(Box::new(circuit(shared, config, wire))),
+                    );
+                }
+            }
+            None if wire.is_static() => {
+                if is_looked_after_by(shard, &wire.name)
+                    && is_due(self.sessions.entry(wire.name.clone()).or_default())
+                {
+                    dialler::open_static(shard, &wire.name, static_ends(config, wire, peer));
+                }
+            }
+            None => {
+                if is_looked_after_by(shard, &peer.to_string())
+                    && is_due(self.tunnels.entry(peer).or_default())
+                {
+                    Target::of_pseudowire(config, wire)
+                        .iter()
+                        .for_each(|target| _ = dialler::dial(shard, target));
+                }
+            }
+        }
+    }
+
+    fn compare(&mut self, shard: &ShardContext, config: &Config) {
+        let (circuits, now) = (shard.shared.directory.circuits(), shard.now().monotonic);
+        let wires: BTreeMap<&str, _> = config
+            .pseudowires
+            .iter()
+            .map(|wire| (wire.name.as_str(), wire))
+            .collect();
+        let peers: BTreeSet<_> = config.pseudowires.iter().filter_map(|wire| wire.peer).collect();
+        circuits.retain(|name| wires.contains_key(name), |peer| peers.contains(&peer));
+        self.sessions.retain(|name, _| wires.contains_key(name.as_str()));
+        self.tunnels.retain(|peer, _| peers.contains(peer));
+        for (name, status) in circuits.all() {
+            let wire = wires.get(name.as_str()).copied();
+            let mut is_replaced = false;
+            for (_, ids) in status.sessions.iter().rev() {
+                let is_open = shard
+                    .shared
+                    .directory
+                    .session(ids.0, ids.1)
+                    .is_some_and(|facts| facts.row.is_open());
+                if is_here(shard, ids.0)
+                    && let Some(order) = order(&shard.shared, config, *ids, wire, is_replaced)
+                {
+                    shard.shared.order_tunnel(ids.0, order);
+                }
+                is_replaced |= is_open;
+            }
+            if is_replaced {
+                let of_tunnel = wire.and_then(|wire| self.tunnels.get_mut(&wire.peer?));
+                self.sessions
+                    .get_mut(&name)
+                    .into_iter()
+                    .chain(of_tunnel)
+                    .for_each(|patience| patience.note_up(now));
+            }
+        }
+    }
+}
+
+/// What a session's tunnel must do so that the session matches `wire`. `is_replaced` means that a newer session is open (V-32).
+fn order(
+    shared: &SharedState,
+    config: &Config,
+    (tunnel, session): SessionIds,
+    wire: Option<&PseudowireConfig>,
+    is_replaced: bool,
+) -> Option<TunnelOrder> {
+    let clear = |why, detail| Some(TunnelOrder::ClearCircuit(session, why, detail));
+    let (carrier, facts) = (
+        shared.directory.tunnel(tunnel)?,
+        shared.directory.session(tunnel, session)?,
+    );
+    let Some(wire) = wire else {
+        return clear(
+            Why::Operator,
+            "the [[pseudowire]] was removed from the configuration",
+        );
+    };
+    let (stored, requested) = (facts.row.ethernet()?, facts.row.pseudowire()?);
+    let wanted = circuit(shared, config, wire);
+    let is_same = can_carry(config, &carrier, wire)
+        && ethernet::attachment(&stored) == wire.attachment()
+        && requested.kind == u32::from(wanted.wire.kind)
+        && (wire.is_static() || requested.remote_end_id.is_empty() || wire.has_id(&requested.remote_end_id));
+    if !is_same {
+        return clear(Why::Operator, "the [[pseudowire]] was changed");
+    }
+    if is_replaced {
+        return clear(Why::Replaced, "");
+    }
+    let mut row = holdfast_cluster::records::SessionRow::clone(&facts.row);
+    wanted.write(&mut row);
+    (row != *facts.row).then(|| TunnelOrder::UpdateCircuit(session, Box::new(wanted)))
+}
+
+fn can_carry(config: &Config, tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
+    match wire.peer.filter(|_| wire.is_static()) {
+        Some(peer) => {
+            tunnel.profile.strip_prefix(STATIC_PREFIX) == Some(&wire.name)
+                && (tunnel.local, tunnel.peer) == static_ends(config, wire, peer)
+        }
+        None => lac_of(tunnel).is_some_and(|lac| wire.is_for(lac, tunnel.peer.ip())),
+    }
+}
+
+fn static_ends(config: &Config, wire: &PseudowireConfig, peer: IpAddr) -> (Option<SocketAddr>, SocketAddr) {
+    dialler::ends(
+        config,
+        wire.source,
+        SocketAddr::new(peer, wire.peer_port),
+        wire.transport(),
+    )
+}

@@ -1,0 +1,144 @@
+//! Turns a `[[pseudowire]]` into what its tunnel needs, and finds the one that a peer requests.
+
+use std::sync::Arc;
+
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::{EthernetRow, Service};
+use holdfast_protocol::TunnelId;
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{call_result, error_code};
+use holdfast_protocol::v3::Pseudowire;
+use holdfast_protocol::v3::iana::call_result::UNSUPPORTED_TYPE;
+
+use crate::config::{Config, PseudowireConfig};
+use crate::engine::SharedState;
+use crate::lns::ethernet::{Circuit, PREFIX};
+use crate::lns::tunnel::{CallRefusal, CircuitPolicy};
+use crate::lns::v3::remote_end_text;
+use crate::table::directory::TunnelFacts;
+
+/// The policy of one tunnel. It reads the configuration for each request, so that a reload applies to existing tunnels.
+#[derive(Debug)]
+pub struct ConfiguredCircuits {
+    pub shared: Arc<SharedState>,
+    pub tunnel: TunnelId,
+}
+
+impl CircuitPolicy for ConfiguredCircuits {
+    fn find(&self, requested: &Pseudowire) -> Result<Circuit, ResultCode> {
+        let (config, facts) = (
+            self.shared.config.load(),
+            self.shared.directory.tunnel(self.tunnel),
+        );
+        let peer = facts
+            .as_ref()
+            .and_then(|facts| Some((lac_of(facts)?, facts.peer.ip())));
+        let of_peer = config
+            .pseudowires
+            .iter()
+            .filter(|wire| peer.is_some_and(|(lac, peer)| wire.is_for(lac, peer)));
+        let wire = choose(of_peer, requested)?;
+        match refusal(&self.shared, &config, wire.lac.as_deref()) {
+            Some(why) => Err(why.incoming_result()),
+            None => {
+                let mut circuit = circuit(&self.shared, &config, wire);
+                // The ICRP reports an active circuit, and an SLI follows if that is not so.
+                circuit.ethernet.is_down = false;
+                Ok(circuit)
+            }
+        }
+    }
+}
+
+/// Of the pseudowires that a peer may use, the one that it requests.
+fn choose<'a>(
+    of_peer: impl Iterator<Item = &'a PseudowireConfig> + Clone,
+    requested: &Pseudowire,
+) -> Result<&'a PseudowireConfig, ResultCode> {
+    let refuse = |result, text: String| ResultCode::with_error(result, error_code::NONE, text);
+    let id = &requested.remote_end_id;
+    // V-31: a peer that has only one pseudowire need not name it.
+    let is_only = id.is_empty() && of_peer.clone().count() == 1;
+    // One that names the peer's address goes before one for its whole `[[lac]]`.
+    let found = of_peer
+        .filter(|wire| is_only || wire.has_id(id))
+        .min_by_key(|wire| wire.peer.is_none());
+    let wire = found.ok_or_else(|| {
+        let text = format!(
+            "there is no pseudowire with the Remote End ID \"{}\" for this peer",
+            remote_end_text(id)
+        );
+        refuse(call_result::NO_FACILITIES_PERMANENT, text)
+    })?;
+    match wire.wire().kind {
+        kind if kind == requested.kind => Ok(wire),
+        kind => Err(refuse(
+            UNSUPPORTED_TYPE,
+            format!(
+                "the pseudowire \"{}\" has the type {kind}, and not {}",
+                remote_end_text(id),
+                requested.kind
+            ),
+        )),
+    }
+}
+
+/// The `[[lac]]` that describes a tunnel's peer, if the tunnel can carry signalled pseudowires.
+pub(super) fn lac_of(tunnel: &TunnelFacts) -> Option<&str> {
+    match tunnel.initiator {
+        Initiator::Peer => Some(&tunnel.profile),
+        Initiator::Local => tunnel.profile.strip_prefix(PREFIX),
+    }
+}
+
+/// Why a pseudowire of this `[[lac]]` gets no session now. It needs no TUN interface.
+pub(super) fn refusal(shared: &SharedState, config: &Config, lac: Option<&str>) -> Option<CallRefusal> {
+    let of_lac = lac.and_then(|name| match config.lac_named(name) {
+        Some(lac) if lac.allowed => {
+            let is_full = lac
+                .max_sessions
+                .is_some_and(|limit| shared.directory.sessions_of_profile(name) >= limit);
+            is_full.then_some(CallRefusal::ProfileSessions)
+        }
+        _ => Some(CallRefusal::NotAllowed),
+    });
+    of_lac.or_else(|| shared.all_calls_refused().find(|why| *why != CallRefusal::NoTun))
+}
+
+/// What a session of this pseudowire should have now.
+pub(super) fn circuit(shared: &SharedState, config: &Config, wire: &PseudowireConfig) -> Circuit {
+    let index = shared.directory.circuits();
+    let mut row = EthernetRow::default();
+    (row.name, row.trunk, row.vlan) = (
+        wire.name.clone(),
+        wire.trunk.clone(),
+        wire.vlan.unwrap_or(0).into(),
+    );
+    (row.broadcast_rate, row.max_addresses, row.link_control) =
+        (wire.broadcast_rate, wire.max_addresses, wire.link_control);
+    row.generation = index.next_generation();
+    row.is_down = index
+        .trunks()
+        .is_some_and(|trunks| trunks.is_down(&wire.attachment()));
+    row.static_id = wire.is_static().then(|| wire.receive_session_id.unwrap_or(0));
+    row.previous_cookie = wire.previous_cookie().as_bytes().to_vec();
+    let policy = wire
+        .policy
+        .as_ref()
+        .and_then(|name| config.policies.iter().find(|policy| policy.name == *name));
+    let of_lac = || config.lac_named(wire.lac.as_ref()?)?.cookie;
+    Circuit {
+        ethernet: row,
+        service: policy.map_or_else(Service::default, |policy| Service {
+            policy: policy.name.clone(),
+            rate_up: policy.rate_up,
+            rate_down: policy.rate_down,
+            burst_up: policy.burst_up,
+            burst_down: policy.burst_down,
+            ..Service::default()
+        }),
+        accounting: wire.accounting.clone().unwrap_or_default(),
+        wire: wire.wire(),
+        cookie: wire.cookie.or_else(of_lac),
+    }
+}

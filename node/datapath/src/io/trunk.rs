@@ -1,0 +1,166 @@
+//! The trunks of Ethernet pseudowires: one packet socket for each trunk and packet thread (packet(7)).
+//!
+//! Holdfast reads and writes the VLAN tags itself, so the kernel needs no interface for a VLAN. All frames of one pseudowire
+//! reach the same thread, which keeps their order.
+
+mod batch;
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Release};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use socket2::{Domain, SockAddr, SockAddrStorage, Socket, Type};
+
+use super::socket::{enlarge_buffers, set_filter, set_option};
+use super::steering;
+use crate::dataplane::ethernet::{Attachment, Vlan};
+pub(crate) use batch::{FRAMES, Reader, Writer};
+
+/// linux/if_packet.h, since Linux 4.20.
+const PACKET_IGNORE_OUTGOING: libc::c_int = 23;
+const PACKET_VNET_HDR: libc::c_int = 15;
+
+/// What the packet threads share with whoever watches the trunks.
+#[derive(Debug)]
+pub struct Trunks {
+    usable: ArcSwap<Vec<Trunk>>,
+    /// Milliseconds since boot.
+    lease_until_ms: AtomicU64,
+    /// Frames that have left in IP fragments, because the path to the peer is too small.
+    pub fragmented: AtomicU64,
+    /// Frames whose source address was not learned, because of `max_addresses`.
+    pub unlearned: AtomicU64,
+    /// Frames that have announced a host to the switch.
+    pub announced: AtomicU64,
+}
+
+/// A trunk that this node can use.
+#[derive(Clone, Debug)]
+pub struct Trunk {
+    /// The name of the interface.
+    pub name: Arc<str>,
+    /// Its sockets.
+    pub sockets: Arc<TrunkSockets>,
+    /// The VLANs that the host uses itself, in order.
+    pub refused: Vec<Vlan>,
+}
+
+/// The sockets of one trunk, by shard. Closing them takes some milliseconds each, so no packet thread should hold the last reference.
+#[derive(Debug)]
+pub struct TrunkSockets {
+    /// The index of the interface.
+    pub interface: u32,
+    /// Whether they take the whole port instead of its tagged frames.
+    pub is_whole: bool,
+    by_shard: Vec<Socket>,
+}
+
+impl Default for Trunks {
+    fn default() -> Self {
+        Self {
+            usable: ArcSwap::default(),
+            lease_until_ms: AtomicU64::new(u64::MAX),
+            fragmented: AtomicU64::new(0),
+            unlearned: AtomicU64::new(0),
+            announced: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Trunks {
+    /// The packet threads use these from their next round on.
+    pub fn set(&self, usable: Vec<Trunk>) {
+        self.usable.store(Arc::new(usable));
+    }
+
+    /// No frame is read or written after this time since boot. A thread that sees it also sees all earlier table updates.
+    pub fn set_lease(&self, until: Duration) {
+        self.lease_until_ms
+            .store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Release);
+    }
+
+    pub(crate) fn lease(&self) -> Duration {
+        Duration::from_millis(self.lease_until_ms.load(Acquire))
+    }
+
+    /// The current trunks, unless they are `known`.
+    pub(crate) fn changed(&self, known: &Arc<Vec<Trunk>>) -> Option<Arc<Vec<Trunk>>> {
+        let current = self.usable.load();
+        (!Arc::ptr_eq(&current, known)).then(|| Arc::clone(&current))
+    }
+}
+
+impl Trunk {
+    pub(crate) fn serves(&self, attachment: &Attachment) -> bool {
+        let is_free = |vlan| !self.sockets.is_whole && self.refused.binary_search(&vlan).is_err();
+        self.name == attachment.trunk && attachment.vlan.map_or(self.sockets.is_whole, is_free)
+    }
+
+    pub(crate) fn socket(&self, shard: usize) -> BorrowedFd<'_> {
+        self.sockets.by_shard[shard].as_fd()
+    }
+}
+
+impl TrunkSockets {
+    /// Opens the sockets, and puts the interface into promiscuous mode for as long as they exist.
+    ///
+    /// # Errors
+    /// EPERM without `CAP_NET_RAW`, and EAFNOSUPPORT if systemd does not allow `AF_PACKET`.
+    pub fn open(interface: u32, is_whole: bool, shards: usize) -> io::Result<Self> {
+        let shards = shards as u32;
+        let filter = |shard| match is_whole {
+            true if shard == interface % shards => steering::everything(),
+            true => steering::nothing(),
+            false => steering::by_vlan(shard, shards),
+        };
+        let by_shard = (0..shards).map(|shard| open(interface, filter(shard)));
+        Ok(Self {
+            interface,
+            is_whole,
+            by_shard: by_shard.collect::<io::Result<_>>()?,
+        })
+    }
+}
+
+fn open(interface: u32, filter: Vec<libc::sock_filter>) -> io::Result<Socket> {
+    // Without a protocol, the socket receives nothing until it is bound.
+    let socket =
+        super::host::with_raw_sockets(|| Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None))?;
+    set_filter(&socket, filter)?;
+    for option in [libc::PACKET_AUXDATA, PACKET_VNET_HDR, PACKET_IGNORE_OUTGOING] {
+        set_option(&socket, libc::SOL_PACKET, option, 1)?;
+    }
+    set_option(&socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
+    enlarge_buffers(&socket)?;
+    let promiscuous = libc::packet_mreq {
+        mr_ifindex: interface.cast_signed(),
+        mr_type: libc::PACKET_MR_PROMISC as u16,
+        mr_alen: 0,
+        mr_address: [0; 8],
+    };
+    set_option(
+        &socket,
+        libc::SOL_PACKET,
+        libc::PACKET_ADD_MEMBERSHIP,
+        promiscuous,
+    )?;
+    socket.bind(&link_address(interface))?;
+    Ok(socket)
+}
+
+/// The address with which a packet socket takes all frames of an interface.
+pub fn link_address(interface: u32) -> SockAddr {
+    let mut storage = SockAddrStorage::zeroed();
+    // SAFETY: the storage holds any socket address, zero is a value of this one, and the length is that of the family.
+    unsafe {
+        let address = storage.view_as::<libc::sockaddr_ll>();
+        address.sll_family = libc::AF_PACKET as u16;
+        address.sll_protocol = (libc::ETH_P_ALL as u16).to_be();
+        address.sll_ifindex = interface.cast_signed();
+        SockAddr::new(storage, size_of::<libc::sockaddr_ll>() as libc::socklen_t)
+    }
+}

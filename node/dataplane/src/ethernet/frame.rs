@@ -1,0 +1,156 @@
+//! Ethernet frames and their VLAN tags (IEEE 802.1Q).
+
+use std::ops::Range;
+
+use super::{Mac, Vlan};
+use crate::DropReason;
+use crate::offload::split::{Split, finish_checksum};
+use crate::offload::vnet::{Kind, VnetHeader};
+
+/// Bytes of both addresses.
+pub const ADDRESSES: usize = 12;
+/// Bytes of an untagged header.
+pub const HEADER: usize = ADDRESSES + 2;
+/// Bytes of a tag.
+pub const TAG: usize = 4;
+/// A shorter frame is padded (V-02).
+pub const PADDED: usize = 60;
+
+const CUSTOMER_TAG: [u8; 2] = [0x81, 0x00];
+const SERVICE_TAG: [u8; 2] = [0x88, 0xa8];
+const VLAN_BITS: u16 = 0x0fff;
+
+/// A tag as it is in a frame: its protocol, the priority and the VLAN ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tag(pub [u8; TAG]);
+
+/// A frame from a trunk, as a packet socket delivers it: without its outer tag, with an unfinished checksum, or merged with
+/// others of its flow.
+#[derive(Debug)]
+pub struct Received<'a> {
+    bytes: &'a [u8],
+    /// Where the IP packet begins, and how to cut it.
+    split: Option<(usize, Split)>,
+}
+
+impl Tag {
+    /// The tag of a VLAN, with the priority of `like`.
+    pub fn of(vlan: Vlan, like: Option<Self>) -> Self {
+        let [high, low] = (like.map_or(0, |tag| tag.control() & !VLAN_BITS) | vlan.get()).to_be_bytes();
+        Self([CUSTOMER_TAG[0], CUSTOMER_TAG[1], high, low])
+    }
+
+    /// The first tag of a frame, if it is one of 802.1Q and a type follows it.
+    pub fn first(frame: &[u8]) -> Option<Self> {
+        let tag = Self(*frame.get(ADDRESSES..HEADER + TAG)?.first_chunk()?);
+        tag.0.starts_with(&CUSTOMER_TAG).then_some(tag)
+    }
+
+    /// `None` for a priority tag, and for another protocol than 802.1Q.
+    pub fn vlan(self) -> Option<Vlan> {
+        Vlan::new(self.control() & VLAN_BITS).filter(|_| self.0.starts_with(&CUSTOMER_TAG))
+    }
+
+    fn control(self) -> u16 {
+        u16::from_be_bytes([self.0[2], self.0[3]])
+    }
+}
+
+impl<'a> Received<'a> {
+    /// Finishes the checksum, or finds out how to cut the frame.
+    ///
+    /// # Errors
+    /// The frame is too short, or does not match its offload header.
+    pub fn new(offload: &VnetHeader, bytes: &'a mut [u8]) -> Result<Self, DropReason> {
+        if bytes.len() < HEADER {
+            return Err(DropReason::MalformedFrame);
+        }
+        if offload.kind == Kind::Whole {
+            finish_checksum(offload, bytes).map_err(|_| DropReason::TrunkOffload)?;
+            return Ok(Self { bytes, split: None });
+        }
+        let is_tag = |at: &usize| {
+            bytes
+                .get(*at..at + 2)
+                .is_some_and(|kind| kind == CUSTOMER_TAG || kind == SERVICE_TAG)
+        };
+        let network = HEADER + TAG * (ADDRESSES..).step_by(TAG).take_while(is_tag).count();
+        let split = usize::from(offload.checksum_start)
+            .checked_sub(network)
+            .and_then(|start| {
+                let offload = VnetHeader {
+                    checksum_start: start as u16,
+                    ..*offload
+                };
+                Split::new(&offload, bytes.get(network..)?).ok()
+            });
+        let split = Some((network, split.ok_or(DropReason::TrunkOffload)?));
+        Ok(Self { bytes, split })
+    }
+
+    /// The bytes as they were received, at least a header.
+    pub fn bytes(&self) -> &[u8] {
+        self.bytes
+    }
+
+    /// How many frames it was on the wire.
+    pub fn frames(&self) -> usize {
+        self.split.map_or(1, |(_, split)| split.packets())
+    }
+
+    /// Writes one of those frames to `out`, with `tag` in front of its type, and returns its length. `None` if it does not fit.
+    pub fn write(&self, number: usize, tag: Option<Tag>, out: &mut [u8]) -> Option<usize> {
+        let Some((network, split)) = self.split else {
+            return retag(self.bytes, ADDRESSES..self.bytes.len(), tag, out);
+        };
+        let at = retag(self.bytes, ADDRESSES..network, tag, out)?;
+        let (packet, out) = (&self.bytes[network..], out.get_mut(at..at + split.largest())?);
+        let payload = &packet[split.write_headers(packet, number, out)];
+        out[split.headers()..][..payload.len()].copy_from_slice(payload);
+        Some(at + split.headers() + payload.len())
+    }
+}
+
+/// The source address of a frame that has a header.
+pub fn source(frame: &[u8]) -> Mac {
+    *frame[..ADDRESSES].last_chunk().expect("two addresses")
+}
+
+/// Whether an address, or the frame that begins with it, is for broadcast or multicast.
+pub fn is_group(address: &[u8]) -> bool {
+    address[0] & 1 == 1
+}
+
+/// Whether a switch would act on the frame itself: STP, LACP, LLDP and 802.1X, and Cisco's PVST+, CDP, VTP and DTP.
+pub fn is_link_control(frame: &[u8]) -> bool {
+    matches!(
+        frame,
+        [0x01, 0x80, 0xc2, 0, 0, 0..=0x0f, ..] | [0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcc | 0xcd, ..]
+    )
+}
+
+/// Writes the addresses of `frame`, then `tag`, then `frame[rest]`. Returns the length, or `None` if that does not fit.
+pub fn retag(frame: &[u8], rest: Range<usize>, tag: Option<Tag>, out: &mut [u8]) -> Option<usize> {
+    let tag = tag.as_ref().map_or(&[][..], |tag| &tag.0);
+    let (addresses, out) = out
+        .get_mut(..ADDRESSES + tag.len() + rest.len())?
+        .split_at_mut(ADDRESSES);
+    addresses.copy_from_slice(&frame[..ADDRESSES]);
+    out[..tag.len()].copy_from_slice(tag);
+    out[tag.len()..].copy_from_slice(&frame[rest]);
+    Some(ADDRESSES + out.len())
+}
+
+/// A broadcast from `host` that makes switches learn its port, and that other hosts ignore: a RARP request (RFC 903), as
+/// hypervisors send after a migration.
+pub fn announcement(host: Mac, vlan: Option<Vlan>, out: &mut [u8]) -> usize {
+    const RARP_REQUEST: [u8; 10] = [0x80, 0x35, 0, 1, 0x08, 0x00, 6, 4, 0, 3];
+    let mut frame = [0; PADDED];
+    let parts: [&[u8]; 6] = [&[0xff; 6], &host, &RARP_REQUEST, &host, &[0; 4], &host];
+    frame
+        .iter_mut()
+        .zip(parts.into_iter().flatten())
+        .for_each(|(to, byte)| *to = *byte);
+    let tag = vlan.map(|vlan| Tag::of(vlan, None));
+    retag(&frame, ADDRESSES..PADDED, tag, out).expect("the buffer holds a minimum-size frame")
+}

@@ -1,0 +1,198 @@
+//! The Ethernet pseudowires of a tunnel. They have no session actor, so the tunnel changes their rows.
+
+use std::fmt::Debug;
+
+use holdfast_cluster::records::{SessionRow, SessionState, TunnelState};
+use holdfast_dataplane::sequence::ETHERNET_BLOCK;
+use holdfast_protocol::SessionId;
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{call_result, error_code};
+use holdfast_protocol::message::Cdn;
+use holdfast_protocol::v3::iana::circuit_status::{ACTIVE, ATTACHMENT_FAULT};
+use holdfast_protocol::v3::{Cookie, Pseudowire};
+
+use super::dialled::{OwnCall, own_call};
+use super::{CallRefusal, Command, Purpose, Tunnel, put};
+use crate::ethernet::{self, Circuit};
+use crate::reason::End;
+use crate::{Now, rows, v3};
+
+/// Finds the `[[pseudowire]]` that a tunnel's peer requests.
+pub trait CircuitPolicy: Debug {
+    /// # Errors
+    /// The result code for the CDN.
+    fn find(&self, requested: &Pseudowire) -> Result<Circuit, ResultCode>;
+}
+
+impl Tunnel {
+    /// Without a policy, the tunnel refuses all Ethernet pseudowires.
+    pub fn set_circuit_policy(&mut self, policy: Box<dyn CircuitPolicy>) {
+        self.circuits = Some(policy);
+    }
+
+    /// Requests a pseudowire from the peer, or opens the static one. Does nothing if the tunnel has it already.
+    pub fn open_circuit(&mut self, now: Now, circuit: &Circuit) {
+        let is_there = self.circuit_names.contains_key(&circuit.ethernet.name);
+        if is_there || self.state_now() != TunnelState::Established || !self.is_v3() {
+            return;
+        }
+        let placed = match self.purpose {
+            Purpose::Static => self.open_static(now, circuit),
+            Purpose::Access | Purpose::Ethernet => self.dial_circuit(now, circuit),
+            Purpose::Switching | Purpose::Site => None,
+        };
+        self.circuit_names
+            .extend(placed.map(|session| (circuit.ethernet.name.clone(), session)));
+        self.settle(now);
+    }
+
+    /// Applies changed settings to an open pseudowire, and reports a change of its attachment circuit to the peer (V-42).
+    pub fn update_circuit(&mut self, now: Now, session: SessionId, circuit: &Circuit) {
+        let Some(before) = self.pseudowires.row(session).filter(|row| row.is_open()) else {
+            return;
+        };
+        let mut row = SessionRow::clone(&before);
+        circuit.write(&mut row);
+        let is_down = circuit.ethernet.is_down;
+        if self.purpose != Purpose::Static && before.ethernet().is_some_and(|known| known.is_down != is_down)
+        {
+            let status = if is_down { ATTACHMENT_FAULT } else { ACTIVE };
+            if self.connection.send_circuit_status(session, status).is_err() {
+                // The row stays as it is, so the order will be repeated.
+                return;
+            }
+        }
+        if row != *before {
+            self.put_circuit(session, row);
+        }
+        self.settle(now);
+    }
+
+    /// Commits the block of sequence numbers that begins at `from`, unless that has been done.
+    pub fn reserve_circuit_numbers(&mut self, now: Now, session: SessionId, from: u64) {
+        if let Some(row) = self
+            .pseudowires
+            .row(session)
+            .filter(|row| row.sequence_reserved <= from)
+        {
+            self.put_with_next_block(session, SessionRow::clone(&row));
+            self.settle(now);
+        }
+    }
+
+    /// The pseudowire for the peer's request. If there is none, the request has been refused.
+    pub(super) fn find_circuit(
+        &mut self,
+        now: Now,
+        peer: SessionId,
+        requested: &Pseudowire,
+    ) -> Option<Circuit> {
+        let found = match &self.circuits {
+            _ if self.sessions.len() >= self.max_sessions => {
+                Err(CallRefusal::TunnelSessions.incoming_result())
+            }
+            Some(circuits) => circuits.find(requested),
+            None => Err(ResultCode::with_error(
+                call_result::NO_FACILITIES_PERMANENT,
+                error_code::NONE,
+                "no pseudowires",
+            )),
+        };
+        let refuse = |result: &ResultCode| {
+            // A full queue keeps the CDN back; the peer clears the call when its own timers run out.
+            let _ = self
+                .connection
+                .reject_call(now.monotonic, peer, Cdn::new(result.clone()));
+            self.commands
+                .push_back(Command::PseudowireRefused(result.clone()));
+        };
+        found.inspect_err(refuse).ok()
+    }
+
+    pub(super) fn on_circuit_connected(&mut self, now: Now, session: SessionId, mut row: SessionRow) {
+        ethernet::open(now, &mut row);
+        self.complete(session, &mut row);
+        self.under_way.put(session, &row);
+        // Numbers begin at the end of the block that a node first sees. A row without a block makes them begin at 0.
+        row.sequence_reserved = 0;
+        self.put_circuit(session, row.clone());
+        if row.sequencing_required {
+            self.put_with_next_block(session, row);
+        }
+        self.held.push(Command::CircuitUp(session));
+    }
+
+    pub(super) fn is_circuit(&self, session: SessionId) -> bool {
+        self.circuit_of(session).is_some()
+    }
+
+    /// Must be called while the session's row is still known.
+    pub(super) fn forget_circuit(&mut self, session: SessionId) {
+        if let Some(name) = self
+            .circuit_of(session)
+            .filter(|name| self.circuit_names.get(name) == Some(&session))
+        {
+            self.circuit_names.remove(&name);
+        }
+    }
+
+    fn circuit_of(&self, session: SessionId) -> Option<String> {
+        let open = || self.pseudowires.row(session)?.ethernet();
+        Some(
+            self.waiting
+                .get(&session)
+                .map_or_else(open, SessionRow::ethernet)?
+                .name,
+        )
+    }
+
+    /// Removes a static pseudowire's tunnel, which has no peer to tell.
+    pub(super) fn end_static(&mut self, end: End) {
+        if !std::mem::replace(&mut self.abandoned, true) {
+            self.end = end;
+            self.drop_sessions();
+        }
+    }
+
+    fn dial_circuit(&mut self, now: Now, circuit: &Circuit) -> Option<SessionId> {
+        let mut wire = circuit.wire.clone();
+        wire.receive.cookie = circuit
+            .cookie
+            .map_or_else(Cookie::default, |length| length.cookie(self.entropy.next_u64()));
+        wire.tie_breaker = Some(self.entropy.next_u64());
+        let called_number = v3::remote_end_text(&wire.remote_end_id).into_bytes();
+        let call = OwnCall::Incoming(Box::new(own_call(self.entropy.next_u64() as u32)), Box::new(wire));
+        let mut dialled = circuit.clone();
+        (dialled.ethernet.is_dialled, dialled.ethernet.is_down) = (true, false);
+        self.place(now, call, |row| {
+            row.called_number = called_number;
+            dialled.write(row);
+        })
+    }
+
+    fn open_static(&mut self, now: Now, circuit: &Circuit) -> Option<SessionId> {
+        let session = self.draw_session_id()?;
+        let mut row = rows::session_from_icrq(
+            self.id,
+            session,
+            &own_call(0).icrq,
+            self.accounting_id(),
+            now.table_ms,
+        );
+        row.state = SessionState::Connected.into();
+        circuit.write(&mut row);
+        self.sessions.insert(session);
+        self.on_circuit_connected(now, session, row);
+        Some(session)
+    }
+
+    fn put_with_next_block(&mut self, session: SessionId, mut row: SessionRow) {
+        row.sequence_reserved += ETHERNET_BLOCK;
+        self.put_circuit(session, row);
+    }
+
+    fn put_circuit(&mut self, session: SessionId, row: SessionRow) {
+        self.pseudowires.adopt(session, &row.clone().into());
+        self.changes.push_back(put(row, None));
+    }
+}

@@ -1,0 +1,121 @@
+//! What members tell each other for Ethernet pseudowires, outside the log: which trunks they can use, and which hosts are
+//! behind the pseudowires that they own.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use holdfast_cluster::NodeId;
+use prost::Message;
+
+use crate::config::PSEUDOWIRES_MAX;
+use crate::dataplane::ethernet::Mac;
+use crate::peers::proto::{Hosts, Trunk, TrunkReport};
+use crate::table::circuits::TrunkFaults;
+
+const TAG: u8 = 0xe2;
+
+/// A report is cut after about this many bytes of addresses, so that it does not hold up Raft.
+const REPORT_BYTES: usize = 16 * 1024;
+
+/// What the other members have reported.
+#[derive(Debug, Default)]
+pub struct TrunkReports(Mutex<Heard>);
+
+#[derive(Debug, Default)]
+struct Heard {
+    faults: BTreeMap<NodeId, TrunkFaults>,
+    /// By pseudowire, until they are taken.
+    hosts: BTreeMap<String, Vec<Mac>>,
+}
+
+/// The orders that report this node's trunks, and these hosts by pseudowire.
+pub fn encode(faults: &TrunkFaults, hosts: Vec<(String, Vec<Mac>)>) -> Vec<Vec<u8>> {
+    let trunk = |(name, faults): (&std::sync::Arc<str>, &BTreeMap<u16, String>)| Trunk {
+        name: name.to_string(),
+        faults: faults
+            .iter()
+            .map(|(vlan, why)| (u32::from(*vlan), why.clone()))
+            .collect(),
+    };
+    let empty = TrunkReport {
+        trunks: faults.0.iter().map(trunk).collect(),
+        hosts: Vec::new(),
+    };
+    let (mut reports, mut bytes) = (vec![empty.clone()], 0);
+    for (pseudowire, addresses) in hosts {
+        if bytes > REPORT_BYTES {
+            reports.push(empty.clone());
+            bytes = 0;
+        }
+        let addresses = addresses.into_flattened();
+        bytes += pseudowire.len() + addresses.len();
+        reports.last_mut().expect("not empty").hosts.push(Hosts {
+            pseudowire,
+            addresses,
+        });
+    }
+    reports
+        .iter()
+        .map(|report| [vec![TAG], report.encode_to_vec()].concat())
+        .collect()
+}
+
+impl TrunkReports {
+    /// Returns `false` if the order is something else.
+    pub fn take(&self, from: NodeId, order: &[u8]) -> bool {
+        let Some(Ok(report)) = order.strip_prefix(&[TAG]).map(TrunkReport::decode) else {
+            return false;
+        };
+        let faults = |trunk: Trunk| {
+            let faults = trunk.faults.into_iter().map(|(vlan, why)| (vlan as u16, why));
+            (trunk.name.into(), faults.collect())
+        };
+        let mut heard = self.lock();
+        heard
+            .faults
+            .insert(from, TrunkFaults(report.trunks.into_iter().map(faults).collect()));
+        let room = PSEUDOWIRES_MAX.saturating_sub(heard.hosts.len());
+        let hosts = report.hosts.into_iter().take(room);
+        heard
+            .hosts
+            .extend(hosts.map(|hosts| (hosts.pseudowire, hosts.addresses.as_chunks().0.to_vec())));
+        true
+    }
+
+    /// The trunks of each member that has reported them.
+    pub fn faults(&self) -> BTreeMap<NodeId, TrunkFaults> {
+        self.lock().faults.clone()
+    }
+
+    /// The hosts that have been reported since the last call, by pseudowire.
+    pub fn take_hosts(&self) -> BTreeMap<String, Vec<Mac>> {
+        std::mem::take(&mut self.lock().hosts)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Heard> {
+        self.0.lock().expect("nothing panics with the reports locked")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_reports_are_cut_and_arrive_whole() {
+        let faults = TrunkFaults([("eth3".into(), [(7, "is used by eth3.7".to_owned())].into())].into());
+        let hosts: Vec<_> = (0..5)
+            .map(|wire| (format!("wire-{wire}"), vec![[2, 0, 0, 0, 0, wire]; 2_000]))
+            .collect();
+        let (orders, heard, node) = (
+            encode(&faults, hosts.clone()),
+            TrunkReports::default(),
+            NodeId::new(2),
+        );
+        assert_eq!(orders.len(), 3);
+        assert!(orders.iter().all(|order| heard.take(node, order)));
+        assert_eq!(heard.faults(), [(node, faults)].into());
+        assert_eq!(heard.take_hosts(), hosts.into_iter().collect());
+        assert!(heard.take_hosts().is_empty() && !heard.take(node, &[TAG + 1]));
+    }
+}

@@ -1,0 +1,215 @@
+//! An index of the Ethernet pseudowires: their sessions, the tunnels that can carry them, the hosts behind them, and the
+//! state of the trunks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use arc_swap::ArcSwapOption;
+use holdfast_cluster::records::{EthernetRow, Reason};
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use crate::dataplane::ethernet::{Attachment, Stations};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct CircuitIndex {
+    known: Mutex<Known>,
+    /// Counts the changes that can need an action of a pseudowire's owner.
+    changes: AtomicU64,
+    trunks: ArcSwapOption<TrunkView>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    by_name: BTreeMap<String, CircuitStatus>,
+    /// The half-open and established L2TPv3 tunnels of each peer, by their age.
+    tunnels: BTreeMap<IpAddr, BTreeSet<(u64, TunnelId)>>,
+    /// Why the last tunnel to a peer did not open.
+    unreached: BTreeMap<IpAddr, Arc<Reason>>,
+    last_generation: u64,
+}
+
+/// What is known about one pseudowire.
+#[derive(Clone, Debug, Default)]
+pub struct CircuitStatus {
+    /// Its sessions, by generation. There are several only until the older ones are cleared.
+    pub sessions: BTreeSet<(u64, SessionIds)>,
+    /// Why the last one ended.
+    pub last_end: Option<Arc<Reason>>,
+    /// The hosts behind the peer. They outlast a session.
+    pub stations: Option<Arc<Stations>>,
+}
+
+/// Which VLANs of its trunks a node cannot use, and why.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrunkFaults(pub BTreeMap<Arc<str>, BTreeMap<u16, String>>);
+
+/// The trunks of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrunkView {
+    /// Of this node.
+    pub own: TrunkFaults,
+    /// Of the other members that are alive.
+    pub others: BTreeMap<holdfast_cluster::NodeId, TrunkFaults>,
+}
+
+impl TrunkFaults {
+    /// The VLAN under which a fault of the whole trunk is listed.
+    pub const ALL: u16 = 0;
+
+    /// Why the node cannot use this attachment.
+    pub fn of(&self, attachment: &Attachment) -> Option<&str> {
+        let Some(faults) = self.0.get(&attachment.trunk) else {
+            return Some("is not in the configuration");
+        };
+        let of_vlan = || faults.get(&attachment.vlan?.get());
+        faults.get(&Self::ALL).or_else(of_vlan).map(String::as_str)
+    }
+}
+
+impl TrunkView {
+    /// Whether no node can use this attachment.
+    pub fn is_down(&self, attachment: &Attachment) -> bool {
+        self.others
+            .values()
+            .chain([&self.own])
+            .all(|faults| faults.of(attachment).is_some())
+    }
+}
+
+impl CircuitIndex {
+    /// Changes whenever a session, an owner or a trunk has changed.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Relaxed)
+    }
+
+    /// What is known about the pseudowire with this name.
+    pub fn get(&self, name: &str) -> CircuitStatus {
+        self.lock().by_name.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Whether the pseudowire has a session, which may not be open yet.
+    pub fn has_session(&self, name: &str) -> bool {
+        self.lock()
+            .by_name
+            .get(name)
+            .is_some_and(|status| !status.sessions.is_empty())
+    }
+
+    /// All pseudowires that have a session.
+    pub fn all(&self) -> Vec<(String, CircuitStatus)> {
+        let known = self.lock();
+        let used = known
+            .by_name
+            .iter()
+            .filter(|(_, status)| !status.sessions.is_empty());
+        used.map(|(name, status)| (name.clone(), status.clone()))
+            .collect()
+    }
+
+    /// The generation that makes a new session win against all known ones.
+    pub fn next_generation(&self) -> u64 {
+        self.lock().last_generation + 1
+    }
+
+    /// The half-open and established L2TPv3 tunnels with this peer, the newest first.
+    pub fn tunnels(&self, peer: IpAddr) -> Vec<TunnelId> {
+        let known = self.lock();
+        known
+            .tunnels
+            .get(&peer)
+            .into_iter()
+            .flatten()
+            .rev()
+            .map(|(_, id)| *id)
+            .collect()
+    }
+
+    /// Why the last tunnel to this peer did not open, unless one has opened since.
+    pub fn unreached(&self, peer: IpAddr) -> Option<Arc<Reason>> {
+        self.lock().unreached.get(&peer).cloned()
+    }
+
+    /// `None` until the trunks have been checked.
+    pub fn trunks(&self) -> Option<Arc<TrunkView>> {
+        self.trunks.load_full()
+    }
+
+    /// Publishes the result of a check.
+    pub fn set_trunks(&self, view: TrunkView) {
+        if self.trunks.load().as_deref() != Some(&view) {
+            self.trunks.store(Some(Arc::new(view)));
+            self.note_change();
+        }
+    }
+
+    /// Forgets what is known about pseudowires and peers that are no longer configured.
+    pub fn retain(&self, is_name: impl Fn(&str) -> bool, is_peer: impl Fn(IpAddr) -> bool) {
+        let mut known = self.lock();
+        known
+            .by_name
+            .retain(|name, status| !status.sessions.is_empty() || is_name(name));
+        known.unreached.retain(|peer, _| is_peer(*peer));
+    }
+
+    pub(super) fn note_change(&self) {
+        self.changes.fetch_add(1, Relaxed);
+    }
+
+    /// Returns the pseudowire's stations.
+    pub(super) fn put(&self, ids: SessionIds, row: &EthernetRow) -> Arc<Stations> {
+        self.note_change();
+        let mut known = self.lock();
+        known.last_generation = known.last_generation.max(row.generation);
+        let status = known.by_name.entry(row.name.clone()).or_default();
+        status.sessions.insert((row.generation, ids));
+        let size = row.max_addresses as usize;
+        status.stations.take_if(|stations| !stations.is_sized_for(size));
+        status
+            .stations
+            .get_or_insert_with(|| Arc::new(Stations::new(size)))
+            .clone()
+    }
+
+    pub(super) fn remove(&self, ids: SessionIds, row: &EthernetRow, reason: Option<Arc<Reason>>) {
+        self.note_change();
+        if let Some(status) = self.lock().by_name.get_mut(&row.name) {
+            status.sessions.remove(&(row.generation, ids));
+            status.last_end = reason;
+        }
+    }
+
+    pub(super) fn set_tunnel(&self, peer: IpAddr, key: (u64, TunnelId), is_live: bool) {
+        let mut known = self.lock();
+        let tunnels = known.tunnels.entry(peer).or_default();
+        match is_live {
+            true => tunnels.insert(key),
+            false => tunnels.remove(&key),
+        };
+        if tunnels.is_empty() {
+            known.tunnels.remove(&peer);
+        }
+    }
+
+    pub(super) fn set_unreached(&self, peer: IpAddr, reason: Option<Reason>) {
+        match reason {
+            Some(reason) => self.lock().unreached.insert(peer, Arc::new(reason)),
+            None => self.lock().unreached.remove(&peer),
+        };
+    }
+
+    /// Forgets the sessions and tunnels that are not in a table which has replaced the earlier one.
+    pub(super) fn retain_rows(&self, is_session: impl Fn(SessionIds) -> bool) {
+        let mut known = self.lock();
+        known.tunnels.clear();
+        for status in known.by_name.values_mut() {
+            status.sessions.retain(|(_, ids)| is_session(*ids));
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().expect("nothing panics with the index locked")
+    }
+}

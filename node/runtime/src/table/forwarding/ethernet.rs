@@ -1,0 +1,96 @@
+//! The part of [`Forwarding`] that follows Ethernet pseudowires.
+
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
+use holdfast_protocol::v3::Cookie;
+use holdfast_protocol::v3::iana::pseudowire_type::ETHERNET_VLAN;
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::Forwarding;
+use crate::dataplane::TableUpdate;
+use crate::dataplane::ethernet::{CircuitEntry, StaticKey};
+use crate::lns::{ethernet, reason};
+use crate::table::directory::TunnelFacts;
+use crate::table::holders::{Applied, Holders};
+
+impl Forwarding {
+    /// Attaches the pseudowires whose former owners have left the trunk. See [`Holders::take_attached`].
+    pub fn attach_circuits(
+        &mut self,
+        now: Duration,
+        patience: Duration,
+        has_applied: impl Fn(NodeId, u64) -> bool,
+    ) {
+        for ids in self.holders.take_attached(now, patience, has_applied) {
+            self.packets.update(TableUpdate::Attach(ids, true));
+        }
+    }
+
+    /// See [`Holders::note_fenced`].
+    pub fn note_fenced(&mut self, node: NodeId) {
+        self.holders.note_fenced(node);
+    }
+
+    pub(super) fn change_holders(&mut self, change: impl FnOnce(&mut Holders, Applied)) {
+        let applied = Applied {
+            index: self.applied,
+            at: self.now,
+        };
+        change(&mut self.holders, applied);
+        for ids in self.holders.take_detached() {
+            self.packets.update(TableUpdate::Attach(ids, false));
+        }
+    }
+
+    /// Must come before the session's own update, so that no packet thread takes the session for one with PPP.
+    pub(super) fn put_circuit(&mut self, ids: SessionIds, row: &SessionRow) {
+        let Some(circuit) = row.ethernet() else { return };
+        let stations = self.directory.circuits().put(ids, &circuit);
+        // A session that this side has requested has no pseudowire before the peer's answer.
+        let Some((wire, tunnel)) = row.pseudowire().zip(self.directory.tunnel(ids.0)) else {
+            return;
+        };
+        let attachment = ethernet::attachment(&circuit);
+        let fixed = circuit.static_id.and_then(|id| match id {
+            0 => Some(StaticKey::Keyed(tunnel.peer.ip(), tunnel.local?.ip())),
+            id => Some(StaticKey::Id(tunnel.peer, id)),
+        });
+        let entry = CircuitEntry {
+            attachment: attachment.clone(),
+            carries_tag: wire.kind == u32::from(ETHERNET_VLAN),
+            broadcast_rate: circuit.broadcast_rate,
+            link_control: circuit.link_control,
+            fixed,
+            previous_cookie: Cookie::new(&circuit.previous_cookie)
+                .filter(|cookie| !cookie.as_bytes().is_empty()),
+            stations,
+        };
+        self.packets.update(TableUpdate::Circuit(ids, Box::new(entry)));
+        if row.is_open() {
+            self.change_holders(|holders, applied| holders.put(applied, ids, attachment, circuit.generation));
+        }
+    }
+
+    /// Follows the row of an L2TPv3 tunnel, whose state was `before`.
+    pub(super) fn follow_carrier(
+        &self,
+        id: TunnelId,
+        row: &TunnelRow,
+        facts: &TunnelFacts,
+        before: Option<TunnelState>,
+    ) {
+        let (circuits, peer) = (self.directory.circuits(), facts.peer.ip());
+        let is_live = matches!(row.state(), TunnelState::HalfOpen | TunnelState::Established);
+        circuits.set_tunnel(peer, (row.created_ms, id), is_live);
+        if row.state() == TunnelState::Established {
+            circuits.set_unreached(peer, None);
+        } else if !is_live
+            && before == Some(TunnelState::HalfOpen)
+            && row.profile.starts_with(ethernet::PREFIX)
+        {
+            circuits.set_unreached(peer, Some(reason::of_unopened(row.close_reason.as_ref())));
+        }
+    }
+}

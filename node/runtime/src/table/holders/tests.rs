@@ -1,0 +1,115 @@
+use holdfast_protocol::{SessionId, TunnelId};
+
+use super::*;
+
+const ME: NodeId = NodeId::new(1);
+const OTHER: NodeId = NodeId::new(2);
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// A session in this group.
+fn ids(group: u16) -> SessionIds {
+    TunnelId::new(group << 8 | 1)
+        .zip(SessionId::new(1))
+        .expect("not zero")
+}
+
+fn at(index: u64) -> Applied {
+    Applied {
+        index,
+        at: Duration::from_secs(index),
+    }
+}
+
+fn vlan(id: u16) -> Attachment {
+    Attachment {
+        trunk: "trunk".into(),
+        vlan: Vlan::new(id),
+    }
+}
+
+/// This node owns the groups 1 and 3, and the other node group 2.
+fn holders() -> Holders {
+    let mut holders = Holders::new(ME);
+    for (group, owner) in [(1, ME), (2, OTHER), (3, ME)] {
+        holders.set_owner(at(1), Group::new(group), owner);
+        holders.set_anchored(Group::new(group), true);
+    }
+    holders
+}
+
+/// What is attached at the time of an entry, if the other node has applied `applied`.
+fn attached(holders: &mut Holders, index: u64, applied: u64) -> Vec<SessionIds> {
+    holders.take_attached(at(index).at, PATIENCE, |_, wanted| applied >= wanted)
+}
+
+/// Group 2 has come to this node in entry 5.
+fn taken_over() -> Holders {
+    let mut holders = holders();
+    holders.put(at(2), ids(2), vlan(7), 1);
+    holders.set_owner(at(5), Group::new(2), ME);
+    assert_eq!(attached(&mut holders, 5, 4), []);
+    holders
+}
+
+#[test]
+fn a_new_owner_waits_until_the_former_one_has_left() {
+    assert_eq!(attached(&mut taken_over(), 5, 5), [ids(2)]);
+    assert_eq!(attached(&mut taken_over(), 6, 4), [ids(2)]);
+    let mut holders = taken_over();
+    holders.note_fenced(NodeId::new(3));
+    assert_eq!(attached(&mut holders, 5, 4), []);
+    holders.note_fenced(OTHER);
+    assert_eq!(attached(&mut holders, 5, 4), [ids(2)]);
+}
+
+#[test]
+fn a_newer_session_takes_the_vlan() {
+    let mut holders = holders();
+    holders.put(at(2), ids(1), vlan(7), 1);
+    assert_eq!(attached(&mut holders, 2, 0), [ids(1)]);
+    holders.put(at(3), ids(2), vlan(7), 2);
+    assert_eq!(
+        (holders.take_detached(), attached(&mut holders, 3, 3)),
+        (vec![ids(1)], vec![])
+    );
+    holders.put(at(4), ids(3), vlan(7), 3);
+    assert_eq!(attached(&mut holders, 4, 3), []);
+    assert_eq!(attached(&mut holders, 4, 4), [ids(3)]);
+}
+
+#[test]
+fn a_session_that_has_ended_elsewhere_is_waited_for_too() {
+    let mut holders = holders();
+    holders.put(at(2), ids(2), vlan(7), 1);
+    holders.remove(at(3), ids(2));
+    holders.put(at(3), ids(1), vlan(7), 2);
+    assert_eq!(attached(&mut holders, 3, 2), []);
+    assert_eq!(attached(&mut holders, 3, 3), [ids(1)]);
+}
+
+#[test]
+fn a_whole_port_gives_way_to_its_vlans() {
+    let mut holders = holders();
+    holders.put(at(2), ids(1), vlan(0), 2);
+    assert_eq!(attached(&mut holders, 2, 0), [ids(1)]);
+    holders.put(at(3), ids(3), vlan(7), 1);
+    assert_eq!(
+        (holders.take_detached(), attached(&mut holders, 3, 0)),
+        (vec![ids(1)], vec![ids(3)])
+    );
+    holders.remove(at(4), ids(3));
+    assert_eq!(
+        (holders.take_detached(), attached(&mut holders, 4, 0)),
+        (vec![ids(3)], vec![ids(1)])
+    );
+}
+
+#[test]
+fn a_process_attaches_only_after_it_has_taken_its_groups() {
+    let mut holders = holders();
+    holders.set_anchored(Group::new(1), false);
+    holders.put(at(2), ids(1), vlan(7), 1);
+    assert_eq!(attached(&mut holders, 9, 9), []);
+    holders.set_anchored(Group::new(1), true);
+    assert_eq!(attached(&mut holders, 9, 9), [ids(1)]);
+}

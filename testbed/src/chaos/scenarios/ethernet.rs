@@ -1,0 +1,184 @@
+//! Ethernet pseudowires whose owner fails, while numbered frames cross them in both directions.
+//!
+//! Every node has a trunk to one switch. One pseudowire is static, with sequence numbers, and this file is its peer. The
+//! cluster dials the other one, to a node that stands beside the LACs.
+
+mod traffic;
+
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+
+use holdfast::api::EthernetInfo;
+use nix::sys::signal::Signal;
+
+use self::traffic::{End, Traffic};
+use super::super::bed::{ANYCAST, Bed};
+use super::super::error::Result;
+use super::super::stage::Stage;
+use super::restart::order;
+use crate::lab::capture::retry;
+use crate::lab::error::{LabError, expect_that};
+use crate::lab::ethernet::{Port, cable};
+use crate::lab::namespace::Namespace;
+use crate::node_config::{NodeUnderTest, Settings};
+
+const PEER: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 201);
+
+type Step = fn(&mut Bed, &Namespace, u8) -> Result<()>;
+
+/// Each fault with its repair. [`Stage::restore`] does the rest.
+const FAULTS: [(&str, Step, Step); 5] = [
+    ("kill -9", |bed, _, node| bed.node(node)?.kill(), |_, _, _| Ok(())),
+    (
+        "SIGSTOP",
+        |bed, _, node| bed.node(node)?.signal(Signal::SIGSTOP),
+        |bed, _, node| bed.node(node)?.signal(Signal::SIGCONT),
+    ),
+    (
+        "partition",
+        |bed, _, node| {
+            bed.mesh.mute(node);
+            bed.mesh.deafen(node);
+            Ok(())
+        },
+        |bed, _, _| {
+            bed.mesh.heal();
+            Ok(())
+        },
+    ),
+    (
+        "pulled trunk",
+        |_, switch, node| set_link(switch, node, "down"),
+        |_, switch, node| set_link(switch, node, "up"),
+    ),
+    (
+        "drain",
+        |bed, _, node| order(bed, "drain", node, |groups| groups == 0),
+        |bed, _, node| order(bed, "undrain", node, |groups| groups > 0),
+    ),
+];
+
+pub fn lose_the_owner(stage: &mut Stage) -> Result<()> {
+    let switch = build_switch(&stage.bed)?;
+    let _far = start_far_end(&stage.bed, &switch)?;
+    let sections = format!(
+        "\n[[pseudowire]]\nname = 'static'\ntrunk = 'trunk'\nvlan = 100\nsignalling = 'static'\npeer = '{PEER}'\npeer_port = 1702\n\
+         send_session_id = 1\nreceive_session_id = 1\nsequencing = true\nbroadcast_rate = 100000\n\n\
+         [[pseudowire]]\nname = 'dialled'\ntrunk = 'trunk'\nvlan = 101\nsignalling = 'dial'\npeer = '{PEER}'\nlac = 'others'\nbroadcast_rate = 100000\n"
+    );
+    stage
+        .bed
+        .nodes
+        .values()
+        .try_for_each(|node| node.reconfigure(|text| text + &sections))?;
+    let peer = stage.bed.lac.enter(|| UdpSocket::bind((PEER, 1702)))??;
+    peer.connect((ANYCAST, 1701))?;
+    peer.set_nonblocking(true)?;
+    let traffic = Traffic::start([
+        [
+            End::Port(Port::open(&switch, "host", Some(100))?),
+            End::static_peer(peer),
+        ],
+        [
+            End::Port(Port::open(&switch, "host", Some(101))?),
+            End::Port(Port::open(&switch, "far", Some(5))?),
+        ],
+    ]);
+    let played = play(stage, &switch, &traffic);
+    traffic.stop().into_iter().for_each(|fault| stage.breach(fault));
+    played?;
+    stage
+        .bed
+        .nodes
+        .values()
+        .try_for_each(|node| node.reconfigure(|text| text.replace(&sections, "")))?;
+    Ok(retry(|| {
+        let sessions = stage.bed.nodes[&1].sessions().map_err(LabError::unmet)?;
+        expect_that(
+            !sessions
+                .iter()
+                .any(|session| session.user.starts_with("pseudowire:")),
+            || "removed pseudowires stay".to_owned(),
+        )
+    })?)
+}
+
+fn play(stage: &mut Stage, switch: &Namespace, traffic: &Traffic) -> Result<()> {
+    traffic.silence_far_hosts()?;
+    let sessions = |wires: Vec<EthernetInfo>| {
+        wires
+            .iter()
+            .map(|wire| (wire.tunnel_id, wire.session_id))
+            .collect::<Vec<_>>()
+    };
+    let before = sessions(wires(&stage.bed)?);
+    for (turn, (name, inflict, repair)) in FAULTS.into_iter().enumerate() {
+        let owner = wires(&stage.bed)?[turn % 2].owner.get() as u8;
+        stage.event(|bed| {
+            traffic.take_longest_gap();
+            inflict(bed, switch, owner)
+        })?;
+        // The switch remembers a host for five minutes, so only an announcement can make this succeed.
+        traffic.wait_for_all()?;
+        stage.note(format!(
+            "{name}: {} ms to a silent host",
+            traffic.take_longest_gap().as_millis()
+        ));
+        repair(&mut stage.bed, switch, owner)?;
+        stage.restore()?;
+        traffic.wait_for_all()?;
+    }
+    let after = sessions(wires(&stage.bed)?);
+    Ok(expect_that(before == after, || {
+        format!("the pseudowires' sessions {before:?} have become {after:?}")
+    })?)
+}
+
+/// Waits until both are up, and node 1 knows both far hosts of each.
+fn wires(bed: &Bed) -> Result<Vec<EthernetInfo>> {
+    Ok(retry(|| {
+        let answer = bed.nodes[&1].ask(&["pseudowires"]).map_err(LabError::unmet)?;
+        let wires: Vec<EthernetInfo> = serde_json::from_value(answer).map_err(LabError::unmet)?;
+        expect_that(
+            wires.iter().all(|wire| wire.is_up() && wire.addresses == 2),
+            || format!("{wires:?}"),
+        )?;
+        Ok(wires)
+    })?)
+}
+
+/// A bridge with a port for each node, and one that leads to the interface `host`.
+fn build_switch(bed: &Bed) -> Result<Namespace> {
+    let switch = Namespace::create("switch")?;
+    switch.ip("link add bridge type bridge mcast_snooping 0")?;
+    switch.ip("link set bridge addrgenmode none")?;
+    switch.ip("link set bridge up")?;
+    cable(&switch, &switch, "host", "n0")?;
+    for (id, node) in &bed.nodes {
+        cable(&node.namespace, &switch, "trunk", &format!("n{id}"))?;
+    }
+    for id in bed.nodes.keys().chain(&[0]) {
+        switch.ip(&format!("link set n{id} master bridge"))?;
+    }
+    Ok(switch)
+}
+
+fn start_far_end(bed: &Bed, switch: &Namespace) -> Result<NodeUnderTest> {
+    bed.lac.ip(&format!("addr add {PEER}/32 dev lo"))?;
+    cable(&bed.lac, switch, "trunk", "far")?;
+    let settings = Settings {
+        shards: 1,
+        tun: "never",
+        listen: Some(SocketAddr::from((PEER, 1701))),
+        launcher: ["ip", "netns", "exec", bed.lac.name()].map(str::to_owned).to_vec(),
+        lac: "host_name = '*'\nversions = [3]",
+        sections: "[[pseudowire]]\nname = 'dialled'\ntrunk = 'trunk'\nvlan = 5\nlac = 'any'\nbroadcast_rate = 100000\n".to_owned(),
+        ..Settings::default()
+    };
+    let mut node = NodeUnderTest::with(bed.program(), &settings)?;
+    node.daemon.start().map_err(LabError::unmet)?;
+    Ok(node)
+}
+
+fn set_link(switch: &Namespace, node: u8, state: &str) -> Result<()> {
+    Ok(switch.ip(&format!("link set n{node} {state}")).map(drop)?)
+}

@@ -1,0 +1,31 @@
+//! Static Ethernet pseudowires with the Linux kernel's `l2tp_eth`, which is the only peer here that checks sequence numbers.
+
+use std::path::Path;
+use std::time::Duration;
+
+use crate::lab::emulated::Machine;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::suites::cargo::transcribe;
+
+const MODULES: &[&str] = &[
+    "net/ipv4/udp_tunnel",
+    "net/ipv6/ip6_udp_tunnel",
+    "net/l2tp/l2tp_core",
+    "net/l2tp/l2tp_netlink",
+    "net/l2tp/l2tp_eth",
+    "net/l2tp/l2tp_ip",
+];
+
+const LIMIT: Duration = Duration::from_secs(900);
+
+pub fn with_sequence_numbers(program: &Path) -> Result<()> {
+    let folder = tempfile::tempdir().map_err(LabError::unmet)?;
+    let machine = Machine::prepare()?
+        .with_program("holdfast", program)
+        .with_modules(MODULES);
+    let (_, output) = transcribe(
+        &mut machine.script(include_str!("linux.sh"), folder.path())?,
+        LIMIT,
+    );
+    expect_that(output.contains("all pseudowires work"), || output.clone())
+}

@@ -1,0 +1,129 @@
+//! Static Ethernet pseudowires with QEMU, which joins each of them to a TAP interface in `near`.
+
+use std::io::{Read, Write};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use super::bed::Bed;
+use crate::lab::capture::retry;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::lab::ethernet::cable;
+use crate::lab::namespace::Namespace;
+use crate::lab::process::{ProcessGroup, run};
+use crate::node_config::Settings;
+
+/// Holdfast's keys, and QEMU's options for the same pseudowire.
+type Wire = (&'static str, &'static str);
+
+const UDP: Wire = (
+    "signalling = 'static'\npeer_port = 1702\nsend_session_id = 7\nreceive_session_id = 1",
+    "udp=on,srcport=1702,dstport=1701,txsession=1,rxsession=7",
+);
+const IP: Wire = (
+    "signalling = 'static'\ntransport = 'ip'\nsend_session_id = 8\nreceive_session_id = 70000\nsublayer = true\n\
+     send_cookie = '11223344'\nreceive_cookie = '0xaabbccdd'",
+    "txsession=70000,rxsession=8,txcookie=0xaabbccdd,rxcookie=0x11223344,counter=on",
+);
+/// QEMU sends the previous cookie, and any Session ID (V-47).
+const KEYED: Wire = (
+    "signalling = 'keyed'\nsource = '2001:db8::2'\nsend_cookie = '1112131415161718'\nreceive_cookie = 'ffffffffffffffff'\n\
+     previous_receive_cookie = '0102030405060708'",
+    "txsession=0x12345678,rxsession=0xffffffff,cookie64=on,txcookie=0x0102030405060708,rxcookie=0x1112131415161718",
+);
+
+const TRANSFER: usize = 3_000_000;
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Each pseudowire ends on a whole port, behind which `lan` has a host.
+pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
+    let (bed, lan) = (Bed::build(program, is_ipv6)?, Namespace::create("lan")?);
+    let (mut sections, mut peers) = (String::new(), Vec::new());
+    for (number, (keys, options)) in [UDP, if is_ipv6 { KEYED } else { IP }].into_iter().enumerate() {
+        let port = format!("port{number}");
+        cable(&bed.far, &lan, &port, &port)?;
+        lan.ip(&format!("link set {port} mtu 1500"))?;
+        lan.ip(&format!("addr add 10.9.{number}.2/24 dev {port}"))?;
+        sections += &format!(
+            "[[pseudowire]]\nname = 'w{number}'\ntrunk = '{port}'\npeer = '{}'\n{keys}\n\n",
+            bed.ends[0]
+        );
+        peers.push(start(&bed.near, bed.ends, number, options)?);
+        bed.near
+            .ip(&format!("addr add 10.9.{number}.1/24 dev tap{number}"))?;
+    }
+    let mut node = bed.start(
+        1,
+        Settings {
+            sections,
+            ..Settings::default()
+        },
+    )?;
+    let played = (0..peers.len() as u8).try_for_each(|number| {
+        let [near, far] = [1, 2].map(|host| Ipv4Addr::new(10, 9, number, host));
+        retry(|| {
+            run(bed
+                .near
+                .command("ping")
+                .args(format!("-c 1 -W 1 -M do -s 1472 {far}").split(' ')))
+        })?;
+        transfer((&bed.near, &lan), far)?;
+        transfer((&lan, &bed.near), near)
+    });
+    played.map_err(|error| LabError::unmet(format!("{error}\n{}", node.daemon.tail())))?;
+    node.daemon.kill().map_err(LabError::unmet)?;
+    expect_host_hidden(&bed, &lan)
+}
+
+/// Starts QEMU as the peer of one pseudowire, from `ends[0]` to `ends[1]`, with the interface `tapNUMBER`.
+pub fn start(namespace: &Namespace, ends: [IpAddr; 2], number: usize, options: &str) -> Result<ProcessGroup> {
+    namespace.ip(&format!("tuntap add tap{number} mode tap"))?;
+    namespace.ip(&format!("link set tap{number} up"))?;
+    let family = if ends[0].is_ipv6() { "ipv6=on," } else { "" };
+    let netdevs = [
+        format!("tap,id=t,ifname=tap{number},script=no,downscript=no"),
+        format!("l2tpv3,id=l,{family}src={},dst={},{options}", ends[0], ends[1]),
+        "hubport,id=h0,hubid=0,netdev=t".to_owned(),
+        "hubport,id=h1,hubid=0,netdev=l".to_owned(),
+    ];
+    let mut qemu = namespace.command("qemu-system-x86_64");
+    qemu.args("-M none -nodefaults -display none".split(' '))
+        .stderr(Stdio::null());
+    ProcessGroup::spawn(qemu.args(netdevs.iter().flat_map(|netdev| ["-netdev", netdev])))
+}
+
+/// From `lan`, the kernel sends large frames with unfinished checksums, which Holdfast must cut.
+fn transfer((from, to): (&Namespace, &Namespace), address: Ipv4Addr) -> Result<()> {
+    let sent: Vec<u8> = (0..TRANSFER).map(|at| (at % 251) as u8).collect();
+    let listener = to
+        .enter(|| TcpListener::bind((address, 0)))?
+        .map_err(LabError::unmet)?;
+    let address: SocketAddr = listener.local_addr().map_err(LabError::unmet)?;
+    let mut sender = from
+        .enter(|| TcpStream::connect_timeout(&address, TIMEOUT))?
+        .map_err(LabError::unmet)?;
+    let mut received = vec![0; TRANSFER];
+    let moved = std::thread::scope(|scope| {
+        let (mut receiver, _) = listener.accept()?;
+        receiver.set_read_timeout(Some(TIMEOUT))?;
+        sender.set_write_timeout(Some(TIMEOUT))?;
+        scope.spawn(|| sender.write_all(&sent));
+        receiver.read_exact(&mut received)
+    });
+    moved.map_err(|error| LabError::unmet(format!("TCP to {address}: {error}")))?;
+    expect_that(received == sent, || {
+        format!("TCP to {address} has changed the data")
+    })
+}
+
+/// Linux answers ARP for any of its addresses on any interface. It must not on a pseudowire's port, even without the daemon.
+fn expect_host_hidden(bed: &Bed, lan: &Namespace) -> Result<()> {
+    bed.far.ip("addr add 10.9.0.99/32 dev lo")?;
+    bed.far.ip("route add 10.9.0.0/24 dev port0")?;
+    let pinged = run(lan.command("ping").args("-c 1 -W 0.5 10.9.0.99".split(' ')));
+    let neighbour = lan.ip("neigh show 10.9.0.99")?;
+    expect_that(pinged.is_err() && !neighbour.contains("lladdr"), || {
+        format!("the node's host answers on the port: {neighbour}")
+    })
+}
