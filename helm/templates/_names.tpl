@@ -88,8 +88,9 @@ template:
     securityContext: {{- include "holdfast.podSecurity" . | nindent 6 }}
 {{- end }}
 
-{{/* Not empty if the configuration uses L2TPv3 over IP protocol 115. */}}
-{{- define "holdfast.usesIpTransport" -}}
+{{/* Not empty if the configuration uses L2TPv3 over IP protocol 115, or Ethernet pseudowires. */}}
+{{- define "holdfast.usesRawSockets" -}}
+{{- if .Values.config.pseudowire }}yes{{ end -}}
 {{- if dig "l2tp" "over_ip" true .Values.config -}}
 {{- range .Values.config.lac }}{{ if has "3" (toStrings (.versions | default list)) }}yes{{ end }}{{ end -}}
 {{- end -}}

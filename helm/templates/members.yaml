@@ -125,10 +125,10 @@ spec:
             preStop:
               exec:
                 command: [/usr/bin/holdfast, cluster, turn, --patience={{ $patience }}s]
-          # Only the fast path needs BPF and PERFMON, and only L2TPv3 over IP needs NET_RAW.
+          # Only the fast path needs BPF and PERFMON, and only L2TPv3 over IP and pseudowires need NET_RAW.
           securityContext:
             {{- include "holdfast.noPrivileges" . | nindent 12 }}
-              add: [NET_ADMIN, BPF, PERFMON{{ if include "holdfast.usesIpTransport" . }}, NET_RAW{{ end }}]
+              add: [NET_ADMIN, BPF, PERFMON{{ if include "holdfast.usesRawSockets" . }}, NET_RAW{{ end }}]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - name: configuration

@@ -7,6 +7,7 @@
  * teaches it to the other, or has it go up here.
  *
  * The licence is that which the kernel demands of a program that asks for its routes. */
+#include "ethernet.h"
 #include "limits.h"
 #include "outer.h"
 #include "sum.h"
@@ -88,39 +89,6 @@ static __always_inline enum outcome find_core(struct xdp_md *ctx, struct hop *ho
 	return ask_route(ctx, hop, tun);
 }
 
-/* Some drivers, such as bnxt_en, do not pad the frames that XDP gives them. The kernel fills the new bytes with zeros. Frames to
- * subscribers need no padding, because their headers alone are long enough. */
-static __always_inline void pad(struct xdp_md *ctx)
-{
-	int missing = ETH_ZLEN - (int)bpf_xdp_get_buff_len(ctx);
-
-	if (missing > 0)
-		bpf_xdp_adjust_tail(ctx, missing);
-}
-
-static __always_inline int send(const struct hop *hop, enum outcome outcome)
-{
-	note(outcome);
-	return bpf_redirect_map(&ports, hop->exit.port, 0);
-}
-
-/* Before the frame is written: an atomic addition waits for all writes before it, and those to a frame take long. */
-static __always_inline void count(struct way *way, __u32 octets)
-{
-	__sync_fetch_and_add(&way->packets, 1);
-	__sync_fetch_and_add(&way->octets, octets);
-}
-
-static __always_inline void count_policed(const struct way *way)
-{
-	__u32 session = way->session;
-	__u64 *packets = bpf_map_lookup_elem(&policed, &session);
-
-	if (packets)
-		__sync_fetch_and_add(packets, 1);
-	note(RATE_UP);
-}
-
 /* A frame of a session that another LNS serves goes by another tunnel, as it is. */
 static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct frame *frame, const struct datagram *datagram, struct hop *hop, struct recent *recent)
 {
@@ -163,12 +131,14 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 
 	if (why != FAST)
 		goto slow;
+	if (datagram.way->traits & ETHERNET)
+		return carries_ethernet ? to_trunk(ctx, datagram.way, frame->ethernet + lead, datagram.octets - lead) : XDP_PASS;
 	if (datagram.way->traits & ONWARD) {
 		why = pass_on(ctx, frame, &datagram, &hop, recent);
 		if (why != FAST)
 			goto slow;
-		pad(ctx);
-		return send(&hop, ONWARD_TO);
+		pad(ctx, ETH_ZLEN);
+		return send(hop.exit.port, ONWARD_TO);
 	}
 	found.way = datagram.way;
 	at = ip + (lead & 127);
@@ -211,8 +181,8 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 	pass(packet, frame->end, &found);
 	if (!make_room(ctx, frame->ethernet + lead, hop.ethernet) || !begin(ctx, &hop, found.v6))
 		return XDP_ABORTED;
-	pad(ctx);
-	return send(&hop, FAST);
+	pad(ctx, ETH_ZLEN);
+	return send(hop.exit.port, FAST);
 slow:
 	note(why);
 	return XDP_PASS;
@@ -345,7 +315,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	ip = begin(ctx, &hop, found.way->traits & OUTER6);
 	if (!ip || !write_lead(ip, (void *)(long)ctx->data_end, &found, lead, recent))
 		return XDP_ABORTED;
-	return send(&hop, DOWN);
+	return send(hop.exit.port, DOWN);
 slow:
 	note(why);
 	return XDP_PASS;
@@ -370,6 +340,14 @@ static __always_inline void hear(const struct frame *frame)
 		__sync_fetch_and_add(count, 1);
 }
 
+/* Whether a packet is for this LNS. A subscriber may have pseudowires of its own over IP, whose Session IDs are not known here. */
+static __always_inline int is_l2tp(const struct frame *frame, const void *ip, const struct udphdr *udp, __u8 protocol)
+{
+	if (protocol == IPPROTO_UDP)
+		return udp->dest == listen_port;
+	return find_by_ids((const void *)udp) || find_static(ip, frame->kind == bpf_htons(ETH_P_IPV6), 0, (const void *)udp);
+}
+
 /* "frags": it may be shown the first piece of a frame alone. Drivers refuse other programs at an MTU beyond a page of memory. */
 SEC("xdp.frags")
 int fast(struct xdp_md *ctx)
@@ -387,6 +365,8 @@ int fast(struct xdp_md *ctx)
 	hear(&frame);
 	/* A switch also floods frames that are for other hosts. */
 	address = bpf_map_lookup_elem(&own, &card);
+	if (!address && carries_ethernet)
+		return from_trunk(ctx);
 	if (!address || (*(__u64 *)frame.data & 0xffffffffffffULL) != *address)
 		goto other;
 	ip = frame.data + frame.ethernet;
@@ -415,8 +395,7 @@ int fast(struct xdp_md *ctx)
 	}
 	if (protocol == IPPROTO_UDP || protocol == IPPROTO_L2TPV3) {
 		const struct udphdr *udp = ip + length;
-		/* A subscriber may have pseudowires of its own, whose Session IDs are not known here. */
-		if ((void *)(udp + 1) <= frame.end && (protocol == IPPROTO_UDP ? udp->dest == listen_port : !!find_by_ids((const void *)udp)))
+		if ((void *)(udp + 1) <= frame.end && is_l2tp(&frame, ip, udp, protocol))
 			return up(ctx, &frame, ip, udp, protocol != IPPROTO_UDP, recent);
 	}
 	return down(ctx, &frame, ip, recent);

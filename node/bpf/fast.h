@@ -15,6 +15,8 @@ enum trait {
 	OUTER6 = 8,	/* IPv6 outside: the addresses stand in `ends6` */
 	VERSION_3 = 16,	/* L2TPv3: `ids` are the halves of a Session ID */
 	OVER_IP = 32,	/* IP protocol 115 instead of UDP */
+	ETHERNET = 64,	/* an Ethernet pseudowire: `inner` is the number of its trunk, and `filters` its VLAN ID or 0 */
+	CARRIES_TAG = 128,	/* the VLAN's tag crosses the pseudowire */
 };
 
 /* One way of a session, from the subscriber or to him: all that a packet needs, and its counters, in one cache line. */
@@ -68,6 +70,21 @@ struct list {
 struct exit {
 	__u32 port;
 	__be16 is_tagged, tag;
+};
+
+/* An interface on which Ethernet pseudowires end. */
+struct trunk {
+	__u32 number;		/* its position in `[tun] fast_path` */
+	__u32 port;		/* 0: its frames take the slow path */
+	__u32 mtu;
+	__u32 is_whole;		/* whether one pseudowire has the whole port */
+};
+
+/* Identifies the data messages of a static pseudowire. A keyed one has both addresses, and any other has no `own`. */
+struct static_key {
+	__be32 peer[4], own[4];	/* an IPv4 address is mapped: ::ffff:a.b.c.d */
+	__be32 id;
+	__be16 port, zero;
 };
 
 /* What became of a packet. Up to `MARKS` why it was left to the slow path, but for `FAST`: from a subscriber to the core. */

@@ -38,6 +38,23 @@ static __always_inline int may_receive(struct way *way, __u32 octets)
 	return !way->price || take(way, octets, (__u64)way->burst << BURST_SHIFT >> 1);
 }
 
+/* Before the frame is written: an atomic addition waits for all writes before it, and those to a frame take long. */
+static __always_inline void count(struct way *way, __u32 octets)
+{
+	__sync_fetch_and_add(&way->packets, 1);
+	__sync_fetch_and_add(&way->octets, octets);
+}
+
+static __always_inline void count_policed(const struct way *way)
+{
+	__u32 session = way->session;
+	__u64 *packets = bpf_map_lookup_elem(&policed, &session);
+
+	if (packets)
+		__sync_fetch_and_add(packets, 1);
+	note(RATE_UP);
+}
+
 /* What rules look at. */
 struct flow {
 	__be32 near[4], far[4];

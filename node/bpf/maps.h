@@ -18,11 +18,14 @@
 #define PORTS_MAX 64
 #define EXITS_MAX 4096
 #define NEIGHBOURS_MAX 8192
+#define CIRCUITS_MAX 16384
 
 /* The port at which LACs reach us; set before the program is loaded. */
 const volatile __be16 listen_port = 0;
 /* The interface by which subscribers' packets come into the kernel's routing on the slow path. */
 const volatile __u32 tun = 0;
+/* Whether the program forwards Ethernet pseudowires. If not, the verifier removes that code. */
+const volatile __u8 carries_ethernet = 0;
 
 /* A slot is written before anything names it and, but for what is counted, never changed while something does: a session that changes gets
  * others. So nobody ever reads half a session. */
@@ -116,6 +119,40 @@ struct {
 	__type(key, __u32);
 	__type(value, struct extras);
 } extras SEC(".maps");
+
+/* From the key of a static pseudowire to its upstream way. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, CIRCUITS_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct static_key);
+	__type(value, __u32);
+} by_peer SEC(".maps");
+
+/* From `trunk number << 16 | VLAN ID` to the downstream way of a pseudowire. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, CIRCUITS_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, __u32);
+	__type(value, __u32);
+} by_vlan SEC(".maps");
+
+/* The trunks, by number. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, PORTS_MAX);
+	__type(key, __u32);
+	__type(value, struct trunk);
+} trunks SEC(".maps");
+
+/* From the interface on which a trunk's frames arrive to its number. Such an interface is never in `own`. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, PORTS_MAX);
+	__type(key, __u32);
+	__type(value, __u32);
+} trunk_of SEC(".maps");
 
 /* Which list has the rules of filters, by their number, the direction (1 from the subscriber) and whether it is IPv6. */
 struct {

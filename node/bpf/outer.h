@@ -64,6 +64,7 @@ struct hop {
 	struct bpf_fib_lookup fib;
 	struct exit exit;
 	__u32 ethernet;
+	__u32 is_from_trunk;	/* the kernel would not route what is inside, so it has no say in it */
 };
 
 static __always_inline enum outcome leave_by(struct hop *hop, const struct exit *exit)
@@ -140,6 +141,22 @@ static __always_inline void *begin(struct xdp_md *ctx, const struct hop *hop, in
 	return tag + 2;
 }
 
+/* Some drivers, such as bnxt_en, do not pad the frames that XDP gives them. The kernel fills the new bytes with zeros. Frames to
+ * subscribers need no padding, because their headers alone are long enough. */
+static __always_inline void pad(struct xdp_md *ctx, int least)
+{
+	int missing = least - (int)bpf_xdp_get_buff_len(ctx);
+
+	if (missing > 0)
+		bpf_xdp_adjust_tail(ctx, missing);
+}
+
+static __always_inline int send(__u32 port, enum outcome outcome)
+{
+	note(outcome);
+	return bpf_redirect_map(&ports, port, 0);
+}
+
 /* A datagram of a LAC, or of another LNS. */
 struct datagram {
 	__u32 octets;		/* of the IP packet that it is */
@@ -175,6 +192,30 @@ static __always_inline int has_extras(const __be32 *words, const struct way *way
 	known = bpf_map_lookup_elem(&extras, &way->session);
 	return known && words[0] == known->from[0] && (way->words < 2 || words[1] == known->from[1]) &&
 	       (way->words < 3 || words[2] == known->from[2]);
+}
+
+/* The static pseudowire of an L2TPv3 message with this Session ID. The caller must check the way's addresses and port. */
+static __always_inline struct way *find_static(const void *ip, int v6, __be16 port, const __be16 *ids)
+{
+	const struct ipv6hdr *ip6 = ip;
+	struct static_key key = { .id = *(const __be32 *)ids, .port = port };
+	struct way *way;
+
+	if (!carries_ethernet || !key.id)
+		return 0;
+	if (v6) {
+		__builtin_memcpy(key.peer, &ip6->saddr, 16);
+	} else {
+		key.peer[2] = bpf_htonl(0xffff);
+		key.peer[3] = ((const struct iphdr *)ip)->saddr;
+	}
+	way = find(&by_peer, &key);
+	if (!way && v6 && !port) {
+		__builtin_memcpy(key.own, &ip6->daddr, 16);
+		key.id = 0;
+		way = find(&by_peer, &key);
+	}
+	return way && (way->ids[0] | (__u32)way->ids[1] << 16) == key.id ? way : 0;
 }
 
 /* Data of L2TPv2 with or without Length, or of L2TPv3; with numbers, an offset or priority it goes up. `udp` stands behind `ip`, and is
@@ -215,7 +256,10 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 		ids += 2;
 		datagram->lead += 2;
 	}
-	datagram->way = find_by_ids((const __be16 *)ids);
+	if (traits)
+		datagram->way = find_static(ip, datagram->v6, datagram->over_ip ? 0 : udp->source, (const __be16 *)ids);
+	if (!datagram->way)
+		datagram->way = find_by_ids((const __be16 *)ids);
 	if (!datagram->way)
 		return NO_SESSION;
 	if (!is_from_peer(ip, datagram->way, datagram->v6) || (datagram->way->traits & (VERSION_3 | OVER_IP)) != traits)
@@ -252,6 +296,8 @@ static __always_inline enum outcome ask_own_route(struct xdp_md *ctx, struct hop
 	struct bpf_fib_lookup ingress = hop->fib;
 	int found;
 
+	if (hop->is_from_trunk)
+		return ask_route(ctx, hop, LOOPBACK);
 	/* If the host blocks forwarding from that interface (disabled, `prohibit`, an isolated VRF), the kernel decides. */
 	ingress.ifindex = ctx->ingress_ifindex;
 	found = bpf_fib_lookup(ctx, &ingress, sizeof(ingress), 0);

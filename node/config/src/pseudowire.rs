@@ -51,7 +51,7 @@ section! {
         /// `"keyed"`, which is keyed IPv6 (RFC 8159).
         signalling: Signalling = value().default("answer"),
         /// With `"answer"` and `"dial"`: the `[[lac]]` that describes the peer and holds its secret.
-        lac: Option<String> = name::<64>().example("far").optional("none"),
+        lac: Option<String> = name::<64>().example("branch").optional("none"),
         /// The peer's address. Only `"answer"` can do without it.
         peer: Option<IpAddr> = value().example("198.51.100.7").optional("any address of `lac`"),
         /// The peer's UDP port, unless the peer calls.
@@ -316,18 +316,11 @@ pub(super) fn check(config: &Config, reader: &Reader) {
             mistake("trunk", text);
         }
         used.insert(wire.vlan, &wire.name);
-        if config
-            .tun
-            .fast_path
-            .iter()
-            .flatten()
-            .chain([&config.tun.name])
-            .any(|name| *name == wire.trunk)
-        {
+        if config.tun.name == wire.trunk {
             mistake(
                 "trunk",
                 format!(
-                    "{} is used in [tun]; use a separate interface as the trunk",
+                    "{} is the TUN device; use a separate interface as the trunk",
                     wire.trunk
                 ),
             );

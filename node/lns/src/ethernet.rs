@@ -35,6 +35,8 @@ pub struct Circuit {
     pub accounting: String,
     /// The session to request. For a static pseudowire, all of its state.
     pub wire: Pseudowire,
+    /// Where the sequence numbers of a new static session begin. Its peer cannot be told that the session is new.
+    pub first_number: u64,
     /// The length of the cookie that a signalling peer must send; see [`crate::v3::mirror`].
     pub cookie: Option<crate::v3::CookieLength>,
 }

@@ -1,24 +1,19 @@
 //! What a member does so that its Ethernet pseudowires outlive it or its trunk: it tells the others which hosts are behind
 //! them, and hands them over to a member that can use the trunk.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::L2TPV3_FROM;
-use holdfast_cluster::table::preferred_owner;
-use holdfast_protocol::Group;
 use tokio::time::sleep;
 
 use super::handover;
 use crate::actors::context::Shared;
-use crate::dataplane::ethernet::Attachment;
 use crate::io::clock;
-use crate::lns::ethernet;
 use crate::members::{Members, trunks};
 use crate::metrics::Counter;
-use crate::table::circuits::{CircuitStatus, TrunkFaults, TrunkView};
+use crate::table::circuits::CircuitStatus;
+use crate::table::trunk_moves;
 
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -89,13 +84,10 @@ pub async fn hand_over(shared: Arc<Shared>) {
         let Some(view) = view.filter(|view| view.own.0.values().any(|faults| !faults.is_empty())) else {
             continue;
         };
-        let fit = members.fit(view.others.keys().copied().collect());
-        let mut moves = BTreeMap::<_, Vec<u32>>::new();
-        for (group, needs) in own_attachments(&shared) {
-            if let Some(to) = better_owner(group, &needs, &view, &fit) {
-                moves.entry(to).or_default().push(group.get().into());
-            }
-        }
+        // A member that is worse off than this one would have to hand the groups back at once.
+        let me = shared.table.published().me();
+        let fit = members.fit(view.others.keys().copied().chain([me]).collect());
+        let moves = trunk_moves::due(&shared.directory, shared.table.published(), &view, &fit);
         if !moves.is_empty() {
             tracing::warn!("this node cannot use a trunk; handing its pseudowires over to members that can");
             shared.metrics.count(Counter::TrunkHandovers);
@@ -103,81 +95,5 @@ pub async fn hand_over(shared: Arc<Shared>) {
                 tracing::warn!(%error, "cannot hand over the pseudowires");
             }
         }
-    }
-}
-
-fn own_attachments(shared: &Shared) -> BTreeMap<Group, Vec<Attachment>> {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
-    let sessions = shared
-        .directory
-        .circuits()
-        .all()
-        .into_iter()
-        .flat_map(|(_, status)| status.sessions);
-    for (_, (tunnel, session)) in sessions.filter(|(_, ids)| shared.table.published().owns(ids.0)) {
-        let row = shared
-            .directory
-            .session(tunnel, session)
-            .and_then(|facts| facts.row.ethernet());
-        groups
-            .entry(tunnel.group())
-            .or_default()
-            .extend(row.as_ref().map(ethernet::attachment));
-    }
-    groups
-}
-
-/// A member that can use more of these attachments, and all that this node can. A group therefore never comes back by itself.
-fn better_owner(group: Group, needs: &[Attachment], view: &TrunkView, fit: &[NodeId]) -> Option<NodeId> {
-    let usable = |faults: &TrunkFaults| {
-        needs
-            .iter()
-            .filter(|attachment| faults.of(attachment).is_none())
-            .collect::<BTreeSet<_>>()
-    };
-    let own = usable(&view.own);
-    let is_better = |node: &NodeId| {
-        view.others
-            .get(node)
-            .map(usable)
-            .is_some_and(|theirs| theirs.len() > own.len() && theirs.is_superset(&own))
-    };
-    preferred_owner(group, fit.iter().copied().filter(is_better))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn lacking(trunks: &[&str]) -> TrunkFaults {
-        let faults = |name: &str| {
-            trunks
-                .contains(&name)
-                .then(|| (TrunkFaults::ALL, "is down".to_owned()))
-                .into_iter()
-                .collect()
-        };
-        TrunkFaults(["a", "b"].map(|name| (name.into(), faults(name))).into())
-    }
-
-    #[test]
-    fn a_group_moves_only_to_a_member_that_loses_none_of_its_pseudowires() {
-        let needs = ["a", "b"].map(|trunk| Attachment {
-            trunk: trunk.into(),
-            vlan: None,
-        });
-        let node = NodeId::new(2);
-        let moves = |own: &[&str], theirs: &[&str], fit: &[NodeId]| {
-            let view = TrunkView {
-                own: lacking(own),
-                others: [(node, lacking(theirs))].into(),
-            };
-            better_owner(Group::new(1), &needs, &view, fit) == Some(node)
-        };
-        assert!(moves(&["a"], &[], &[node]) && moves(&["a", "b"], &["a"], &[node]));
-        assert!(
-            !moves(&["a"], &["b"], &[node]) && !moves(&["a"], &["a"], &[node]) && !moves(&[], &[], &[node])
-        );
-        assert!(!moves(&["a"], &[], &[]));
     }
 }

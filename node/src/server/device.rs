@@ -173,6 +173,7 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
         tun: &config.tun.name,
         listen: dataplane.addresses(),
         expected: &Expected::of(config),
+        is_standalone: config.cluster.is_none(),
         simulates_resets: std::env::var("HOLDFAST_FAULT_INJECTION").is_ok_and(|fault| fault == "link-resets"),
     };
     dataplane.start_fast_path(place, succession);

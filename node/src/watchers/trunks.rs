@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::time::MissedTickBehavior;
 
@@ -17,6 +17,9 @@ use crate::table::circuits::{TrunkFaults, TrunkView};
 use crate::throttled;
 
 const LOOK: Duration = Duration::from_millis(100);
+
+/// The port guard is installed again after this long, because a reload of the firewall can remove it.
+const GUARD_AGAIN: Duration = Duration::from_secs(10);
 
 /// The VLANs that the pseudowires need on each trunk. A whole port has none.
 type Needs = BTreeMap<Arc<str>, BTreeSet<Vlan>>;
@@ -35,8 +38,10 @@ struct Watch {
     sockets: BTreeMap<Arc<str>, Arc<TrunkSockets>>,
     /// Sockets that a packet thread may still use.
     retired: Vec<Arc<TrunkSockets>>,
-    /// The names and indexes of the ports that are guarded; `None` before the first success.
-    guarded: Option<Vec<(String, u32)>>,
+    /// The names and indexes of the ports that are guarded.
+    guarded: Vec<(String, u32)>,
+    /// `None` before the first success, and after a failure.
+    guarded_at: Option<Instant>,
     faults: TrunkFaults,
 }
 
@@ -108,7 +113,7 @@ impl Watch {
             |(name, old): (&Arc<str>, _)| self.sockets.get(name).is_some_and(|new| Arc::ptr_eq(old, new));
         if faults != self.faults || before.len() != self.sockets.len() || !before.iter().all(is_kept) {
             log_changes(&self.faults, &faults);
-            common.dataplane.trunks().set(self.usable(&faults));
+            common.dataplane.set_trunks(self.usable(&faults));
             let is_gone = |old: &Arc<TrunkSockets>| !self.sockets.values().any(|new| Arc::ptr_eq(old, new));
             self.retired.extend(before.into_values().filter(is_gone));
         }
@@ -135,14 +140,27 @@ impl Watch {
     /// Keeps the frames of whole ports away from the host. The kernel ignores tagged frames by itself.
     fn guard(&mut self, tun: &str, host: &Host, needs: &Needs) -> Result<(), String> {
         let whole = needs.iter().filter(|(_, vlans)| vlans.is_empty());
-        let ports = whole.filter_map(|(name, _)| host.usable(name, true).ok());
-        let ports: Vec<_> = ports.map(|link| (link.name.clone(), link.index)).collect();
-        if self.guarded.as_ref() == Some(&ports) {
+        // A port keeps its guard if it gets an address, which may have come from the customer.
+        let is_port = |link: &&Link| {
+            host.usable(&link.name, true).is_ok()
+                || self.guarded.iter().any(|(_, index)| *index == link.index)
+        };
+        let links = whole.filter_map(|(name, _)| host.links.iter().find(|link| *link.name == **name));
+        let ports: Vec<_> = links
+            .filter(is_port)
+            .map(|link| (link.name.clone(), link.index))
+            .collect();
+        if self.guarded == ports
+            && self
+                .guarded_at
+                .is_some_and(|at| ports.is_empty() || at.elapsed() < GUARD_AGAIN)
+        {
             return Ok(());
         }
         let names: Vec<&str> = ports.iter().map(|(name, _)| name.as_str()).collect();
         let guarded = guard_ports(tun, &names);
-        self.guarded = (guarded.is_ok() || ports.is_empty()).then_some(ports);
+        self.guarded_at = (guarded.is_ok() || ports.is_empty()).then(Instant::now);
+        self.guarded = ports;
         guarded.map_err(|error| format!("cannot be kept apart from the host with nftables: {error}; use a VLAN instead of the whole port"))
     }
 }

@@ -54,9 +54,10 @@ fn v_08_v_25_avps_of_version_2_and_a_router_id_of_0_are_accepted() {
     let mut peer = Peer::open(&message(0, (0, 0), 1, &identity(&old)), None).expect("acceptable");
     let sccrp = peer.take().remove(0);
     assert_eq!(
-        [60, 61, 62, 2].map(|number| sccrp.number(number)),
-        [Some(2), Some(OURS), Some(7), None]
+        [60, 61, 2].map(|number| sccrp.number(number)),
+        [Some(2), Some(OURS), None]
     );
+    assert_eq!(sccrp.get(0, 62), Some(&[0, 7, 0, 5, 0, 4][..]));
     let nameless = message(0, (0, 0), 1, &[avp(60, [192, 0, 2, 7]), avp(61, [1; 4])]);
     assert_eq!(
         Opening::of(&nameless).and_then(|opening| opening.host_name()),

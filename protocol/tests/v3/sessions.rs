@@ -184,6 +184,21 @@ fn v_34_v_36_v_52_what_cannot_be_served_is_refused() {
 }
 
 #[test]
+fn v_42_a_circuit_status_is_sent_only_for_a_connected_call() {
+    let mut peer = Peer::called(&[]);
+    assert!(peer.connection.send_circuit_status(SESSION, 0x0c).is_err());
+    peer.say(12, &ids(OUR_SESSION, &[]));
+    peer.connection
+        .send_circuit_status(SESSION, 0x0c)
+        .expect("it is connected");
+    let sli = peer.take().remove(0);
+    assert_eq!(
+        (sli.kind(), sli.number(63), sli.number(71)),
+        (16, Some(OUR_SESSION), Some(0x0c))
+    );
+}
+
+#[test]
 fn v_40_v_41_the_last_circuit_status_counts() {
     let mut peer = Peer::called(&[avp(71, [0, 2])]);
     assert!(!wire(&peer).is_active());
@@ -214,7 +229,7 @@ fn ended_calls_do_not_use_up_the_handles() {
             OURS,
             (ns, ns.wrapping_sub(1)),
             10,
-            &[avp(63, id.to_be_bytes()), avp(68, [0, 5])],
+            &[avp(63, id.to_be_bytes()), avp(68, [0, 6])],
         );
         peer.nr = 0;
         assert_eq!(peer.input(&refused)[0].number(64), Some(id));

@@ -54,6 +54,9 @@ pub struct Options {
     /// Measure the packet rates of MPPE and sequenced sessions in a cluster of two, in this many rounds (needs root)
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     anchored: Option<u8>,
+    /// Measure the frame rates of an Ethernet pseudowire, beside QEMU's, in this many rounds (needs root)
+    #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
+    ethernet: Option<u8>,
     /// Connect N sessions and their tunnels at once, as after an outage
     ///
     /// The benchmark runs first with a tenth of the sessions, then with all sessions on a fresh node.
@@ -101,7 +104,7 @@ impl Options {
         // What is measured is what users install.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
         let counts = [self.hold, self.cluster, self.outage];
-        if !self.setup && self.anchored.is_none() && counts == [None; 3] {
+        if !self.setup && self.anchored.or(self.ethernet).is_none() && counts == [None; 3] {
             return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
         }
         // The cluster sees to its namespaces itself.
@@ -141,6 +144,10 @@ impl Options {
             let result = path::anchored(&setting.program, usize::from(rounds))?;
             passed &= result.is_complete();
             self.print(&result)?;
+        }
+        if let Some(rounds) = self.ethernet {
+            crate::chaos::prepare()?;
+            self.print(&path::ethernet(&setting.program, usize::from(rounds))?)?;
         }
         Ok(if passed {
             ExitCode::SUCCESS

@@ -19,6 +19,7 @@ mod redial;
 mod relayed;
 pub mod service;
 mod subscriber;
+mod trunk;
 mod unique;
 mod ways;
 
@@ -64,6 +65,7 @@ pub struct Invariants {
     keys: keys::Keys,
     judged: judged::Judged,
     half_dead: half_dead::HalfDead,
+    trunk: trunk::Trunk,
     ways: ways::Ways,
 }
 
@@ -93,6 +95,7 @@ impl Invariants {
             one(&mut self.keys, world, fact)?;
             one(&mut self.judged, world, fact)?;
             one(&mut self.half_dead, world, fact)?;
+            one(&mut self.trunk, world, fact)?;
             one(&mut self.ways, world, fact)?;
         }
         Ok(())

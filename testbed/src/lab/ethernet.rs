@@ -1,6 +1,8 @@
 //! Raw Ethernet frames for the tests of pseudowires. The host's kernel may lack VLAN interfaces, so ports write their own tags.
 
 use std::io::Read;
+use std::net::IpAddr;
+use std::process::Stdio;
 
 use holdfast::api::EthernetInfo;
 use holdfast::io::trunk::link_address;
@@ -8,6 +10,7 @@ use socket2::{Domain, SockFilter, Socket, Type};
 
 use super::error::{LabError, Result, expect_that};
 use super::namespace::Namespace;
+use super::process::ProcessGroup;
 
 pub type Mac = [u8; 6];
 
@@ -91,6 +94,28 @@ pub fn cable(one: &Namespace, other: &Namespace, name: &str, other_name: &str) -
         namespace.ip(&format!("link set {name} up"))?;
     }
     Ok(())
+}
+
+/// Starts QEMU as the peer of one pseudowire, from `ends[0]` to `ends[1]`, with the interface `tapNUMBER`.
+pub fn start_qemu(
+    namespace: &Namespace,
+    ends: [IpAddr; 2],
+    number: usize,
+    options: &str,
+) -> Result<ProcessGroup> {
+    namespace.ip(&format!("tuntap add tap{number} mode tap"))?;
+    namespace.ip(&format!("link set tap{number} up"))?;
+    let family = if ends[0].is_ipv6() { "ipv6=on," } else { "" };
+    let netdevs = [
+        format!("tap,id=t,ifname=tap{number},script=no,downscript=no"),
+        format!("l2tpv3,id=l,{family}src={},dst={},{options}", ends[0], ends[1]),
+        "hubport,id=h0,hubid=0,netdev=t".to_owned(),
+        "hubport,id=h1,hubid=0,netdev=l".to_owned(),
+    ];
+    let mut qemu = namespace.command("qemu-system-x86_64");
+    qemu.args("-M none -nodefaults -display none".split(' '))
+        .stderr(Stdio::null());
+    ProcessGroup::spawn(qemu.args(netdevs.iter().flat_map(|netdev| ["-netdev", netdev])))
 }
 
 /// Fails unless the pseudowire with this name is up, or is down with `reason` in its text.

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use holdfast::config::Config;
 
+use super::node::trunks::TRUNK;
 use super::setup::Setup;
 use super::{far, lac};
 
@@ -60,6 +61,15 @@ pub fn of(setup: &Setup) -> Config {
             &format!(
                 "name = 'line{line}'\nendpoints = ['{far}']\n{login}\nipv6 = false\nkeepalive = '10m'\n{number}"
             ),
+        );
+    }
+    for vlan in 1..=setup.pseudowires {
+        let peer = format!(
+            "signalling = 'static'\npeer = '203.0.113.{vlan}'\nsend_session_id = 1\nreceive_session_id = 1"
+        );
+        section(
+            "[[pseudowire]]",
+            &format!("name = 'w{vlan}'\ntrunk = '{TRUNK}'\nvlan = {vlan}\n{peer}"),
         );
     }
     // One more LAC dials when the faults are over.

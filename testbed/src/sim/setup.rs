@@ -46,6 +46,8 @@ pub struct Setup {
     pub subscribers: usize,
     /// Lines that the cluster dials itself.
     pub lines: usize,
+    /// Static Ethernet pseudowires, on the VLANs from 1 on.
+    pub pseudowires: u16,
     /// Virtual time with faults; quiet time follows.
     pub troubled: Duration,
     /// Between the nodes.
@@ -115,6 +117,9 @@ impl Setup {
             lacs,
             subscribers,
             lines: Dice::new(seed, 8).index(3),
+            pseudowires: 2 * u16::from(
+                bug.map_or(Dice::new(seed, 12).happens(500), |bug| bug == Bug::TrunkShared),
+            ),
             onward: Dice::new(seed, 9).happens(500),
             troubled: Duration::from_secs(60 * minutes),
             inside: Weather {

@@ -285,6 +285,27 @@ fn a_former_owner_that_encrypts_is_found_in_ten_seeds() {
 }
 
 #[test]
+fn a_shared_trunk_is_found_in_ten_seeds() {
+    assert_eq!(found_by(Bug::TrunkShared, 10), "trunk");
+}
+
+/// The invariant allows a gap of one second.
+#[test]
+fn a_pulled_trunk_alone_costs_a_pseudowire_less_than_a_second() {
+    let run = run(&Setup {
+        pseudowires: 2,
+        fault_every: Duration::from_secs(100_000),
+        inside: Default::default(),
+        sick: false,
+        wayward: false,
+        reconfigured: false,
+        ..Setup::of_seed(1, Some(3), MINUTES, None)
+    });
+    assert!(run.failure.is_none(), "{:?}", run.failure);
+    assert!(run.metrics.get(Counter::TrunkHandovers) > 0);
+}
+
+#[test]
 fn an_unchecked_epoch_is_found_in_ten_seeds() {
     found_by(Bug::EpochUnchecked, 10);
 }

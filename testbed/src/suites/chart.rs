@@ -30,7 +30,7 @@ pub fn run(context: &Context) -> Outcome {
             ("right for Kubernetes", &|| chart.validate()),
             ("parts fit together", &|| chart.fits()),
             ("the budget protects the quorum", &|| chart.protects_quorum()),
-            ("NET_RAW only for L2TPv3 over IP", &|| chart.adds_net_raw()),
+            ("NET_RAW only where it is used", &|| chart.adds_net_raw()),
             ("mistakes are named", &|| chart.names_mistakes()),
             ("the manual's values", &|| chart.takes_the_manuals()),
         ];
@@ -138,6 +138,10 @@ impl Chart {
             (json!({"lac": lac(json!([2, 3]))}), true),
             (json!({"lac": lac(json!([3])), "l2tp": {"over_ip": false}}), false),
             (json!({"site": site}), true),
+            (
+                json!({"pseudowire": [{"name": "w", "trunk": "eth3", "signalling": "static"}]}),
+                true,
+            ),
         ];
         for (sections, expected) in cases {
             let mut values = values();

@@ -58,6 +58,10 @@ host_name = "modern"
 secret = "s"
 versions = [3]
 [[lac]]
+name = "branch"
+host_name = "branch"
+versions = [3]
+[[lac]]
 name = "far"
 host_name = "far"
 [[forward]]
@@ -87,6 +91,28 @@ lac = "near"
 call_number = "1"
 user = "rome"
 password = "x"
+[[pseudowire]]
+name = "dialled"
+trunk = "eth4"
+vlan = 7
+signalling = "dial"
+lac = "modern"
+peer = "198.51.100.9"
+[[pseudowire]]
+name = "fixed"
+trunk = "eth5"
+signalling = "static"
+peer = "198.51.100.8"
+send_session_id = 7
+receive_session_id = 7
+receive_cookie = "0000000000000007"
+[[pseudowire]]
+name = "filed"
+trunk = "eth6"
+signalling = "static"
+peer = "198.51.100.8"
+send_session_id = 8
+receive_session_id = 8
 [[user]]
 name = "ada"
 password = "x"

@@ -35,10 +35,8 @@ pub fn admit(
             let users = shared.subscribers.users.load();
             let mut earlier = shared.directory.latest_of_user(name, ids);
             let earlier = earlier.find(|(_, facts)| {
-                facts
-                    .row
-                    .user()
-                    .is_some_and(|user| users.same_user().matches(user, name))
+                let is_same = |user| users.same_user().matches(user, name);
+                facts.row.ethernet().is_none() && facts.row.user().is_some_and(is_same)
             });
             Ok(earlier.map(|((tunnel, session), facts)| SessionKey {
                 // The session table compares names byte by byte.

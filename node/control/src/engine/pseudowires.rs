@@ -11,6 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{TunnelState, Why};
 use holdfast_protocol::{SessionIds, TunnelId};
 
@@ -18,6 +19,7 @@ use super::dialler::{self, Target};
 use super::sites::{is_here, is_looked_after_by};
 use super::{ShardContext, SharedState, v3};
 use crate::config::{Config, PseudowireConfig, Signalling};
+use crate::dataplane::header;
 use crate::lns::ethernet::{self, STATIC_PREFIX};
 use crate::lns::patience::Patience;
 use crate::messages::TunnelOrder;
@@ -71,7 +73,7 @@ pub fn hindrance(shared: &SharedState, config: &Config, wire: &PseudowireConfig)
     if !v3::is_supported(shared) {
         return Some("a cluster member runs an older version that does not support L2TPv3");
     }
-    refusal(shared, config, wire.lac.as_deref()).map(|why| why.text())
+    refusal(shared, config, wire).map(|why| why.text())
 }
 
 /// The newest tunnel that can carry a pseudowire, or will once it is established.
@@ -83,11 +85,15 @@ pub fn carrier(
     let tunnels = shared.directory.circuits().tunnels(wire.peer?).into_iter();
     let tunnels = tunnels.filter_map(|id| Some((id, shared.directory.tunnel(id)?)));
     // Anybody can forge the SCCRQ of a half-open tunnel.
-    let is_proven = |facts: &TunnelFacts| {
-        facts.state == TunnelState::Established || facts.initiator == holdfast_cluster::Initiator::Local
+    let is_proven =
+        |facts: &TunnelFacts| facts.state == TunnelState::Established || facts.initiator == Initiator::Local;
+    // The peer may have opened its tunnel for something else, such as PPP. Then this side dials its own.
+    let has_refused = |id, facts: &TunnelFacts| {
+        facts.initiator == Initiator::Peer && shared.directory.circuits().has_refused(id)
     };
     tunnels
-        .filter(|(_, facts)| is_proven(facts) && can_carry(config, facts, wire))
+        .filter(|(id, facts)| is_proven(facts) && !has_refused(*id, facts))
+        .filter(|(_, facts)| can_carry(config, facts, wire) && is_as_dialled(facts, wire))
         .min_by_key(|(_, facts)| facts.state != TunnelState::Established)
 }
 
@@ -190,6 +196,8 @@ fn order(
     let (stored, requested) = (facts.row.ethernet()?, facts.row.pseudowire()?);
     let wanted = circuit(shared, config, wire);
     let is_same = can_carry(config, &carrier, wire)
+        && (!stored.is_dialled || is_as_dialled(&carrier, wire))
+        && facts.row.ppp.as_ref()?.identity.as_ref()?.server_group == wanted.accounting
         && ethernet::attachment(&stored) == wire.attachment()
         && requested.kind == u32::from(wanted.wire.kind)
         && (wire.is_static() || requested.remote_end_id.is_empty() || wire.has_id(&requested.remote_end_id));
@@ -210,8 +218,20 @@ fn can_carry(config: &Config, tunnel: &TunnelFacts, wire: &PseudowireConfig) -> 
             tunnel.profile.strip_prefix(STATIC_PREFIX) == Some(&wire.name)
                 && (tunnel.local, tunnel.peer) == static_ends(config, wire, peer)
         }
-        None => lac_of(tunnel).is_some_and(|lac| wire.is_for(lac, tunnel.peer.ip())),
+        None => lac_of(config, tunnel).is_some_and(|lac| wire.is_for(lac, tunnel.peer.ip())),
     }
+}
+
+/// `false` if this side has dialled the tunnel with another transport, port or source address than the pseudowire has.
+fn is_as_dialled(tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
+    let has_ends = || {
+        header::transport(&tunnel.peer) == wire.transport()
+            && tunnel.dialled_address().port() == wire.peer_port
+            && wire
+                .source
+                .is_none_or(|source| tunnel.local.is_some_and(|local| local.ip() == source))
+    };
+    wire.signalling != Signalling::Dial || tunnel.initiator == Initiator::Peer || has_ends()
 }
 
 fn static_ends(config: &Config, wire: &PseudowireConfig, peer: IpAddr) -> (Option<SocketAddr>, SocketAddr) {

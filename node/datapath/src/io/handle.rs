@@ -12,7 +12,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
-use super::fast::{FastError, FastPath, FastPathConfig, Succession};
+use super::fast::{FastError, FastPath, FastPathConfig, Succession, UsableTrunk};
 use super::inbound::Inbound;
 use super::mailbox::{self, Mailbox, Outgoing, Remote};
 use super::packet_loop::Shard;
@@ -20,7 +20,7 @@ use super::passage::{self, Entrance, Passage};
 use super::pulse::Pulses;
 use super::socket::SocketGroup;
 use super::tap::Tap;
-use super::trunk::Trunks;
+use super::trunk::{Trunk, Trunks};
 use super::tun::Tun;
 use crate::dataplane::uplink::Policy;
 use crate::dataplane::{SessionShared, ShardCounters, ShardTotals, TableUpdate};
@@ -241,6 +241,19 @@ impl Dataplane {
         &self.inner.trunks
     }
 
+    /// Both paths use these trunks from now on.
+    pub fn set_trunks(&self, usable: Vec<Trunk>) {
+        if let Some(fast) = self.fast() {
+            let faultless = usable.iter().filter(|trunk| trunk.refused.is_empty());
+            let trunk = |trunk: &Trunk| UsableTrunk {
+                interface: trunk.sockets.interface,
+                is_whole: trunk.sockets.is_whole,
+            };
+            fast.note_trunks(faultless.map(trunk).collect());
+        }
+        self.inner.trunks.set(usable);
+    }
+
     /// How many shards there are.
     pub fn shards(&self) -> usize {
         self.inner.links.len()
@@ -272,6 +285,9 @@ impl Dataplane {
                 self.shards(),
                 "counters are made for all shards"
             );
+        }
+        if let TableUpdate::Attach(_, false) = update {
+            self.inner.trunks.note_detach();
         }
         if let Some(fast) = self.fast() {
             fast.update(update.clone());

@@ -31,6 +31,7 @@ pub use lookup::{Found, Hop, INTERNET, INTERNET6};
 pub use neighbours::Neighbour;
 pub use port_guard::guard_ports;
 pub use untracked::Untracked;
+pub(in crate::io) use untracked::{NESTED, attributes};
 
 /// `rtm_protocol` of our routes, by which BIRD tells them from others'; unassigned in the kernel and in iproute2.
 pub const ROUTE_PROTOCOL: u8 = 171;

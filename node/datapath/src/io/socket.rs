@@ -97,8 +97,8 @@ impl ShardSocket {
     }
 
     /// See [`set_fragmenting`].
-    pub(crate) fn set_fragmenting(&self, fragments: bool) {
-        set_fragmenting(&self.socket, self.address.is_ipv6(), fragments).expect("the option was set before");
+    pub(crate) fn set_fragmenting(&self, size: Option<u16>) {
+        set_fragmenting(&self.socket, self.address.is_ipv6(), size).expect("the option was set before");
     }
 
     /// See [`report_marks`].
@@ -247,19 +247,18 @@ pub(super) fn set_filter(socket: &Socket, mut filter: Vec<libc::sock_filter>) ->
     )
 }
 
-/// Whether the kernel fragments a datagram that exceeds its route's MTU. Otherwise it refuses one that exceeds the interface's.
-/// In both cases it sets no DF bit.
-fn set_fragmenting(socket: &Socket, ipv6: bool, fragments: bool) -> io::Result<()> {
+/// With a `size`, the kernel fragments a datagram that exceeds its route's MTU or, in IPv6, that size. Without one, it refuses a
+/// datagram that exceeds the interface's MTU. In both cases it sets no DF bit.
+fn set_fragmenting(socket: &Socket, ipv6: bool, size: Option<u16>) -> io::Result<()> {
+    const IPV6_MTU_MIN: u16 = 1280;
     // Both families use the same values.
-    let mode = if fragments {
-        libc::IP_PMTUDISC_DONT
-    } else {
-        libc::IP_PMTUDISC_INTERFACE
-    };
-    match ipv6 {
-        true => set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, mode),
-        false => set_option(socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, mode),
+    let mode = size.map_or(libc::IP_PMTUDISC_INTERFACE, |_| libc::IP_PMTUDISC_DONT);
+    if !ipv6 {
+        return set_option(socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, mode);
     }
+    let size = libc::c_int::from(size.map_or(0, |size| size.max(IPV6_MTU_MIN)));
+    set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU, size)?;
+    set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, mode)
 }
 
 fn program(instructions: &mut [libc::sock_filter]) -> libc::sock_fprog {
@@ -370,7 +369,7 @@ fn set_options(socket: &Socket, ipv6: bool) -> io::Result<()> {
         set_option(socket, libc::IPPROTO_IP, libc::IP_PKTINFO, 1)?;
         set_option(socket, libc::IPPROTO_IP, libc::IP_RECVTOS, 1)?;
     }
-    set_fragmenting(socket, ipv6, false)?;
+    set_fragmenting(socket, ipv6, None)?;
     // With each message, how many had no room before it.
     set_option(socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
     enlarge_buffers(socket)

@@ -30,6 +30,8 @@ pub struct Trunks {
     usable: ArcSwap<Vec<Trunk>>,
     /// Milliseconds since boot.
     lease_until_ms: AtomicU64,
+    /// How often a pseudowire has been detached. It is counted before the packet threads get the update.
+    detaches: AtomicU64,
     /// Frames that have left in IP fragments, because the path to the peer is too small.
     pub fragmented: AtomicU64,
     /// Frames whose source address was not learned, because of `max_addresses`.
@@ -64,6 +66,7 @@ impl Default for Trunks {
         Self {
             usable: ArcSwap::default(),
             lease_until_ms: AtomicU64::new(u64::MAX),
+            detaches: AtomicU64::new(0),
             fragmented: AtomicU64::new(0),
             unlearned: AtomicU64::new(0),
             announced: AtomicU64::new(0),
@@ -73,7 +76,7 @@ impl Default for Trunks {
 
 impl Trunks {
     /// The packet threads use these from their next round on.
-    pub fn set(&self, usable: Vec<Trunk>) {
+    pub(crate) fn set(&self, usable: Vec<Trunk>) {
         self.usable.store(Arc::new(usable));
     }
 
@@ -85,6 +88,14 @@ impl Trunks {
 
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_until_ms.load(Acquire))
+    }
+
+    pub(crate) fn note_detach(&self) {
+        self.detaches.fetch_add(1, Release);
+    }
+
+    pub(crate) fn detaches(&self) -> u64 {
+        self.detaches.load(Acquire)
     }
 
     /// The current trunks, unless they are `known`.

@@ -23,11 +23,14 @@ use super::entry::TableUpdate;
 use super::protect::Protected;
 use super::routes::AssignedMap;
 use super::table::{ForwardingTable, Session};
+pub use circuits::CircuitKey;
+use circuits::Circuits;
 use lists::Lists;
 pub use lists::{List, XdpRule};
 use way::key;
 pub use way::{Ends6, Extras, FlowEntry, OUTER6, VERSION_3, Ways};
 
+mod circuits;
 mod lists;
 #[cfg(test)]
 mod tests;
@@ -53,6 +56,8 @@ pub enum Change {
     Address(Ipv4Addr, Option<u32>),
     /// The same of a prefix.
     Prefix(IpNet, Option<u32>),
+    /// A way of an Ethernet pseudowire.
+    Circuit(CircuitKey, Option<u32>),
     /// Nothing names this pair any more. It may be used again once no packet is on its way by it ([`Plan::free`]).
     Retire(u32, Arc<SessionShared>),
     /// These rules stand in a list from now on.
@@ -84,6 +89,7 @@ pub struct Plan {
     /// What this host takes itself, and its like. The kernel does not route it to a subscriber whose network lies around it.
     ours: BTreeSet<IpNet>,
     lists: Lists,
+    circuits: Circuits,
     /// Who goes the slow way for now, though he need not.
     left_out: Vec<SessionIds>,
     unused: Vec<u32>,
@@ -110,10 +116,21 @@ impl Plan {
             prefixes: BTreeMap::new(),
             ours: BTreeSet::new(),
             lists: Lists::default(),
+            circuits: Circuits::default(),
             left_out: Vec::new(),
             unused: Vec::new(),
             next: 0,
             changes: Vec::new(),
+        }
+    }
+
+    /// Also takes the Ethernet pseudowires that end on these interfaces. A cluster member has none, because its program would outlive
+    /// the process and loop the VLAN.
+    #[must_use]
+    pub fn with_trunks(self, trunks: &[String]) -> Self {
+        Self {
+            circuits: Circuits::on(trunks),
+            ..self
         }
     }
 
@@ -216,6 +233,7 @@ impl Plan {
             TableUpdate::RemoveSession(tunnel, session) | TableUpdate::Onward((tunnel, session), _) => {
                 BTreeSet::from([(*tunnel, *session)])
             }
+            TableUpdate::Circuit(ids, _) | TableUpdate::Attach(ids, _) => BTreeSet::from([*ids]),
             TableUpdate::Tunnel(entry) => self.sessions_of(entry.tunnel),
             TableUpdate::Path(tunnel) | TableUpdate::RemoveTunnel(tunnel) => self.sessions_of(*tunnel),
             TableUpdate::IpsecRules(_) => {
@@ -224,8 +242,6 @@ impl Plan {
             }
             TableUpdate::Filters(..)
             | TableUpdate::Anchor(..)
-            | TableUpdate::Circuit(..)
-            | TableUpdate::Attach(..)
             | TableUpdate::Protected(_)
             | TableUpdate::IpsecChannels(_) => BTreeSet::new(),
         }
@@ -256,10 +272,13 @@ impl Plan {
     fn settle(&mut self, ids: SessionIds) -> Option<Taken> {
         let key = key(ids);
         let is_left_out = self.left_out.binary_search(&ids).is_ok();
-        let wanted = self
-            .find(ids)
-            .filter(|_| !is_left_out)
-            .and_then(|session| Some((Ways::of(&self.table, session, self.port)?, session.shared.clone())));
+        let wanted = self.find(ids).filter(|_| !is_left_out).and_then(|session| {
+            let ways = Ways::of(&self.table, session, self.port)?;
+            Some((
+                self.circuits.complete(&self.table, session, ways)?,
+                session.shared.clone(),
+            ))
+        });
         let known = self.taken.get(&key);
         if let (Some((ways, shared)), Some(known)) = (&wanted, known)
             && ways.at(known.ways.pair()) == known.ways
@@ -274,12 +293,15 @@ impl Plan {
                 let ways = ways.at(pair);
                 self.changes.push(Change::Write(Box::new(ways), shared.clone()));
                 self.changes.push(Change::Ids(key.to_be_bytes(), Some(pair * 2)));
+                if let Some(circuit) = self.table.circuits().get(ids) {
+                    self.circuits.name(circuit, &ways, &mut self.changes);
+                }
                 self.taken.insert(key, Taken { ways, shared });
             }
             None if before.is_some() => self.changes.push(Change::Ids(key.to_be_bytes(), None)),
             None => {}
         }
-        before
+        before.inspect(|taken| self.circuits.forget(taken.ways.pair(), &mut self.changes))
     }
 
     fn draw(&mut self) -> Option<u32> {
@@ -297,7 +319,10 @@ impl Plan {
     fn slot_of(&self, index: u32) -> Option<u32> {
         let session = self.table.session(index);
         let tunnel = self.table.tunnel_of(session).id;
-        let taken = self.taken.get(&key((tunnel, session.id)))?;
+        let taken = self
+            .taken
+            .get(&key((tunnel, session.id)))
+            .filter(|_| !self.table.is_ethernet(session))?;
         Some(taken.ways.pair() * 2 + 1)
     }
 

@@ -37,7 +37,11 @@ impl Maps {
                 assert!(!self.names(pair), "a slot is retired while it has names");
                 return Some(pair);
             }
-            Change::Protected(_) | Change::List(..) | Change::Filters(..) | Change::RetireList(_) => {}
+            Change::Circuit(..)
+            | Change::Protected(_)
+            | Change::List(..)
+            | Change::Filters(..)
+            | Change::RetireList(_) => {}
         }
         for slot in self.slots().filter(|slot| *slot != SLOW) {
             assert!(self.ways.contains_key(&(slot / 2)));

@@ -21,6 +21,8 @@ pub const OUTER6: u8 = 8;
 /// The session uses L2TPv3.
 pub const VERSION_3: u8 = 16;
 const OVER_IP: u8 = 32;
+pub(super) const ETHERNET: u8 = 64;
+pub(super) const CARRIES_TAG: u8 = 128;
 
 /// Numbers of filters that have rules in the kernel; sessions with others go the slow way.
 pub const FILTERS_MAX: u16 = 1024;
@@ -90,13 +92,16 @@ pub struct Ways {
     pub ends: Option<Ends6>,
     /// Only if a direction has `words`.
     pub extras: Option<Extras>,
+    /// The local ID of the session's tunnel.
+    pub tunnel: u16,
 }
 
 impl Ways {
-    /// `None`: the session goes the slow way. `port` is where we listen.
+    /// `None`: the session goes the slow way. `port` is where we listen. A pseudowire's ways are completed by
+    /// [`super::circuits::Circuits::complete`].
     pub(super) fn of(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
-        let is_subscriber = !session.shared.is_line() && !table.is_ethernet(session);
+        let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);
         let is_plain = session.open && is_subscriber && session.filters < FILTERS_MAX;
         if session.is_anchored() || !(is_plain || onward.is_some()) || !table.is_active(session) {
             return None;
@@ -135,7 +140,12 @@ impl Ways {
                 traits: entry.traits | version,
                 ..entry
             });
-            Some(Self { both, ends, extras })
+            Some(Self {
+                both,
+                ends,
+                extras,
+                tunnel: tunnel.id.get(),
+            })
         };
         if let Some(to) = onward {
             let room = path::room(tunnel.shared.path_mtu(), path::overhead(&tunnel.peer));
@@ -168,12 +178,6 @@ impl Ways {
             entry.session = pair;
         }
         self
-    }
-
-    /// Our id of the session's tunnel.
-    pub fn tunnel(&self) -> u16 {
-        let [high, low, ..] = self.both[0].ids;
-        u16::from_be_bytes([high, low])
     }
 
     /// In which pair of slots they are.

@@ -137,12 +137,13 @@ fn shape(header: &VnetHeader, packet: &[u8], view: &View) -> Option<Split> {
         Kind::Udp => true,
     };
     let transport = usize::from(header.checksum_start);
-    // Extension headers of IPv6 may lie in between; where they end is the kernel's word.
-    let follows = if transport == view.header {
-        view.protocol == if udp { UDP } else { TCP }
+    // The kernel also merges TCP inside tunnels, whose inner headers would keep the wrong lengths.
+    let upper = if ipv4 {
+        Some((view.protocol, view.header))
     } else {
-        !ipv4 && transport > view.header
+        ip::upper_layer(packet, view)
     };
+    let follows = upper == Some((if udp { UDP } else { TCP }, transport));
     let fragment = ipv4 && ip::fragment_word(packet) != (false, 0);
     let checksum = usize::from(header.checksum_offset);
     if !header.needs_checksum || header.segment == 0 || !follows || fragment {

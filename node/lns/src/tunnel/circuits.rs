@@ -109,12 +109,16 @@ impl Tunnel {
         found.inspect_err(refuse).ok()
     }
 
-    pub(super) fn on_circuit_connected(&mut self, now: Now, session: SessionId, mut row: SessionRow) {
+    pub(super) fn on_circuit_connected(&mut self, now: Now, session: SessionId, row: SessionRow) {
+        self.open_from(now, session, row, 0);
+    }
+
+    fn open_from(&mut self, now: Now, session: SessionId, mut row: SessionRow, first_number: u64) {
         ethernet::open(now, &mut row);
         self.complete(session, &mut row);
         self.under_way.put(session, &row);
-        // Numbers begin at the end of the block that a node first sees. A row without a block makes them begin at 0.
-        row.sequence_reserved = 0;
+        // Numbers begin at the end of the block that a node first sees.
+        row.sequence_reserved = first_number;
         self.put_circuit(session, row.clone());
         if row.sequencing_required {
             self.put_with_next_block(session, row);
@@ -182,7 +186,7 @@ impl Tunnel {
         row.state = SessionState::Connected.into();
         circuit.write(&mut row);
         self.sessions.insert(session);
-        self.on_circuit_connected(now, session, row);
+        self.open_from(now, session, row, circuit.first_number);
         Some(session)
     }
 

@@ -488,7 +488,10 @@ impl Tunnel {
             return;
         }
         while let Some(datagram) = self.connection.poll_transmit(now.monotonic) {
-            self.transmit(datagram);
+            // A restored connection begins with an acknowledgement, which a static peer does not expect.
+            if self.purpose != Purpose::Static {
+                self.transmit(datagram);
+            }
         }
         self.watch_acknowledgements(now);
         let progress = self.connection.progress();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwapOption;
-use holdfast_cluster::records::{EthernetRow, Reason};
+use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
 use holdfast_protocol::{SessionIds, TunnelId};
 
 use crate::dataplane::ethernet::{Attachment, Stations};
@@ -28,6 +28,8 @@ struct Known {
     tunnels: BTreeMap<IpAddr, BTreeSet<(u64, TunnelId)>>,
     /// Why the last tunnel to a peer did not open.
     unreached: BTreeMap<IpAddr, Arc<Reason>>,
+    /// The tunnels in which the last request of this side has failed.
+    refusing: BTreeSet<TunnelId>,
     last_generation: u64,
 }
 
@@ -38,6 +40,8 @@ pub struct CircuitStatus {
     pub sessions: BTreeSet<(u64, SessionIds)>,
     /// Why the last one ended.
     pub last_end: Option<Arc<Reason>>,
+    /// The end of the sequence numbers that its earlier sessions have reserved.
+    pub numbers_used: u64,
     /// The hosts behind the peer. They outlast a session.
     pub stations: Option<Arc<Stations>>,
 }
@@ -127,6 +131,11 @@ impl CircuitIndex {
             .collect()
     }
 
+    /// Whether the last request of this side in a tunnel has failed, and dialling the peer has not failed since.
+    pub fn has_refused(&self, tunnel: TunnelId) -> bool {
+        self.lock().refusing.contains(&tunnel)
+    }
+
     /// Why the last tunnel to this peer did not open, unless one has opened since.
     pub fn unreached(&self, peer: IpAddr) -> Option<Arc<Reason>> {
         self.lock().unreached.get(&peer).cloned()
@@ -159,9 +168,12 @@ impl CircuitIndex {
     }
 
     /// Returns the pseudowire's stations.
-    pub(super) fn put(&self, ids: SessionIds, row: &EthernetRow) -> Arc<Stations> {
+    pub(super) fn put(&self, ids: SessionIds, row: &EthernetRow, is_open: bool) -> Arc<Stations> {
         self.note_change();
         let mut known = self.lock();
+        if is_open && !row.is_dialled {
+            known.refusing.remove(&ids.0);
+        }
         known.last_generation = known.last_generation.max(row.generation);
         let status = known.by_name.entry(row.name.clone()).or_default();
         status.sessions.insert((row.generation, ids));
@@ -173,9 +185,15 @@ impl CircuitIndex {
             .clone()
     }
 
-    pub(super) fn remove(&self, ids: SessionIds, row: &EthernetRow, reason: Option<Arc<Reason>>) {
+    pub(super) fn remove(&self, ids: SessionIds, session: &SessionRow, reason: Option<Arc<Reason>>) {
+        let Some(row) = session.ethernet() else { return };
         self.note_change();
-        if let Some(status) = self.lock().by_name.get_mut(&row.name) {
+        let mut known = self.lock();
+        if row.is_dialled && session.ppp.as_ref().is_none_or(|ppp| ppp.opened_ms == 0) {
+            known.refusing.insert(ids.0);
+        }
+        if let Some(status) = known.by_name.get_mut(&row.name) {
+            status.numbers_used = status.numbers_used.max(session.sequence_reserved);
             status.sessions.remove(&(row.generation, ids));
             status.last_end = reason;
         }
@@ -183,6 +201,9 @@ impl CircuitIndex {
 
     pub(super) fn set_tunnel(&self, peer: IpAddr, key: (u64, TunnelId), is_live: bool) {
         let mut known = self.lock();
+        if !is_live {
+            known.refusing.remove(&key.1);
+        }
         let tunnels = known.tunnels.entry(peer).or_default();
         match is_live {
             true => tunnels.insert(key),
@@ -194,10 +215,16 @@ impl CircuitIndex {
     }
 
     pub(super) fn set_unreached(&self, peer: IpAddr, reason: Option<Reason>) {
-        match reason {
-            Some(reason) => self.lock().unreached.insert(peer, Arc::new(reason)),
-            None => self.lock().unreached.remove(&peer),
+        let known = &mut *self.lock();
+        let Some(reason) = reason else {
+            known.unreached.remove(&peer);
+            return;
         };
+        known.unreached.insert(peer, Arc::new(reason));
+        // A peer may allow only one control connection, so the existing ones get another chance.
+        for (_, tunnel) in known.tunnels.get(&peer).into_iter().flatten() {
+            known.refusing.remove(tunnel);
+        }
     }
 
     /// Forgets the sessions and tunnels that are not in a table which has replaced the earlier one.

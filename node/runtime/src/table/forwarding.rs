@@ -223,11 +223,9 @@ impl Forwarding {
                 reason,
             } => {
                 self.note_line_over((*tunnel, *session), row, reason.as_ref());
-                if let Some(circuit) = row.ethernet() {
-                    self.directory
-                        .circuits()
-                        .remove((*tunnel, *session), &circuit, reason.clone());
-                }
+                self.directory
+                    .circuits()
+                    .remove((*tunnel, *session), row, reason.clone());
                 self.remove_session(*tunnel, *session);
                 if let Some((caller, _)) = SessionKind::of(row).caller() {
                     self.directory.passes().remove((*tunnel, *session), row);

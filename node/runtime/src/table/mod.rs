@@ -36,6 +36,7 @@ pub mod published;
 pub mod reach;
 pub mod signs;
 pub mod thread;
+pub mod trunk_moves;
 mod tunnel_ids;
 mod users;
 

@@ -42,7 +42,12 @@ impl Paths {
         let (local, ..) = Self::way(tunnel);
         let routed = self.probe.mtu(local, tunnel.peer).ok();
         let config = self.config.load();
-        let profile = config.lac_named(&tunnel.profile);
+        let profile = config.lac_named(
+            tunnel
+                .profile
+                .strip_prefix(crate::lns::ethernet::PREFIX)
+                .unwrap_or(&tunnel.profile),
+        );
         let known = profile.and_then(|profile| profile.path_mtu);
         let outer = routed.into_iter().chain(known).min()?;
         Some(outer.saturating_sub(Self::esp_overhead(tunnel)))

@@ -74,6 +74,11 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
             "Look for a loop on either side. If the traffic is wanted, raise broadcast_rate.",
         ),
         Some(R::TrunkDown) => ("during a failover, or while the trunk was down", "", ""),
+        Some(R::TrunkTooBig) => (
+            "because they exceeded the trunk's MTU",
+            "the trunk",
+            "Raise the MTU of the trunk on each node. Full-size frames with a customer's tag need 1504.",
+        ),
         Some(R::TrunkOffload) => (
             "because the trunk's NIC had merged them",
             "the trunk",

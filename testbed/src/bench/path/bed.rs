@@ -191,14 +191,14 @@ pub(super) fn sysctl() -> Result<()> {
     Ok(())
 }
 
-fn offload(namespace: &Namespace, interface: &str, features: &str) -> Result<()> {
+pub(super) fn offload(namespace: &Namespace, interface: &str, features: &str) -> Result<()> {
     let mut command: Command = namespace.command("ethtool");
     command.args(["-K", interface]).args(features.split_whitespace());
     run(&mut command).map(drop)
 }
 
 /// The machine's sizes of socket buffers; those of a program that asks for none are among them.
-fn raise_buffers() -> Result<Vec<ChangedSetting>> {
+pub(super) fn raise_buffers() -> Result<Vec<ChangedSetting>> {
     let raise = |name: &str| {
         let path = PathBuf::from(format!("/proc/sys/net/core/{name}"));
         ChangedSetting::new(path.clone(), &SOCKET_BUFFER.to_string())

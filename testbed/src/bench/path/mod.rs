@@ -8,6 +8,7 @@ mod coalesce;
 mod cores;
 mod counter;
 pub(super) mod cpu;
+mod ethernet;
 mod fast;
 mod first_packet;
 mod l2tpns;
@@ -33,6 +34,7 @@ mod wheel;
 
 pub use anchored::anchored;
 pub use cell::quick_cells;
+pub use ethernet::ethernet;
 pub use fast::BY_KERNEL;
 pub use options::PathOptions;
 pub use server::Kind;

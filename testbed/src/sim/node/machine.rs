@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::config::Config;
+use holdfast::dataplane::ethernet::Vlan;
 use holdfast::metrics::Metrics;
 use holdfast_cluster::log::SimulatedDisk;
 
@@ -70,8 +71,9 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(id: u64, setup: &Setup, config: Arc<Config>, metrics: Arc<Metrics>) -> Self {
+    pub fn new(id: u64, setup: &Setup, mut config: Arc<Config>, metrics: Arc<Metrics>) -> Self {
         let mut dice = Dice::new(setup.seed, 0x1000 + id);
+        Arc::make_mut(&mut config).node.id = holdfast_cluster::NodeId::new(id);
         let disk = SimulatedDisk::new(setup.snapshot_entries);
         disk.set_sync_time(dice.between(Duration::from_micros(50), Duration::from_micros(1500)));
         Self {
@@ -150,6 +152,13 @@ impl Machine {
         let nanos = passed.as_nanos() as i128;
         let shown = nanos + nanos * i128::from(self.rate) / 1_000_000;
         self.shown + Duration::from_nanos(shown as u64)
+    }
+
+    /// Whether its process would use this VLAN of the trunk now, if it ran.
+    pub fn uses_vlan(&self, vlan: Vlan, now: Duration) -> bool {
+        self.process
+            .as_ref()
+            .is_some_and(|process| process.uses_vlan(vlan, self.clock(now)))
     }
 
     /// The kernel's routes change.

@@ -10,6 +10,7 @@ mod orders;
 mod process;
 mod radius;
 mod table;
+pub mod trunks;
 mod ways;
 mod wire;
 

@@ -25,6 +25,7 @@ use super::health::Pulse;
 use super::orders::voting;
 use super::radius::Radius;
 use super::table::{Input, Outbox};
+use super::trunks::Cables;
 use super::ways::{Routes, Watch};
 use super::wire::Wire;
 use crate::sim::Bug;
@@ -82,6 +83,7 @@ pub struct Process {
     /// There has been no leader or no quorum for a while.
     pub(super) lonely: bool,
     pub(super) watch: Watch,
+    pub(super) cables: Cables,
     pub(super) pulse: Pulse,
     pub(super) outbox: Outbox,
     pub(super) inbox: VecDeque<Input>,
@@ -155,6 +157,7 @@ impl Process {
             led_ticks: 0,
             lonely: false,
             watch: Watch::default(),
+            cables: Cables::of(setup),
             pulse: Pulse::default(),
             outbox,
             inbox: VecDeque::new(),
@@ -207,6 +210,7 @@ impl Process {
             self.detect_failures();
             self.runtime.take_groups();
             self.tune();
+            self.look_at_trunk();
             self.lead_as_witness();
             self.account();
             self.carry_traffic();

@@ -19,6 +19,8 @@ use arc_swap::ArcSwap;
 use holdfast::aaa::Filters;
 use holdfast::aaa::radius::client::Ask;
 use holdfast::config::Config;
+use holdfast::dataplane::ethernet::Vlan;
+use holdfast::dataplane::ethernet::frame::Tag;
 use holdfast::dataplane::mppe::Chain;
 use holdfast::engine::{Clock, Restore, SessionEngine, SharedState, Surroundings, TunnelEngine};
 use holdfast::io::Inbound;
@@ -176,6 +178,15 @@ impl Runtime {
     pub fn set_time(&self, since_boot: Duration, unix: Duration) {
         self.clock.0[0].store(since_boot.as_nanos() as u64, Relaxed);
         self.clock.0[1].store(unix.as_nanos() as u64, Relaxed);
+    }
+
+    /// Whether the forwarding table has a pseudowire attached to this VLAN.
+    pub fn is_attached(&self, trunk: &str, vlan: Vlan) -> bool {
+        let table = self.packets.0.lock().expect("one thread");
+        table
+            .circuits()
+            .on_trunk(trunk, Some(Tag::of(vlan, None)))
+            .is_some()
     }
 
     /// Whether the table has given this process its node's groups.

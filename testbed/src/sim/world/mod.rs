@@ -283,6 +283,10 @@ impl World {
         longest.max(calm_until.saturating_sub(begin))
     }
 
+    pub fn cables(&self) -> super::node::trunks::Cables {
+        super::node::trunks::Cables::of(&self.setup)
+    }
+
     /// Whether RADIUS servers judge some of the subscribers.
     pub fn has_radius(&self) -> bool {
         self.setup.radius

@@ -72,6 +72,14 @@ impl Bed {
             .arg(node.socket()))
     }
 
+    /// Changes the text of a node's configuration, and reloads it.
+    pub fn reload(&self, node: &NodeUnderTest, change: impl FnOnce(String) -> String) -> Result<()> {
+        let file = node.folder().join("holdfast.toml");
+        let text = std::fs::read_to_string(&file).map_err(LabError::unmet)?;
+        std::fs::write(file, change(text)).map_err(LabError::unmet)?;
+        self.ask(node, &["reload"]).map(drop)
+    }
+
     /// `holdfast call` from `near` to `far`. `arguments` are separated by spaces.
     pub fn call(&self, secret: &str, arguments: &str) -> Command {
         self.call_from(&self.near, secret, arguments)

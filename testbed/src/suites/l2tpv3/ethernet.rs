@@ -251,9 +251,6 @@ impl Lab {
     }
 
     fn reload(&self, end: usize, from: &str, to: &str) -> Result<()> {
-        let file = self.nodes[end].folder().join("holdfast.toml");
-        let text = fs::read_to_string(&file).map_err(LabError::unmet)?;
-        fs::write(file, text.replace(from, to)).map_err(LabError::unmet)?;
-        self.bed.ask(&self.nodes[end], &["reload"]).map(drop)
+        self.bed.reload(&self.nodes[end], |text| text.replace(from, to))
     }
 }

@@ -64,10 +64,7 @@ transfer() {
     busybox cmp /tmp/sent /tmp/received
 }
 
-# Linux drops frames for good if their numbers go backwards, so each start must jump forward.
-for start in 1 2 3; do
-    holdfast run --config /tmp/holdfast.toml &
-    daemon=$!
+expect_both_carry() {
     for wire in 1 2; do
         tries=0
         until ip netns exec peer busybox ping -c 1 -W 1 -s 1472 10.9.$wire.2 >/dev/null; do
@@ -77,6 +74,17 @@ for start in 1 2 3; do
         transfer lan peer 10.9.$wire.1
     done
     holdfast pseudowires --socket /tmp/holdfast.sock
+}
+
+# Linux drops frames for good if their numbers go backwards, so each start and each new session must jump forward.
+for start in 1 2 3; do
+    holdfast run --config /tmp/holdfast.toml &
+    daemon=$!
+    expect_both_carry
+    if [ $start = 2 ]; then
+        holdfast disconnect pseudowire:udp --socket /tmp/holdfast.sock
+        expect_both_carry
+    fi
     busybox kill -9 $daemon
     wait $daemon || true
 done

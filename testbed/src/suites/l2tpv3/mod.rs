@@ -1,6 +1,7 @@
 //! L2TPv3 with real processes in two network namespaces.
 
 mod bed;
+mod changes;
 mod ethernet;
 mod foreign;
 mod linux;
@@ -28,6 +29,13 @@ const TESTS: &[Test] = &[
         "V-28, V-29, V-32, V-42: Ethernet and PPP between two nodes",
         ethernet::between_two_nodes,
     ),
+    (
+        "V-32: Ethernet beside a site's tunnel follows the configuration",
+        |program| changes::follow_the_configuration(program, false),
+    ),
+    ("V-45: Ethernet over a narrow IPv6 path", |program| {
+        changes::follow_the_configuration(program, true)
+    }),
     ("Ethernet with QEMU over UDP and IP", |program| {
         qemu::pings_and_tcp(program, false)
     }),

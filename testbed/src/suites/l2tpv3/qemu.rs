@@ -1,17 +1,16 @@
 //! Static Ethernet pseudowires with QEMU, which joins each of them to a TAP interface in `near`.
 
 use std::io::{Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use super::bed::Bed;
 use crate::lab::capture::retry;
 use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::ethernet::cable;
+use crate::lab::ethernet::{cable, start_qemu};
 use crate::lab::namespace::Namespace;
-use crate::lab::process::{ProcessGroup, run};
+use crate::lab::process::run;
 use crate::node_config::Settings;
 
 /// Holdfast's keys, and QEMU's options for the same pseudowire.
@@ -49,7 +48,7 @@ pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
             "[[pseudowire]]\nname = 'w{number}'\ntrunk = '{port}'\npeer = '{}'\n{keys}\n\n",
             bed.ends[0]
         );
-        peers.push(start(&bed.near, bed.ends, number, options)?);
+        peers.push(start_qemu(&bed.near, bed.ends, number, options)?);
         bed.near
             .ip(&format!("addr add 10.9.{number}.1/24 dev tap{number}"))?;
     }
@@ -74,23 +73,6 @@ pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
     played.map_err(|error| LabError::unmet(format!("{error}\n{}", node.daemon.tail())))?;
     node.daemon.kill().map_err(LabError::unmet)?;
     expect_host_hidden(&bed, &lan)
-}
-
-/// Starts QEMU as the peer of one pseudowire, from `ends[0]` to `ends[1]`, with the interface `tapNUMBER`.
-pub fn start(namespace: &Namespace, ends: [IpAddr; 2], number: usize, options: &str) -> Result<ProcessGroup> {
-    namespace.ip(&format!("tuntap add tap{number} mode tap"))?;
-    namespace.ip(&format!("link set tap{number} up"))?;
-    let family = if ends[0].is_ipv6() { "ipv6=on," } else { "" };
-    let netdevs = [
-        format!("tap,id=t,ifname=tap{number},script=no,downscript=no"),
-        format!("l2tpv3,id=l,{family}src={},dst={},{options}", ends[0], ends[1]),
-        "hubport,id=h0,hubid=0,netdev=t".to_owned(),
-        "hubport,id=h1,hubid=0,netdev=l".to_owned(),
-    ];
-    let mut qemu = namespace.command("qemu-system-x86_64");
-    qemu.args("-M none -nodefaults -display none".split(' '))
-        .stderr(Stdio::null());
-    ProcessGroup::spawn(qemu.args(netdevs.iter().flat_map(|netdev| ["-netdev", netdev])))
 }
 
 /// From `lan`, the kernel sends large frames with unfinished checksums, which Holdfast must cut.

@@ -32,13 +32,13 @@ impl CircuitPolicy for ConfiguredCircuits {
         );
         let peer = facts
             .as_ref()
-            .and_then(|facts| Some((lac_of(facts)?, facts.peer.ip())));
+            .and_then(|facts| Some((lac_of(&config, facts)?, facts.peer.ip())));
         let of_peer = config
             .pseudowires
             .iter()
             .filter(|wire| peer.is_some_and(|(lac, peer)| wire.is_for(lac, peer)));
         let wire = choose(of_peer, requested)?;
-        match refusal(&self.shared, &config, wire.lac.as_deref()) {
+        match refusal(&self.shared, &config, wire) {
             Some(why) => Err(why.incoming_result()),
             None => {
                 let mut circuit = circuit(&self.shared, &config, wire);
@@ -84,16 +84,22 @@ fn choose<'a>(
 }
 
 /// The `[[lac]]` that describes a tunnel's peer, if the tunnel can carry signalled pseudowires.
-pub(super) fn lac_of(tunnel: &TunnelFacts) -> Option<&str> {
+pub(super) fn lac_of<'a>(config: &Config, tunnel: &'a TunnelFacts) -> Option<&'a str> {
+    // The packet threads enforce a changed IPsec mode only on tunnels that the peer has opened.
+    let has_its_mode = |name: &&str| {
+        config
+            .lac_named(name)
+            .is_some_and(|lac| lac.ipsec.mode() == tunnel.ipsec)
+    };
     match tunnel.initiator {
         Initiator::Peer => Some(&tunnel.profile),
-        Initiator::Local => tunnel.profile.strip_prefix(PREFIX),
+        Initiator::Local => tunnel.profile.strip_prefix(PREFIX).filter(has_its_mode),
     }
 }
 
-/// Why a pseudowire of this `[[lac]]` gets no session now. It needs no TUN interface.
-pub(super) fn refusal(shared: &SharedState, config: &Config, lac: Option<&str>) -> Option<CallRefusal> {
-    let of_lac = lac.and_then(|name| match config.lac_named(name) {
+/// Why a pseudowire gets no session now. It needs no TUN interface.
+pub(super) fn refusal(shared: &SharedState, config: &Config, wire: &PseudowireConfig) -> Option<CallRefusal> {
+    let of_lac = wire.lac.as_deref().and_then(|name| match config.lac_named(name) {
         Some(lac) if lac.allowed => {
             let is_full = lac
                 .max_sessions
@@ -102,7 +108,15 @@ pub(super) fn refusal(shared: &SharedState, config: &Config, lac: Option<&str>) 
         }
         _ => Some(CallRefusal::NotAllowed),
     });
-    of_lac.or_else(|| shared.all_calls_refused().find(|why| *why != CallRefusal::NoTun))
+    // V-32: the session that a new one replaces must not stand in its way.
+    let replaces = shared.directory.circuits().get(&wire.name).sessions.len() == 1;
+    of_lac
+        .into_iter()
+        .chain(shared.all_calls_refused())
+        .find(|why| match why {
+            CallRefusal::ProfileSessions | CallRefusal::NodeSessions => !replaces,
+            why => *why != CallRefusal::NoTun,
+        })
 }
 
 /// What a session of this pseudowire should have now.
@@ -139,6 +153,7 @@ pub(super) fn circuit(shared: &SharedState, config: &Config, wire: &PseudowireCo
         }),
         accounting: wire.accounting.clone().unwrap_or_default(),
         wire: wire.wire(),
+        first_number: index.get(&wire.name).numbers_used,
         cookie: wire.cookie.or_else(of_lac),
     }
 }

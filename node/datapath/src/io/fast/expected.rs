@@ -1,6 +1,7 @@
 //! The addresses that the configuration names. Their routes tell which NICs need the XDP program before the first call
 //! arrives.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::config::{Config, LacIpsec};
@@ -17,6 +18,8 @@ pub struct Expected {
     pub lac_side: Vec<IpAddr>,
     /// One pool address of each family.
     pub subscribers: Vec<IpAddr>,
+    /// The trunks of the Ethernet pseudowires.
+    pub trunks: Vec<String>,
 }
 
 impl Expected {
@@ -37,7 +40,9 @@ impl Expected {
             .prefix_units()
             .find_map(|(prefix, _)| prefix.hosts().nth(1));
         let routers = config.anycast.iter().flat_map(|anycast| &anycast.neighbours);
+        let trunks: BTreeSet<_> = config.pseudowires.iter().map(|wire| &wire.trunk).collect();
         Self {
+            trunks: trunks.into_iter().cloned().collect(),
             routers: routers.copied().collect(),
             lac_side: lac_side.filter(|address| !address.is_unspecified()).collect(),
             subscribers: of_ipv4

@@ -1,11 +1,11 @@
-//! Reads the XDP feature flags of an interface's driver, which Linux 6.3 and later report.
+//! Reads the XDP feature flags of an interface's driver, which Linux 6.3 and later report, and its VLAN offloads.
 //!
 //! Some drivers accept an XDP program but silently drop all frames that are redirected to them. So does a veth whose
 //! peer does not use NAPI polling.
 
 use std::io;
 
-use crate::io::netlink::{Netlink, Request, attribute};
+use crate::io::netlink::{NESTED, Netlink, Request, attribute, attributes};
 
 /// genetlink.h and netdev.h, where libc has none of them.
 const CONTROLLER: u16 = 0x10;
@@ -15,6 +15,10 @@ const FAMILY_NAME: u16 = 2;
 const GET_DEVICE: u8 = 1;
 const DEVICE: u16 = 1;
 const XDP_FEATURES: u16 = 3;
+/// ethtool_netlink.h.
+const GET_OFFLOADS: u8 = 11;
+const HEADER: u16 = 1;
+const ACTIVE: u16 = 4;
 /// NETDEV_XDP_ACT_BASIC and NETDEV_XDP_ACT_NDO_XMIT.
 const RUNS_PROGRAMS: u64 = 1;
 const SENDS_REDIRECTED: u64 = 4;
@@ -31,11 +35,37 @@ pub fn sends_redirected(interface: u32) -> Option<bool> {
     features(interface).map(|features| features & SENDS_REDIRECTED != 0)
 }
 
-fn features(interface: u32) -> Option<u64> {
+/// Whether an interface removes VLAN tags before an XDP program sees the frame. `None` if the kernel does not say.
+pub fn strips_tags(interface: u32) -> Option<bool> {
+    let (mut netlink, family) = open(b"ethtool\0")?;
+    let header = attributes(&[(DEVICE, interface.to_ne_bytes().to_vec())]);
+    // The answer lists the active features by name.
+    let active = ask(
+        &mut netlink,
+        (family, GET_OFFLOADS),
+        (HEADER | NESTED, &header),
+        ACTIVE,
+    )
+    .ok()??;
+    let has = |name: &[u8]| active.windows(name.len()).any(|window| window == name);
+    Some(has(b"rx-vlan-hw-parse\0") || has(b"rx-vlan-stag-hw-parse\0"))
+}
+
+/// A generic netlink socket, and the ID of the family with this name.
+fn open(family: &[u8]) -> Option<(Netlink, u16)> {
     let mut netlink = Netlink::open_to(libc::NETLINK_GENERIC).ok()?;
-    let family = (CONTROLLER, GET_FAMILY);
-    let family = ask(&mut netlink, family, (FAMILY_NAME, b"netdev\0"), FAMILY_ID).ok()??;
-    let family = u16::from_ne_bytes(family.try_into().ok()?);
+    let id = ask(
+        &mut netlink,
+        (CONTROLLER, GET_FAMILY),
+        (FAMILY_NAME, family),
+        FAMILY_ID,
+    )
+    .ok()??;
+    Some((netlink, u16::from_ne_bytes(id.try_into().ok()?)))
+}
+
+fn features(interface: u32) -> Option<u64> {
+    let (mut netlink, family) = open(b"netdev\0")?;
     let device = (DEVICE, &interface.to_ne_bytes()[..]);
     let features = ask(&mut netlink, (family, GET_DEVICE), device, XDP_FEATURES).ok()??;
     features.try_into().ok().map(u64::from_ne_bytes)

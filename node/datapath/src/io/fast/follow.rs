@@ -18,6 +18,7 @@ use super::ports::{LIKELY_CAUSES, Ports, index_of};
 use super::resets::{self, Resets};
 use super::surroundings::Surroundings;
 use super::trial::{Asked, Trial};
+use super::trunks::{self, TrunkPorts, UsableTrunk};
 use super::{Expected, FastPathConfig, Standing, features, obstacles, probe};
 use crate::io::netlink::{Bond, Link};
 
@@ -40,6 +41,7 @@ pub struct Follower {
     tun_index: u32,
     simulates_resets: bool,
     ports: Ports,
+    trunks: TrunkPorts,
     last_known: LastKnown,
     /// The NICs that have the program.
     cards: BTreeMap<u32, Card>,
@@ -82,7 +84,12 @@ struct Choice {
 }
 
 impl Follower {
-    pub fn new(config: FastPathConfig<'_>, ports: Ports, last_known: LastKnown) -> Result<Self, FastError> {
+    pub fn new(
+        config: FastPathConfig<'_>,
+        ports: Ports,
+        trunks: TrunkPorts,
+        last_known: LastKnown,
+    ) -> Result<Self, FastError> {
         let inherit = |hook: &Hook| Card {
             resets: true,
             trial: if hook.is_open {
@@ -100,6 +107,7 @@ impl Follower {
             simulates_resets: config.simulates_resets,
             cards: ports.hooks().map(|hook| (hook.card, inherit(hook))).collect(),
             ports,
+            trunks,
             last_known,
             refused: BTreeMap::new(),
             reset: Vec::new(),
@@ -125,6 +133,11 @@ impl Follower {
     /// Takes a new configuration.
     pub fn reconfigure(&mut self, expected: Expected) {
         self.expected = expected;
+    }
+
+    /// See [`super::FastPath::note_trunks`].
+    pub fn note_trunks(&mut self, usable: Vec<UsableTrunk>) {
+        self.trunks.usable = usable;
     }
 
     /// Gives the NICs that have refused the program another chance.
@@ -188,7 +201,10 @@ impl Follower {
         let exits = self.cards.values().flat_map(|card| &card.exits);
         let interfaces = exits.map(|exit| exit.interface).collect();
         let is_settled = self.last_known.refresh(&around, &interfaces)
-            && self.cards.values().all(|card| !card.exits.is_empty());
+            && self
+                .cards
+                .iter()
+                .all(|(index, card)| !card.exits.is_empty() || self.trunks.is_open(*index));
         self.unsettled = if is_settled {
             0
         } else {
@@ -255,7 +271,7 @@ impl Follower {
     }
 
     fn choose(&self, around: &Surroundings) -> Result<Choice, String> {
-        let (links, unfit) = (&around.links, |card: &Link| self.unfit(card));
+        let (links, unfit) = (&around.links, |card: &Link| self.unfit(card, &around.links));
         let mut expected = BTreeSet::new();
         if !self.named.is_empty() {
             let (used, why) = cards::named(&self.named, links, unfit);
@@ -276,7 +292,14 @@ impl Follower {
     }
 
     /// Why a NIC cannot be used, as far as that is known without a new attempt.
-    fn unfit(&self, card: &Link) -> Option<String> {
+    fn unfit(&self, card: &Link, links: &[Link]) -> Option<String> {
+        if let Some(why) = self
+            .trunks
+            .unfit(card, &self.expected.trunks)
+            .filter(|_| self.has_trunk(card, links))
+        {
+            return Some(why);
+        }
         let has_ours = self.cards.contains_key(&card.index);
         if card.program != 0 && !has_ours {
             return Some("another XDP program is attached".to_owned());
@@ -292,6 +315,10 @@ impl Follower {
         }
         let refusal = self.refused.get(&card.index)?;
         (refusal.settings == (card.mtu, card.bond)).then(|| refusal.why.clone())
+    }
+
+    fn has_trunk(&self, card: &Link, links: &[Link]) -> bool {
+        trunks::is_carried_by(card, &self.expected.trunks, links)
     }
 
     /// Afterwards the NIC is either in `cards` or in `refused`.
@@ -371,16 +398,30 @@ impl Follower {
 
     /// Opens the exits of a NIC, or closes them and says why.
     fn open(&mut self, link: &Link, around: &Surroundings) -> Result<(), String> {
+        if self.has_trunk(link, &around.links) {
+            let opened = self.open_trunk(link, &around.links);
+            return opened
+                .inspect_err(|_| self.trunks.close(link.index))
+                .map_err(|why| format!("{}: {why}", link.name));
+        }
+        self.trunks.close(link.index);
         let exits = self.usable_exits(link, around);
         let shown = self.set_exits(link.index, exits.clone().unwrap_or_default());
         exits.and(shown).map_err(|why| format!("{}: {why}", link.name))
     }
 
+    fn open_trunk(&mut self, link: &Link, links: &[Link]) -> Result<(), String> {
+        self.set_exits(link.index, Vec::new())?;
+        self.ports.hear(link.index, cards::ears(link, links), None)?;
+        self.unfit(link, links)
+            .map_or_else(|| self.trunks.open(link, links), Err)
+    }
+
     fn usable_exits(&mut self, link: &Link, around: &Surroundings) -> Result<Vec<Exit>, String> {
         let address = link.address.ok_or("not an Ethernet interface")?;
         self.ports
-            .hear(link.index, cards::ears(link, &around.links), address)?;
-        if let Some(why) = self.unfit(link) {
+            .hear(link.index, cards::ears(link, &around.links), Some(address))?;
+        if let Some(why) = self.unfit(link, &around.links) {
             return Err(why);
         }
         let mut exits = cards::exits(link.index, &around.links);
@@ -436,12 +477,14 @@ impl Follower {
             .values_mut()
             .flat_map(|card| std::mem::take(&mut card.exits));
         self.ports.close(open.collect::<Vec<_>>());
+        self.cards.keys().for_each(|card| self.trunks.close(*card));
         Standing::off(why)
     }
 
     fn detach(&mut self, index: u32) {
         let card = self.cards.remove(&index).unwrap_or_default();
         self.ports.close(card.exits);
+        self.trunks.close(index);
         self.ports.detach(index);
     }
 }

@@ -15,7 +15,9 @@ use ipnet::IpNet;
 use super::FastPathConfig;
 use super::ports::index_of;
 use crate::dataplane::counters::{FastSlot, FastSlots};
-use crate::dataplane::fast::{Change, Ends6, Extras, FlowEntry, List, OUTER6, PAIRS_MAX, VERSION_3, Ways};
+use crate::dataplane::fast::{
+    Change, CircuitKey, Ends6, Extras, FlowEntry, List, OUTER6, PAIRS_MAX, VERSION_3, Ways,
+};
 use crate::dataplane::ledger::CacheLine;
 use crate::io::memory::Mapping;
 
@@ -165,6 +167,8 @@ pub struct Kernel {
     list_of: Array<MapData, u32>,
     by_id: Names,
     by_address: Names,
+    by_vlan: Names,
+    by_peer: Names<40>,
     by_prefix4: LpmTrie<MapData, [u8; 4], u32>,
     by_prefix6: LpmTrie<MapData, [u8; 16], u32>,
     regions: Array<MapData, u64>,
@@ -178,7 +182,9 @@ impl Kernel {
         let port = config.listen.first().map_or(0, SocketAddr::port);
         let port = u16::from_ne_bytes(port.to_be_bytes());
         let tun = index_of(config.tun)?;
+        let carries_ethernet = u8::from(!config.trunks().is_empty());
         let mut program = EbpfLoader::new()
+            .override_global("carries_ethernet", &carries_ethernet, true)
             .override_global("listen_port", &port, true)
             .override_global("tun", &tun, true)
             .load(OBJECT)
@@ -186,6 +192,7 @@ impl Kernel {
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
         let (ways, ends6, lists, list_of) = (take("ways"), take("ends6"), take("lists"), take("list_of"));
         let (by_id, by_address) = (take("by_id"), take("by_address"));
+        let (by_vlan, by_peer) = (take("by_vlan"), take("by_peer"));
         let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
         let (lease, outcomes, extras) = (take("lease"), take("outcomes"), take("extras"));
         let maps = Maps {
@@ -213,6 +220,8 @@ impl Kernel {
             list_of: list_of.try_into().map_err(refused)?,
             by_id: by_id.try_into().map_err(refused)?,
             by_address: by_address.try_into().map_err(refused)?,
+            by_vlan: by_vlan.try_into().map_err(refused)?,
+            by_peer: by_peer.try_into().map_err(refused)?,
             by_prefix4: by_prefix4.try_into().map_err(refused)?,
             by_prefix6: by_prefix6.try_into().map_err(refused)?,
             regions: regions.try_into().map_err(refused)?,
@@ -288,6 +297,8 @@ impl Kernel {
                 let key = Key::new(net.prefix_len().into(), net.network().octets());
                 name_prefix(&mut self.by_prefix6, &key, *slot)
             }
+            Change::Circuit(CircuitKey::Vlan(key), slot) => name(&mut self.by_vlan, key.to_ne_bytes(), *slot),
+            Change::Circuit(CircuitKey::Peer(key), slot) => name(&mut self.by_peer, *key, *slot),
             Change::List(at, list) => self.lists.set(*at, Raw(**list), 0),
             Change::Filters(filters, list) => self.list_of.set(*filters, list, 0),
             Change::Protected(protected) => {
@@ -341,9 +352,13 @@ pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32
     (result.return_value, out)
 }
 
-type Names = HashMap<MapData, [u8; 4], u32>;
+type Names<const BYTES: usize = 4> = HashMap<MapData, [u8; BYTES], u32>;
 
-fn name(names: &mut Names, key: [u8; 4], slot: Option<u32>) -> Result<(), MapError> {
+fn name<const BYTES: usize>(
+    names: &mut Names<BYTES>,
+    key: [u8; BYTES],
+    slot: Option<u32>,
+) -> Result<(), MapError> {
     match slot {
         Some(slot) => names.insert(key, slot, 0),
         None => names.remove(&key),

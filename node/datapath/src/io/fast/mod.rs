@@ -27,6 +27,8 @@ use ports::Ports;
 pub use resets::Carriers;
 use resets::Resets;
 pub use standing::Standing;
+use trunks::TrunkPorts;
+pub use trunks::UsableTrunk;
 
 use super::tap::Tap;
 use super::{clock, host};
@@ -53,6 +55,7 @@ mod surroundings;
 #[cfg(test)]
 mod tests;
 mod trial;
+mod trunks;
 mod upkeep;
 
 /// For how long the kernel goes on after this process was last seen to run, beyond [`Succession::linger`]: some renewals may come late.
@@ -71,6 +74,16 @@ pub struct FastPathConfig<'a> {
     pub expected: &'a Expected,
     /// For tests: treat every driver as one that resets the link when a program is attached.
     pub simulates_resets: bool,
+    /// Whether the node runs without a cluster.
+    pub is_standalone: bool,
+}
+
+impl FastPathConfig<'_> {
+    /// The interfaces on which the program may forward Ethernet pseudowires.
+    fn trunks(&self) -> &[String] {
+        let count = self.interfaces.len().min(trunks::TRUNKS_MAX);
+        &self.interfaces[..if self.is_standalone { count } else { 0 }]
+    }
 }
 
 /// How the fast path of one process follows that of another.
@@ -108,6 +121,8 @@ struct Shared {
     is_retry_requested: AtomicBool,
     /// See [`FastPath::explain_pending`].
     pending_note: Mutex<String>,
+    /// See [`FastPath::note_trunks`].
+    usable_trunks: Mutex<Vec<UsableTrunk>>,
     /// Changes of the table, while the kernel takes the program.
     backlog: Backlog<TableUpdate>,
     /// Unset until then.
@@ -177,6 +192,7 @@ impl FastPath {
             needs_hooks_held: resets::on_detach(config, &succession.hooks).into(),
             is_retry_requested: false.into(),
             pending_note: Mutex::default(),
+            usable_trunks: Mutex::default(),
             backlog: Backlog::new(),
             state: OnceLock::new(),
             follower: OnceLock::new(),
@@ -201,6 +217,7 @@ impl FastPath {
                     listen: &listen,
                     expected: &expected,
                     simulates_resets,
+                    is_standalone: config.is_standalone,
                 };
                 find_cards(config, &seen, &woken);
             })?;
@@ -240,6 +257,12 @@ impl FastPath {
     /// Makes the next poll of the NICs happen at once.
     pub fn wake(&self) {
         self.shared.wake();
+    }
+
+    /// Sets the trunks on which the slow path serves every pseudowire. The program uses no other trunk.
+    pub fn note_trunks(&self, usable: Vec<UsableTrunk>) {
+        *lock(&self.shared.usable_trunks) = usable;
+        self.wake();
     }
 
     /// Notes that an operator has reloaded the configuration. The task that schedules link resets then calls [`Self::retry`].
@@ -375,11 +398,12 @@ impl Shared {
     fn load(&self, config: FastPathConfig<'_>) -> Result<Follower, FastError> {
         let mut kernel = Kernel::load(config)?;
         let last_known = LastKnown::take(&mut kernel)?;
+        let trunks = TrunkPorts::take(&mut kernel, config.trunks())?;
         let ports = Ports::take(&mut kernel, lock(&self.hooks).clone())?;
-        let follower = Follower::new(config, ports, last_known)?;
+        let follower = Follower::new(config, ports, trunks, last_known)?;
         let state = State {
             kernel,
-            plan: Plan::new(config.listen),
+            plan: Plan::new(config.listen).with_trunks(config.trunks()),
             written: upkeep::Watched::new(),
             retired: Vec::new(),
             retired_lists: Vec::new(),
@@ -432,6 +456,7 @@ impl Shared {
         if !self.holds_back.load(Ordering::Relaxed) {
             // No NIC gets a program without its lease.
             self.renew();
+            follower.note_trunks(lock(&self.usable_trunks).clone());
             if let Some(standing) = follower.look(&self.callers()?, resets) {
                 self.needs_hooks_held
                     .store(follower.resets_on_detach(), Ordering::Relaxed);
@@ -517,7 +542,7 @@ impl State {
                 // Its slots begin at zero now, and nothing names them yet.
                 Change::Write(ways, shared) => {
                     shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair()));
-                    self.written.insert(ways.pair(), (ways.tunnel(), shared));
+                    self.written.insert(ways.pair(), (ways.tunnel, shared));
                 }
                 Change::Retire(pair, shared) => self.retired.push((pair, shared)),
                 Change::RetireList(list) => self.retired_lists.push(list),

@@ -48,7 +48,7 @@ struct Attached {
     hook: Hook,
     /// The interfaces at which the program sees its frames, with its address.
     ears: Vec<u32>,
-    address: [u8; 6],
+    address: Option<[u8; 6]>,
 }
 
 impl Attached {
@@ -57,7 +57,7 @@ impl Attached {
         Self {
             hook,
             ears: Vec::new(),
-            address: [0; 6],
+            address: None,
         }
     }
 }
@@ -128,11 +128,11 @@ impl Ports {
         Ok(())
     }
 
-    /// What is for a card has this address, and comes by these interfaces.
+    /// What is for a card has this address, and comes by these interfaces. Without an address, the program takes no IP packet from it.
     ///
     /// # Errors
     /// There are too many.
-    pub fn hear(&mut self, card: u32, ears: Vec<u32>, address: [u8; 6]) -> Result<(), String> {
+    pub fn hear(&mut self, card: u32, ears: Vec<u32>, address: Option<[u8; 6]>) -> Result<(), String> {
         let Some(attached) = self.attached.get_mut(&card) else {
             return Ok(());
         };
@@ -142,11 +142,14 @@ impl Ports {
         for gone in attached.ears.iter().filter(|ear| !ears.contains(ear)) {
             forget(&mut self.own, &mut self.ports, *gone);
         }
-        let mut word = [0; 8];
-        word[..address.len()].copy_from_slice(&address);
         for ear in &ears {
-            let inserted = self.own.insert(ear, u64::from_ne_bytes(word), 0);
-            inserted.map_err(in_words)?;
+            match address {
+                Some([a, b, c, d, e, f]) => self
+                    .own
+                    .insert(ear, u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
+                    .map_err(in_words)?,
+                None => _ = self.own.remove(ear),
+            }
             // A probe is said to come from an ear, since a bond has no queues.
             self.ports.insert(*ear, card, None, 0).map_err(in_words)?;
         }
@@ -276,14 +279,18 @@ pub(super) fn index_of(name: &str) -> Result<u32, FastError> {
 
 #[cfg(test)]
 impl Kernel {
-    /// Has the program see what arrives at these interfaces, and send by them.
+    /// Has the program see what arrives at these interfaces, and send by them. The one named `trunk` is a trunk.
     pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<Hook>, String> {
         let links = crate::io::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
         let links = links.map_err(|error| error.to_string())?;
         let mut ports = Ports::take(self, Vec::new()).map_err(|error| error.to_string())?;
         for link in links.iter().filter(|link| interfaces.contains(&link.name)) {
             ports.attach(link.index)?;
-            ports.hear(link.index, vec![link.index], link.address.expect("Ethernet"))?;
+            ports.hear(
+                link.index,
+                vec![link.index],
+                link.address.filter(|_| link.name != "trunk"),
+            )?;
             for exit in super::cards::exits(link.index, &links) {
                 ports.open(exit).map_err(|error| error.to_string())?;
             }

@@ -6,7 +6,7 @@ use std::io;
 
 use super::lookup::attribute;
 use super::untracked::table_of;
-use super::{Netlink, Request};
+use super::{Netlink, Request, port_guard};
 
 /// nfnetlink.h, nf_tables.h and nfnetlink_hook.h, where libc has none of them.
 const GET_CHAINS: u16 = 10 << 8 | 4;
@@ -64,12 +64,12 @@ impl Netlink {
     /// # Errors
     /// EPERM without CAP_NET_ADMIN.
     pub(in crate::io) fn filtering(&mut self, tun: &str) -> io::Result<Option<Filtering>> {
-        let own = table_of(tun);
+        let own = [table_of(tun), port_guard::table_of(tun)];
         let mut found = None;
         let asked = self.ask_for(about(libc::AF_UNSPEC, GET_CHAINS), |_, message| {
             found = found
                 .take()
-                .or_else(|| filtering(message).filter(|(table, _)| *table != own));
+                .or_else(|| filtering(message).filter(|(table, _)| !own.contains(table)));
         });
         match asked {
             // No nf_tables.

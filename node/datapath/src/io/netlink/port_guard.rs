@@ -9,12 +9,16 @@ use std::io;
 use super::Request;
 use super::untracked::{DELETE_TABLE, NESTED, NEW_CHAIN, NEW_TABLE, attributes, send, text, transaction};
 
+pub(super) fn table_of(tun: &str) -> String {
+    format!("holdfast-{tun}-ports")
+}
+
 /// Guards exactly these ports. Without any, it removes the table. `tun` tells the daemons of one host apart.
 ///
 /// # Errors
 /// EPERM without `CAP_NET_ADMIN`; EOPNOTSUPP or ENOENT if the kernel has no nftables for the netdev family.
 pub fn guard_ports(tun: &str, ports: &[&str]) -> io::Result<()> {
-    let table = text(&format!("holdfast-{tun}-ports"));
+    let table = text(&table_of(tun));
     let message = |kind, flags| {
         let mut request = Request::new(kind, flags);
         request.octets(&[libc::NFPROTO_NETDEV as u8, 0, 0, 0]);

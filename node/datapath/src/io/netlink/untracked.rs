@@ -19,7 +19,7 @@ pub(super) const NEW_TABLE: u16 = NFTABLES << 8;
 pub(super) const DELETE_TABLE: u16 = NFTABLES << 8 | 2;
 pub(super) const NEW_CHAIN: u16 = NFTABLES << 8 | 3;
 const NEW_RULE: u16 = NFTABLES << 8 | 6;
-pub(super) const NESTED: u16 = 1 << 15;
+pub(in crate::io) const NESTED: u16 = 1 << 15;
 const OWNER: u32 = 2;
 /// Before connection tracking.
 const RAW: i32 = -300;
@@ -211,7 +211,7 @@ fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
     }
 }
 
-pub(super) fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
+pub(in crate::io) fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
     let mut inner = Request(Vec::new());
     for (kind, value) in all {
         inner.attribute(*kind, value);

@@ -30,8 +30,10 @@ pub(super) struct Ethernet {
     reader: Option<Box<Reader>>,
     /// The end of the lease, as it was before the last table updates were taken.
     pub(super) lease: Duration,
-    /// The L2TP sockets that may fragment, while frames from a trunk are being sent.
-    fragmenting: Vec<usize>,
+    /// How many of the detaches (`Trunks::detaches`) this thread has taken.
+    detaches: u64,
+    /// The L2TP sockets that may fragment while frames from a trunk are being sent, each with its fragment size.
+    fragmenting: Vec<(usize, u16)>,
     pub(super) announcements: Announcements,
 }
 
@@ -89,6 +91,7 @@ impl Worker {
     /// The table is about to attach or detach a pseudowire.
     pub(super) fn note_attached(&mut self, ids: SessionIds, is_attached: bool) {
         if !is_attached {
+            self.ethernet.detaches += 1;
             // The next owner may be attached already, and would send queued frames back to the peer.
             let queued: usize = self
                 .ethernet
@@ -141,11 +144,12 @@ impl Worker {
 
     pub(super) fn flush_trunks(&mut self) {
         let (counters, ethernet) = (&self.shard.counters, &mut self.ethernet);
+        let is_behind = || self.shard.trunks.detaches() != ethernet.detaches;
         for (queue, trunk) in ethernet.queues.iter_mut().zip(ethernet.trunks.iter()) {
             match queue.writer.frames() {
                 0 => {}
-                // The thread may have been suspended since it queued them.
-                _ if clock::since_boot() >= ethernet.lease => {
+                // The thread may have been suspended since it queued them, and another node may have taken over.
+                _ if clock::since_boot() >= ethernet.lease || is_behind() => {
                     counters.count_drops(DropReason::TrunkDown, queue.writer.clear() as u64)
                 }
                 _ => queue
@@ -258,15 +262,24 @@ impl Worker {
             .filter(|wire| wire.is_active)
             .ok_or(DropReason::CircuitDown)?;
         let head = wire.send.header_len(wire.transport);
+        let tunnel = self.table.tunnel_of(self.table.session(index));
+        let (mut destination, path_mtu) = (self.destination_of(tunnel, 0)?, tunnel.shared.path_mtu());
+        // IPv4 routers fragment further by themselves.
+        self.begin_fragmenting(
+            destination.socket,
+            if tunnel.peer.is_ipv6() {
+                path_mtu
+            } else {
+                path::UNLIMITED
+            },
+        );
         let slot = &mut self.free_slot()[..crate::io::MAX_DATAGRAM];
         let length = received
             .write(number, tag, &mut slot[head..])
             .ok_or(DropReason::TooBig)?;
         let session = self.table.session(index);
         let tunnel = self.table.tunnel_of(session);
-        let mut destination = self.destination_of(tunnel, 0)?;
-        destination.exceeds_path =
-            path::outer_headers(&tunnel.peer) + head + length > tunnel.shared.path_mtu().into();
+        destination.exceeds_path = path::outer_headers(&tunnel.peer) + head + length > path_mtu.into();
         if session
             .down_limit()
             .is_some_and(|limit| !session.shared.buckets.down.take(&limit, self.now, length))
@@ -284,10 +297,6 @@ impl Worker {
             sequence,
             &mut self.send.slot()[..head],
         );
-        if !self.ethernet.fragmenting.contains(&destination.socket) {
-            self.ethernet.fragmenting.push(destination.socket);
-            self.shard.sockets[destination.socket].set_fragmenting(true);
-        }
         if destination.exceeds_path {
             self.shard.trunks.fragmented.fetch_add(1, Relaxed);
         }
@@ -312,6 +321,21 @@ impl Worker {
     }
 
     /// Ethernet has no way to make a sender use smaller frames, so they leave in IP fragments (V-45). PPP never does.
+    fn begin_fragmenting(&mut self, socket: usize, size: u16) {
+        match self
+            .ethernet
+            .fragmenting
+            .iter()
+            .find(|(known, _)| *known == socket)
+        {
+            Some((_, known)) if *known == size => return,
+            Some(_) => self.end_fragmenting(),
+            None => {}
+        }
+        self.ethernet.fragmenting.push((socket, size));
+        self.shard.sockets[socket].set_fragmenting(Some(size));
+    }
+
     fn end_fragmenting(&mut self) {
         self.flush();
         // These must not be judged as PPP.
@@ -319,8 +343,8 @@ impl Worker {
         self.shard
             .counters
             .count_drops(DropReason::OuterTooBig, too_big as u64);
-        for socket in self.ethernet.fragmenting.drain(..) {
-            self.shard.sockets[socket].set_fragmenting(false);
+        for (socket, _) in self.ethernet.fragmenting.drain(..) {
+            self.shard.sockets[socket].set_fragmenting(None);
         }
     }
 }

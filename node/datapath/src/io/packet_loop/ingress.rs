@@ -609,7 +609,7 @@ mod tests {
         lac.send_to(&longer, to).expect("loopback takes it");
         let mut poller = Poller::default();
         let mut ready = Ready {
-            trunks: 0,
+            trunks: 1 + worker.shard.sockets.len(),
             wake: poller.add(&*worker.shard.mailbox.wake),
             sockets: worker
                 .shard

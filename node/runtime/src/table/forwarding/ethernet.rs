@@ -47,7 +47,7 @@ impl Forwarding {
     /// Must come before the session's own update, so that no packet thread takes the session for one with PPP.
     pub(super) fn put_circuit(&mut self, ids: SessionIds, row: &SessionRow) {
         let Some(circuit) = row.ethernet() else { return };
-        let stations = self.directory.circuits().put(ids, &circuit);
+        let stations = self.directory.circuits().put(ids, &circuit, row.is_open());
         // A session that this side has requested has no pseudowire before the peer's answer.
         let Some((wire, tunnel)) = row.pseudowire().zip(self.directory.tunnel(ids.0)) else {
             return;

@@ -25,24 +25,29 @@ impl Threads {
     pub fn pin(bed: &Bed, cores: &Cores) -> Result<Self> {
         // An interface that does not sum up has nothing to do there that a thread could.
         bed.set_far_offload(true)?;
-        let mut near = vec![
-            thread_of(&bed.server, "access", &cores.server)?,
-            thread_of(&bed.server, "core", &cores.server)?,
-        ];
+        let near = [(&bed.server, "access"), (&bed.server, "core")];
+        Self::of(&near, &[(&bed.lac, "eth0"), (&bed.core, "eth0")], cores)
+    }
+
+    /// The same for any interfaces that have GRO.
+    pub fn of(near: &[(&Namespace, &str)], far: &[(&Namespace, &str)], cores: &Cores) -> Result<Self> {
+        let threads = |interfaces: &[(&Namespace, &str)], cores| -> Result<Vec<u32>> {
+            interfaces
+                .iter()
+                .map(|(namespace, name)| thread_of(namespace, name, cores))
+                .collect()
+        };
+        let (mut near, far) = (threads(near, &cores.server)?, threads(far, &cores.others)?);
         // Soft interrupts that are too much for whom they interrupt.
         for core in &cores.server {
             let name = format!("ksoftirqd/{core}");
             near.extend(kernel_threads(|own| own == name));
         }
-        let far = vec![
-            thread_of(&bed.lac, "eth0", &cores.others)?,
-            thread_of(&bed.core, "eth0", &cores.others)?,
-        ];
         Ok(Self { near, far })
     }
 
     /// Processor time up to now: of what works for the server, its process included, and for the far ends.
-    pub fn used(&self, server: Option<u32>) -> Result<[Duration; 2]> {
+    pub fn used(&self, server: impl IntoIterator<Item = u32>) -> Result<[Duration; 2]> {
         let sum = |ids: &mut dyn Iterator<Item = u32>| ids.map(cpu::ran).sum::<Result<Duration>>();
         Ok([
             sum(&mut self.near.iter().copied().chain(server))?,

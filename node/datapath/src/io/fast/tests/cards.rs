@@ -218,7 +218,9 @@ fn attach_core() -> (u32, Ports) {
     let mut ports = Ports::take(&mut kernel, Vec::new()).expect("they are there");
     let core = if_nametoindex("core").expect("it is there");
     ports.attach(core).expect("veth supports XDP");
-    ports.hear(core, vec![core], OWN).expect("the maps have room");
+    ports
+        .hear(core, vec![core], Some(OWN))
+        .expect("the maps have room");
     (core, ports)
 }
 

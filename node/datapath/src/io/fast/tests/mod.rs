@@ -24,6 +24,7 @@ mod arrivals;
 mod cards;
 mod changes;
 mod debian_kernel;
+mod ethernet;
 mod limits;
 mod neighbours;
 mod onward;
@@ -53,6 +54,7 @@ static NOTHING_EXPECTED: Expected = Expected {
     routers: Vec::new(),
     lac_side: Vec::new(),
     subscribers: Vec::new(),
+    trunks: Vec::new(),
 };
 
 /// The LNS of [`tunnel`] between its LAC, 192.0.2.1 or 2001:db8:1::1, and the core.
@@ -119,6 +121,7 @@ fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathCon
         listen,
         expected: &NOTHING_EXPECTED,
         simulates_resets: false,
+        is_standalone: true,
     }
 }
 
@@ -135,24 +138,28 @@ struct Bed {
 impl Bed {
     fn new(tunnels: &[TunnelEntry], sessions: &[SessionEntry]) -> Self {
         build_network();
-        let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-        let config = config(&interfaces, &listen);
-        let mut kernel = Kernel::load(config).expect("the kernel takes it");
-        let _hooks = kernel
-            .attach(&interfaces)
-            .expect("a pair of interfaces takes programs");
-        kernel.set_lease(u64::MAX).expect("a map");
-        let mut bed = Self {
-            kernel,
-            _hooks,
-            plan: Plan::new(&listen),
-            table: ForwardingTable::new(&listen),
-            retired: Vec::new(),
-        };
+        let mut bed = Self::on(&interfaces());
         let tunnels = tunnels.iter().cloned().map(TableUpdate::Tunnel);
         let sessions = sessions.iter().cloned().map(TableUpdate::Session);
         tunnels.chain(sessions).for_each(|update| bed.apply(update));
         bed
+    }
+
+    fn on(interfaces: &[String]) -> Self {
+        let listen = [tunnel(4).local.expect("an address")];
+        let config = config(interfaces, &listen);
+        let mut kernel = Kernel::load(config).expect("the kernel takes it");
+        let _hooks = kernel
+            .attach(interfaces)
+            .expect("a pair of interfaces takes programs");
+        kernel.set_lease(u64::MAX).expect("a map");
+        Self {
+            kernel,
+            _hooks,
+            plan: Plan::new(&listen).with_trunks(interfaces),
+            table: ForwardingTable::new(&listen),
+            retired: Vec::new(),
+        }
     }
 
     fn apply(&mut self, update: TableUpdate) {
@@ -218,6 +225,7 @@ fn ethernet(packet: &[u8]) -> Vec<u8> {
 #[test]
 fn the_object_was_compiled_from_this_source() {
     let source = concat!(
+        include_str!("../../../../../bpf/ethernet.h"),
         include_str!("../../../../../bpf/fast.h"),
         include_str!("../../../../../bpf/limits.h"),
         include_str!("../../../../../bpf/maps.h"),

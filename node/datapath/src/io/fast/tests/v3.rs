@@ -13,7 +13,7 @@ use crate::samples::packets::udp;
 const OWN_ID: u32 = 0x0004_000b;
 const UDP_HEADER: usize = 8;
 
-fn tunnel_over(is_ipv6: bool) -> TunnelEntry {
+pub(super) fn tunnel_over(is_ipv6: bool) -> TunnelEntry {
     let mut entry = tunnel(4);
     if is_ipv6 {
         entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
@@ -23,7 +23,7 @@ fn tunnel_over(is_ipv6: bool) -> TunnelEntry {
 }
 
 /// As [`from_lac`], over the tunnel's transport.
-fn from_peer(entry: &TunnelEntry, message: &[u8]) -> Vec<u8> {
+pub(super) fn from_peer(entry: &TunnelEntry, message: &[u8]) -> Vec<u8> {
     let mut frame = from_lac(entry, 0, message);
     if header::transport(&entry.peer) == Transport::Udp {
         return frame;
@@ -98,6 +98,15 @@ fn check_down(bed: &mut Bed, entry: &TunnelEntry, send: Format) {
     let (transport, packet) = (header::transport(&entry.peer), turned(&udp(false, 4000, 7, 51)));
     let (verdict, out) = bed.kernel.try_out("core", &ethernet(&packet));
     assert_eq!(verdict, REDIRECT, "{send:?} {entry:?}");
+    assert_eq!(
+        message_to(entry, &out),
+        send.message(transport, PEER_ID, None, &in_ppp(&routed(packet)))
+    );
+}
+
+/// Checks the outer headers of a frame for the peer, and returns the L2TP message in it.
+pub(super) fn message_to<'a>(entry: &TunnelEntry, out: &'a [u8]) -> &'a [u8] {
+    let transport = header::transport(&entry.peer);
     let (out, outer) = (
         &out[ETHERNET..],
         View::parse(&out[ETHERNET..]).expect("well formed"),
@@ -124,10 +133,7 @@ fn check_down(bed: &mut Bed, entry: &TunnelEntry, send: Format) {
         }
         message = &message[UDP_HEADER..];
     }
-    assert_eq!(
-        message,
-        send.message(transport, PEER_ID, None, &in_ppp(&routed(packet)))
-    );
+    message
 }
 
 #[test]

@@ -1,0 +1,303 @@
+//! A loop through one server.
+//!
+//! ```text
+//!   peer --- trunk ------------ host 1 --+
+//!    | +---- 10.72.1.0/24 ------ |       | 10.72.9.0/24, MTU 1500; only in a cluster
+//!    +------ 10.72.2.0/24 ----- host 2 --+
+//! ```
+//!
+//! Host 2 has no trunk, so host 1 owns the pseudowire.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use super::super::bed::{offload, sysctl};
+use super::super::cores::Cores;
+use super::super::counter::Counter;
+use super::super::wheel::Threads;
+use super::{Case, Result};
+use crate::chaos::membership;
+use crate::cleanup;
+use crate::lab::capture::retry;
+use crate::lab::error::expect_that;
+use crate::lab::ethernet::{Port, frame, start_qemu};
+use crate::lab::namespace::Namespace;
+use crate::lab::process::{ProcessGroup, run};
+use crate::node_config::{NodeUnderTest, Settings};
+
+const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+const PEER: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
+
+/// Frames in the loop. An interface holds 256.
+const FRAMES: u32 = 192;
+const SETTLE: Duration = Duration::from_millis(200);
+const TIME: Duration = Duration::from_secs(1);
+
+/// What ends the pseudowire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Server {
+    Qemu,
+    Fast,
+    Slow,
+    Cluster,
+}
+
+/// One measurement, in frames per second.
+#[derive(Clone, Copy, Debug)]
+pub struct Reading {
+    pub rate: f64,
+    pub per_core: f64,
+}
+
+pub struct Bed {
+    /// The peer's node first.
+    nodes: Vec<NodeUnderTest>,
+    qemu: Option<ProcessGroup>,
+    threads: Threads,
+    peer: Namespace,
+    hosts: Vec<Namespace>,
+    program: PathBuf,
+    certificates: tempfile::TempDir,
+}
+
+impl Server {
+    pub const ALL: [Self; 4] = [Self::Qemu, Self::Fast, Self::Slow, Self::Cluster];
+}
+
+impl Bed {
+    pub fn build(program: &Path, server: Server, cores: &Cores) -> Result<Self> {
+        let create = |name: &str, address| -> Result<Namespace> {
+            let namespace = Namespace::create(&format!("{name}{}", server as u8))?;
+            namespace.enter(sysctl)??;
+            namespace.ip(&format!("addr add {address}/32 dev lo"))?;
+            Ok(namespace)
+        };
+        let names = &["one", "two"][..1 + usize::from(server == Server::Cluster)];
+        let (peer, hosts) = (create("peer", PEER)?, names.iter().map(|name| create(name, LNS)));
+        let hosts = hosts.collect::<Result<Vec<_>>>()?;
+        let mut bed = Self {
+            nodes: Vec::new(),
+            qemu: None,
+            threads: connect(&peer, &hosts, cores)?,
+            peer,
+            hosts,
+            program: program.to_owned(),
+            certificates: cleanup::temporary_folder("holdfast-testbed-")?,
+        };
+        let listed = if bed.hosts.len() > 1 {
+            "['trunk', 'access1', 'access2']"
+        } else {
+            "['trunk', 'access1']"
+        };
+        bed.nodes
+            .push(bed.spawn(&bed.peer, (PEER, LNS), listed, Settings::default(), &cores.others)?);
+        match server {
+            Server::Qemu => bed.start_qemu(cores)?,
+            Server::Cluster => bed.start_cluster(cores)?,
+            Server::Fast | Server::Slow => {
+                let listed = if server == Server::Fast {
+                    "['trunk', 'access1']"
+                } else {
+                    "[]"
+                };
+                bed.nodes.push(bed.spawn(
+                    &bed.hosts[0],
+                    (LNS, PEER),
+                    listed,
+                    Settings::default(),
+                    &cores.server,
+                )?);
+            }
+        }
+        for at in 0..bed.nodes.len() {
+            bed.nodes[at].daemon.wait_listening()?;
+            bed.expect(at, "pseudowires", " up ")?;
+            if at == 0 || server == Server::Fast {
+                bed.expect(at, "status", "fast path  trunk, ")?;
+            }
+        }
+        Ok(bed)
+    }
+
+    pub fn measure(&self, case: Case) -> Result<Reading> {
+        // Frames are put on the trunk at the end that has just decapsulated them, and counted at the other one.
+        let (first, second, to) = match case.to_trunk {
+            true => (&self.hosts[0], &self.peer, LNS),
+            false => (&self.peer, &self.hosts[0], PEER),
+        };
+        let via = 1 + u8::from(case.passed);
+        let route = format!(
+            "route replace {to} via 10.72.{via}.{}",
+            if case.to_trunk { 1 } else { 2 }
+        );
+        second.ip(&route)?;
+        self.expect(1, "pseudowires", " up ")?;
+        let arrivals = Counter::open(second, "trunk")?;
+        // A first frame resolves the next hops and confirms the members' datagram path.
+        for count in [1, FRAMES - 1] {
+            let port = Port::open(first, "trunk", None)?;
+            (0..count).for_each(|number| {
+                port.send(&frame([2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2], number, case.bytes))
+            });
+            drop(port);
+            sleep(SETTLE);
+        }
+        let processes = || {
+            self.nodes[1..]
+                .iter()
+                .filter_map(|node| node.daemon.pid())
+                .chain(self.qemu.as_ref().map(pid))
+        };
+        let (before, used, start) = (
+            arrivals.read()?,
+            self.threads.used(processes())?[0],
+            Instant::now(),
+        );
+        sleep(TIME);
+        let frames = arrivals.read()?.since(before).packets as f64;
+        let (used, wall) = (self.threads.used(processes())?[0] - used, start.elapsed());
+        second.ip(&format!("route replace blackhole {to}"))?;
+        sleep(SETTLE);
+        second.ip(&route)?;
+        expect_that(frames > 0.0, || "no frame circulates".to_owned())?;
+        Ok(Reading {
+            rate: frames / wall.as_secs_f64(),
+            per_core: frames / used.as_secs_f64(),
+        })
+    }
+
+    /// Waits until a command prints `text` on one of the nodes. QEMU is no node.
+    fn expect(&self, node: usize, command: &str, text: &str) -> Result<()> {
+        let Some(node) = self.nodes.get(node) else {
+            return Ok(());
+        };
+        Ok(retry(|| {
+            let said = run(Command::new(&self.program)
+                .args([command, "--socket"])
+                .arg(node.socket()))?;
+            expect_that(said.contains(text), || said.clone())
+        })?)
+    }
+
+    fn spawn(
+        &self,
+        namespace: &Namespace,
+        (own, other): (Ipv4Addr, Ipv4Addr),
+        fast_path: &str,
+        base: Settings,
+        cores: &[usize],
+    ) -> Result<NodeUnderTest> {
+        let launcher = [
+            "ip",
+            "netns",
+            "exec",
+            namespace.name(),
+            "taskset",
+            "-c",
+            &cores[0].to_string(),
+        ];
+        let wire = format!(
+            "[[pseudowire]]\nname = 'w'\ntrunk = 'trunk'\nsignalling = 'static'\npeer = '{other}'\nsend_session_id = 1\nreceive_session_id = 1\n"
+        );
+        let settings = Settings {
+            shards: 1,
+            tun: "always",
+            tun_lines: format!("fast_path = {fast_path}\nlinger = 0\n"),
+            listen: Some(SocketAddr::from((own, 1701))),
+            sections: wire + &base.sections,
+            launcher: launcher.map(String::from).to_vec(),
+            ..base
+        };
+        let mut node = NodeUnderTest::with(&self.program, &settings)?;
+        node.daemon.spawn()?;
+        Ok(node)
+    }
+
+    fn start_cluster(&mut self, cores: &Cores) -> Result<()> {
+        let addresses = BTreeMap::from([1, 2].map(|id| (id, Ipv4Addr::new(10, 72, 9, id))));
+        for (id, sections) in membership::sections(
+            &self.program,
+            &self.certificates.path().join("tls"),
+            &addresses,
+            &[],
+        )? {
+            let base = Settings {
+                id: id.into(),
+                sections,
+                ..Settings::default()
+            };
+            self.nodes.push(self.spawn(
+                &self.hosts[usize::from(id) - 1],
+                (LNS, PEER),
+                "[]",
+                base,
+                &cores.server,
+            )?);
+        }
+        Ok(())
+    }
+
+    /// A bridge joins QEMU's TAP interface to the trunk.
+    fn start_qemu(&mut self, cores: &Cores) -> Result<()> {
+        let (host, options) = (
+            &self.hosts[0],
+            "udp=on,srcport=1701,dstport=1701,txsession=1,rxsession=1",
+        );
+        let qemu = start_qemu(host, [LNS.into(), PEER.into()], 0, options)?;
+        super::cores::pin_thread(pid(&qemu), &cores.server)?;
+        self.qemu = Some(qemu);
+        for settings in [
+            "link add lan type bridge mcast_snooping 0",
+            "link set tap0 master lan",
+            "link set trunk master lan",
+            "link set lan up",
+        ] {
+            host.ip(settings)?;
+        }
+        Ok(())
+    }
+}
+
+fn pid(group: &ProcessGroup) -> u32 {
+    group.pid().as_raw().cast_unsigned()
+}
+
+/// Lays the cables, and gives each end a thread that receives for it.
+fn connect(peer: &Namespace, hosts: &[Namespace], cores: &Cores) -> Result<Threads> {
+    let (mut near, mut far) = (Vec::new(), vec![(peer, "trunk")]);
+    let cable = |ends: [&Namespace; 2], name: &str, mtu: u16, net: Option<usize>| -> Result<()> {
+        ends[0].ip(&format!(
+            "link add {name} mtu {mtu} type veth peer name {name} mtu {mtu} netns {}",
+            ends[1].name()
+        ))?;
+        for (host, end) in (1..).zip(ends) {
+            net.map(|net| end.ip(&format!("addr add 10.72.{net}.{host}/24 dev {name}")))
+                .transpose()?;
+            end.ip(&format!("link set {name} up"))?;
+            // Without TSO at the sender, a veth hands every frame to the receiving thread.
+            offload(end, name, "gro on tso off rxvlan off rx-vlan-stag-hw-parse off")?;
+        }
+        Ok(())
+    };
+    cable([&hosts[0], peer], "trunk", 1500, None)?;
+    near.push((&hosts[0], "trunk"));
+    for ((net, host), name) in (1..).zip(hosts).zip(["access1", "access2"]) {
+        cable([host, peer], name, 1600, Some(net))?;
+        host.ip(&format!("route add {PEER} via 10.72.{net}.2"))?;
+        near.push((host, name));
+        far.push((peer, name));
+    }
+    peer.ip(&format!("route add {LNS} via 10.72.1.1"))?;
+    if let [one, two] = hosts {
+        cable([one, two], "mesh", 1500, Some(9))?;
+        near.extend([(one, "mesh"), (two, "mesh")]);
+    }
+    Ok(Threads::of(&near, &far, cores)?)
+}

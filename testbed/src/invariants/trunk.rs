@@ -1,0 +1,67 @@
+//! No two nodes use the trunk for one Ethernet pseudowire. While nothing else is wrong, a pseudowire is without a working
+//! trunk for less than a second, and it never loses its session.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast::dataplane::ethernet::Vlan;
+use holdfast_cluster::Effect;
+use holdfast_cluster::records::Why;
+
+use super::Invariant;
+use crate::sim::{Fact, World};
+
+const GAP_MAX: Duration = Duration::from_secs(1);
+
+/// The cluster has recovered from its last fault after this long.
+const RECOVERY: Duration = Duration::from_secs(30);
+
+/// When a node with a working trunk has last served each VLAN.
+#[derive(Debug, Default)]
+pub(super) struct Trunk(BTreeMap<Vlan, Duration>);
+
+impl Invariant for Trunk {
+    const NAME: &'static str = "trunk";
+
+    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+        match fact {
+            Fact::Turn { .. } => (1..=world.cables().pseudowires)
+                .filter_map(Vlan::new)
+                .try_for_each(|vlan| self.check_vlan(world, vlan)),
+            // Two nodes can each create a session before either sees the other's.
+            Fact::Effect {
+                effect: Effect::SessionRemoved { row, reason, .. },
+                ..
+            } if row.ethernet().is_some()
+                && reason.as_ref().is_none_or(|reason| reason.why() != Why::Replaced) =>
+            {
+                Err(format!("a pseudowire has lost its session: {reason:?}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Trunk {
+    fn check_vlan(&mut self, world: &World, vlan: Vlan) -> Result<(), String> {
+        let now = world.now();
+        let mut users = world
+            .machines()
+            .filter(|machine| machine.uses_vlan(vlan, now))
+            .map(|machine| machine.id());
+        let user = users.next();
+        if let Some((one, other)) = user.zip(users.next()) {
+            return Err(format!("the nodes {one} and {other} both use {vlan:?}"));
+        }
+        let served = self.0.entry(vlan).or_default();
+        if user.is_some_and(|node| !world.cables().is_pulled(node, now)) || now < RECOVERY {
+            *served = now;
+        }
+        match now - *served > GAP_MAX && world.longest_calm(RECOVERY) >= RECOVERY {
+            true => Err(format!(
+                "no node with a trunk has served {vlan:?} since {served:?}"
+            )),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! The trunk of the Ethernet pseudowires, as the daemon's `watchers/trunks.rs` and `operator/trunks.rs` follow it.
+
+use std::time::Duration;
+
+use holdfast::dataplane::ethernet::Vlan;
+use holdfast::members::ClusterView;
+use holdfast::metrics::Counter;
+use holdfast::table::circuits::{TrunkFaults, TrunkView};
+use holdfast::table::trunk_moves;
+use holdfast_cluster::NodeId;
+use holdfast_cluster::commands::Move;
+use holdfast_cluster::liveness::{most_able, without_sick};
+
+use super::process::Process;
+use crate::sim::dice::Dice;
+use crate::sim::setup::Setup;
+
+pub const TRUNK: &str = "trunk";
+
+/// A trunk stays pulled for this long.
+const PERIOD: Duration = Duration::from_secs(15);
+
+/// Ticks between two checks of the trunk.
+const LOOK_TICKS: u64 = 10;
+
+/// When which node's trunk is pulled: at most one at a time, and only while there are faults.
+#[derive(Clone, Copy, Debug)]
+pub struct Cables {
+    seed: u64,
+    nodes: u64,
+    until: Duration,
+    pub pseudowires: u16,
+}
+
+impl Cables {
+    pub fn of(setup: &Setup) -> Self {
+        Self {
+            seed: setup.seed,
+            nodes: setup.nodes,
+            until: setup.troubled,
+            pseudowires: setup.pseudowires,
+        }
+    }
+
+    pub fn is_pulled(self, node: u64, at: Duration) -> bool {
+        let period = at.as_secs() / PERIOD.as_secs();
+        at < self.until && Dice::new(self.seed, 13 | period << 32).below(2 * self.nodes) + 1 == node
+    }
+
+    fn faults(self, node: NodeId, at: Duration) -> TrunkFaults {
+        let fault = self
+            .is_pulled(node.get(), at)
+            .then(|| (TrunkFaults::ALL, "has no carrier".to_owned()));
+        TrunkFaults([(TRUNK.into(), fault.into_iter().collect())].into())
+    }
+}
+
+impl Process {
+    /// Whether a packet thread would use this VLAN when the node's clock shows `now`.
+    pub(super) fn uses_vlan(&self, vlan: Vlan, now: Duration) -> bool {
+        now < self.cluster.fresh_until() && self.runtime.is_attached(TRUNK, vlan)
+    }
+
+    /// At each tick.
+    pub(super) fn look_at_trunk(&mut self) {
+        if self.cables.pseudowires == 0 || !self.ticks.is_multiple_of(LOOK_TICKS) {
+            return;
+        }
+        let voters = self.replica().members().voters;
+        let mut fit = self.others();
+        fit.retain(|node| voters.contains(node) && !self.witnesses.contains(node));
+        let view = TrunkView {
+            own: self.cables.faults(self.node(), self.world),
+            others: fit
+                .iter()
+                .map(|node| (*node, self.cables.faults(*node, self.world)))
+                .collect(),
+        };
+        fit.push(self.node());
+        let fit = without_sick(most_able(fit, &self.liveness.services()), &self.liveness.health());
+        let shared = self.runtime.shared.clone();
+        for (to, groups) in trunk_moves::due(&shared.directory, shared.table.published(), &view, &fit) {
+            shared.metrics.count(Counter::TrunkHandovers);
+            self.propose(Move { groups, to: to.get() });
+        }
+        shared.directory.circuits().set_trunks(view);
+    }
+}
