@@ -345,7 +345,7 @@ static __always_inline int is_l2tp(const struct frame *frame, const void *ip, co
 {
 	if (protocol == IPPROTO_UDP)
 		return udp->dest == listen_port;
-	return find_by_ids((const void *)udp) || find_static(ip, frame->kind == bpf_htons(ETH_P_IPV6), 0, (const void *)udp);
+	return find_by_ids((const void *)udp) || find_static(ip, frame->end, frame->kind == bpf_htons(ETH_P_IPV6), 0, (const void *)udp);
 }
 
 /* "frags": it may be shown the first piece of a frame alone. Drivers refuse other programs at an MTU beyond a page of memory. */

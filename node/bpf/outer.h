@@ -195,13 +195,14 @@ static __always_inline int has_extras(const __be32 *words, const struct way *way
 }
 
 /* The static pseudowire of an L2TPv3 message with this Session ID. The caller must check the way's addresses and port. */
-static __always_inline struct way *find_static(const void *ip, int v6, __be16 port, const __be16 *ids)
+static __always_inline struct way *find_static(const void *ip, const void *end, int v6, __be16 port, const __be16 *ids)
 {
 	const struct ipv6hdr *ip6 = ip;
 	struct static_key key = { .id = *(const __be32 *)ids, .port = port };
 	struct way *way;
 
-	if (!carries_ethernet || !key.id)
+	/* Over IPv4 too, a message with a frame is longer than an IPv6 header. */
+	if (!carries_ethernet || !key.id || (const void *)(ip6 + 1) > end)
 		return 0;
 	if (v6) {
 		__builtin_memcpy(key.peer, &ip6->saddr, 16);
@@ -257,7 +258,7 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 		datagram->lead += 2;
 	}
 	if (traits)
-		datagram->way = find_static(ip, datagram->v6, datagram->over_ip ? 0 : udp->source, (const __be16 *)ids);
+		datagram->way = find_static(ip, end, datagram->v6, datagram->over_ip ? 0 : udp->source, (const __be16 *)ids);
 	if (!datagram->way)
 		datagram->way = find_by_ids((const __be16 *)ids);
 	if (!datagram->way)

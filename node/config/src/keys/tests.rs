@@ -163,6 +163,10 @@ fn candidates(key: &KeyInfo) -> Vec<String> {
     if key.name == "transport" {
         all.push(TLS.to_owned());
     }
+    // An unread file's path stands for its content.
+    if key.name.ends_with("cookie_file") {
+        all.push("\"0123456789abcdef\"".to_owned());
+    }
     all.extend(key.range().iter().flatten().map(|end| key.to_toml(end)));
     if let Missing::Value(default) = &key.missing {
         all.extend(default.parse::<u64>().map(|number| (number + 1).to_string()));

@@ -2,15 +2,34 @@
 //! behind the pseudowires that they own.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::{Mutex, MutexGuard};
 
 use holdfast_cluster::NodeId;
 use prost::Message;
 
 use crate::config::PSEUDOWIRES_MAX;
+use crate::dataplane::ethernet::Attachment;
 use crate::dataplane::ethernet::Mac;
 use crate::peers::proto::{Hosts, Trunk, TrunkReport};
-use crate::table::circuits::TrunkFaults;
+
+/// Which VLANs of its trunks a node cannot use, and why.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrunkFaults(pub BTreeMap<Arc<str>, BTreeMap<u16, String>>);
+
+impl TrunkFaults {
+    /// The VLAN under which a fault of the whole trunk is listed.
+    pub const ALL: u16 = 0;
+
+    /// Why the node cannot use this attachment.
+    pub fn of(&self, attachment: &Attachment) -> Option<&str> {
+        let Some(faults) = self.0.get(&attachment.trunk) else {
+            return Some("is not in the configuration");
+        };
+        let of_vlan = || faults.get(&attachment.vlan?.get());
+        faults.get(&Self::ALL).or_else(of_vlan).map(String::as_str)
+    }
+}
 
 const TAG: u8 = 0xe2;
 

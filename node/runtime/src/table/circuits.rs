@@ -11,6 +11,7 @@ use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
 use holdfast_protocol::{SessionIds, TunnelId};
 
 use crate::dataplane::ethernet::{Attachment, Stations};
+pub use crate::members::trunks::TrunkFaults;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -46,10 +47,6 @@ pub struct CircuitStatus {
     pub stations: Option<Arc<Stations>>,
 }
 
-/// Which VLANs of its trunks a node cannot use, and why.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TrunkFaults(pub BTreeMap<Arc<str>, BTreeMap<u16, String>>);
-
 /// The trunks of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkView {
@@ -57,20 +54,6 @@ pub struct TrunkView {
     pub own: TrunkFaults,
     /// Of the other members that are alive.
     pub others: BTreeMap<holdfast_cluster::NodeId, TrunkFaults>,
-}
-
-impl TrunkFaults {
-    /// The VLAN under which a fault of the whole trunk is listed.
-    pub const ALL: u16 = 0;
-
-    /// Why the node cannot use this attachment.
-    pub fn of(&self, attachment: &Attachment) -> Option<&str> {
-        let Some(faults) = self.0.get(&attachment.trunk) else {
-            return Some("is not in the configuration");
-        };
-        let of_vlan = || faults.get(&attachment.vlan?.get());
-        faults.get(&Self::ALL).or_else(of_vlan).map(String::as_str)
-    }
 }
 
 impl TrunkView {

@@ -220,7 +220,7 @@ fn an_unfinished_checksum_is_finished() {
         let whole = udp(is_ipv6, 4000, 7, 51);
         let mut unfinished = whole.clone();
         let pseudo = checksum::pseudo_header(&whole[addresses], 17, whole.len() - header);
-        unfinished[header + 6..][..2].copy_from_slice(&checksum::add(0, pseudo).to_be_bytes());
+        unfinished[header + 6..][..2].copy_from_slice(&(checksum::add(0, pseudo) as u16).to_be_bytes());
         let (_, out) = bed.kernel.try_out(
             "trunk",
             &[&HOSTS[..], &[0x81, 0, 0, 9], &kind, &unfinished].concat(),
