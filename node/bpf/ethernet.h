@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
  * Unicast frames of Ethernet pseudowires, between a trunk and a peer (node/dataplane/src/ethernet). Broadcast and multicast frames take the slow
- * path, which limits their rate and filters link control protocols.
- *
- * The two directions are global functions, so that the verifier checks each of them once. */
+ * path, which limits their rate and filters link control protocols. */
 #pragma once
 #include "limits.h"
 #include "outer.h"
@@ -31,7 +29,7 @@ static __always_inline __u32 added_tag(const struct way *way)
 	return way->filters && !(way->traits & CARRIES_TAG) ? VLAN_HEADER : 0;
 }
 
-/* `octets`: the length of the frame inside the pseudowire, which starts `lead` bytes into the packet. */
+/* `octets`: the length of the frame inside the pseudowire, which starts `lead` bytes into the packet. Not static, so that the verifier checks it once. */
 __noinline int write_to_trunk(struct xdp_md *ctx, __u32 slot, __u32 lead, __u32 octets)
 {
 	struct way *way = bpf_map_lookup_elem(&ways, &slot);
@@ -165,8 +163,8 @@ static __always_inline int write_frame_lead(struct xdp_md *ctx, const struct hop
 	return finish_sum(ctx, upper, upper + UDP_SUM);
 }
 
-/* A frame from an interface that may be a trunk. */
-__noinline int from_trunk(struct xdp_md *ctx)
+/* A frame from an interface that may be a trunk. Inlined, because its stack and the caller's together would exceed the limit of 512 bytes. */
+static __always_inline int from_trunk(struct xdp_md *ctx)
 {
 	struct tagged *frame = (void *)(long)ctx->data, head;
 	__u32 length = bpf_xdp_get_buff_len(ctx), removed, octets, lead, front;
