@@ -126,7 +126,15 @@ impl Bed {
         Ok(bed)
     }
 
+    /// A pause of the machine lets a member's lease lapse, which empties the loop. Such a measurement is repeated once.
     pub fn measure(&self, case: Case) -> Result<Reading> {
+        self.measure_once(case).or_else(|error| {
+            eprintln!("repeating {case:?}: {error}");
+            self.measure_once(case)
+        })
+    }
+
+    fn measure_once(&self, case: Case) -> Result<Reading> {
         // Frames are put on the trunk at the end that has just decapsulated them, and counted at the other one.
         let (first, second, to) = match case.to_trunk {
             true => (&self.hosts[0], &self.peer, LNS),
@@ -166,11 +174,34 @@ impl Bed {
         second.ip(&format!("route replace blackhole {to}"))?;
         sleep(SETTLE);
         second.ip(&route)?;
-        expect_that(frames > 0.0, || "no frame circulates".to_owned())?;
+        expect_that(frames > 0.0, || format!("no frame circulates\n{}", self.drops()))?;
         Ok(Reading {
             rate: frames / wall.as_secs_f64(),
             per_core: frames / used.as_secs_f64(),
         })
+    }
+
+    /// The nodes' drop counters that are not zero.
+    fn drops(&self) -> String {
+        let counters: String = self
+            .nodes
+            .iter()
+            .filter_map(|node| self.ask(node, "status --counters").ok())
+            .collect();
+        let has_dropped =
+            |line: &&str| line.contains("drops_total") && !line.split_whitespace().any(|word| word == "0");
+        counters
+            .lines()
+            .filter(has_dropped)
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+
+    fn ask(&self, node: &NodeUnderTest, command: &str) -> crate::lab::error::Result<String> {
+        run(Command::new(&self.program)
+            .args(command.split(' '))
+            .arg("--socket")
+            .arg(node.socket()))
     }
 
     /// Waits until a command prints `text` on one of the nodes. QEMU is no node.
@@ -179,9 +210,7 @@ impl Bed {
             return Ok(());
         };
         Ok(retry(|| {
-            let said = run(Command::new(&self.program)
-                .args([command, "--socket"])
-                .arg(node.socket()))?;
+            let said = self.ask(node, command)?;
             expect_that(said.contains(text), || said.clone())
         })?)
     }
