@@ -95,3 +95,18 @@ tests:
             exp_annotations:
               summary: "a is not ready for new calls"
               description: "The node's /ready endpoint gives the reason and the remedy."
+  - name: a carrier's lines lose packets
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_lac_probes_total{job="holdfast", instance="a", lac="big"}', values: '0+60000x30'}
+      - {series: 'holdfast_lac_probes_lost_total{job="holdfast", instance="a", lac="big"}', values: '0+2400x30'}
+      - {series: 'holdfast_lac_probes_total{job="holdfast", instance="a", lac="small"}', values: '0+600x30'}
+      - {series: 'holdfast_lac_probes_lost_total{job="holdfast", instance="a", lac="small"}', values: '0+60x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastLacLoss
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, lac: big}
+            exp_annotations:
+              summary: "The lines of big lose 4% of their packets"
+              description: "The link to the carrier may be congested. Run holdfast lacs to see which LACs are affected."

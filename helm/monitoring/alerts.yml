@@ -108,6 +108,14 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value }} MiB left"
           description: "Free up space on the volume of the data directory. When the volume is full, the node refuses new calls."
+      - alert: HoldfastLacLoss
+        # With fewer probes, one CPE that is switched off would raise the alert.
+        expr: sum by (job, lac) (rate(holdfast_lac_probes_lost_total[5m])) / (sum by (job, lac) (rate(holdfast_lac_probes_total[5m])) > 100) > 0.02
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lines of {{ $labels.lac }} lose {{ $value | humanizePercentage }} of their packets"
+          description: "The link to the carrier may be congested. Run holdfast lacs to see which LACs are affected."
       - alert: HoldfastCertificateEnds
         expr: holdfast_certificate_ends_soon == 1
         # cert-manager renews a certificate at the time when this condition starts, so allow time for the renewal.

@@ -11,6 +11,7 @@ pub mod http;
 pub mod import;
 pub mod keeper;
 pub mod operator;
+pub mod quality;
 pub mod server;
 pub mod watchers;
 

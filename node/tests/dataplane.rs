@@ -441,6 +441,10 @@ impl Default for Owner {
 }
 
 impl Passage for Owner {
+    fn round_trip(&self, _: NodeId) -> Option<std::time::Duration> {
+        None
+    }
+
     fn owner(&self, _: TunnelId) -> Option<NodeId> {
         (*self.refuses.lock().expect("not poisoned") != Some(NotPassed::NoOwner)).then_some(NodeId::new(2))
     }

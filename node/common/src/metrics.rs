@@ -145,6 +145,11 @@ counters! {
         "Accounting records skipped because they do not fit in a RADIUS packet.";
     AccountingDropped => "accounting_dropped_total",
         "Accounting records lost because the queue of pending records was full, as seen by this node.";
+    QualityDropped => "quality_dropped_total",
+        "Measurements of lines that were not stored, because the disk was full, failed or was too slow.";
+    QualityDamaged => "quality_damaged_total", "Times that a file with measurements of lines could not be read.";
+    QualityCopiesFailed => "quality_copies_failed_total",
+        "Transfers of such a file to another member that failed; they are tried again.";
     HistoryDropped => "history_dropped_total",
         "Calls missing from the call history because they ended faster than they could be recorded or the \
          disk write failed.";
@@ -433,6 +438,10 @@ limits! {
     FreeSpace => "free_space_min", "MiB",
         "Minimum free space on the data directory's volume; below it, the log and `cluster status` show a \
          warning.";
+    ProbeCpu => "probe_cpu", "percent",
+        "CPU time for the probes that measure lines, in percent of one core; at the limit, lines are probed less often.";
+    QualityDisk => "quality_disk", "MiB",
+        "Size of the measurements of lines; at the limit, or when the volume runs low on space, the oldest are deleted.";
     HttpConnections => "http_connections", "connections",
         "HTTP connections for health checks and metrics; at the limit, the oldest is closed.";
     ApiConnections => "api_connections", "connections",

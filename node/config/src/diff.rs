@@ -72,6 +72,7 @@ impl Report {
         }
         self.each_key("accounting", &old.accounting, &mut new.accounting);
         self.each_key("history", &old.history, &mut new.history);
+        self.each_key("quality", &old.quality, &mut new.quality);
         self.each_key("coa", &old.coa, &mut new.coa);
         self.as_a_whole("protect", &old.protect, &mut new.protect);
     }

@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use super::duration::{HOUR, MINUTE, SECOND};
 use super::keys::{default_from_keys, duration, keys_of, list, name, number, secret, section, value};
 use super::ppp::check_auth;
+use super::quality::{PROBE_INTERVAL_MAX, check_probe_interval};
 use super::read::Section;
 use super::{AuthMethod, DefaultPools, LacIpsec, Mppe, Pattern, Secret, Version};
 use crate::lns::v3::CookieLength;
@@ -127,6 +128,9 @@ section! {
             delegated: Option<String> = value().named("delegated_pool").example("business")
                 .optional("as in `[login]`"),
         }),
+        /// The time between the LCP echoes that [measure the lines](line-quality.md) of these LACs. Overrides `[quality]
+        /// probe_interval`.
+        probe_interval: Option<Duration> = duration(Duration::ZERO..=PROBE_INTERVAL_MAX).example("5s").optional("as in `[quality]`"),
         /// Maximum number of concurrent tunnels of this profile.
         max_tunnels: Option<usize> = number(1..=65_535).optional("none"),
         /// Maximum number of concurrent sessions of this profile.
@@ -174,6 +178,7 @@ pub(super) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
         );
     }
     super::v3::lac_rules(lac, s);
+    check_probe_interval(s, lac.probe_interval.unwrap_or_default());
     if let Some(methods) = &lac.auth {
         check_auth(s, methods);
     }

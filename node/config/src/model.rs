@@ -10,7 +10,7 @@ use super::{
     AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, FilterConfig,
     ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig,
     MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, PseudowireConfig,
-    RadiusConfig, RealmConfig, SiteConfig, TunConfig, UserConfig,
+    QualityConfig, RadiusConfig, RealmConfig, SiteConfig, TunConfig, UserConfig,
 };
 
 /// All that an operator can set.
@@ -66,6 +66,8 @@ pub struct Config {
     pub accounting: AccountingConfig,
     /// What is kept of calls that are over.
     pub history: HistoryConfig,
+    /// How lines are measured.
+    pub quality: QualityConfig,
     /// What no subscriber reaches.
     pub protect: ProtectConfig,
     /// Health and metrics; `None`: nobody is told.

@@ -7,11 +7,11 @@ use crate::{
     AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, Config, FilterConfig,
     ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig,
     MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, PseudowireConfig,
-    RadiusConfig, RateAttribute, RealmConfig, SiteConfig, TunConfig, UserConfig,
+    QualityConfig, RadiusConfig, RateAttribute, RealmConfig, SiteConfig, TunConfig, UserConfig,
 };
 use crate::{
     accounting, attribute_settings, cluster, coa, filter, forward, l2tp, login, node, policy, pool, ppp,
-    protect, pseudowire, radius, site, user,
+    protect, pseudowire, quality, radius, site, user,
 };
 
 /// A section and its keys.
@@ -37,6 +37,7 @@ pub const SECTIONS: &[SectionInfo] = &[
     single::<AnycastConfig>("anycast"),
     single::<AccountingConfig>("accounting"),
     single::<HistoryConfig>("history"),
+    single::<QualityConfig>("quality"),
     single::<ProtectConfig>("protect"),
     single::<HttpConfig>("http"),
     list::<MemberConfig>("member"),
@@ -115,10 +116,15 @@ pub fn read(mut root: Section<'_>) -> Config {
         anycast: root.optional_section("anycast"),
         accounting: root.section("accounting").read_with(accounting::accounting_rules),
         history: root.section("history").read(),
+        quality: QualityConfig::default(),
         protect: root.section("protect").read_with(protect::protect_rules),
         http: root.optional_section("http"),
         secret_files: root.files_read(),
     };
+    let (has_echoes, has_history) = (!config.ppp.echo_interval.is_zero(), config.history.days > 0);
+    config.quality = root
+        .section("quality")
+        .read_with(|quality, s| quality::follow_other_sections(quality, s, has_echoes, has_history));
     root.finish();
     cluster::name_own_files(&mut config);
     config

@@ -14,6 +14,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use super::drop_reason::DropReason;
 use super::ledger::{self, Account, CacheLine, Counts};
 use super::path::UNLIMITED;
+use super::probe::{Meter, Plan};
 use super::rate::Buckets;
 use super::sequence::SendSequence;
 
@@ -48,6 +49,8 @@ pub struct ShardCounters {
     passed_by_stream: AtomicU64,
     passed_in: AtomicU64,
     lcp_echoes: AtomicU64,
+    probes: AtomicU64,
+    probing_ns: AtomicU64,
     icmp_errors: AtomicU64,
     icmp_errors_withheld: AtomicU64,
     stalls: AtomicU64,
@@ -70,6 +73,8 @@ impl Default for ShardCounters {
             passed_by_stream: AtomicU64::new(0),
             passed_in: AtomicU64::new(0),
             lcp_echoes: AtomicU64::new(0),
+            probes: AtomicU64::new(0),
+            probing_ns: AtomicU64::new(0),
             icmp_errors: AtomicU64::new(0),
             icmp_errors_withheld: AtomicU64::new(0),
             stalls: AtomicU64::new(0),
@@ -106,6 +111,10 @@ pub struct ShardTotals {
     pub passed_in: u64,
     /// LCP Echo-Requests answered.
     pub lcp_echoes: u64,
+    /// Probes sent; see [`crate::probe`].
+    pub probes: u64,
+    /// The time that probes and their replies have taken.
+    pub probing: Duration,
     /// ICMP errors sent: too big, unreachable, foreign source.
     pub icmp_errors: u64,
     /// The same that were not sent, because there had been too many in that second.
@@ -168,6 +177,12 @@ impl ShardCounters {
     pub fn count_lcp_echo(&self) {
         add(&self.lcp_echoes, 1);
     }
+    pub fn count_probe(&self) {
+        add(&self.probes, 1);
+    }
+    pub fn count_probing(&self, time: Duration) {
+        add(&self.probing_ns, time.as_nanos() as u64);
+    }
     pub fn count_icmp_error(&self) {
         add(&self.icmp_errors, 1);
     }
@@ -202,6 +217,8 @@ impl ShardCounters {
             passed_by_stream: self.passed_by_stream.load(Relaxed),
             passed_in: self.passed_in.load(Relaxed),
             lcp_echoes: self.lcp_echoes.load(Relaxed),
+            probes: self.probes.load(Relaxed),
+            probing: Duration::from_nanos(self.probing_ns.load(Relaxed)),
             icmp_errors: self.icmp_errors.load(Relaxed),
             icmp_errors_withheld: self.icmp_errors_withheld.load(Relaxed),
             stalls: self.stalls.load(Relaxed),
@@ -342,6 +359,8 @@ pub struct SessionShared {
     fast: Mutex<Option<Box<Fast>>>,
     /// Drops for the reasons that do not fit into the shards' lines. They stop at 2^32 - 1.
     more_drops: [AtomicU32; DropReason::OF_SESSIONS - DROPS_IN_LINE],
+    /// Loss, latency and traffic that have not been recorded yet.
+    pub meter: Meter,
 }
 
 impl SessionShared {
@@ -371,6 +390,7 @@ impl SessionShared {
             name_servers: ArcSwap::default(),
             fast: Mutex::default(),
             more_drops: Default::default(),
+            meter: Meter::default(),
         }
     }
 
@@ -544,6 +564,7 @@ pub struct TunnelShared {
     path_mtu: AtomicU16,
     awaits_answer: AtomicBool,
     channel: AtomicU32,
+    plan: AtomicU64,
 }
 
 impl Default for TunnelShared {
@@ -553,6 +574,7 @@ impl Default for TunnelShared {
             path_mtu: AtomicU16::new(UNLIMITED),
             awaits_answer: AtomicBool::new(false),
             channel: AtomicU32::new(0),
+            plan: AtomicU64::new(0),
         }
     }
 }
@@ -567,6 +589,16 @@ impl TunnelShared {
     /// Sets [`Self::channel`].
     pub fn set_channel(&self, channel: u32) {
         self.channel.store(channel, Relaxed);
+    }
+
+    /// How this node probes the tunnel's lines.
+    pub fn plan(&self) -> Plan {
+        Plan::unpack(self.plan.load(Relaxed))
+    }
+
+    /// Sets [`Self::plan`].
+    pub fn set_plan(&self, plan: Plan) {
+        self.plan.store(plan.pack(), Relaxed);
     }
 
     /// Whether we have dialled the peer and do not know yet from which port it answers.

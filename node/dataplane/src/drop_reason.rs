@@ -128,6 +128,8 @@ drop_reasons! {
     PassRefused = "pass_refused",
     /// An LCP Echo-Request beyond those that a shard answers in one second.
     EchoRate = "echo_rate",
+    /// A reply to a probe that is late, repeated or forged.
+    StrayProbeReply = "stray_probe_reply",
     /// It had waited in a socket, the TUN device or a mailbox while its packet thread stalled.
     Backlog = "backlog",
     /// A PPP frame whose deadline had passed when its turn to be sent came.

@@ -39,6 +39,7 @@ pub mod mppe;
 pub mod mss;
 pub mod offload;
 pub mod path;
+pub mod probe;
 pub mod protect;
 pub mod rate;
 pub mod routes;

@@ -49,6 +49,34 @@ pub fn speed(bits_per_second: u64) -> String {
     }
 }
 
+/// The same with the unit: `950 kbit/s`, `12.3 Mbit/s`.
+pub fn throughput(bits_per_second: u64) -> String {
+    let text = speed(bits_per_second);
+    let (number, prefix) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    format!("{number} {prefix}bit/s")
+}
+
+/// `0 %`, `0.03 %`, `4.2 %`, `37 %`. Only zero is shown as zero.
+pub fn percent(value: f64) -> String {
+    let text = match value {
+        0.0 => "0".to_owned(),
+        ..0.995 => format!("{:.2}", value.max(0.01)),
+        ..9.95 => format!("{value:.1}"),
+        _ => format!("{value:.0}"),
+    };
+    format!("{} %", text.strip_suffix(".0").unwrap_or(&text))
+}
+
+/// `0.25 ms`, `4.2 ms`, `37 ms`.
+pub fn latency(microseconds: u64) -> String {
+    let milliseconds = microseconds as f64 / 1e3;
+    match microseconds {
+        ..995 => format!("{milliseconds:.2} ms"),
+        995..9_950 => format!("{milliseconds:.1} ms"),
+        _ => format!("{milliseconds:.0} ms"),
+    }
+}
+
 /// Where there is nothing to show.
 pub fn dash() -> String {
     "-".to_owned()

@@ -11,6 +11,8 @@ mod cluster_orders;
 mod connect;
 mod csv;
 mod disconnect;
+mod graph;
+mod holder;
 mod human;
 mod import;
 mod in_turn;
@@ -18,6 +20,7 @@ mod init;
 mod ipsec;
 mod keeper;
 mod kubernetes;
+mod lacs;
 mod list;
 mod output;
 mod owner;
@@ -139,6 +142,26 @@ enum Command {
         #[command(flatten)]
         format: list::Format,
     },
+    /// List connected LACs with the recent loss, latency and throughput of their lines
+    Lacs {
+        #[command(flatten)]
+        node: NodeArgs,
+        #[command(flatten)]
+        format: list::Format,
+    },
+    /// Draw the loss, latency and throughput of all lines of a LAC
+    Lac {
+        /// Name of a [[lac]] section, or the host name or address of a connected LAC, or HOST@ADDRESS
+        #[arg(value_parser = name_argument())]
+        name: String,
+        #[command(flatten)]
+        period: graph::Period,
+        #[command(flatten)]
+        node: NodeArgs,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// List site-to-site tunnels and their state
     Sites {
         #[command(flatten)]
@@ -169,13 +192,15 @@ enum Command {
         #[command(flatten)]
         format: list::Format,
     },
-    /// Show all details of one session
+    /// Show all details of one session, and the graph of its line
     Session {
         /// TUNNEL/SESSION as listed by `holdfast sessions`, or a search text that matches one session
         ///
         /// The search text is the same as for `holdfast sessions --find`.
         #[arg(value_parser = name_argument())]
         who: String,
+        #[command(flatten)]
+        period: graph::Period,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -188,6 +213,12 @@ enum Command {
         /// site
         #[arg(value_parser = name_argument())]
         who: String,
+        /// Show which subscriber had the address WHO at this time
+        ///
+        /// TIME is local unless it has an offset: 19:00, "2026-12-24 19:00:05", 2026-12-24T18:00:05Z, or @ and the
+        /// seconds since 1970.
+        #[arg(long, value_name = "TIME", value_parser = holder::parse_time)]
+        at: Option<u64>,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -204,7 +235,7 @@ enum Command {
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Delete a user's call history on all nodes
+    /// Delete a user's call history and graphs on all nodes
     Forget {
         /// Full user name
         #[arg(value_parser = name_argument())]
@@ -414,8 +445,23 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Sites { node, format }) => query::sites(&node, format),
         Some(Command::Pools { node, format }) => pools::pools(&node, format),
         Some(Command::Sessions { which, node, format }) => sessions::sessions(&node, which, format),
-        Some(Command::Session { who, node, json }) => sessions::show(&node, &who, json),
-        Some(Command::Why { who, node, json }) => why::why(&node, who, json),
+        Some(Command::Session {
+            who,
+            period,
+            node,
+            json,
+        }) => sessions::show(&node, &who, period, json),
+        Some(Command::Lacs { node, format }) => lacs::list(&node, format),
+        Some(Command::Lac {
+            name,
+            period,
+            node,
+            json,
+        }) => lacs::show(&node, name, period, json),
+        Some(Command::Why { who, at, node, json }) => match at {
+            Some(at) => holder::show(&node, &who, at, json),
+            None => why::why(&node, who, json),
+        },
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::Export { user, node }) => why::export(&node, user),
         Some(Command::Forget {

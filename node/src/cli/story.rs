@@ -6,11 +6,12 @@ use time::{OffsetDateTime, UtcOffset};
 use self::drops::{CARRIER, PROVIDER};
 use self::findings::Finding;
 use super::human;
-use crate::api::{PastCall, SessionInfo, SiteInfo, Subscriber, WhyReport};
+use crate::api::{LineQuality, PastCall, SessionInfo, SiteInfo, Subscriber, WhyReport};
 
 pub mod drops;
 pub mod findings;
 mod pseudowire;
+pub mod quality;
 
 /// This many disconnects within a day are a fault.
 const DISCONNECTS_MIN: usize = 3;
@@ -32,6 +33,12 @@ pub struct Clock {
 }
 
 impl Clock {
+    /// In the time zone of this process.
+    pub fn local(now_unix_s: u64) -> Self {
+        let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
+        Self { now_unix_s, offset }
+    }
+
     /// `14:02`, with the day before it if that is another one.
     pub fn at(self, unix_s: u64) -> String {
         let [then, now] = [unix_s, self.now_unix_s].map(|unix_s| {
@@ -206,7 +213,7 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
         report
             .sessions
             .iter()
-            .flat_map(|session| of_session(session, report)),
+            .flat_map(|session| of_session(session, report, clock)),
     );
     findings.extend(disconnects(report));
     let failed = report
@@ -234,6 +241,11 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
             .notes
             .push(format!("IPsec protects the tunnel: {}.", ipsec.text));
     }
+    let recent = line_quality(session).filter(|_| report.sessions_total <= 1);
+    let recent = recent.and_then(|line| quality::recent(&line.recent));
+    story
+        .notes
+        .extend(recent.map(|recent| format!("In the last minutes: {recent}.")));
     let is_idle = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) == (Some(0), Some(0));
     if is_idle && report.sessions_total <= 1 {
         story.notes.push("There is no traffic at the moment.".to_owned());
@@ -242,7 +254,7 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
 }
 
 /// The findings for one of a subscriber's sessions.
-fn of_session(session: &SessionInfo, report: &WhyReport) -> Vec<Finding> {
+fn of_session(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Vec<Finding> {
     let mut findings = match is_online(session) {
         true => findings::of(session),
         false => vec![Finding::caveat(format!(
@@ -250,10 +262,19 @@ fn of_session(session: &SessionInfo, report: &WhyReport) -> Vec<Finding> {
             phase(session).0
         ))],
     };
+    findings.extend(
+        line_quality(session)
+            .into_iter()
+            .flat_map(|line| quality::findings(line, clock)),
+    );
     for finding in findings.iter_mut().filter(|_| report.sessions_total > 1) {
         finding.text = format!("Session {}: {}", ids(session), finding.text);
     }
     findings
+}
+
+fn line_quality(session: &SessionInfo) -> Option<&LineQuality> {
+    session.diagnosis.as_ref()?.quality.as_deref()
 }
 
 fn hindrances(report: &WhyReport) -> impl Iterator<Item = Finding> {

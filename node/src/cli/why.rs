@@ -4,7 +4,6 @@ use std::io::{self, IsTerminal};
 
 use serde::Serialize;
 use serde_json::json;
-use time::UtcOffset;
 
 use super::human::{dash, or_dash};
 use super::output::{self, Output};
@@ -40,10 +39,7 @@ pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
     else {
         return Err(query::unexpected());
     };
-    let clock = Clock {
-        now_unix_s: report.now_unix_s,
-        offset: UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC),
-    };
+    let clock = Clock::local(report.now_unix_s);
     let story = tell(&who, &report, clock);
     if json {
         return output::print_json(&Told {
@@ -78,14 +74,21 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
     let Reply::Why(report) = query::ask(node, request)? else {
         return Err(query::unexpected());
     };
-    output::print_json(&json!({ "user": user, "sessions": report.sessions, "past": report.past }))
+    if report.series_more {
+        output::complain(
+            "holdfast: this login is shared by more than 100 lines; the series of the other lines are not exported",
+        );
+    }
+    output::print_json(
+        &json!({ "user": user, "sessions": report.sessions, "past": report.past, "series": report.series }),
+    )
 }
 
 /// Has it deleted, after asking for confirmation at a terminal.
 pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
     if !yes && io::stdin().is_terminal() {
         output::complain(format_args!(
-            "Delete the call history of {} on all nodes? This cannot be undone. [y/N]",
+            "Delete the call history and the graphs of {} on all nodes? This cannot be undone. [y/N]",
             names::printable(&user)
         ));
         let mut answer = String::new();

@@ -25,6 +25,7 @@ use crate::io::clock;
 use crate::members::history;
 use crate::metrics::Counter;
 use crate::names;
+use crate::quality::Quality;
 use crate::support::Who;
 use crate::table::Common;
 use crate::table::over::{Event, Over, TurnedAway};
@@ -56,7 +57,7 @@ pub struct History {
 
 impl History {
     /// Notes from now on, and what has waited. Must be called where tokio runs.
-    pub fn start(common: Common, checkpoint: Arc<Checkpoint>) -> io::Result<Self> {
+    pub fn start(common: Common, checkpoint: Arc<Checkpoint>, quality: Arc<Quality>) -> io::Result<Self> {
         let data_dir = common.config.load().node.data_dir.clone();
         let folder = data_dir.join(FOLDER);
         let compaction = Arc::new(Compaction::load(&data_dir, clock::unix()));
@@ -64,6 +65,7 @@ impl History {
         let writer = HistoryWriter {
             common: common.clone(),
             checkpoint,
+            quality,
             compaction,
             folder: folder.clone(),
             disk: None,
@@ -108,18 +110,22 @@ impl History {
         together(&self.folder, with)
     }
 
-    /// All calls of a user, the newest first. Blocks.
-    pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
+    /// Calls `take` with every call that has not expired, the newest first. Blocks.
+    pub fn each(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
         let _searching = self.searching.lock().expect("nothing panics with it locked");
-        let is_of_user = of_user(&self.folder, user)?;
         let expired_before = limits(&self.common.config.load()).expired_before(now_ms());
-        let mut records = Vec::new();
         disk::newest_first(&self.folder, |record| {
-            if record.over_ms >= expired_before && is_of_user(record) {
-                records.push(record.clone());
+            if record.over_ms >= expired_before {
+                take(record);
             }
             true
-        })?;
+        })
+    }
+
+    /// All calls of a user, the newest first. Blocks.
+    pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
+        let (is_of_user, mut records) = (of_user(&self.folder, user)?, Vec::new());
+        self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
         Ok(records)
     }
 }
@@ -135,6 +141,7 @@ fn limits(config: &Config) -> Limits {
 struct HistoryWriter {
     common: Common,
     checkpoint: Arc<Checkpoint>,
+    quality: Arc<Quality>,
     compaction: Arc<Compaction>,
     folder: PathBuf,
     /// `None`: it could not be opened, or written to; it is tried again.
@@ -248,12 +255,13 @@ impl HistoryWriter {
         }
     }
 
-    /// Deletes a user's calls (see [`of_user`]) and starts to erase the name from the session table's files. Returns the number of calls.
+    /// Deletes a user's calls (see [`of_user`]) and series, and starts to erase the name from the session table's files. Returns the number of calls.
     fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
         let data_dir = self.common.config.load().node.data_dir.clone();
         let scheduled = self.compaction.forget(user).and(self.sync_log());
         let deleted = self.delete_calls(user).inspect_err(|_| self.disk = None);
         let outcome = scheduled
+            .and(self.quality.forget(user))
             .and(deleted)
             .and_then(|calls| Ok((calls, backups::naming(&data_dir, user)?)));
         let text = match outcome {

@@ -9,6 +9,7 @@ use crate::aaa::prefixes::of_row;
 use crate::lns::kind::SessionKind;
 use crate::support::{Identity, LineIds, words};
 use crate::table::forwarding::address;
+use crate::table::reach;
 use crate::traffic::Totals;
 
 /// As it is kept. Texts are as they came from outside.
@@ -69,6 +70,9 @@ pub struct Record {
     /// The `[[site]]` that the call was dialled for.
     #[prost(string, tag = "21")]
     pub site: String,
+    /// The networks that were routed to the subscriber, each with its length as the last byte.
+    #[prost(bytes = "vec", repeated, tag = "22")]
+    pub routes: Vec<Vec<u8>>,
 }
 
 impl Record {
@@ -76,7 +80,8 @@ impl Record {
     pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
         let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened_ms > 0 || ppp.is_open());
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
-        let [link_prefix, delegated_prefix] = of_row(row).map(|net| net.map_or_else(Vec::new, octets_of_net));
+        let [link_prefix, delegated_prefix] =
+            of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
         let (kind, line) = (SessionKind::of(row), LineIds::of(row));
         Self {
             circuit_id: line.circuit_id.to_vec(),
@@ -89,6 +94,7 @@ impl Record {
             address: address(row).map_or_else(Vec::new, |address| address.octets().to_vec()),
             link_prefix,
             delegated_prefix,
+            routes: reach::framed(row).map(octets_of_net).collect(),
             session: row.acct_session_id.clone(),
             is_line: kind.site().is_some(),
             mru: ppp.map_or(0, |ppp| ppp.peer_mru),
@@ -167,6 +173,20 @@ impl Record {
         }
     }
 
+    /// The subscriber's address, prefixes and routed networks.
+    pub fn networks(&self) -> impl Iterator<Item = IpNet> {
+        let route = |octets: &Vec<u8>| {
+            let (length, address) = octets.split_last()?;
+            IpNet::new(ip(address)?, *length).ok()
+        };
+        let prefixes = self.prefixes().into_iter().flatten().map(IpNet::V6);
+        ip(&self.address)
+            .map(IpNet::from)
+            .into_iter()
+            .chain(prefixes)
+            .chain(self.routes.iter().filter_map(route))
+    }
+
     /// The LAC's.
     pub fn lac_address(&self) -> Option<IpAddr> {
         ip(&self.lac_address)
@@ -189,8 +209,11 @@ fn octets(address: IpAddr) -> Vec<u8> {
     }
 }
 
-fn octets_of_net(net: Ipv6Net) -> Vec<u8> {
-    let mut octets = net.network().octets().to_vec();
+fn octets_of_net(net: IpNet) -> Vec<u8> {
+    let mut octets = match net.network() {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    };
     octets.push(net.prefix_len());
     octets
 }

@@ -1,6 +1,7 @@
 //! Handles the requests that arrive on the control socket.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -12,17 +13,17 @@ use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::mpsc;
 
 use super::{
-    ConfigSource, Stop, cluster_orders, counters, disconnect, fast_path, ipsec, reload, session_info, sites,
-    trace, why,
+    ConfigSource, Stop, cluster_orders, counters, disconnect, fast_path, ipsec, quality, reload,
+    session_info, sites, trace, why,
 };
 use crate::aaa::Filters;
 use crate::aaa::radius::client::ServerState;
 use crate::accounting::Checkpoint;
 use crate::actors::context::Shared;
 use crate::api::{
-    ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, EthernetInfo, Fault, Page, RadiusStatus,
-    ReloadReport, Reply, SessionInfo, ShardStatus, SiteInfo, StateCount, StatusReport, Target, TraceLine,
-    TunStatus, TunnelInfo, WhyReport,
+    ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, EthernetInfo, Fault, HolderReport, LacInfo,
+    Page, RadiusStatus, ReloadReport, Reply, SeriesReport, SessionInfo, ShardStatus, SiteInfo, StateCount,
+    StatusReport, Subject, Target, TraceLine, TunStatus, TunnelInfo, WhyReport,
 };
 use crate::history::History;
 use crate::io::{Pulses, clock};
@@ -32,6 +33,7 @@ use crate::logging::LogControl;
 use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::{Counter, Limit};
 use crate::names;
+use crate::quality::Quality;
 use crate::watchers::disk_space::DiskSpace;
 use crate::watchers::serving::{Hindrance, Sources};
 use crate::watchers::ways::Outlook;
@@ -61,6 +63,8 @@ pub struct Process {
     pub deposit: Option<Arc<Deposit>>,
     /// What became of calls.
     pub history: History,
+    /// The loss, latency and throughput of lines.
+    pub quality: Arc<Quality>,
     /// Whether the threads that matter get on.
     pub pulses: Arc<Pulses>,
     /// What the log's volume has left.
@@ -198,6 +202,7 @@ impl NodeBackend {
         warnings.extend(ipsec::warnings(shared));
         warnings.extend(self.process.over_ip.warning(&shared.engine.config.load()));
         warnings.extend(super::pseudowires::warnings(shared));
+        warnings.extend(self.process.quality.warnings());
         warnings.extend(self.process.unsupervised());
         warnings.extend(health::unwatched(&self.process.pulses));
         warnings.extend(shared.engine.subscribers.unknown_names().warning());
@@ -381,6 +386,18 @@ impl Backend for NodeBackend {
             true => why::export(&self.shared, &self.process, who).await,
             false => why::tell(&self.shared, &self.process, who).await,
         }
+    }
+
+    async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
+        why::holder(&self.shared, &self.process, address, at_unix_s).await
+    }
+
+    async fn series(&self, of: Subject, seconds: u64) -> Result<SeriesReport, ApiError> {
+        quality::series(&self.shared, &self.process.quality, of, seconds).await
+    }
+
+    async fn lacs(&self) -> Result<Vec<LacInfo>, ApiError> {
+        Ok(quality::lacs(&self.shared, &self.process.quality).await)
     }
 
     async fn trace(

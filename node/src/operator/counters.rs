@@ -88,6 +88,11 @@ pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
                 "LCP Echo-Requests answered directly by the packet thread.",
             ),
             (
+                "shard_probes_total",
+                totals.probes,
+                "LCP Echo-Requests sent to measure the loss and latency of lines.",
+            ),
+            (
                 "shard_icmp_errors_total",
                 totals.icmp_errors,
                 "ICMP errors sent: packet too big, unassigned destination address, or source address not \

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::backend::Process;
 use super::observer;
 use crate::actors::context::Shared;
-use crate::api::{Diagnosis, DropCount, Problem, SessionInfo};
+use crate::api::{Diagnosis, DropCount, LineQuality, Problem, SessionInfo};
 use crate::dataplane::filter::FilterSet;
 use crate::lns::rows;
 use crate::members::inquiries::{Observation, Question};
@@ -26,6 +26,9 @@ use crate::support::words;
 
 /// How long the other members may take to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The series of more sessions are not read: such a search names no single subscriber.
+const MEASURED_MAX: usize = 4;
 
 /// What the nodes answered to one question.
 #[derive(Debug, Default)]
@@ -72,7 +75,7 @@ pub(super) async fn add(shared: &Arc<Shared>, process: &Process, sessions: &mut 
         sessions: sessions.iter().map(ids).collect(),
         ..Question::default()
     };
-    let answers = ask_all(shared, &question).await;
+    let (answers, mut lines) = tokio::join!(ask_all(shared, &question), measure(shared, process, sessions));
     for (info, ids) in sessions.iter_mut().zip(question.sessions) {
         let observed: Vec<_> = answers
             .observations
@@ -92,6 +95,7 @@ pub(super) async fn add(shared: &Arc<Shared>, process: &Process, sessions: &mut 
             .map(|node| node.get())
             .collect();
         diagnosis.missing_nodes = missing.into_iter().collect();
+        diagnosis.quality = lines.remove(&ids).map(Box::new);
         examine_filters(process, info, &mut diagnosis);
         let own = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id));
         let facts = own.and_then(|(tunnel, session)| shared.directory.session(tunnel, session));
@@ -100,6 +104,18 @@ pub(super) async fn add(shared: &Arc<Shared>, process: &Process, sessions: &mut 
         info.drops = diagnosis.dropped.iter().map(|count| count.packets).sum();
         info.diagnosis = Some(diagnosis);
     }
+}
+
+/// The loss and latency of the sessions' lines, by packed IDs.
+async fn measure(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> BTreeMap<u32, LineQuality> {
+    let mut lines = BTreeMap::new();
+    for info in sessions.iter().filter(|_| sessions.len() <= MEASURED_MAX) {
+        if let Some(ids) = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id)) {
+            let line = super::quality::of_session(shared, &process.quality, ids).await;
+            lines.extend(line.map(|line| (observer::packed(ids), line)));
+        }
+    }
+    lines
 }
 
 fn merged(info: &SessionInfo, observed: &[&Observation]) -> Diagnosis {

@@ -51,6 +51,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     }
     pools(&mut out, shared);
     sites(&mut out, shared);
+    super::quality::metrics(&mut out, shared, &process.quality);
     pseudowires(&mut out, shared, process);
     for server in shared.radius.servers() {
         radius(&mut out, &server);

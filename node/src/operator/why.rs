@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_cluster::NodeId;
@@ -15,7 +16,8 @@ use super::subscribers::{self, Call};
 use super::{diagnosis, session_info, sites};
 use crate::actors::context::Shared;
 use crate::api::{
-    ApiError, ErrorCode, EthernetInfo, PastCall, Reply, SessionInfo, SiteInfo, Target, WhyReport,
+    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, Reply, SessionInfo, SiteInfo, Target,
+    WhyReport,
 };
 use crate::history::{Found, Record};
 use crate::io::clock;
@@ -69,6 +71,7 @@ async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Names, ApiErro
 pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) -> Result<WhyReport, ApiError> {
     process.checkpoint.write().await;
     let (shared, process, user) = (shared.clone(), process.clone(), names::bytes(user));
+    let (series, series_more) = super::quality::export(&process.quality, &user).await;
     blocking(move || {
         let name = user.as_slice();
         let there = of_user(&shared, name, COUNTED);
@@ -78,10 +81,27 @@ pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) ->
             sessions: there.iter().map(tell_of(&shared, &process)).collect(),
             sessions_total: there.len() as u64,
             past: past.iter().map(past_call).collect(),
+            series,
+            series_more,
             ..WhyReport::default()
         })
     })
     .await
+}
+
+/// Which subscriber had an address at a time.
+pub async fn holder(
+    shared: &Arc<Shared>,
+    process: &Arc<Process>,
+    address: IpAddr,
+    at_unix_s: u64,
+) -> Result<HolderReport, ApiError> {
+    if at_unix_s > clock::unix().as_secs() + 1 {
+        let text = "that time is in the future; check the date and the time zone";
+        return Err(ApiError::new(ErrorCode::BadRequest, text));
+    }
+    let (shared, process) = (shared.clone(), process.clone());
+    blocking(move || super::holder::find(&shared, &process, address, at_unix_s).map_err(unreadable)).await
 }
 
 async fn blocking<T: Send + 'static>(
@@ -142,6 +162,7 @@ fn look(shared: &Shared, process: &Process, who: &Who, names: &Names) -> Result<
         together: together.map_err(unreadable)?.unwrap_or_default(),
         since_unix_s: since_ms.map(|since| since / 1_000),
         turned_away: turned_away.map(past_call).collect(),
+        ..WhyReport::default()
     })
 }
 

@@ -40,6 +40,7 @@ use crate::messages::ShardSender;
 use crate::metrics::Metrics;
 use crate::operator::{Process, Stop, link_resets, turns};
 use crate::peers;
+use crate::quality::Quality;
 use crate::table::Common;
 use crate::table::detector::past;
 use crate::table::directory::Directory;
@@ -227,13 +228,15 @@ impl Node {
         // Before any actor can change the table, and before the counters are read.
         front.during(take_over(deposit.clone())).await?;
         let checkpoint = Arc::new(Checkpoint::load(common.clone()));
+        let quality = Quality::start(common.clone())?;
         let process = Arc::new(Process {
             started: clock::since_boot(),
             has_tun,
             tun_text,
             over_ip,
             filters: ArcSwap::from(filters),
-            history: History::start(common.clone(), checkpoint.clone())?,
+            history: History::start(common.clone(), checkpoint.clone(), quality.clone())?,
+            quality,
             checkpoint,
             pulses: pulses.clone(),
             space: Arc::default(),

@@ -82,7 +82,11 @@ impl Node {
             let _ = tokio::task::spawn_blocking(move || thread.join()).await;
         }
         let process = self.process.clone();
-        let _ = tokio::task::spawn_blocking(move || process.history.stop()).await;
+        let _ = tokio::task::spawn_blocking(move || {
+            process.history.stop();
+            process.quality.stop();
+        })
+        .await;
         let dataplane = self.shared.dataplane.clone();
         let _ = tokio::task::spawn_blocking(move || dataplane.shutdown()).await;
         if let Some(deposit) = deposit.filter(|_| !lingers) {

@@ -131,6 +131,18 @@ impl Backend for Waiting {
         self.refusal()
     }
 
+    async fn holder(&self, _: std::net::IpAddr, _: u64) -> Result<crate::api::HolderReport, ApiError> {
+        self.refusal()
+    }
+
+    async fn series(&self, _: crate::api::Subject, _: u64) -> Result<crate::api::SeriesReport, ApiError> {
+        self.refusal()
+    }
+
+    async fn lacs(&self) -> Result<Vec<crate::api::LacInfo>, ApiError> {
+        self.refusal()
+    }
+
     async fn pseudowires(&self) -> Result<Vec<crate::api::EthernetInfo>, ApiError> {
         self.refusal()
     }

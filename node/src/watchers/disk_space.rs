@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::metrics::{Limit, Metrics};
 
 /// Less free space is worth a warning: room for 16 segments of the log.
-const FREE_SPACE_MIN_MIB: u64 = 256;
+pub const FREE_SPACE_MIN_MIB: u64 = 256;
 
 /// How often it is looked at.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -51,8 +51,13 @@ pub async fn keep(space: Arc<DiskSpace>, folder: PathBuf, metrics: Arc<Metrics>)
 }
 
 fn free_mib(folder: &Path) -> Option<u64> {
-    let found = statvfs(folder).ok()?;
-    Some(found.blocks_available().saturating_mul(found.fragment_size()) >> 20)
+    Some(free_bytes(folder).ok()? >> 20)
+}
+
+/// What a process without privileges may still use of a directory's volume.
+pub fn free_bytes(folder: &Path) -> std::io::Result<u64> {
+    let found = statvfs(folder)?;
+    Ok(found.blocks_available().saturating_mul(found.fragment_size()))
 }
 
 impl DiskSpace {

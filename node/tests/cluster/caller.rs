@@ -20,8 +20,15 @@ pub struct Caller {
     pub target: SocketAddr,
     /// A call whose subscriber says nothing for now; what it has to say is kept.
     pub silent: Option<SessionId>,
+    /// By how much a frame for a subscriber is delayed; `None` loses it.
+    pub impair: Impairment,
+    delayed: Vec<(Duration, SessionId, Vec<u8>)>,
+    /// Data messages that were sent, which also gives their Ns.
+    sent: u16,
     started: Instant,
 }
+
+pub type Impairment = Box<dyn FnMut(SessionId, &[u8]) -> Option<Duration> + Send>;
 
 impl Caller {
     /// Of the tunnel with this id of the LAC's, 1 or 2; its subscribers are called by it and their call's number. It waits longer than
@@ -44,6 +51,9 @@ impl Caller {
             socket,
             target: node(target),
             silent: None,
+            impair: Box::new(|_, _| Some(Duration::ZERO)),
+            delayed: Vec::new(),
+            sent: 0,
             started: Instant::now(),
         }
     }
@@ -87,6 +97,11 @@ impl Caller {
             self.receive(&buffer[..length]);
         }
         let now = self.now();
+        for (_, session, frame) in self.delayed.extract_if(.., |(due, ..)| *due <= now) {
+            if let Some(call) = self.lac.line.calls.get_mut(&session).filter(|call| !call.over) {
+                call.client.handle_input(now, &frame);
+            }
+        }
         self.lac.line.connection.handle_timeout(now);
         for call in self.lac.line.calls.values_mut() {
             call.client.handle_timeout(now);
@@ -109,12 +124,11 @@ impl Caller {
         match header::decode(datagram).expect("a node sends L2TP") {
             Packet::Control(_) => self.lac.handle_input(now, datagram),
             Packet::Data(data) => {
-                let call = data
+                let due = data
                     .session
-                    .and_then(|session| self.lac.line.calls.get_mut(&session));
-                if let Some(call) = call.filter(|call| !call.over) {
-                    call.client.handle_input(now, data.payload);
-                }
+                    .and_then(|session| Some((now + (self.impair)(session, data.payload)?, session)));
+                self.delayed
+                    .extend(due.map(|(due, session)| (due, session, data.payload.to_vec())));
             }
         }
     }
@@ -131,6 +145,11 @@ impl Caller {
             };
             let frames = call.client.out.drain(..);
             datagrams.extend(frames.map(|frame| data_message(tunnel, peer, &frame)));
+        }
+        for datagram in datagrams.iter_mut().filter(|_| self.lac.line.sequencing) {
+            datagram[0] |= 0x08;
+            datagram.splice(6..6, (u32::from(self.sent) << 16).to_be_bytes());
+            self.sent += 1;
         }
         datagrams
     }

@@ -30,6 +30,7 @@ mod outgoing;
 mod privacy;
 #[path = "../process_common/mod.rs"]
 mod process;
+mod quality;
 mod radius;
 mod recover;
 #[allow(

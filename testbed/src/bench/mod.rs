@@ -5,6 +5,7 @@ mod cluster;
 mod hold;
 mod outage;
 pub(crate) mod path;
+mod probes;
 pub(crate) mod radius;
 mod setup;
 
@@ -51,6 +52,9 @@ pub struct Options {
     /// Measure the setup rate of a three-node cluster, then its memory with N sessions (needs root)
     #[arg(long, value_name = "N")]
     cluster: Option<u32>,
+    /// Measure the CPU time, memory and disk space that probing N lines costs
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
+    probes: Option<u32>,
     /// Measure the packet rates of MPPE and sequenced sessions in a cluster of two, in this many rounds (needs root)
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     anchored: Option<u8>,
@@ -103,12 +107,12 @@ impl Options {
     pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
         // What is measured is what users install.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
-        let counts = [self.hold, self.cluster, self.outage];
-        if !self.setup && self.anchored.or(self.ethernet).is_none() && counts == [None; 3] {
+        let counts = [self.hold, self.cluster, self.outage, self.probes];
+        if !self.setup && self.anchored.or(self.ethernet).is_none() && counts == [None; 4] {
             return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
         }
         // The cluster sees to its namespaces itself.
-        if self.setup || self.hold.is_some() || self.outage.is_some() {
+        if self.setup || self.hold.or(self.outage).or(self.probes).is_some() {
             cleanup::install()?;
         }
         let setting = Setting {
@@ -137,6 +141,11 @@ impl Options {
         if let Some(count) = self.outage {
             let result = outage(&setting, count, self.outage_lacs)?;
             passed &= result.is_complete();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.probes {
+            let result = probes::probes(&setting, count)?;
+            passed &= result.on.probes_per_second > 0.0;
             self.print(&result)?;
         }
         if let Some(rounds) = self.anchored {

@@ -50,6 +50,14 @@ pub fn note(operator: Option<Operator>, request: &Request) {
             ("asked why a subscriber is offline or has problems", who.clone())
         }
         Request::Why { who, all: true } => ("exported the data of a user", who.clone()),
+        Request::Holder { address, at_unix_s } => (
+            "asked which subscriber had an address",
+            format!("{address} at {at_unix_s}"),
+        ),
+        Request::Series {
+            of: super::Subject::Session(id),
+            ..
+        } => ("looked at the graph of a line", id.to_string()),
         Request::Find { who } => ("searched for sessions", who.clone()),
         Request::Trace { who, packets, .. } if packets.is_empty() => ("started a trace", who.clone()),
         Request::Trace { who, .. } => ("started a trace with data packets", who.clone()),

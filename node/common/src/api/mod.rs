@@ -7,8 +7,10 @@ mod attribute;
 mod audit;
 pub mod client;
 pub mod cluster;
+mod holder;
 pub mod listener;
 mod pseudowire;
+mod quality;
 pub mod server;
 mod site;
 #[cfg(test)]
@@ -19,8 +21,10 @@ pub mod why;
 pub use attribute::AttributeCount;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOrder, ClusterStatus, NodeStatus, RevokedCertificate};
+pub use holder::{HolderReport, Tenure};
 pub use listener::{BindError, Listener};
 pub use pseudowire::EthernetInfo;
+pub use quality::{EchoQuirk, LacInfo, LineQuality, Measurement, SeriesReport, Subject, Trouble};
 pub use server::{Backend, serve};
 pub use site::SiteInfo;
 pub use types::{

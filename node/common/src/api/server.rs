@@ -6,6 +6,7 @@
 
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use super::types::{
     Target, TunnelInfo, VERSION,
 };
 use super::why::{TraceLine, WhyReport};
-use super::{Listener, audit};
+use super::{HolderReport, LacInfo, Listener, SeriesReport, Subject, audit};
 use crate::metrics::{Limit, Metrics};
 
 /// Connections at once; one more is told so and closed.
@@ -72,6 +73,23 @@ pub trait Backend: Send + Sync + 'static {
 
     /// All that is known of somebody.
     fn why(&self, who: &str, all: bool) -> impl Future<Output = Result<WhyReport, ApiError>> + Send;
+
+    /// Which subscriber had an address at a time.
+    fn holder(
+        &self,
+        address: IpAddr,
+        at_unix_s: u64,
+    ) -> impl Future<Output = Result<HolderReport, ApiError>> + Send;
+
+    /// The measurements of the last `seconds`.
+    fn series(
+        &self,
+        of: Subject,
+        seconds: u64,
+    ) -> impl Future<Output = Result<SeriesReport, ApiError>> + Send;
+
+    /// All LACs that have a tunnel.
+    fn lacs(&self) -> impl Future<Output = Result<Vec<LacInfo>, ApiError>> + Send;
 
     /// What is said of somebody from now on, for so long; with his own packets or without.
     fn trace(
@@ -223,6 +241,23 @@ fn parse(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
     Ok(envelope.request)
 }
 
+/// Sends a list that is known in full.
+async fn stream_all<T>(
+    items: Result<Vec<T>, ApiError>,
+    reply: fn(Box<T>) -> Reply,
+    writer: &mut Writer,
+) -> io::Result<Result<u64, ApiError>> {
+    let items = match items {
+        Ok(items) => items,
+        Err(error) => return Ok(Err(error)),
+    };
+    let count = items.len() as u64;
+    for item in items {
+        writer.send(&reply(Box::new(item))).await?;
+    }
+    Ok(Ok(count))
+}
+
 /// Sends the replies but for the last line, and says how many there were.
 async fn answer<B: Backend>(
     request: Request,
@@ -238,35 +273,28 @@ async fn answer<B: Backend>(
             let page = |after| backend.tunnels(after, PAGE);
             return stream_pages(page, |info| Reply::Tunnel(Box::new(info)), writer).await;
         }
-        Request::Sites => {
-            let page = async |_| {
-                let items = backend.sites().await?;
-                Ok(Page { items, after: None })
-            };
-            return stream_pages(page, |info| Reply::Site(Box::new(info)), writer).await;
-        }
+        Request::Sites => return stream_all(backend.sites().await, Reply::Site, writer).await,
         Request::Pseudowires => {
-            let page = async |_| {
-                let items = backend.pseudowires().await?;
-                Ok(Page { items, after: None })
-            };
-            return stream_pages(page, |info| Reply::Pseudowire(Box::new(info)), writer).await;
+            return stream_all(backend.pseudowires().await, Reply::Pseudowire, writer).await;
         }
         Request::Sessions { user } => {
             let page = |after| backend.sessions(user.as_deref(), after, PAGE);
             return stream_pages(page, |info| Reply::Session(Box::new(info)), writer).await;
         }
-        Request::Find { who } => {
-            let page = async |_| {
-                let items = backend.find(&who).await?;
-                Ok(Page { items, after: None })
-            };
-            return stream_pages(page, |info| Reply::Session(Box::new(info)), writer).await;
-        }
+        Request::Find { who } => return stream_all(backend.find(&who).await, Reply::Session, writer).await,
         Request::Why { who, all } => backend
             .why(&who, all)
             .await
             .map(|report| Reply::Why(Box::new(report))),
+        Request::Holder { address, at_unix_s } => backend
+            .holder(address, at_unix_s)
+            .await
+            .map(|report| Reply::Holder(Box::new(report))),
+        Request::Series { of, seconds } => backend
+            .series(of, seconds)
+            .await
+            .map(|report| Reply::Series(Box::new(report))),
+        Request::Lacs => return stream_all(backend.lacs().await, Reply::Lac, writer).await,
         Request::Trace {
             who,
             seconds,

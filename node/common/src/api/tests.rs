@@ -55,6 +55,18 @@ impl Backend for Fake {
         Err(ApiError::new(ErrorCode::Unavailable, "still starting"))
     }
 
+    async fn holder(&self, _: std::net::IpAddr, _: u64) -> Result<super::HolderReport, ApiError> {
+        Ok(Default::default())
+    }
+
+    async fn series(&self, _: super::Subject, _: u64) -> Result<super::SeriesReport, ApiError> {
+        Ok(Default::default())
+    }
+
+    async fn lacs(&self) -> Result<Vec<super::LacInfo>, ApiError> {
+        Ok(Default::default())
+    }
+
     async fn pseudowires(&self) -> Result<Vec<super::EthernetInfo>, ApiError> {
         Ok(Vec::new())
     }

@@ -13,7 +13,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::attribute::AttributeCount;
 use super::cluster::{ClusterOrder, ClusterStatus};
+use super::holder::HolderReport;
 use super::pseudowire::EthernetInfo;
+use super::quality::{LacInfo, SeriesReport, Subject};
 use super::site::SiteInfo;
 use super::why::{Diagnosis, TraceLine, WhyReport};
 use crate::metrics::{CounterRow, LimitRow};
@@ -66,6 +68,20 @@ pub enum Request {
         #[serde(default)]
         all: bool,
     },
+    /// Answered by [`Reply::Holder`].
+    Holder {
+        address: std::net::IpAddr,
+        /// Seconds since 1970.
+        at_unix_s: u64,
+    },
+    /// Answered by [`Reply::Series`].
+    Series {
+        of: Subject,
+        /// How far back it goes. The bins are hourly if the fine ones are not kept for so long.
+        seconds: u64,
+    },
+    /// Answered by a [`Reply::Lac`] each.
+    Lacs,
     /// Answered by a [`Reply::Traced`] for each thing that is said, and by one without a text now and then.
     Trace {
         /// As in `Why`.
@@ -141,6 +157,12 @@ pub enum Reply {
     Session(Box<SessionInfo>),
     /// To [`Request::Why`].
     Why(Box<WhyReport>),
+    /// To [`Request::Holder`].
+    Holder(Box<HolderReport>),
+    /// To [`Request::Series`].
+    Series(Box<SeriesReport>),
+    /// One of [`Request::Lacs`].
+    Lac(Box<LacInfo>),
     /// One of [`Request::Trace`].
     Traced(Box<TraceLine>),
     /// To [`Request::Forget`].

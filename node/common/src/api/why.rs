@@ -43,6 +43,12 @@ pub struct WhyReport {
     pub turned_away: Vec<PastCall>,
     /// What keeps this node from doing its whole work, one sentence each.
     pub hindrances: Vec<String>,
+    /// Only in an export: the series of the user's lines, fine and hourly.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub series: Vec<super::SeriesReport>,
+    /// Whether the user has more lines than that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub series_more: bool,
 }
 
 /// One of the subscribers who match.
@@ -100,6 +106,9 @@ pub struct Diagnosis {
     pub unknown_filter: String,
     /// The nodes that did not answer; their observations are missing.
     pub missing_nodes: Vec<u64>,
+    /// The loss and latency of the line, if any of it was measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quality: Option<Box<super::LineQuality>>,
 }
 
 /// Why a call that is still there will fail.

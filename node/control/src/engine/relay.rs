@@ -192,7 +192,7 @@ pub fn expire(shard: &ShardContext) {
 }
 
 fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: Waiting) {
-    if is_of_unfinished_ppp(shard, &waiting.packet) {
+    if is_of_unfinished_ppp(shard, &waiting.packet) || is_probe_reply(&waiting.packet) {
         return shard.shared.metrics.count(Counter::RelaysDropped);
     }
     let now = shard.now().monotonic;
@@ -203,6 +203,13 @@ fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: Waiting) 
     } else {
         shard.shared.metrics.count(Counter::RelaysHeld);
     }
+}
+
+/// Such a reply is only a sign of life, and must not take the place of a control message.
+fn is_probe_reply(packet: &Inbound) -> bool {
+    let is_reply =
+        |frame| crate::dataplane::probe::Reply::parse(frame).is_some_and(|reply| reply.sender.is_some());
+    matches!(packet, Inbound::Ppp { frame, .. } if is_reply(frame))
 }
 
 /// Whether the packet is a frame of an unfinished PPP negotiation. Such a frame is not held, because a

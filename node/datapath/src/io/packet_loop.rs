@@ -23,6 +23,7 @@ use backlog::Keep;
 use errors::Errors;
 use ethernet::Ethernet;
 use passing::Members;
+use probing::Probing;
 use tapping::Tapping;
 use tokio::sync::mpsc;
 
@@ -64,6 +65,7 @@ mod ingress;
 mod offload_tests;
 mod onward;
 mod passing;
+mod probing;
 mod shaping;
 mod tapping;
 mod too_big;
@@ -155,6 +157,7 @@ struct Worker {
     /// The other members, in a cluster.
     members: Option<Members>,
     ethernet: Ethernet,
+    probing: Probing,
     /// Holds the packet that is being fragmented.
     scratch: Vec<u8>,
     /// When this round began, since boot.
@@ -210,6 +213,7 @@ impl Worker {
                 .take()
                 .map(|passage| Members::new(passage, &shard.policy)),
             ethernet: Ethernet::default(),
+            probing: Probing::new(now),
             scratch: vec![0; MAX_DATAGRAM],
             now,
             forwards: false,
@@ -269,6 +273,7 @@ impl Worker {
         self.announce();
         self.send_shaped();
         self.flush();
+        self.send_probes();
         self.judge_too_big();
     }
 
@@ -278,7 +283,12 @@ impl Worker {
         let mailbox = &self.shard.mailbox;
         let idle = mailbox.outgoing.is_empty() && mailbox.handed_over.is_empty() && mailbox.passed.is_empty();
         let timeout = if idle {
-            self.shaper_wait(now).min(self.ethernet.announcements.wait(now))
+            let timers = self
+                .ethernet
+                .announcements
+                .wait(now)
+                .min(self.probing.schedule.wait(now));
+            self.shaper_wait(now).min(timers)
         } else {
             Duration::ZERO
         };
@@ -316,6 +326,7 @@ impl Worker {
             if let TableUpdate::Attach(ids, is_attached) = update {
                 self.note_attached(ids, is_attached);
             }
+            self.follow_lines(&update);
             self.table.apply(update);
         }
     }

@@ -19,6 +19,7 @@ use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_protocol::TunnelId;
@@ -49,6 +50,9 @@ pub enum NotPassed {
 pub trait Passage: Send + Sync {
     /// The living member that owns `tunnel`, unless it is this node.
     fn owner(&self, tunnel: TunnelId) -> Option<NodeId>;
+
+    /// The round-trip time to another member. `None` unless that is a living member.
+    fn round_trip(&self, node: NodeId) -> Option<Duration>;
 
     /// Where datagrams for a member go. `None` if it is not connected, or runs a release that does not know them.
     fn destination(&self, node: NodeId) -> Option<Arc<Destination>>;

@@ -208,6 +208,7 @@ fn lac_text(lac: &LacConfig) -> String {
         max_tunnels,
         max_sessions,
         path_mtu: _,
+        probe_interval: _,
     } = lac;
     // Only where it is set, so that a node of a version without these keys agrees.
     let is_default = *outgoing_calls && called_numbers.iter().map(|pattern| pattern.as_str()).eq(["*"]);

@@ -14,6 +14,7 @@ pub mod inquiries;
 pub mod joining;
 pub mod leader_orders;
 mod probe_ways;
+pub mod quality;
 pub mod relayed;
 pub mod remote_orders;
 mod stand_ins;
@@ -338,6 +339,11 @@ impl Members {
     /// What the other members have reported about trunks and pseudowires.
     pub fn trunks(&self) -> &trunks::TrunkReports {
         &self.heard.trunks
+    }
+
+    /// The messages for the measurement of lines.
+    pub fn quality(&self) -> &quality::QualityInbox {
+        &self.heard.quality
     }
 
     /// What the others' hosts take themselves.

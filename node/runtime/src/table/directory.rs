@@ -25,6 +25,7 @@ use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::lns::{ipsec, onward, rows};
 use crate::names;
 use crate::table::circuits::CircuitIndex;
+use crate::table::ended::EndedSessions;
 use crate::table::lines::SiteStatuses;
 use crate::table::names::Names;
 use crate::table::passes::Passes;
@@ -127,6 +128,7 @@ pub struct Directory {
     passes: Passes,
     lines: SiteStatuses,
     circuits: CircuitIndex,
+    ended: EndedSessions,
     /// By accounting id: sessions that are gone and whose traffic is yet to be told.
     departed: DashMap<String, Departed>,
 }
@@ -212,6 +214,7 @@ impl Directory {
             passes: Passes::default(),
             lines: SiteStatuses::default(),
             circuits: CircuitIndex::default(),
+            ended: EndedSessions::default(),
             departed: DashMap::new(),
         }
     }
@@ -401,6 +404,11 @@ impl Directory {
     /// The Ethernet pseudowires.
     pub fn circuits(&self) -> &CircuitIndex {
         &self.circuits
+    }
+
+    /// The sessions that have just ended.
+    pub fn ended(&self) -> &EndedSessions {
+        &self.ended
     }
 
     fn lock_dialled(&self) -> MutexGuard<'_, Dialled> {
@@ -731,8 +739,15 @@ impl Directory {
         })
     }
 
-    /// Every session of the table, with what is known of it.
-    pub(super) fn for_each_session(&self, mut look: impl FnMut(SessionIds, &SessionFacts)) {
+    /// Every tunnel of the table. The table thread may have to wait for `look`.
+    pub fn for_each_tunnel(&self, mut look: impl FnMut(TunnelId, &TunnelFacts)) {
+        for entry in &self.tunnels {
+            look(*entry.key(), entry.value());
+        }
+    }
+
+    /// Every session of the table. The table thread may have to wait for `look`.
+    pub fn for_each_session(&self, mut look: impl FnMut(SessionIds, &SessionFacts)) {
         for entry in &self.sessions {
             look(*entry.key(), entry.value());
         }

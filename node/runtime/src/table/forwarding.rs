@@ -257,6 +257,9 @@ impl Forwarding {
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
             self.directory.depart(facts, self.applied);
+            if let Some(lac) = self.directory.tunnel(tunnel) {
+                self.directory.ended().note(lac, facts);
+            }
         }
         let had = facts.as_ref().map(|facts| of_row(&facts.row)).unwrap_or_default();
         self.settle_prefixes(ids, had, Pair::default(), b"");

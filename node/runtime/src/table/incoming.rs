@@ -58,6 +58,9 @@ impl Incoming {
         if let Some(packet) = relayed::disconnect_from(order) {
             return self.deliver(Some(packet), 0);
         }
+        if self.heard.quality.take(from, order) {
+            return;
+        }
         if let Some(agreement) = Agreement::decode(order) {
             return self.heard.agreements.changed(from, agreement);
         }

@@ -15,6 +15,7 @@ pub mod circuits;
 mod common;
 pub mod detector;
 pub mod directory;
+pub mod ended;
 pub mod engine;
 pub mod filter_sets;
 pub mod forwarding;

@@ -2,6 +2,7 @@
 
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_protocol::TunnelId;
@@ -30,6 +31,19 @@ impl Passage for ToOwner {
         let published = self.table.published();
         let owner = published.owner(tunnel.group());
         (owner != published.me() && self.members.is_alive(owner)).then_some(owner)
+    }
+
+    fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        let is_other = node != self.table.published().me() && self.members.is_alive(node);
+        is_other.then(|| {
+            self.members
+                .timing
+                .load()
+                .round_trips
+                .get(&node)
+                .copied()
+                .unwrap_or_default()
+        })
     }
 
     fn destination(&self, node: NodeId) -> Option<Arc<Destination>> {

@@ -210,6 +210,11 @@ pub(super) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
         .collect()
 }
 
+/// The routed networks (Framed-Route) of a session.
+pub fn framed(row: &SessionRow) -> impl Iterator<Item = IpNet> {
+    row.ppp.iter().flat_map(|ppp| &ppp.routes).filter_map(net)
+}
+
 fn net(prefix: &Prefix) -> Option<IpNet> {
     IpNet::new(prefix.ip()?, u8::try_from(prefix.length).ok()?).ok()
 }

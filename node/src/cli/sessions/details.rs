@@ -1,8 +1,9 @@
 //! `holdfast session`: all details of one session.
 
-use crate::api::{Diagnosis, Reply, ReportedKind, Request, SessionInfo};
+use crate::api::{Diagnosis, Reply, ReportedKind, Request, SeriesReport, SessionInfo, Subject};
+use crate::cli::graph::{self, Period};
 use crate::cli::output::{self, Output};
-use crate::cli::story::{drops, findings};
+use crate::cli::story::{drops, findings, quality};
 use crate::cli::{CliError, NodeArgs, connect, human, query};
 use crate::names;
 
@@ -11,15 +12,30 @@ const LISTED_MAX: usize = 10;
 
 type Lines = Vec<(&'static str, String)>;
 
+/// What `--json` prints.
+#[derive(serde::Serialize)]
+struct Shown {
+    #[serde(flatten)]
+    info: SessionInfo,
+    series: Option<SeriesReport>,
+}
+
 /// Shows the session that has these IDs, or the only one that matches.
-pub fn show(node: &NodeArgs, who: &str, json: bool) -> Result<(), CliError> {
+pub fn show(node: &NodeArgs, who: &str, period: Period, json: bool) -> Result<(), CliError> {
     let info = find(node, who)?;
+    // The session may have ended meanwhile, or the node may run an older release.
+    let id = format!("{}/{}", info.tunnel_id, info.session_id).parse().ok();
+    let series = id.and_then(|id| graph::fetch(node, Subject::Session(id), period).ok());
     if json {
-        return output::print_json(&info);
+        return output::print_json(&Shown { info, series });
     }
     let mut output = Output::new();
     for (label, value) in lines(&info).into_iter().filter(|(_, value)| !value.is_empty()) {
         output.line(format_args!("{label:<15}{}", names::printable(&value)))?;
+    }
+    if let Some(series) = series.filter(|series| !series.bins.is_empty()) {
+        output.line("")?;
+        graph::rows(&series).iter().try_for_each(|row| output.line(row))?;
     }
     output.finish()
 }
@@ -177,6 +193,14 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
                 moved(info.tx_octets, info.tx_packets),
                 moved(info.rx_octets, info.rx_packets),
             ]),
+        ),
+        (
+            "line quality",
+            diagnosis
+                .quality
+                .as_ref()
+                .and_then(|line| quality::recent(&line.recent))
+                .unwrap_or_default(),
         ),
         ("dropped", human::count(info.drops, "packet")),
     ];

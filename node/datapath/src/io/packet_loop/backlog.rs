@@ -74,6 +74,7 @@ impl Worker {
             return now;
         };
         self.now = now;
+        self.probing.schedule.resume(now);
         let (datagrams, tun_packets) = self.clear_backlog(receive, Keep::after(stalled));
         self.shard.counters.count_stall();
         throttled!(

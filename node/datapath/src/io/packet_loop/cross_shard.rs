@@ -88,7 +88,9 @@ impl Worker {
                 tos: message.tos,
                 via: message.via,
             };
+            let datagrams = segments.datagrams();
             self.handle_message(origin, segments, &mut message.octets);
+            self.finish_probe_replies(datagrams);
             self.write_coalesced(&mut message.octets);
         }
     }

@@ -40,11 +40,13 @@ impl Worker {
             .counters
             .count_drops(DropReason::SocketFull, receive.lost());
         let listen = self.shard.sockets[socket].address;
+        let mut datagrams = 0;
         for at in 0..count {
             let Some(message) = receive.get(at) else {
                 self.shard.counters.count_received(1);
                 continue;
             };
+            datagrams += message.segments.datagrams();
             self.shard
                 .counters
                 .count_received(message.segments.datagrams() as u64);
@@ -76,6 +78,7 @@ impl Worker {
             self.handle_message(origin, message.segments, receive.octets());
         }
         self.write_coalesced(receive.octets());
+        self.finish_probe_replies(datagrams);
         count
     }
 
@@ -242,6 +245,9 @@ impl Worker {
                 session,
                 frame,
             } => {
+                if !self.take_probe_reply((tunnel, session), &octets[frame.clone()]) {
+                    return None;
+                }
                 let frame = octets[frame].to_vec();
                 if self.tell(Inbound::Ppp {
                     tunnel,

@@ -9,6 +9,7 @@
 //! | 0 | A frame of a switched session, behind an L2TP header with the local IDs of the leg by which it leaves. |
 //! | 1 | An MPPE frame from a subscriber, behind the outer TOS and the local IDs. |
 //! | 2 | An Ethernet frame from the peer of a pseudowire, behind the same header. |
+//! | 3 | The reply to a probe, for the node that sent the probe. |
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use crate::io::socket::ShardSocket;
 const SWITCHED: u8 = 0;
 const UPSTREAM: u8 = 1;
 const ETHERNET: u8 = 2;
+pub(super) const PROBE_REPLY: u8 = 3;
 
 /// Bytes in front of an upstream frame: the kind, the TOS, the tunnel ID and the session ID.
 const UPSTREAM_HEADER: usize = 6;
@@ -39,7 +41,7 @@ const PASSED_PER_ROUND: u64 = 4 * BATCH as u64;
 
 /// This thread's exchange with the other members.
 pub(super) struct Members {
-    sender: Sender,
+    pub(super) sender: Sender,
     receiver: Receiver,
     socket: ShardSocket,
 }
@@ -224,6 +226,7 @@ impl Worker {
                 Some(SWITCHED) => self.take_passed_frame(&bytes[place]),
                 Some(UPSTREAM) => self.take_upstream(bytes, place),
                 Some(ETHERNET) => self.take_passed_ethernet(&bytes[place]),
+                Some(PROBE_REPLY) => self.take_passed_probe_reply(&bytes[place]),
                 _ => self.take_downstream(&bytes[place]),
             };
             if let Err(reason) = taken {

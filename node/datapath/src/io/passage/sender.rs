@@ -90,6 +90,22 @@ impl Sender {
         packet: &[u8],
     ) -> Result<Transport, NotPassed> {
         let node = self.passage.owner(tunnel).ok_or(NotPassed::NoOwner)?;
+        self.send_to(now, node, tunnel, packet)
+    }
+
+    /// See [`Passage::round_trip`].
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.passage.round_trip(node)
+    }
+
+    /// As [`Self::send`], for any member.
+    pub(crate) fn send_to(
+        &mut self,
+        now: Duration,
+        node: NodeId,
+        tunnel: TunnelId,
+        packet: &[u8],
+    ) -> Result<Transport, NotPassed> {
         let at = self.outboxes.iter().position(|outbox| outbox.node == node);
         let at = at.unwrap_or_else(|| {
             self.outboxes.push(Outbox::new(node));

@@ -44,6 +44,10 @@ impl Looped {
 }
 
 impl Passage for Looped {
+    fn round_trip(&self, _: NodeId) -> Option<std::time::Duration> {
+        None
+    }
+
     fn owner(&self, _: TunnelId) -> Option<NodeId> {
         Some(OWNER)
     }

@@ -1,0 +1,69 @@
+//! `[quality]`: how lines are probed, and how long the results are kept.
+
+use std::time::Duration;
+
+use super::Config;
+use super::duration::{MINUTE, SECOND};
+use super::keys::{default_from_keys, duration, number, section};
+use super::read::Section;
+
+/// The longest time between the probes of a line. Each 100-second bin gets at least one.
+pub(super) const PROBE_INTERVAL_MAX: Duration = MINUTE;
+
+section! {
+    /// `[quality]`
+    pub struct QualityConfig {
+        /// The time between the LCP echoes that [measure each line](line-quality.md), in whole seconds. `"0s"`
+        /// disables them; throughput is still recorded.
+        probe_interval: Duration = duration(Duration::ZERO..=PROBE_INTERVAL_MAX).example("5s")
+            .unset("`\"1s\"`, or `\"0s\"` if `[ppp] echo_interval` is `\"0s\"`", SECOND),
+        /// The CPU time that probing may use on this node, in percent of one core. Above it, the node probes
+        /// less often.
+        cpu_percent: u32 = number(1..=6400).default(50),
+        /// How many hours the 100-second bins are kept. 0 keeps none.
+        hours: u32 = number(0..=744).example("48").unset("25, or 0 if `[history] days` is 0", 25),
+        /// How many days the hourly bins are kept. 0 keeps none.
+        days: u32 = number(0..=400).example("90").unset("30, or 0 if `[history] days` is 0", 30),
+        /// Maximum size of these measurements in the data directory, in MiB. When it is reached, or when the volume
+        /// [runs low on space](line-quality.md#storage), the oldest ones are deleted.
+        megabytes: u64 = number(1..=1_048_576).default(8192),
+    }
+}
+
+default_from_keys!(QualityConfig);
+
+/// An operator who has turned off echoes or the call history gets neither probes nor series without asking for them.
+pub(super) fn follow_other_sections(
+    quality: &mut QualityConfig,
+    s: &Section<'_>,
+    has_echoes: bool,
+    has_history: bool,
+) {
+    check_probe_interval(s, quality.probe_interval);
+    if !has_echoes && !s.is_set("probe_interval") {
+        quality.probe_interval = Duration::ZERO;
+    }
+    for (key, kept) in [("hours", &mut quality.hours), ("days", &mut quality.days)] {
+        if !has_history && !s.is_set(key) {
+            *kept = 0;
+        }
+    }
+}
+
+/// Checks the key `probe_interval` of `[quality]` or of a `[[lac]]`.
+pub(super) fn check_probe_interval(s: &Section<'_>, interval: Duration) {
+    if interval.subsec_nanos() != 0 {
+        s.mistake(
+            "probe_interval",
+            "must be a whole number of seconds, such as \"1s\", or \"0s\" for no probes",
+        );
+    }
+}
+
+impl Config {
+    /// The time between the probes of a line. `lac` names the profile of its LAC; a site has none.
+    pub fn probe_interval(&self, lac: Option<&str>) -> Duration {
+        let own = lac.and_then(|name| self.lac_named(name)?.probe_interval);
+        own.unwrap_or(self.quality.probe_interval)
+    }
+}

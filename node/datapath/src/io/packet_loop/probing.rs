@@ -1,0 +1,188 @@
+//! Sends the probes that measure each line, and times their replies. See [`crate::dataplane::probe`].
+
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+
+use super::Worker;
+use super::passing::PROBE_REPLY;
+use crate::dataplane::downlink::HEADROOM;
+use crate::dataplane::probe::{self, FRAME_BYTES, Reply, Schedule, Verdict};
+use crate::dataplane::{DropReason, TableUpdate};
+use crate::io::batch::BATCH;
+use crate::io::clock;
+
+/// Probes that are sent before the thread returns to subscribers' packets.
+const PROBES_PER_ROUND: usize = BATCH;
+/// The same for lines that are visited without a probe.
+const VISITS_PER_ROUND: usize = 8 * BATCH;
+/// Best effort, so that a probe waits in the same queues as the subscriber's packets.
+const PROBE_TOS: u8 = 0;
+
+/// This thread's lines.
+pub(super) struct Probing {
+    pub(super) schedule: Schedule,
+    /// Replies in the batch that is being handled.
+    replies: u32,
+}
+
+impl Probing {
+    pub(super) fn new(now: Duration) -> Self {
+        Self {
+            schedule: Schedule::new(now),
+            replies: 0,
+        }
+    }
+}
+
+impl Worker {
+    /// Keeps a line for each open session of this shard.
+    pub(super) fn follow_lines(&mut self, update: &TableUpdate) {
+        let (policy, schedule) = (&self.shard.policy, &mut self.probing.schedule);
+        match update {
+            TableUpdate::Session(entry) if entry.tunnel.shard(policy.shards) != policy.shard => {}
+            TableUpdate::Session(entry) => {
+                let ids = (entry.tunnel, entry.session);
+                match entry.open && self.table.circuits().get(ids).is_none() {
+                    true => schedule.add(ids),
+                    false => schedule.remove(ids),
+                }
+            }
+            TableUpdate::RemoveSession(tunnel, session) => schedule.remove((*tunnel, *session)),
+            TableUpdate::RemoveTunnel(tunnel) => {
+                let sessions = self.table.sessions_of(tunnel.get());
+                sessions.for_each(|session| schedule.remove((*tunnel, session.id)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Visits the lines that are due.
+    pub(super) fn send_probes(&mut self) {
+        if !self.probing.schedule.is_due(self.now) {
+            return;
+        }
+        let (began, mut probes) = (clock::since_boot(), 0);
+        for _ in 0..VISITS_PER_ROUND {
+            let Some((ids, line)) = self.probing.schedule.next_due(self.now) else {
+                break;
+            };
+            let Some(index) = self.table.find_session(ids.0.get(), ids.1.get()) else {
+                continue;
+            };
+            let session = self.table.session(index);
+            let plan = self.table.tunnel_of(session).shared.plan();
+            if !self.forwards {
+                line.forget_probes();
+            }
+            let is_due = line.visit(plan, &session.shared.meter);
+            let is_ours = || match session.sequencing {
+                true => session.shared.sequence.is_here(),
+                false => plan.is_prober,
+            };
+            if is_due && self.forwards && is_ours() && session.shared.onward().is_none() {
+                probes += usize::from(self.send_probe(began, ids, index, plan.node).is_some());
+            }
+            if probes == PROBES_PER_ROUND {
+                break;
+            }
+        }
+        if probes > 0 {
+            self.flush();
+            self.shard.counters.count_probing(clock::since_boot() - began);
+        }
+    }
+
+    /// `None` if this node cannot reach the line, which is a gap in the measurement and not a loss.
+    fn send_probe(&mut self, now: Duration, ids: SessionIds, index: u32, node: u32) -> Option<()> {
+        let session = self.table.session(index);
+        let encapsulation = Some(self.table.encapsulation(session)).filter(|it| it.is_active())?;
+        let destination = self
+            .destination_of(self.table.tunnel_of(session), PROBE_TOS)
+            .ok()?;
+        let mut ns = None;
+        if session.sequencing {
+            let drawn = session.shared.sequence.draw();
+            self.ask_for_numbers(ids.0, ids.1, &session.shared, drawn.ask);
+            ns = Some(drawn.ns?);
+        }
+        let id = self.probing.schedule.get_mut(ids)?.send(now);
+        let frame = probe::request(id, session.magics.local, node);
+        let slot = self.free_slot();
+        slot[HEADROOM..][..FRAME_BYTES].copy_from_slice(&frame);
+        let start = encapsulation.write(slot, HEADROOM, ns);
+        self.send
+            .push(&destination, start..HEADROOM + FRAME_BYTES, ns.is_some());
+        self.shard.counters.count_probe();
+        Some(())
+    }
+
+    /// Handles a PPP frame if it answers a probe. Returns whether the session's actor needs the frame.
+    pub(super) fn take_probe_reply(&mut self, ids: SessionIds, frame: &[u8]) -> bool {
+        let Some(reply) = Reply::parse(frame) else {
+            return true;
+        };
+        let index = self.table.find_session_again(ids.0.get(), ids.1.get());
+        let (Some(index), Some(line)) = (index, self.probing.schedule.get_mut(ids)) else {
+            return true;
+        };
+        self.probing.replies += 1;
+        let session = self.table.session(index);
+        let plan = self.table.tunnel_of(session).shared.plan();
+        let verdict = line.receive(clock::since_boot(), reply, plan, &session.shared.meter);
+        let is_sign = line.take_sign();
+        let is_for_actor = match verdict {
+            Verdict::Measured => false,
+            Verdict::Keepalive => true,
+            Verdict::Pass(node) => !self.pass_probe_reply(NodeId::new(node.into()), ids, reply.id),
+            Verdict::Stray => {
+                self.shard.counters.count_drop(DropReason::StrayProbeReply);
+                false
+            }
+        };
+        is_sign || is_for_actor
+    }
+
+    /// Ends a batch of datagrams. Its replies are charged with their share of the time since the round began.
+    pub(super) fn finish_probe_replies(&mut self, datagrams: usize) {
+        if let replies @ 1.. = std::mem::take(&mut self.probing.replies) {
+            let time = clock::since_boot().saturating_sub(self.now);
+            self.shard
+                .counters
+                .count_probing(time * replies / replies.max(datagrams as u32));
+        }
+    }
+
+    /// Returns `false` if the node is no living member. The record has the kind, the Identifier, the local IDs, and the
+    /// microseconds that the detour takes.
+    fn pass_probe_reply(&mut self, node: NodeId, (tunnel, session): SessionIds, id: u8) -> bool {
+        let Some(members) = &mut self.members else {
+            return false;
+        };
+        let Some(round_trip) = members.sender.round_trip(node) else {
+            return false;
+        };
+        let ([a, b], [c, d]) = (tunnel.get().to_be_bytes(), session.get().to_be_bytes());
+        let [e, f, g, h] = ((round_trip / 2).as_micros() as u32).to_be_bytes();
+        let record = [PROBE_REPLY << 4, id, a, b, c, d, e, f, g, h];
+        if members.sender.send_to(self.now, node, tunnel, &record).is_err() {
+            self.shard.counters.count_drop(DropReason::PassFull);
+        }
+        true
+    }
+
+    /// Takes a record of [`Self::pass_probe_reply`] from another node.
+    pub(super) fn take_passed_probe_reply(&mut self, record: &[u8]) -> Result<(), DropReason> {
+        let &[_, id, a, b, c, d, e, f, g, h] = record.first_chunk().ok_or(DropReason::Runt)?;
+        let (tunnel, session) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
+        let index = self.table.find_session_again(tunnel, session);
+        let ids = TunnelId::new(tunnel).zip(SessionId::new(session));
+        let line = ids.and_then(|ids| self.probing.schedule.get_mut(ids));
+        let (index, line) = index.zip(line).ok_or(DropReason::UnknownSession)?;
+        let detour = Duration::from_micros(u32::from_be_bytes([e, f, g, h]).into());
+        let arrived = clock::since_boot().saturating_sub(detour);
+        let is_measured = line.measure(arrived, id, &self.table.session(index).shared.meter);
+        is_measured.then_some(()).ok_or(DropReason::StrayProbeReply)
+    }
+}

@@ -1,0 +1,206 @@
+//! Decides whether unanswered probes are loss, or come from a CPE that ignores or rate-limits echoes.
+//!
+//! ```text
+//!   Unanswered --a reply--> Watching --64 replies in a row--> Trusted
+//!                            |   ^ ^
+//!                  much loss |   | +---------------------+
+//!                            v   | a loss                | no loss
+//!                            Trial --no loss--> Confirming --loss--> Limited
+//! ```
+//!
+//! Real loss does not depend on the rate of the probes. A trial therefore probes more slowly, and a CPE counts as
+//! rate-limiting only if the loss disappears in the trial and returns at the normal rate. Outcomes that may be due to a
+//! rate limit are held back until that is known.
+
+/// After this many probes without any reply, a line is probed every [`SILENT_PERIOD_S`].
+const SILENT_PROBES: u16 = 10;
+const SILENT_PERIOD_S: u8 = 30;
+/// Probes in the first window of [`Phase::Watching`], and in [`Phase::Confirming`].
+const WINDOW: u16 = 16;
+/// Losses in the first window that start a trial.
+const SUSPECT_LOSSES: u32 = 3;
+/// Losses among the last 64 probes that start a later trial.
+const SUSPECT_LOSSES_LATER: u32 = 8;
+/// Losses in [`Phase::Confirming`] that confirm a rate limit.
+const CONFIRMING_LOSSES: u32 = 2;
+/// Probes between two trials. A CPE with a large burst shows its limit late, but a lossy line should rarely be slowed.
+const REST_FIRST: u16 = 64;
+const REST_LATER: u16 = 1_024;
+/// The longest time between the probes of a trial, and the longest that a CPE may need to answer again.
+const LIMIT_PERIOD_MAX_S: u32 = 60;
+/// The chance that random loss spares a whole trial.
+const FALSE_PASS: f32 = 0.002;
+
+/// How a CPE treats probes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Echoes {
+    /// It answers them, or nothing is known yet.
+    #[default]
+    Normal,
+    /// It has never answered one.
+    Ignored,
+    /// It answers only a limited number per time.
+    RateLimited,
+}
+
+/// Probes with a known outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Outcomes {
+    pub probes: u16,
+    pub lost: u16,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Unanswered,
+    Watching,
+    /// `grace`: losses that are still forgiven before the first reply.
+    Trial {
+        needed: u8,
+        grace: u8,
+    },
+    Confirming,
+    Trusted,
+    Limited,
+}
+
+/// See the module.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Judge {
+    phase: Phase,
+    /// Probes since the phase began.
+    seen: u16,
+    /// A bit for each of the last ones; 1 is a loss.
+    history: u64,
+    held: Outcomes,
+    /// The time between probes in a trial, and after a rate limit has been confirmed.
+    slow_s: u8,
+    /// Probes that must pass before the next trial; 0 in the first window.
+    rest: u16,
+}
+
+impl Judge {
+    /// The shortest time between probes that suits the CPE.
+    pub(super) fn period_s(&self) -> u8 {
+        match self.phase {
+            Phase::Unanswered if self.seen >= SILENT_PROBES => SILENT_PERIOD_S,
+            Phase::Trial { .. } | Phase::Limited => self.slow_s,
+            Phase::Unanswered | Phase::Watching | Phase::Confirming | Phase::Trusted => 1,
+        }
+    }
+
+    pub(super) fn echoes(&self) -> Echoes {
+        match self.phase {
+            Phase::Unanswered if self.seen >= SILENT_PROBES => Echoes::Ignored,
+            Phase::Limited => Echoes::RateLimited,
+            _ => Echoes::Normal,
+        }
+    }
+
+    /// Takes the outcome of the next probe, and returns the outcomes that can be reported now. `interval_s` is the normal
+    /// time between probes.
+    pub(super) fn note(&mut self, is_lost: bool, interval_s: u16) -> Outcomes {
+        if self.phase == Phase::Unanswered && is_lost {
+            self.seen = self.seen.saturating_add(1);
+            return Outcomes::default();
+        }
+        if self.phase == Phase::Unanswered {
+            self.enter(Phase::Watching);
+        }
+        self.seen = self.seen.saturating_add(1);
+        self.history = self.history << 1 | u64::from(is_lost);
+        self.hold(is_lost);
+        match self.phase {
+            Phase::Watching => self.watch(interval_s),
+            Phase::Trial { needed, grace } => self.try_slowly(is_lost, needed, grace),
+            Phase::Confirming => self.confirm(),
+            Phase::Unanswered | Phase::Trusted | Phase::Limited => {}
+        }
+        let is_in_doubt = match self.phase {
+            Phase::Watching => self.rest == 0 && self.held.lost > 0,
+            Phase::Trial { .. } | Phase::Confirming => true,
+            Phase::Unanswered | Phase::Trusted | Phase::Limited => false,
+        };
+        match is_in_doubt {
+            true => Outcomes::default(),
+            false => std::mem::take(&mut self.held),
+        }
+    }
+
+    /// Takes the outcome of a probe that was sent at an earlier rate, and therefore proves nothing about the CPE.
+    pub(super) fn note_outdated(&mut self, is_lost: bool) {
+        if !matches!(self.phase, Phase::Unanswered | Phase::Limited) {
+            self.hold(is_lost);
+        }
+    }
+
+    fn hold(&mut self, is_lost: bool) {
+        self.held.probes += 1;
+        self.held.lost += u16::from(is_lost);
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        (self.phase, self.seen, self.history) = (phase, 0, 0);
+    }
+
+    fn watch(&mut self, interval_s: u16) {
+        let (window, lost) = (u32::from(self.seen).min(u64::BITS), self.history.count_ones());
+        let is_suspect = match self.rest {
+            _ if window == u64::BITS && lost == 0 => return self.enter(Phase::Trusted),
+            0 if self.seen < WINDOW => return,
+            0 => lost >= SUSPECT_LOSSES,
+            rest if self.seen < rest => return,
+            _ => lost >= SUSPECT_LOSSES_LATER && lost < window,
+        };
+        if is_suspect {
+            self.begin_trial(window, lost, interval_s);
+            self.rest = if self.rest == 0 { REST_FIRST } else { REST_LATER };
+        } else {
+            self.rest = self.rest.max(REST_FIRST);
+        }
+    }
+
+    /// Probes at 80 % of the rate at which the CPE has answered.
+    fn begin_trial(&mut self, window: u32, lost: u32, interval_s: u16) {
+        // The first half of the first window may be the burst of a token bucket.
+        let answered_late = (self.rest == 0).then(|| 2 * (self.history as u8).count_zeros());
+        let answered = (window - lost).min(answered_late.unwrap_or(u32::MAX)).max(1);
+        let slow_s = (u32::from(interval_s) * window * 5).div_ceil(answered * 4);
+        let slow_s = slow_s.clamp(2, LIMIT_PERIOD_MAX_S);
+        let needed = FALSE_PASS.ln() / (1.0 - lost as f32 / window as f32).ln();
+        self.slow_s = slow_s as u8;
+        self.enter(Phase::Trial {
+            needed: needed.ceil().max(4.0) as u8,
+            grace: (LIMIT_PERIOD_MAX_S / slow_s) as u8,
+        });
+    }
+
+    fn try_slowly(&mut self, is_lost: bool, needed: u8, grace: u8) {
+        match (is_lost, needed, grace) {
+            (true, _, 0) => self.enter(Phase::Watching),
+            (true, needed, grace) => {
+                self.phase = Phase::Trial {
+                    needed,
+                    grace: grace - 1,
+                };
+            }
+            (false, 1, _) => self.enter(Phase::Confirming),
+            (false, needed, _) => {
+                self.phase = Phase::Trial {
+                    needed: needed - 1,
+                    grace: 0,
+                };
+            }
+        }
+    }
+
+    fn confirm(&mut self) {
+        if self.history.count_ones() >= CONFIRMING_LOSSES {
+            self.held = Outcomes::default();
+            self.enter(Phase::Limited);
+        } else if self.seen == WINDOW {
+            self.enter(Phase::Watching);
+        }
+    }
+}

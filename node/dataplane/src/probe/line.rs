@@ -1,0 +1,154 @@
+//! The probes of one line that are in flight.
+
+use std::time::Duration;
+
+use super::judge::Judge;
+use super::{Meter, Plan, Reply};
+
+/// Probes that can be in flight. A probe is judged this many visits after it was sent, so a later reply is a loss.
+const IN_FLIGHT: usize = 4;
+/// Replies per second that one line may have passed to other nodes. A subscriber can forge any number.
+const PASSED_PER_SECOND: u8 = 4;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Outcome {
+    /// No probe was sent at that visit.
+    #[default]
+    None,
+    Awaited,
+    Answered,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Probe {
+    /// Microseconds since boot, modulo 2^32.
+    sent_us: u32,
+    id: u8,
+    outcome: Outcome,
+    /// The rate of the probes has changed since this one was sent.
+    is_outdated: bool,
+}
+
+/// What to do with an Echo-Reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It has been measured.
+    Measured,
+    /// Pass it to the node that sent the probe. If that is no member, the CPE has made up the data of a keepalive.
+    Pass(u32),
+    /// It answers a probe, but is late, repeated or forged.
+    Stray,
+    /// It answers no probe, and is for the session's actor.
+    Keepalive,
+}
+
+/// See the module.
+#[derive(Clone, Copy, Debug)]
+pub struct Line {
+    /// The newest first.
+    probes: [Probe; IN_FLIGHT],
+    judge: Judge,
+    /// Counts visits, from a value that differs between lines. Longer intervals are thus spread evenly too.
+    visits: u32,
+    /// Visits since the last probe.
+    idle: u16,
+    next_id: u8,
+    passed: u8,
+    owes_sign: bool,
+    /// Whether the CPE is known to copy the data of a request into its reply.
+    copies_data: bool,
+}
+
+impl Line {
+    /// `seed` spreads the lines over time.
+    pub(super) fn new(seed: u16) -> Self {
+        Self {
+            probes: Default::default(),
+            judge: Judge::default(),
+            visits: seed.into(),
+            idle: u16::MAX,
+            next_id: seed as u8,
+            passed: 0,
+            owes_sign: false,
+            copies_data: false,
+        }
+    }
+
+    /// To be called once per second. Judges the oldest probe, and returns whether another one is due.
+    pub fn visit(&mut self, plan: Plan, meter: &Meter) -> bool {
+        self.probes.rotate_right(1);
+        let oldest = std::mem::take(&mut self.probes[0]);
+        self.judge(oldest, plan, meter);
+        (self.visits, self.idle) = (self.visits.wrapping_add(1), self.idle.saturating_add(1));
+        self.passed = 0;
+        self.owes_sign |= plan.sign_s > 0 && self.visits.is_multiple_of(plan.sign_s.into());
+        plan.interval_s > 0
+            && self.visits.is_multiple_of(plan.interval_s.into())
+            && self.idle >= self.judge.period_s().into()
+    }
+
+    /// Records the probe that [`Self::visit`] has asked for, and returns its Identifier.
+    pub fn send(&mut self, now: Duration) -> u8 {
+        (self.idle, self.next_id) = (0, self.next_id.wrapping_add(1));
+        self.probes[0] = Probe {
+            sent_us: now.as_micros() as u32,
+            id: self.next_id,
+            outcome: Outcome::Awaited,
+            is_outdated: false,
+        };
+        self.next_id
+    }
+
+    /// Takes an Echo-Reply that has arrived at this node.
+    pub fn receive(&mut self, now: Duration, reply: Reply, plan: Plan, meter: &Meter) -> Verdict {
+        self.copies_data |= reply.sender == Some(plan.node);
+        match reply.sender {
+            None if !self.copies_data && self.measure(now, reply.id, meter) => Verdict::Measured,
+            None => Verdict::Keepalive,
+            Some(node) if node == plan.node && self.measure(now, reply.id, meter) => Verdict::Measured,
+            Some(node) if node != plan.node && self.passed < PASSED_PER_SECOND => {
+                self.passed += 1;
+                Verdict::Pass(node)
+            }
+            Some(_) => Verdict::Stray,
+        }
+    }
+
+    /// Records that the reply with this Identifier arrived at `now`. Returns `false` if no such probe is awaited.
+    pub fn measure(&mut self, now: Duration, id: u8, meter: &Meter) -> bool {
+        let is_meant = |probe: &&mut Probe| probe.outcome == Outcome::Awaited && probe.id == id;
+        let Some(probe) = self.probes.iter_mut().find(is_meant) else {
+            return false;
+        };
+        probe.outcome = Outcome::Answered;
+        // `now` is an estimate for a reply that another node has passed here, and can lie before the send time.
+        let round_trip = (now.as_micros() as u32).wrapping_sub(probe.sent_us).cast_signed();
+        meter.note_reply(round_trip.max(1).cast_unsigned());
+        true
+    }
+
+    /// Whether the session's owner should see the reply that has just arrived; see [`Plan::sign_s`].
+    pub fn take_sign(&mut self) -> bool {
+        std::mem::take(&mut self.owes_sign)
+    }
+
+    /// Forgets the probes in flight, because this node may have missed their replies.
+    pub fn forget_probes(&mut self) {
+        self.probes = Default::default();
+    }
+
+    fn judge(&mut self, probe: Probe, plan: Plan, meter: &Meter) {
+        let is_lost = probe.outcome == Outcome::Awaited;
+        if probe.outcome == Outcome::None {
+            return;
+        }
+        if probe.is_outdated {
+            return self.judge.note_outdated(is_lost);
+        }
+        let period = self.judge.period_s();
+        meter.note_outcomes(self.judge.note(is_lost, plan.interval_s), self.judge.echoes());
+        if self.judge.period_s() != period {
+            self.probes.iter_mut().for_each(|probe| probe.is_outdated = true);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The results of a session that have not been recorded yet. Its packet thread adds to them, and the recorder takes them.
+
+use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed};
+
+use super::judge::{Echoes, Outcomes};
+use crate::{DropReason, SessionTotals};
+
+/// The number of replies shares a word with the sum of their round-trip times, so that the two always agree.
+const REPLY: u64 = 1 << 44;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Meter {
+    replies: AtomicU64,
+    /// Probes in the high half, losses in the low half.
+    outcomes: AtomicU64,
+    /// The complement of the minimum, so that 0 means none.
+    shortest_us: AtomicU32,
+    longest_us: AtomicU32,
+    echoes: AtomicU8,
+    /// The session's traffic totals at the last reading.
+    traffic: [AtomicU64; 6],
+}
+
+/// What has happened since the last reading. Arrays have the downstream direction first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reading {
+    /// Probes with a known outcome. They are counted a few seconds later than their replies.
+    pub probes: u64,
+    pub lost: u64,
+    pub replies: u64,
+    pub round_trip_sum_us: u64,
+    /// Both are 0 without replies.
+    pub round_trip_min_us: u64,
+    pub round_trip_max_us: u64,
+    pub echoes: Echoes,
+    pub bytes: [u64; 2],
+    pub packets: [u64; 2],
+    /// Packets that the rate limit has dropped.
+    pub drops: [u64; 2],
+}
+
+impl Meter {
+    pub(super) fn note_reply(&self, round_trip_us: u32) {
+        self.shortest_us.fetch_max(!round_trip_us, Relaxed);
+        self.longest_us.fetch_max(round_trip_us, Relaxed);
+        self.replies.fetch_add(REPLY + u64::from(round_trip_us), Relaxed);
+    }
+
+    pub(super) fn note_outcomes(&self, outcomes: Outcomes, echoes: Echoes) {
+        self.outcomes.fetch_add(
+            u64::from(outcomes.probes) << 32 | u64::from(outcomes.lost),
+            Relaxed,
+        );
+        self.echoes.store(echoes as u8, Relaxed);
+    }
+
+    /// Takes the results. `totals` are the session's. Only one thread may call this.
+    pub fn take(&self, totals: &SessionTotals) -> Reading {
+        let (timed, outcomes) = (self.replies.swap(0, Relaxed), self.outcomes.swap(0, Relaxed));
+        let (replies, round_trip_sum_us) = (timed / REPLY, timed % REPLY);
+        // A reply that arrives between these reads has its extremes in one reading and its sum in the other.
+        let extremes = round_trip_sum_us.checked_div(replies).map(|mean| {
+            let (shortest, longest) = (
+                !self.shortest_us.swap(0, Relaxed),
+                self.longest_us.swap(0, Relaxed),
+            );
+            (mean.min(shortest.into()), mean.max(longest.into()))
+        });
+        let (round_trip_min_us, round_trip_max_us) = extremes.unwrap_or_default();
+        let more = |at: usize, total: u64| total.saturating_sub(self.traffic[at].fetch_max(total, Relaxed));
+        Reading {
+            probes: outcomes >> 32,
+            lost: outcomes & u64::from(u32::MAX),
+            replies,
+            round_trip_sum_us,
+            round_trip_min_us,
+            round_trip_max_us,
+            echoes: [Echoes::Normal, Echoes::Ignored, Echoes::RateLimited]
+                [usize::from(self.echoes.swap(0, Relaxed))],
+            bytes: [more(0, totals.sent_octets), more(1, totals.received_octets)],
+            packets: [more(2, totals.sent_packets), more(3, totals.received_packets)],
+            drops: [
+                more(4, totals.dropped(DropReason::RateDown)),
+                more(5, totals.dropped(DropReason::RateUp)),
+            ],
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Spreads the lines of one packet thread over each second.
+//!
+//! A line's IDs determine its slot, so its probes are a second apart whatever other sessions come and go. Within a slot
+//! the lines are ordered by tunnel, so that the probes for one LAC can leave in one system call.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+
+use super::Line;
+
+const SLOTS: u64 = 100;
+const SLOT_MS: u64 = 1_000 / SLOTS;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Schedule {
+    /// By slot << 32 | tunnel << 16 | session.
+    lines: BTreeMap<u64, Line>,
+    /// The slot in progress, counted since boot.
+    tick: u64,
+    /// The lowest IDs in that slot that have not been visited.
+    next_ids: u64,
+    /// No visit is due before this tick. It spares the rounds in between a lookup.
+    quiet_until: u64,
+}
+
+impl Schedule {
+    /// `now` is the time since boot.
+    pub fn new(now: Duration) -> Self {
+        Self {
+            lines: BTreeMap::new(),
+            tick: tick(now),
+            next_ids: 0,
+            quiet_until: 0,
+        }
+    }
+
+    /// Adds a line, unless it is known.
+    pub fn add(&mut self, ids: SessionIds) {
+        self.lines
+            .entry(key(ids))
+            .or_insert_with(|| Line::new(hash(ids) as u16));
+        self.quiet_until = 0;
+    }
+
+    pub fn remove(&mut self, ids: SessionIds) {
+        self.lines.remove(&key(ids));
+    }
+
+    pub fn get_mut(&mut self, ids: SessionIds) -> Option<&mut Line> {
+        self.lines.get_mut(&key(ids))
+    }
+
+    /// Whether [`Self::next_due`] may have a line. To be called in every round.
+    pub fn is_due(&mut self, now: Duration) -> bool {
+        let is_due = tick(now) >= self.quiet_until;
+        // Otherwise a line that is added to a slot which has passed would be due at once.
+        if !is_due && self.tick <= tick(now) {
+            (self.tick, self.next_ids) = (tick(now) + 1, 0);
+        }
+        is_due
+    }
+
+    /// The next line that is to be visited at `now`, if any.
+    pub fn next_due(&mut self, now: Duration) -> Option<(SessionIds, &mut Line)> {
+        let (due, key) = self.upcoming().unwrap_or((u64::MAX, 0));
+        self.quiet_until = due;
+        if !self.is_due(now) {
+            return None;
+        }
+        (self.tick, self.next_ids) = (due, (key & u64::from(u32::MAX)) + 1);
+        let ids = TunnelId::new((key >> 16) as u16).zip(SessionId::new(key as u16))?;
+        Some((ids, self.lines.get_mut(&key)?))
+    }
+
+    /// How long the thread may sleep, in whole milliseconds.
+    pub fn wait(&self, now: Duration) -> Duration {
+        Duration::from_millis(
+            self.quiet_until
+                .saturating_mul(SLOT_MS)
+                .saturating_sub(now.as_millis() as u64),
+        )
+    }
+
+    /// After a stall: skips the visits that were missed, and forgets all probes in flight.
+    pub fn resume(&mut self, now: Duration) {
+        (self.tick, self.next_ids) = (tick(now) + 1, 0);
+        self.lines.values_mut().for_each(Line::forget_probes);
+    }
+
+    /// The tick and the key of the next visit.
+    fn upcoming(&self) -> Option<(u64, u64)> {
+        let (second, slot) = (self.tick - self.tick % SLOTS, self.tick % SLOTS);
+        match self.lines.range((slot << 32) + self.next_ids..).next() {
+            Some((key, _)) => Some((second + (key >> 32), *key)),
+            None => self
+                .lines
+                .keys()
+                .next()
+                .map(|key| (second + SLOTS + (key >> 32), *key)),
+        }
+    }
+}
+
+fn tick(now: Duration) -> u64 {
+    now.as_millis() as u64 / SLOT_MS
+}
+
+fn packed((tunnel, session): SessionIds) -> u64 {
+    u64::from(tunnel.get()) << 16 | u64::from(session.get())
+}
+
+/// Fibonacci hashing, which also spreads consecutive IDs evenly.
+fn hash(ids: SessionIds) -> u64 {
+    packed(ids).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
+}
+
+fn key(ids: SessionIds) -> u64 {
+    ((hash(ids) * SLOTS) >> 32) << 32 | packed(ids)
+}

@@ -1,0 +1,236 @@
+//! Copies each of this node's files to one other member, so that the series survive the loss of a disk.
+//!
+//! A file travels in chunks, each of which waits for the receipt of the one before. The copies therefore never queue up
+//! in front of Raft's messages.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::ops::RangeInclusive;
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+
+use super::catalog::{Entry, Name};
+use super::messages::{Chunk, PIECE_BYTES, Receipt};
+use super::store::Store;
+use super::{Key, file};
+
+/// How long a receipt may take. The receiver may be merging files.
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a member that has failed to take a file is passed over.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+/// How long a forgotten user is erased from arriving copies, because the sender may hear of the request later.
+const FORGOTTEN_FOR: Duration = Duration::from_secs(600);
+/// An arriving file is synchronized after this many chunks, so that a sync of the Raft log never waits for much.
+const UNSYNCED_CHUNKS_MAX: u64 = 16;
+
+/// The sending side.
+#[derive(Debug, Default)]
+pub struct Sender {
+    transfer: Option<Transfer>,
+    /// Until when members are passed over.
+    resting: BTreeMap<NodeId, Duration>,
+    failures: u64,
+}
+
+#[derive(Debug)]
+struct Transfer {
+    name: Name,
+    to: NodeId,
+    file: File,
+    size: u64,
+    sent: u64,
+    /// Set while a receipt is awaited.
+    deadline: Option<Duration>,
+}
+
+impl Sender {
+    /// The next chunk to send. `members` are those that can take a copy, the preferred one first.
+    pub fn poll(
+        &mut self,
+        store: &Store,
+        members: &[NodeId],
+        now: Duration,
+    ) -> io::Result<Option<(NodeId, Chunk)>> {
+        let has_failed =
+            |it: &Transfer| !members.contains(&it.to) || it.deadline.is_some_and(|deadline| now >= deadline);
+        if self.transfer.as_ref().is_some_and(has_failed) {
+            self.fail(now);
+        }
+        if self.transfer.is_none() {
+            self.transfer = self.begin(store, members, now)?;
+        }
+        let Some(transfer) = self
+            .transfer
+            .as_mut()
+            .filter(|transfer| transfer.deadline.is_none())
+        else {
+            return Ok(None);
+        };
+        transfer.deadline = Some(now + RECEIPT_TIMEOUT);
+        let mut chunk = Chunk {
+            name: transfer.name.to_string(),
+            offset: transfer.sent,
+            size: transfer.size,
+            bytes: vec![0; PIECE_BYTES.min((transfer.size - transfer.sent) as usize)],
+        };
+        transfer.file.read_exact_at(&mut chunk.bytes, chunk.offset)?;
+        transfer.sent += chunk.bytes.len() as u64;
+        Ok(Some((transfer.to, chunk)))
+    }
+
+    pub fn take(&mut self, store: &Store, from: NodeId, receipt: &Receipt, now: Duration) -> io::Result<()> {
+        let is_meant =
+            |transfer: &&mut Transfer| transfer.to == from && transfer.name.to_string() == receipt.name;
+        let Some(transfer) = self.transfer.as_mut().filter(is_meant) else {
+            return Ok(());
+        };
+        match receipt.written {
+            None => self.fail(now),
+            // Of an attempt that has been given up.
+            Some(written) if written != transfer.sent => {}
+            Some(written) if written < transfer.size => transfer.deadline = None,
+            Some(_) => {
+                return self
+                    .transfer
+                    .take()
+                    .map_or(Ok(()), |done| store.note_copied(done.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the file in progress again, because it has changed.
+    pub fn restart(&mut self) {
+        self.transfer = None;
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.transfer.is_none()
+    }
+
+    /// The failed transfers since the last call.
+    pub fn take_failures(&mut self) -> u64 {
+        std::mem::take(&mut self.failures)
+    }
+
+    /// The newest file goes first: a backlog must not leave the current measurements without a copy.
+    fn begin(&self, store: &Store, members: &[NodeId], now: Duration) -> io::Result<Option<Transfer>> {
+        let to = members
+            .iter()
+            .find(|member| self.resting.get(member).is_none_or(|until| now >= *until));
+        let catalog = store.catalog();
+        let Some((to, (name, entry))) =
+            to.and_then(|to| Some((to, catalog.0.iter().rfind(|(_, entry)| entry.is_local)?)))
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Transfer {
+            name: *name,
+            to: *to,
+            file: File::open(store.path(*name, *entry))?,
+            size: entry.bytes,
+            sent: 0,
+            deadline: None,
+        }))
+    }
+
+    fn fail(&mut self, now: Duration) {
+        self.resting.extend(
+            self.transfer
+                .take()
+                .map(|transfer| (transfer.to, now + RETRY_AFTER)),
+        );
+        self.failures += 1;
+    }
+}
+
+/// The receiving side.
+#[derive(Debug, Default)]
+pub struct Receiver {
+    arriving: BTreeMap<NodeId, Arriving>,
+    forgotten: Vec<(RangeInclusive<Key>, Duration)>,
+}
+
+#[derive(Debug)]
+struct Arriving {
+    name: Name,
+    file: File,
+    written: u64,
+}
+
+impl Receiver {
+    /// `make_room` says whether a file of so many bytes may be stored.
+    pub fn take(
+        &mut self,
+        store: &Store,
+        from: NodeId,
+        chunk: &Chunk,
+        now: Duration,
+        make_room: impl FnOnce(u64) -> bool,
+    ) -> Receipt {
+        self.forgotten.retain(|(_, until)| now < *until);
+        let has_room = chunk.offset > 0 || make_room(chunk.size);
+        let written = has_room.then(|| self.write(store, from, chunk).ok()).flatten();
+        if written.is_none() {
+            self.abandon(store, from);
+        }
+        Receipt {
+            name: chunk.name.clone(),
+            written,
+        }
+    }
+
+    /// Gives up the files that are arriving, and erases these series from those that arrive soon.
+    pub fn forget(&mut self, store: &Store, keys: RangeInclusive<Key>, now: Duration) {
+        Vec::from_iter(self.arriving.keys().copied())
+            .into_iter()
+            .for_each(|from| self.abandon(store, from));
+        self.forgotten.retain(|(_, until)| now < *until);
+        self.forgotten.push((keys, now + FORGOTTEN_FOR));
+    }
+
+    fn abandon(&mut self, store: &Store, from: NodeId) {
+        self.arriving.remove(&from);
+        // The next start deletes what is left.
+        let _ = fs::remove_file(store.unfinished(from));
+    }
+
+    fn write(&mut self, store: &Store, from: NodeId, chunk: &Chunk) -> io::Result<u64> {
+        let name = Name::parse(&chunk.name)
+            .filter(|name| name.slice.origin == from)
+            .ok_or_else(file::damaged)?;
+        if chunk.offset == 0 {
+            let file = File::create(store.unfinished(from))?;
+            self.arriving.insert(
+                from,
+                Arriving {
+                    name,
+                    file,
+                    written: 0,
+                },
+            );
+        }
+        let arriving = self
+            .arriving
+            .get_mut(&from)
+            .filter(|it| it.name == name && it.written == chunk.offset);
+        let arriving = arriving.ok_or_else(file::damaged)?;
+        arriving.file.write_all(&chunk.bytes)?;
+        arriving.written += chunk.bytes.len() as u64;
+        let (bytes, is_local) = (arriving.written, false);
+        if bytes >= chunk.size || bytes.is_multiple_of(UNSYNCED_CHUNKS_MAX * PIECE_BYTES as u64) {
+            arriving.file.sync_data()?;
+        }
+        if bytes >= chunk.size {
+            self.forgotten
+                .iter()
+                .try_for_each(|(keys, _)| file::erase(&store.unfinished(from), keys))?;
+            self.arriving.remove(&from);
+            store.adopt(from, name, Entry { bytes, is_local })?;
+        }
+        Ok(bytes)
+    }
+}

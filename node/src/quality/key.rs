@@ -1,0 +1,99 @@
+//! The key under which a series is stored: a digest, so that the files contain no names.
+
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+
+use holdfast_cluster::records::SessionRow;
+use ring::digest::{Context, SHA256};
+
+use crate::lns::kind::SessionKind;
+use crate::names;
+use crate::support::LineIds;
+
+/// High halves that no user has.
+const LACS: u64 = 0;
+const PROFILES: u64 = 1;
+
+/// The high half stands for the user and the low half for the access line, so a user's series are next to each other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key(pub(super) u128);
+
+impl Key {
+    /// All LACs.
+    pub const LACS: RangeInclusive<Self> = Self::new(LACS, 0).siblings();
+
+    /// The line of a session.
+    pub fn of_session(row: &SessionRow) -> Self {
+        let line = LineIds::of(row);
+        let ids = [
+            SessionKind::of(row).site_name().as_bytes(),
+            line.circuit_id,
+            line.remote_id,
+            line.calling_number,
+        ];
+        let id = ids.into_iter().find(|id| !id.is_empty());
+        Self::of_line(row.user().unwrap_or_default(), id.unwrap_or_default())
+    }
+
+    /// `id` is the first of the circuit ID, the remote ID and the calling number that the LAC sends.
+    pub fn of_line(user: &[u8], id: &[u8]) -> Self {
+        Self::new(digest(&[&names::folded(user)]).max(PROFILES + 1), digest(&[id]))
+    }
+
+    /// All lines of a user.
+    pub fn of_user(user: &[u8]) -> RangeInclusive<Self> {
+        Self::of_line(user, b"").siblings()
+    }
+
+    /// All lines of one LAC together.
+    pub fn of_lac(address: IpAddr, host_name: &[u8]) -> Self {
+        Self::new(
+            LACS,
+            digest(&[address.to_canonical().to_string().as_bytes(), b" ", host_name]),
+        )
+    }
+
+    /// All lines of a `[[lac]]` together.
+    pub fn of_profile(name: &str) -> Self {
+        Self::new(PROFILES, digest(&[name.as_bytes()]))
+    }
+
+    /// The keys with the same user.
+    pub const fn siblings(self) -> RangeInclusive<Self> {
+        let user = (self.0 >> 64) as u64;
+        Self::new(user, 0)..=Self::new(user, u64::MAX)
+    }
+
+    const fn new(high: u64, low: u64) -> Self {
+        Self((high as u128) << 64 | low as u128)
+    }
+}
+
+fn digest(parts: &[&[u8]]) -> u64 {
+    let mut context = Context::new(&SHA256);
+    parts.iter().for_each(|part| context.update(part));
+    u64::from_be_bytes(
+        *context
+            .finish()
+            .as_ref()
+            .first_chunk()
+            .expect("SHA-256 has 32 bytes"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stored series are found by these values.
+    #[test]
+    fn keys_do_not_change() {
+        let key = Key::of_line(b"ABC", b"");
+        assert_eq!(key.0, 0xba78_16bf_8f01_cfea_e3b0_c442_98fc_1c14);
+        assert!(Key::of_user(b"abc").contains(&key) && !Key::of_user(b"abd").contains(&key));
+        assert_eq!(Key::of_profile("abc").0, 0x1_ba78_16bf_8f01_cfea);
+        let lac = Key::of_lac([192, 0, 2, 1].into(), b"bras");
+        assert_eq!(lac.0, digest(&[b"192.0.2.1 bras"]).into());
+        assert!(Key::LACS.contains(&lac));
+    }
+}

@@ -1,0 +1,97 @@
+//! The bins that are not on disk yet. This module does no I/O.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use super::{Bin, Key};
+
+/// Finished blocks that may wait for a slow disk. The oldest is dropped beyond that.
+const UNWRITTEN_MAX: usize = 2;
+
+/// The fine bins of all lines and LACs for one period.
+#[derive(Clone, Debug, Default)]
+pub struct Block {
+    /// In seconds since 1970.
+    pub start: u64,
+    pub bins: BTreeMap<Key, Bin>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Memory {
+    pub open: Block,
+    /// The oldest first.
+    pub unwritten: VecDeque<Arc<Block>>,
+    /// Keys that have just been erased, and for how many more passes of the recorder their results are refused.
+    erased: Vec<(RangeInclusive<Key>, u8)>,
+}
+
+impl Block {
+    /// Adds to a line's bin. Returns by how much that changes the numbers of measured and of lossy lines.
+    pub fn add_line(&mut self, key: Key, more: Bin) -> [i64; 2] {
+        let counts = |bin: &Bin| [i64::from(bin.probes > 0), i64::from(bin.is_lossy())];
+        let bin = self.bins.entry(key).or_default();
+        let before = counts(bin);
+        *bin = bin.then(more);
+        [0, 1].map(|at| counts(bin)[at] - before[at])
+    }
+
+    /// Adds to the bin of a LAC or a profile. `lines` is the sum of what [`Self::add_line`] has returned for its lines.
+    pub fn add_group(&mut self, key: Key, more: Bin, lines: [i64; 2]) {
+        let bin = self.bins.entry(key).or_default();
+        *bin = Bin {
+            lines: bin.lines.saturating_add_signed(lines[0]),
+            lossy_lines: bin.lossy_lines.saturating_add_signed(lines[1]),
+            ..bin.then(more)
+        };
+    }
+}
+
+impl Memory {
+    /// Finishes the open block and begins another. Returns how many bins were dropped to make room.
+    pub fn rotate(&mut self, start: u64) -> usize {
+        let finished = std::mem::replace(
+            &mut self.open,
+            Block {
+                start,
+                ..Block::default()
+            },
+        );
+        self.unwritten
+            .extend((!finished.bins.is_empty()).then(|| Arc::new(finished)));
+        let dropped = (self.unwritten.len() > UNWRITTEN_MAX).then(|| self.unwritten.pop_front());
+        dropped.flatten().map_or(0, |block| block.bins.len())
+    }
+
+    pub fn blocks(&self) -> impl Iterator<Item = &Block> {
+        self.unwritten.iter().map(Arc::as_ref).chain([&self.open])
+    }
+
+    /// As [`Block::add_line`], for the open block.
+    pub fn add_line(&mut self, key: Key, more: Bin) -> [i64; 2] {
+        match self.erased.iter().any(|(keys, _)| keys.contains(&key)) {
+            true => [0; 2],
+            false => self.open.add_line(key, more),
+        }
+    }
+
+    /// The recorder has read all sessions.
+    pub fn end_pass(&mut self) {
+        self.erased
+            .retain_mut(|(_, passes)| std::mem::replace(passes, *passes - 1) > 1);
+    }
+
+    /// A session that has just ended is read in the pass in progress or the next one, and must not bring its series back.
+    pub fn erase(&mut self, keys: &RangeInclusive<Key>) {
+        self.erased.push((keys.clone(), 2));
+        for block in self
+            .unwritten
+            .iter_mut()
+            .map(Arc::make_mut)
+            .chain([&mut self.open])
+        {
+            block.bins.extract_if(keys.clone(), |_, _| true).for_each(drop);
+        }
+    }
+}

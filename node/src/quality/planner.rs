@@ -1,0 +1,161 @@
+//! Tells the packet threads once per second which tunnels to probe, and how often.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
+use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::{Initiator, NodeId};
+use holdfast_protocol::TunnelId;
+
+use super::budget::Budget;
+use super::messages::Message;
+use super::roles::{self, Candidate, Claim};
+use super::{Quality, lock};
+use crate::dataplane::probe::Plan;
+use crate::members::Members;
+use crate::metrics::Limit;
+use crate::table::directory::TunnelFacts;
+
+/// A tunnel's packets arrive here if one has arrived within this time.
+const HEARD_WITHIN: Duration = Duration::from_secs(3);
+/// A living member that sends no claims for this long runs an older release. Until then it may be starting.
+const OLDER_AFTER: Duration = Duration::from_secs(15);
+
+/// Why no line is probed. An older member would relay every reply that it receives to the session's actor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pause {
+    Starting,
+    OlderMember(NodeId),
+}
+
+/// For `holdfast status`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Status {
+    pub pause: Option<Pause>,
+    pub slowdown: u16,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Planner {
+    budget: Budget,
+    /// When the budget was last updated, and the time that probing had taken by then.
+    measured: Option<(Duration, Duration)>,
+    probed: BTreeSet<TunnelId>,
+    /// Since when living members have sent no claims.
+    silent: BTreeMap<NodeId, Duration>,
+    has_begun: bool,
+}
+
+impl Planner {
+    pub fn plan(&mut self, quality: &Quality, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) {
+        let (common, config) = (&quality.common, quality.common.config.load());
+        let (published, members) = (common.table.published(), common.members.as_deref());
+        let status = Status {
+            slowdown: self.slowdown(quality, now),
+            pause: members.and_then(|members| self.pause(quality, members, now)),
+        };
+        *lock(&quality.status) = status;
+        let mut claims = self.claims(now, tunnels);
+        let candidates = members.map(|members| candidates(quality, members, now, &claims));
+        let sign_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
+        self.probed.clear();
+        for (id, facts) in tunnels {
+            let owner = published.owner(id.group());
+            let is_prober = candidates
+                .as_ref()
+                .is_none_or(|all| roles::prober(all, *id, owner) == Some(published.me()));
+            let interval =
+                config.probe_interval((facts.initiator == Initiator::Peer).then_some(&facts.profile));
+            let is_on = status.pause.is_none() && facts.state == TunnelState::Established;
+            facts.shared.set_plan(Plan {
+                node: published.me().get() as u32,
+                interval_s: if is_on {
+                    interval.as_secs() as u16 * status.slowdown
+                } else {
+                    0
+                },
+                is_prober,
+                sign_s: if published.owns(*id) { 0 } else { sign_s },
+            });
+            claims.entry(*id).or_default().probes = is_prober;
+            self.probed.extend(is_prober.then_some(*id));
+        }
+        if let Some(members) = members {
+            let message = Message::Claims(roles::encode(&claims));
+            members
+                .peers()
+                .connected()
+                .into_iter()
+                .for_each(|node| _ = quality.send(node, &message));
+        }
+    }
+
+    fn claims(&self, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) -> BTreeMap<TunnelId, Claim> {
+        let claim = |id, facts: &TunnelFacts| Claim {
+            hears: facts
+                .shared
+                .last_received()
+                .is_some_and(|at| now < at + HEARD_WITHIN),
+            probes: self.probed.contains(id),
+        };
+        tunnels
+            .iter()
+            .map(|(id, facts)| (*id, claim(id, facts)))
+            .collect()
+    }
+
+    fn slowdown(&mut self, quality: &Quality, now: Duration) -> u16 {
+        let (common, percent) = (&quality.common, quality.common.config.load().quality.cpu_percent);
+        let used: Duration = common.dataplane.totals().iter().map(|shard| shard.probing).sum();
+        let (then, before) = self.measured.replace((now, used)).unwrap_or((now, used));
+        let slowdown = self.budget.update(used - before, now - then, percent);
+        common.metrics.set_limit(Limit::ProbeCpu, percent.into());
+        common.metrics.set_current(Limit::ProbeCpu, self.budget.percent());
+        if slowdown > quality.slowdown() {
+            common.metrics.hit(Limit::ProbeCpu);
+        }
+        slowdown
+    }
+
+    fn pause(&mut self, quality: &Quality, members: &Members, now: Duration) -> Option<Pause> {
+        let published = quality.common.table.published();
+        let mut silent = members.alive();
+        silent.remove(&published.me());
+        lock(&quality.claims)
+            .senders(now)
+            .for_each(|node| _ = silent.remove(&node));
+        self.silent = silent
+            .into_iter()
+            .map(|node| (node, self.silent.get(&node).copied().unwrap_or(now)))
+            .collect();
+        let older = self.silent.iter().find(|(_, since)| now >= **since + OLDER_AFTER);
+        self.has_begun |= self.silent.is_empty() && published.version() >= PASSED_DATAGRAMS_FROM;
+        match older {
+            Some((node, _)) => Some(Pause::OlderMember(*node)),
+            None => (!self.has_begun).then_some(Pause::Starting),
+        }
+    }
+}
+
+/// This node, and the living members that take part.
+fn candidates(
+    quality: &Quality,
+    members: &Members,
+    now: Duration,
+    own: &BTreeMap<TunnelId, Claim>,
+) -> Vec<Candidate> {
+    let (me, heard) = (quality.common.table.published().me(), lock(&quality.claims));
+    let others = heard.senders(now).filter(|node| members.is_alive(*node));
+    let candidate = |node| Candidate {
+        node,
+        has_route: !members.ways(node).lacs.is_absent(),
+        claims: if node == me { own.clone() } else { heard.of(node) },
+    };
+    others
+        .chain([me])
+        .filter(|node| !members.is_witness(*node))
+        .map(candidate)
+        .collect()
+}

@@ -1,0 +1,169 @@
+//! Decides which member probes the lines of a tunnel. This module does no I/O.
+//!
+//! The best place is the member at which the tunnel's packets arrive, because it can time the replies by its own clock.
+//! Each member tells the others every second which tunnels it hears and which it probes, and probes those for which it
+//! ranks highest. While members disagree, a tunnel has two probers or none for a second, and neither falsifies a figure.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_protocol::TunnelId;
+use prost::encoding::{decode_varint, encode_varint};
+
+/// Claims are ignored after this long.
+const CLAIMS_LIFE: Duration = Duration::from_secs(5);
+
+/// What a member says about one tunnel. The order is the rank.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    /// Datagrams of the tunnel have just arrived at the member.
+    pub hears: bool,
+    /// The prober stays while nobody hears the tunnel, so that it records the loss.
+    pub probes: bool,
+}
+
+/// A member that could probe.
+#[derive(Debug)]
+pub struct Candidate {
+    pub node: NodeId,
+    /// The probes of a member without a route to the LACs would look like loss.
+    pub has_route: bool,
+    pub claims: BTreeMap<TunnelId, Claim>,
+}
+
+/// What the other members have said last, and when.
+#[derive(Debug, Default)]
+pub struct Claims(BTreeMap<NodeId, (Duration, Vec<u8>)>);
+
+/// The member that is to probe a tunnel.
+pub fn prober(candidates: &[Candidate], tunnel: TunnelId, owner: NodeId) -> Option<NodeId> {
+    let rank = |it: &&Candidate| {
+        let claim = it.claims.get(&tunnel).copied().unwrap_or_default();
+        (claim, it.node == owner, Reverse(it.node))
+    };
+    candidates
+        .iter()
+        .filter(|it| it.has_route)
+        .max_by_key(rank)
+        .map(|it| it.node)
+}
+
+/// For each tunnel a varint with the distance from the previous ID and two flags. That is at most 65,535 bytes.
+pub fn encode(claims: &BTreeMap<TunnelId, Claim>) -> Vec<u8> {
+    let (mut bytes, mut last) = (Vec::new(), 0);
+    for (tunnel, claim) in claims.iter().filter(|(_, claim)| **claim != Claim::default()) {
+        let distance = tunnel.get() - std::mem::replace(&mut last, tunnel.get());
+        encode_varint(
+            u64::from(distance) << 2 | u64::from(claim.hears) << 1 | u64::from(claim.probes),
+            &mut bytes,
+        );
+    }
+    bytes
+}
+
+impl Claims {
+    pub fn take(&mut self, now: Duration, from: NodeId, claims: Vec<u8>) {
+        self.0.insert(from, (now, claims));
+    }
+
+    /// The members whose claims are current.
+    pub fn senders(&self, now: Duration) -> impl Iterator<Item = NodeId> {
+        self.0
+            .iter()
+            .filter(move |(_, (at, _))| now < *at + CLAIMS_LIFE)
+            .map(|(node, _)| *node)
+    }
+
+    pub fn of(&self, node: NodeId) -> BTreeMap<TunnelId, Claim> {
+        let (mut bytes, mut last) = (self.0.get(&node).map_or(&[][..], |(_, bytes)| bytes), 0u16);
+        let next = || {
+            let word = decode_varint(&mut bytes).ok()?;
+            last = last.checked_add((word >> 2).try_into().ok()?)?;
+            let (hears, probes) = (word & 2 != 0, word & 1 != 0);
+            Some((TunnelId::new(last)?, Claim { hears, probes }))
+        };
+        std::iter::from_fn(next).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const TUNNEL: TunnelId = TunnelId::new(300).unwrap();
+
+    /// Lets three members decide until they agree. Node 2 owns the tunnel.
+    fn settle(probes: &mut [bool; 3], hears: [bool; 3], has_route: [bool; 3]) -> Vec<u64> {
+        for _ in 0..2 {
+            let candidate = |at: usize| Candidate {
+                node: NodeId::new(at as u64 + 1),
+                has_route: has_route[at],
+                claims: [(
+                    TUNNEL,
+                    Claim {
+                        hears: hears[at],
+                        probes: probes[at],
+                    },
+                )]
+                .into(),
+            };
+            let chosen = prober(&[0, 1, 2].map(candidate), TUNNEL, NodeId::new(2));
+            *probes = [1, 2, 3].map(|node| chosen == Some(NodeId::new(node)));
+        }
+        (1..)
+            .zip(*probes)
+            .filter_map(|(node, probes)| probes.then_some(node))
+            .collect()
+    }
+
+    #[test]
+    fn the_prober_follows_the_packets_and_stays_through_an_outage() {
+        let (mut probes, all, none) = ([false; 3], [true; 3], [false; 3]);
+        assert_eq!(settle(&mut probes, none, all), [2], "the owner begins");
+        assert_eq!(settle(&mut probes, [false, false, true], all), [3]);
+        assert_eq!(settle(&mut probes, all, all), [3], "packets arrive everywhere");
+        assert_eq!(settle(&mut probes, none, all), [3], "the LAC is unreachable");
+        assert_eq!(
+            settle(&mut probes, none, [true, true, false]),
+            [2],
+            "the prober has lost its route"
+        );
+        assert_eq!(settle(&mut probes, none, none), [0; 0]);
+    }
+
+    #[test]
+    fn the_claims_for_all_tunnels_fit_into_a_frame_and_expire() {
+        let claim = Claim {
+            hears: true,
+            probes: false,
+        };
+        let all: BTreeMap<_, _> = (1..=u16::MAX)
+            .filter_map(TunnelId::new)
+            .map(|id| (id, claim))
+            .collect();
+        let (mut heard, node) = (Claims::default(), NodeId::new(1));
+        assert_eq!(encode(&all).len(), 65_535);
+        heard.take(Duration::ZERO, node, encode(&all));
+        assert_eq!(heard.of(node), all);
+        assert_eq!(
+            (
+                heard.senders(Duration::ZERO).count(),
+                heard.senders(CLAIMS_LIFE).count()
+            ),
+            (1, 0)
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_at_most_as_many_claims(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+            let mut heard = Claims::default();
+            heard.take(Duration::ZERO, NodeId::new(1), bytes.clone());
+            prop_assert!(heard.of(NodeId::new(1)).len() <= bytes.len());
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The bins of one line or LAC over time.
+
+use std::collections::BTreeMap;
+
+use prost::encoding::{decode_varint, encode_varint};
+
+use super::{Bin, Key, Width};
+
+/// Seconds by which two sessions of one line can seem to overlap in a bin: sessions are sampled at intervals, and a stale
+/// one ends only when its successor logs in.
+const OVERLAP_S: u64 = 30;
+
+/// By the start of each bin, in seconds since 1970. A period without a bin is a gap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Series(pub BTreeMap<u64, Bin>);
+
+impl Series {
+    /// Joins a bin with the one that has the same start, if there is one.
+    pub fn add(&mut self, start: u64, bin: Bin, join: fn(Bin, Bin) -> Bin) {
+        self.0
+            .entry(start)
+            .and_modify(|known| *known = join(*known, bin))
+            .or_insert(bin);
+    }
+
+    /// The bins that start in this period, together.
+    pub fn sum(&self, period: impl std::ops::RangeBounds<u64>) -> Bin {
+        self.0
+            .range(period)
+            .map(|(_, bin)| *bin)
+            .fold(Bin::default(), Bin::then)
+    }
+
+    /// Appends each bin behind its distance from the one before, in fine bins. The first one counts from `base`.
+    pub(super) fn encode(&self, mut base: u64, out: &mut Vec<u8>) {
+        for (start, bin) in self.0.range(base..) {
+            encode_varint((start - base) / Width::Fine.seconds(), out);
+            bin.encode(out);
+            base = *start;
+        }
+    }
+
+    /// Adds what [`Self::encode`] has written, in bins of this width.
+    pub(super) fn read(&mut self, mut start: u64, mut bytes: &[u8], width: Width) -> Option<()> {
+        while !bytes.is_empty() {
+            start = start.checked_add(
+                decode_varint(&mut bytes)
+                    .ok()?
+                    .checked_mul(Width::Fine.seconds())?,
+            )?;
+            self.add(width.start(start), Bin::decode(&mut bytes)?, Bin::then);
+        }
+        Some(())
+    }
+
+    fn overlaps(&self, other: &Self, width: Width) -> bool {
+        let is_too_long = |(start, bin): (&u64, &Bin)| {
+            let more = other.0.get(start).map_or(0, |bin| bin.seconds);
+            bin.seconds.saturating_add(more) > width.seconds() + OVERLAP_S && more > 0
+        };
+        self.0.iter().any(is_too_long)
+    }
+}
+
+/// The series of a line, from those of its user. Some LACs identify a line differently after a redial, so the user's other
+/// series are joined to it, unless they were online at the same time.
+pub fn of_line(key: Key, of_user: &BTreeMap<Key, Series>, width: Width) -> Series {
+    let mut line = of_user.get(&key).cloned().unwrap_or_default();
+    let others = of_user.range(key.siblings()).filter(|(other, _)| **other != key);
+    let others: Vec<&Series> = others.map(|(_, series)| series).collect();
+    for (at, series) in others.iter().enumerate() {
+        // With lines side by side, it is not known which of them this one continues.
+        if series.overlaps(&line, width) || others[..at].iter().any(|other| other.overlaps(series, width)) {
+            return of_user.get(&key).cloned().unwrap_or_default();
+        }
+        series
+            .0
+            .iter()
+            .for_each(|(start, bin)| line.add(*start, *bin, Bin::then));
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::bin::tests::bin;
+    use super::*;
+
+    fn series(starts: std::ops::Range<u64>) -> Series {
+        Series(starts.map(|at| (at * 100, bin(1, 10))).collect())
+    }
+
+    #[test]
+    fn fine_bins_are_read_as_they_are_or_by_the_hour() {
+        let (fine, mut bytes) = (series(70..74), Vec::new());
+        fine.encode(3_600, &mut bytes);
+        let [mut same, mut hourly] = [Series::default(), Series::default()];
+        same.read(3_600, &bytes, Width::Fine).unwrap();
+        hourly.read(3_600, &bytes, Width::Hour).unwrap();
+        assert_eq!(same, fine);
+        assert_eq!(
+            Vec::from_iter(hourly.0),
+            [(3_600, fine.sum(..7_200)), (7_200, fine.sum(7_200..))]
+        );
+    }
+
+    #[test]
+    fn a_line_continues_under_another_id_but_parallel_lines_stay_apart() {
+        let [old, new, second] = [b"1", b"2", b"3"].map(|id| Key::of_line(b"ann", id));
+        let mut all = BTreeMap::from([
+            (old, series(0..5)),
+            (new, series(5..9)),
+            (Key::of_line(b"bob", b"1"), series(20..22)),
+        ]);
+        assert_eq!(of_line(new, &all, Width::Fine), series(0..9));
+        all.insert(second, series(3..9));
+        assert_eq!(of_line(new, &all, Width::Fine), series(5..9));
+    }
+}

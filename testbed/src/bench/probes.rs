@@ -1,0 +1,149 @@
+//! `bench --probes`: what it costs to measure every line, in CPU time, memory and disk space.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+use std::{fmt, fs, io};
+
+use holdfast::api::{Client, ClientError, Reply, Request};
+use serde::Serialize;
+
+use super::hold::grow;
+use super::path::cpu;
+use super::{Setting, open_tunnels, simulate};
+use crate::lab::process::run;
+use crate::node_config::{NodeUnderTest, Settings};
+use crate::restart::Error;
+
+const OFF: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
+/// Until the lines have left their first phases, and the budget has settled.
+const WARM_UP: Duration = Duration::from_secs(10);
+/// Longer than a bin, so that the cost of writing one is included.
+const TIME_ON: Duration = Duration::from_secs(101);
+const TIME_OFF: Duration = Duration::from_secs(30);
+
+/// One standalone node whose idle subscribers answer every probe.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ProbesResult {
+    pub sessions: u32,
+    /// Without probes and series.
+    pub off: Phase,
+    /// With the defaults.
+    pub on: Phase,
+    pub loss_percent: f64,
+    /// The newest file with one bin of each line.
+    pub part_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct Phase {
+    pub probes_per_second: f64,
+    /// Of one core, for the whole process.
+    pub cpu_percent: f64,
+    /// The highest proportional set size.
+    pub memory_bytes: u64,
+}
+
+impl fmt::Display for ProbesResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let per_line = |bytes: u64| bytes / u64::from(self.sessions.max(1));
+        writeln!(f, "probes: {} idle lines on one node", self.sessions)?;
+        for (name, phase) in [("off", self.off), ("on", self.on)] {
+            let (rate, cpu, memory) = (
+                phase.probes_per_second,
+                phase.cpu_percent,
+                per_line(phase.memory_bytes),
+            );
+            writeln!(
+                f,
+                "  {name:<4}{rate:>8.0} probes/s, {cpu:>5.1} % of a core, {memory} bytes of memory per line"
+            )?;
+        }
+        write!(
+            f,
+            "  measured loss {:.3} %; one unmerged bin takes {} bytes per line",
+            self.loss_percent,
+            per_line(self.part_bytes)
+        )
+    }
+}
+
+pub fn probes(setting: &Setting, sessions: u32) -> Result<ProbesResult, Error> {
+    let settings = Settings {
+        sections: OFF.to_owned(),
+        ..Settings::default()
+    };
+    let mut node = NodeUnderTest::with(&setting.program, &settings)?;
+    node.daemon.start()?;
+    let mut simulator = simulate(setting, &node, sessions)?;
+    open_tunnels(&mut simulator, setting.tunnels)?;
+    grow(&mut simulator, setting, sessions)?;
+    let off = measure(&node, TIME_OFF)?;
+    let file = node.folder().join("holdfast.toml");
+    fs::write(&file, fs::read_to_string(&file)?.replace(OFF, ""))?;
+    run(Command::new(&setting.program)
+        .args(["reload", "--socket"])
+        .arg(node.socket()))
+    .map_err(io::Error::other)?;
+    std::thread::sleep(WARM_UP);
+    let on = measure(&node, TIME_ON)?;
+    let lacs = ask(&node, Request::Lacs)?.into_iter();
+    let losses = Vec::from_iter(lacs.filter_map(|reply| {
+        if let Reply::Lac(lac) = reply {
+            lac.loss_percent
+        } else {
+            None
+        }
+    }));
+    let parts = fs::read_dir(node.data_folder().join("quality"))?.flatten();
+    Ok(ProbesResult {
+        sessions,
+        off,
+        on,
+        loss_percent: losses.iter().sum::<f64>() / losses.len() as f64,
+        part_bytes: parts
+            .max_by_key(fs::DirEntry::file_name)
+            .map_or(Ok(0), |part| part.metadata().map(|it| it.len()))?,
+    })
+}
+
+fn measure(node: &NodeUnderTest, time: Duration) -> Result<Phase, Error> {
+    let ran = || cpu::ran(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
+    let (sent_before, ran_before, began, mut memory_bytes) = (sent(node)?, ran()?, Instant::now(), 0);
+    while began.elapsed() < time {
+        std::thread::sleep(Duration::from_secs(1));
+        memory_bytes = memory_bytes.max(node.daemon.memory()?.pss);
+    }
+    let (used, seconds) = (ran()?.saturating_sub(ran_before), began.elapsed().as_secs_f64());
+    Ok(Phase {
+        probes_per_second: (sent(node)? - sent_before) as f64 / seconds,
+        cpu_percent: 100.0 * used.as_secs_f64() / seconds,
+        memory_bytes,
+    })
+}
+
+fn sent(node: &NodeUnderTest) -> io::Result<u64> {
+    let replies = ask(node, Request::Status { counters: true })?.into_iter();
+    let counters = replies.flat_map(|reply| {
+        if let Reply::Status(status) = reply {
+            status.counters
+        } else {
+            Vec::new()
+        }
+    });
+    Ok(counters
+        .filter(|row| row.name == "shard_probes_total")
+        .map(|row| row.value)
+        .sum())
+}
+
+fn ask(node: &NodeUnderTest, request: Request) -> io::Result<Vec<Reply>> {
+    let mut replies = Vec::new();
+    let take = |reply| {
+        replies.push(reply);
+        Ok::<(), ClientError>(())
+    };
+    Client::connect(&node.socket())
+        .and_then(|mut client| client.request(request, take))
+        .map_err(io::Error::other)?;
+    Ok(replies)
+}
