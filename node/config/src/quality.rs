@@ -67,3 +67,40 @@ impl Config {
         own.unwrap_or(self.quality.probe_interval)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(more: &str) -> Result<Config, String> {
+        let text = format!(
+            "[[pool]]\nname = 'p'\nprefixes = ['100.64.0.0/24']\n[[lac]]\nname = 'a'\nhost_name = '*'\n{more}"
+        );
+        Config::parse("f".as_ref(), &text, []).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn what_an_operator_has_turned_off_stays_off_unless_it_is_asked_for() {
+        let off = "[ppp]\necho_interval = '0s'\n[history]\ndays = 0\n";
+        let of = |text: &str| {
+            parse(text).map(|it| {
+                (
+                    it.probe_interval(Some("a")).as_secs(),
+                    it.quality.hours,
+                    it.quality.days,
+                )
+            })
+        };
+        assert_eq!(of(""), Ok((1, 25, 30)));
+        assert_eq!(of(off), Ok((0, 0, 0)));
+        assert_eq!(
+            of(&format!("probe_interval = '5s'\n{off}[quality]\nhours = 2")),
+            Ok((5, 2, 0))
+        );
+        assert!(
+            of("probe_interval = '500ms'")
+                .unwrap_err()
+                .contains("whole number of seconds")
+        );
+    }
+}

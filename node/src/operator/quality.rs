@@ -136,14 +136,16 @@ pub async fn lacs(shared: &Shared, quality: &Arc<Quality>) -> Vec<LacInfo> {
             .filter(|recent| recent.seconds > 0)
             .map(Measurement::rates);
         let recent = recent.unwrap_or_default();
+        let sessions = lac.tunnels.iter().filter_map(|tunnel| sessions.get(tunnel)).sum();
         LacInfo {
             host_name: names::text(&host_name),
             address: address.to_string(),
             profile: lac.profile.to_string(),
             tunnels: lac.tunnels.len() as u64,
-            sessions: lac.tunnels.iter().filter_map(|tunnel| sessions.get(tunnel)).sum(),
+            sessions,
             loss_percent: recent.loss_percent(),
-            lossy_lines: recent.lossy_lines,
+            // In the bin in which the prober changes, both nodes count a line.
+            lossy_lines: recent.lossy_lines.map(|lines| lines.min(sessions)),
             latency_mean_us: recent.latency_mean_us,
             down_bits_per_second: rates.map(|[down, _]| down),
             up_bits_per_second: rates.map(|[_, up]| up),

@@ -6,7 +6,7 @@ use crate::dataplane::probe::{Echoes, Reading};
 
 /// Round-trip times are stored in this unit, which keeps usual ones within two bytes.
 const TIME_UNIT_US: u64 = 10;
-const FIELDS: usize = 15;
+const FIELDS: usize = 16;
 
 /// The length of a bin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +34,8 @@ impl Width {
 pub struct Bin {
     /// For how long the line was online and observed.
     pub seconds: u64,
+    /// Those of them in which the observer was not the owner. Owners follow each other, and other observers overlap.
+    pub foreign_seconds: u64,
     pub probes: u64,
     pub lost: u64,
     pub replies: u64,
@@ -51,9 +53,10 @@ pub struct Bin {
 }
 
 impl Bin {
-    pub(super) fn of(reading: &Reading, seconds: u64) -> Self {
+    pub(super) fn of(reading: &Reading, seconds: u64, is_own: bool) -> Self {
         Self {
             seconds,
+            foreign_seconds: if is_own { 0 } else { seconds },
             probes: reading.probes,
             lost: reading.lost,
             replies: reading.replies,
@@ -92,18 +95,22 @@ impl Bin {
     pub fn then(self, later: Self) -> Self {
         Self {
             seconds: self.seconds.saturating_add(later.seconds),
+            foreign_seconds: self.foreign_seconds.saturating_add(later.foreign_seconds),
             lines: self.lines.max(later.lines),
             lossy_lines: self.lossy_lines.max(later.lossy_lines),
             ..self.beside(later)
         }
     }
 
-    /// Adds what another node has seen in the same period, or another line.
+    /// Adds what another node has seen in the same period.
     pub fn beside(self, other: Self) -> Self {
         let sum = |of: fn(&Self) -> u64| of(&self).saturating_add(of(&other));
         let timed = [self, other].into_iter().filter(|bin| bin.replies > 0);
+        let owned = sum(|bin| bin.seconds.saturating_sub(bin.foreign_seconds));
+        let seconds = owned.max(self.seconds).max(other.seconds);
         Self {
-            seconds: self.seconds.max(other.seconds),
+            seconds,
+            foreign_seconds: seconds - owned,
             probes: sum(|bin| bin.probes),
             lost: sum(|bin| bin.lost),
             replies: sum(|bin| bin.replies),
@@ -139,6 +146,7 @@ impl Bin {
             self.lossy_lines,
             self.ignores_echoes.into(),
             self.limits_echoes.into(),
+            self.foreign_seconds,
         ];
         let mask = fields
             .iter()
@@ -174,11 +182,13 @@ impl Bin {
             lossy_lines,
             ignores,
             limits,
+            foreign_seconds,
             ..,
         ] = fields;
         let (replies, us) = (replies ^ probes, |time: u64| time.saturating_mul(TIME_UNIT_US));
         Some(Self {
             seconds,
+            foreign_seconds,
             probes,
             lost,
             replies,
@@ -219,6 +229,7 @@ pub(super) mod tests {
     fn parts_add_up() {
         let traffic_only = Bin {
             seconds: 100,
+            foreign_seconds: 100,
             bytes: [25_000_000, 0],
             ..Bin::default()
         };
@@ -238,6 +249,8 @@ pub(super) mod tests {
             ((10_000, Some(20_000), 30_000), [2_000_000, 100_000])
         );
         assert_eq!(traffic_only.loss(), None);
+        let before_and_after_a_failover = bin(0, 10).beside(bin(0, 10));
+        assert_eq!(before_and_after_a_failover.rates(), bin(0, 10).rates());
     }
 
     #[test]
@@ -247,6 +260,7 @@ pub(super) mod tests {
         assert_eq!(bytes.len(), 16);
         let full = Bin {
             drops: [1, 2],
+            foreign_seconds: 7,
             lines: 3,
             lossy_lines: 4,
             ignores_echoes: true,

@@ -3,7 +3,7 @@
 //! A file travels in chunks, each of which waits for the receipt of the one before. The copies therefore never queue up
 //! in front of Raft's messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::ops::RangeInclusive;
@@ -33,6 +33,8 @@ pub struct Sender {
     /// Until when members are passed over.
     resting: BTreeMap<NodeId, Duration>,
     failures: u64,
+    /// The hours and the members to which parts have gone, until the hour is merged.
+    holders: BTreeSet<(u64, NodeId)>,
 }
 
 #[derive(Debug)]
@@ -93,13 +95,21 @@ impl Sender {
             Some(written) if written != transfer.sent => {}
             Some(written) if written < transfer.size => transfer.deadline = None,
             Some(_) => {
-                return self
-                    .transfer
-                    .take()
-                    .map_or(Ok(()), |done| store.note_copied(done.name));
+                let name = transfer.name;
+                self.transfer = None;
+                self.holders
+                    .extend(name.merged.is_none().then_some((name.slice.hour, from)));
+                store.note_copied(name)?;
             }
         }
         Ok(())
+    }
+
+    /// Whether the parts of an hour have gone to several members, none of which can then compute its hourly bins.
+    pub fn take_is_split(&mut self, hour: u64) -> bool {
+        let holders = self.holders.iter().filter(|(of, _)| *of == hour).count();
+        self.holders.retain(|(of, _)| *of > hour);
+        holders > 1
     }
 
     /// Starts the file in progress again, because it has changed.

@@ -14,6 +14,8 @@ const UNWRITTEN_MAX: usize = 2;
 pub struct Block {
     /// In seconds since 1970.
     pub start: u64,
+    /// How much of the period has been recorded.
+    pub seconds: u64,
     pub bins: BTreeMap<Key, Bin>,
 }
 
@@ -34,6 +36,9 @@ impl Block {
         let bin = self.bins.entry(key).or_default();
         let before = counts(bin);
         *bin = bin.then(more);
+        // Several sessions can have the same key.
+        bin.seconds = bin.seconds.min(self.seconds.max(more.seconds));
+        bin.foreign_seconds = bin.foreign_seconds.min(bin.seconds);
         [0, 1].map(|at| counts(bin)[at] - before[at])
     }
 

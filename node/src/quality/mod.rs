@@ -99,6 +99,7 @@ impl Quality {
         let Some((stop, threads)) = lock(&self.threads).take() else {
             return;
         };
+        self.store.close();
         drop(stop);
         // A panic has been reported already.
         threads.into_iter().for_each(|thread| drop(thread.join()));

@@ -60,14 +60,17 @@ impl Planner {
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
         let sign_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
+        let mut intervals = BTreeMap::new();
         self.probed.clear();
         for (id, facts) in tunnels {
             let owner = published.owner(id.group());
             let is_prober = candidates
                 .as_ref()
                 .is_none_or(|all| roles::prober(all, *id, owner) == Some(published.me()));
-            let interval =
-                config.probe_interval((facts.initiator == Initiator::Peer).then_some(&facts.profile));
+            let profile = (facts.initiator == Initiator::Peer).then_some(&*facts.profile);
+            let interval = *intervals
+                .entry(profile)
+                .or_insert_with(|| config.probe_interval(profile));
             let is_on = status.pause.is_none() && facts.state == TunnelState::Established;
             facts.shared.set_plan(Plan {
                 node: published.me().get() as u32,

@@ -25,7 +25,7 @@ const SAMPLES_PER_SECOND: usize = 10_000;
 const SAMPLE_PERIOD_MAX_S: u64 = 10;
 /// Sessions that are added while a query may have to wait.
 const SESSIONS_PER_LOCK: usize = 1_024;
-/// A LAC with fewer sessions gets no series. That of a single remote user would be personal data under another key.
+/// A LAC or a profile with fewer sessions gets no series. That of a single remote user would be personal data under another key.
 const LAC_SESSIONS_MIN: usize = 2;
 
 /// The sums for some lines.
@@ -108,6 +108,7 @@ fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: 
     // After a suspension or a step of the clock it is not known to which bins the results belong.
     let is_kept = Retention::of(&quality.common.config.load().quality).seconds(None) > 0;
     let seconds = seconds.filter(|seconds| is_kept && *seconds <= Width::Fine.seconds());
+    quality.store.memory().open.seconds += seconds.unwrap_or(0);
     let mut by_tunnel = vec![Totals::default(); tunnels.len()];
     for samples in samples.chunks(SESSIONS_PER_LOCK) {
         let mut memory = quality.store.memory();
@@ -115,10 +116,15 @@ fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: 
             by_tunnel[sample.tunnel].add(&read(sample, seconds, &mut memory));
         }
     }
+    add_groups(quality, &tunnels, &by_tunnel, seconds);
+}
+
+/// Adds the sums of the tunnels to their LACs and profiles.
+fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], seconds: Option<u64>) {
     let (mut lacs, mut profiles) = (BTreeMap::<Key, Totals>::new(), TotalsByLac::new());
     for (facts, totals) in tunnels
         .iter()
-        .zip(&by_tunnel)
+        .zip(by_tunnel)
         .filter(|(facts, _)| facts.initiator == Initiator::Peer)
     {
         lacs.entry(Key::of_lac(facts.peer.ip(), &facts.host_name))
@@ -131,18 +137,24 @@ fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: 
         .iter()
         .for_each(|(name, totals)| all.entry(name.clone()).or_default().add(totals));
     drop(all);
-    let lacs = lacs
+    let profiles = profiles
         .into_iter()
-        .filter(|(_, totals)| totals.sessions >= LAC_SESSIONS_MIN);
-    let groups = lacs.chain(
-        profiles
-            .into_iter()
-            .map(|(name, totals)| (Key::of_profile(&name), totals)),
-    );
+        .map(|(name, totals)| (Key::of_profile(&name), totals));
     let mut memory = quality.store.memory();
     memory.end_pass();
-    for (key, totals) in groups.filter(|(_, totals)| totals.bin.seconds > 0) {
-        memory.open.add_group(key, totals.bin, totals.lines);
+    let Some(seconds) = seconds else { return };
+    for (key, totals) in lacs
+        .into_iter()
+        .chain(profiles)
+        .filter(|(_, totals)| totals.sessions >= LAC_SESSIONS_MIN)
+    {
+        // Every node observes a LAC, and none owns it.
+        let bin = Bin {
+            seconds,
+            foreign_seconds: seconds,
+            ..totals.bin
+        };
+        memory.open.add_group(key, bin, totals.lines);
     }
 }
 
@@ -182,12 +194,14 @@ fn read(sample: &Sample, seconds: Option<u64>, memory: &mut Memory) -> Totals {
     let reading = sample.shared.meter.take(&sample.shared.totals());
     let is_online = sample.row.is_open() || kind.next_lns().is_some();
     let seconds = seconds.filter(|_| reading != Default::default() || (is_online && sample.is_own));
-    let bin = Bin::of(&reading, seconds.unwrap_or(0));
+    let bin = Bin::of(&reading, seconds.unwrap_or(0), sample.is_own);
     Totals {
         lines: seconds
             .map(|_| memory.add_line(Key::of_session(&sample.row), bin))
             .unwrap_or_default(),
         bin: Bin {
+            seconds: 0,
+            foreign_seconds: 0,
             ignores_echoes: false,
             limits_echoes: false,
             ..bin

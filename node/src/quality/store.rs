@@ -6,6 +6,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::{fs, io};
 
@@ -39,6 +40,7 @@ pub struct Store {
     catalog: RwLock<Catalog>,
     memory: Mutex<Memory>,
     warning: Mutex<Option<String>>,
+    is_closing: AtomicBool,
 }
 
 impl Store {
@@ -51,6 +53,7 @@ impl Store {
             catalog: RwLock::default(),
             memory: Mutex::default(),
             warning: Mutex::default(),
+            is_closing: AtomicBool::new(false),
         }
     }
 
@@ -83,6 +86,11 @@ impl Store {
 
     pub fn folder(&self) -> &std::path::Path {
         &self.folder
+    }
+
+    /// Gives up any merge, which would delay the node's restart. The next process repeats it.
+    pub fn close(&self) {
+        self.is_closing.store(true, Relaxed);
     }
 
     /// Why measurements are not being stored.
@@ -161,8 +169,9 @@ impl Store {
         self.memory().unwritten.retain(|other| !Arc::ptr_eq(other, block));
     }
 
-    /// Merges the sources of a slice into one file, with one page of each source in memory.
-    pub fn merge(&self, slice: Slice, width: Width) -> io::Result<()> {
+    /// Merges the sources of a slice into one file, with one page of each source in memory. With `wants_copy`, the file
+    /// is sent to another member even if its sources have been.
+    pub fn merge(&self, slice: Slice, width: Width, wants_copy: bool) -> io::Result<()> {
         let catalog = self.catalog();
         let sources: Vec<_> = catalog
             .sources(slice, width)
@@ -182,6 +191,9 @@ impl Store {
         }
         let (mut writer, mut bytes) = (Writer::create(&self.unfinished(self.me))?, Vec::new());
         while let Some(key) = inputs.iter_mut().filter_map(|input| Some(input.peek()?.0)).min() {
+            if self.is_closing.load(Relaxed) {
+                return fs::remove_file(self.unfinished(self.me));
+            }
             let mut series = Series::default();
             for (_, part) in inputs
                 .iter_mut()
@@ -200,7 +212,7 @@ impl Store {
         };
         let entry = Entry {
             bytes: writer.finish()?,
-            is_local: sources.iter().any(|(_, entry)| entry.is_local),
+            is_local: wants_copy || sources.iter().any(|(_, entry)| entry.is_local),
         };
         self.adopt(self.me, name, entry)
     }
@@ -211,7 +223,7 @@ impl Store {
         if catalog
             .0
             .get(&name)
-            .is_some_and(|known| known.bytes >= entry.bytes)
+            .is_some_and(|known| known.bytes > entry.bytes)
         {
             return fs::remove_file(self.unfinished(writer));
         }

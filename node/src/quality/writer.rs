@@ -10,7 +10,7 @@ use holdfast_cluster::NodeId;
 use super::catalog::Retention;
 use super::copies::{Receiver, Sender};
 use super::messages::{Chunk, Message, Receipt};
-use super::{Key, Quality, lock};
+use super::{Key, Quality, Width, lock};
 use crate::io::clock;
 use crate::metrics::{Counter, Limit};
 use crate::throttled;
@@ -179,7 +179,8 @@ impl Writer<'_> {
         drop(catalog);
         // Making room may delete the sources.
         if make_room(quality, bytes)? && !store.catalog().sources(slice, width).is_empty() {
-            store.merge(slice, width)?;
+            let is_own_hour = width == Width::Hour && slice.origin == quality.common.table.published().me();
+            store.merge(slice, width, is_own_hour && self.sender.take_is_split(slice.hour))?;
         }
         Ok(())
     }

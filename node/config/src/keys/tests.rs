@@ -20,6 +20,7 @@ const SAMPLE: &str = r#"
 [aaa]
 [accounting]
 [history]
+[quality]
 [protect]
 [coa]
 [http]

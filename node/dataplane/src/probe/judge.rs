@@ -1,7 +1,7 @@
 //! Decides whether unanswered probes are loss, or come from a CPE that ignores or rate-limits echoes.
 //!
 //! ```text
-//!   Unanswered --a reply--> Watching --64 replies in a row--> Trusted
+//!   Unanswered --a reply--> Watching --minutes without loss--> Trusted
 //!                            |   ^ ^
 //!                  much loss |   | +---------------------+
 //!                            v   | a loss                | no loss
@@ -26,6 +26,8 @@ const CONFIRMING_LOSSES: u32 = 2;
 /// Probes between two trials. A CPE with a large burst shows its limit late, but a lossy line should rarely be slowed.
 const REST_FIRST: u16 = 64;
 const REST_LATER: u16 = 1_024;
+/// After this many probes, the last 64 of them answered, every loss is real. A token bucket would be empty by then.
+const TRUSTED_AFTER: u16 = 256;
 /// The longest time between the probes of a trial, and the longest that a CPE may need to answer again.
 const LIMIT_PERIOD_MAX_S: u32 = 60;
 /// The chance that random loss spares a whole trial.
@@ -147,11 +149,12 @@ impl Judge {
     fn watch(&mut self, interval_s: u16) {
         let (window, lost) = (u32::from(self.seen).min(u64::BITS), self.history.count_ones());
         let is_suspect = match self.rest {
-            _ if window == u64::BITS && lost == 0 => return self.enter(Phase::Trusted),
+            _ if self.seen >= TRUSTED_AFTER && lost == 0 => return self.enter(Phase::Trusted),
             0 if self.seen < WINDOW => return,
             0 => lost >= SUSPECT_LOSSES,
             rest if self.seen < rest => return,
-            _ => lost >= SUSPECT_LOSSES_LATER && lost < window,
+            // Only after a reply, so that an outage is measured at the full rate.
+            _ => lost >= SUSPECT_LOSSES_LATER && self.history & 1 == 0,
         };
         if is_suspect {
             self.begin_trial(window, lost, interval_s);

@@ -156,7 +156,11 @@ fn a_rate_limit_that_shows_late_is_found_later() {
         );
         (answered.1 <= 10).then_some(10)
     };
-    let cpes: [&mut dyn FnMut(u64) -> Option<u32>; 2] = [&mut ten_per_minute, &mut token_bucket(4_000, 20)];
+    let cpes: [&mut dyn FnMut(u64) -> Option<u32>; 3] = [
+        &mut ten_per_minute,
+        &mut token_bucket(4_000, 20),
+        &mut token_bucket(2_000, 40),
+    ];
     for mut cpe in cpes {
         let mut bench = Bench::new();
         bench.run(1_800, &mut cpe);

@@ -660,6 +660,7 @@ mod tests {
         assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
         assert_eq!(Agreement::of(&plain), Agreement::of(&narrow));
         let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
+        let said_before = said_before.replace(", probe_interval: None", "");
         let said_before = said_before.replace(
             ", versions: [V2], require_digest: false, previous_secret: None, cookie: None, ipsec: Off, mppe: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
             "",

@@ -37,7 +37,7 @@ fn merge_all(store: &Store) {
     let now = HOUR + 3 * 3_600;
     let next = || store.catalog().next_merge(RETENTION, now, now);
     while let Some((slice, width)) = next() {
-        store.merge(slice, width).unwrap();
+        store.merge(slice, width, false).unwrap();
     }
     store.prune(RETENTION, now).unwrap();
 }

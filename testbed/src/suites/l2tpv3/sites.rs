@@ -50,9 +50,9 @@ pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
         );
         bed.near.ip(&format!("addr add 10.97.{number}.1/32 dev lo"))?;
     }
-    // Frequent HELLOs would close a tunnel whose digests do not fit.
+    // Frequent HELLOs would close a tunnel whose digests do not fit. Replies to probes would make them unnecessary.
     let common = Settings {
-        l2tp_lines: "hello_interval = \"1s\"",
+        l2tp_lines: "hello_interval = \"1s\"\n[quality]\nprobe_interval = \"3s\"",
         ..Settings::default()
     };
     let far = bed.start(

@@ -39,6 +39,9 @@ impl Worker {
         self.shard
             .counters
             .count_drops(DropReason::SocketFull, receive.lost());
+        if receive.lost() > 0 {
+            self.probing.note_overflow(self.now);
+        }
         let listen = self.shard.sockets[socket].address;
         let mut datagrams = 0;
         for at in 0..count {

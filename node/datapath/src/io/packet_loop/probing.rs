@@ -25,6 +25,10 @@ pub(super) struct Probing {
     pub(super) schedule: Schedule,
     /// Replies in the batch that is being handled.
     replies: u32,
+    /// The end of the last batch whose replies were charged to the CPU budget.
+    charged_until: Duration,
+    /// Until then, a probe in flight may have lost its reply in this thread's own socket.
+    doubt_until: Duration,
 }
 
 impl Probing {
@@ -32,7 +36,14 @@ impl Probing {
         Self {
             schedule: Schedule::new(now),
             replies: 0,
+            charged_until: now,
+            doubt_until: Duration::ZERO,
         }
+    }
+
+    /// The socket has overflowed, which says nothing about the lines. Each line is visited within the next second.
+    pub(super) fn note_overflow(&mut self, now: Duration) {
+        self.doubt_until = now + Duration::from_secs(1);
     }
 }
 
@@ -73,7 +84,7 @@ impl Worker {
             };
             let session = self.table.session(index);
             let plan = self.table.tunnel_of(session).shared.plan();
-            if !self.forwards {
+            if !self.forwards || self.now < self.probing.doubt_until {
                 line.forget_probes();
             }
             let is_due = line.visit(plan, &session.shared.meter);
@@ -127,11 +138,12 @@ impl Worker {
         let (Some(index), Some(line)) = (index, self.probing.schedule.get_mut(ids)) else {
             return true;
         };
-        self.probing.replies += 1;
         let session = self.table.session(index);
         let plan = self.table.tunnel_of(session).shared.plan();
         let verdict = line.receive(clock::since_boot(), reply, plan, &session.shared.meter);
         let is_sign = line.take_sign();
+        // A subscriber can send any number of the others, and must not slow down the probes of all lines.
+        self.probing.replies += u32::from(matches!(verdict, Verdict::Measured | Verdict::Pass(_)));
         let is_for_actor = match verdict {
             Verdict::Measured => false,
             Verdict::Keepalive => true,
@@ -144,10 +156,12 @@ impl Worker {
         is_sign || is_for_actor
     }
 
-    /// Ends a batch of datagrams. Its replies are charged with their share of the time since the round began.
+    /// Ends a batch of datagrams. Its replies are charged with their share of its time.
     pub(super) fn finish_probe_replies(&mut self, datagrams: usize) {
         if let replies @ 1.. = std::mem::take(&mut self.probing.replies) {
-            let time = clock::since_boot().saturating_sub(self.now);
+            let end = clock::since_boot();
+            let time =
+                end.saturating_sub(std::mem::replace(&mut self.probing.charged_until, end).max(self.now));
             self.shard
                 .counters
                 .count_probing(time * replies / replies.max(datagrams as u32));
