@@ -4,18 +4,21 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
-use holdfast::api::{Client, ClientError, Reply, Request};
+use holdfast::api::{Reply, Request};
 use serde::Serialize;
 
 use super::hold::grow;
 use super::path::cpu;
 use super::{Setting, open_tunnels, simulate};
+use crate::faults::node_api;
 use crate::lab::process::run;
 use crate::node_config::{NodeUnderTest, Settings};
 use crate::restart::Error;
 
 const OFF: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
-/// Until the lines have left their first phases, and the budget has settled.
+/// The budget would hide the cost by slowing down.
+const ON: &str = "[quality]\ncpu_percent = 6400\n";
+/// Until the lines have left their first phases.
 const WARM_UP: Duration = Duration::from_secs(10);
 /// Longer than a bin, so that the cost of writing one is included.
 const TIME_ON: Duration = Duration::from_secs(101);
@@ -27,7 +30,7 @@ pub struct ProbesResult {
     pub sessions: u32,
     /// Without probes and series.
     pub off: Phase,
-    /// With the defaults.
+    /// With a probe per line and second.
     pub on: Phase,
     pub loss_percent: f64,
     /// The newest file with one bin of each line.
@@ -79,14 +82,16 @@ pub fn probes(setting: &Setting, sessions: u32) -> Result<ProbesResult, Error> {
     grow(&mut simulator, setting, sessions)?;
     let off = measure(&node, TIME_OFF)?;
     let file = node.folder().join("holdfast.toml");
-    fs::write(&file, fs::read_to_string(&file)?.replace(OFF, ""))?;
+    fs::write(&file, fs::read_to_string(&file)?.replace(OFF, ON))?;
     run(Command::new(&setting.program)
         .args(["reload", "--socket"])
         .arg(node.socket()))
     .map_err(io::Error::other)?;
     std::thread::sleep(WARM_UP);
     let on = measure(&node, TIME_ON)?;
-    let lacs = ask(&node, Request::Lacs)?.into_iter();
+    let lacs = node_api::ask(&node.socket(), Request::Lacs)
+        .map_err(io::Error::other)?
+        .into_iter();
     let losses = Vec::from_iter(lacs.filter_map(|reply| {
         if let Reply::Lac(lac) = reply {
             lac.loss_percent
@@ -122,28 +127,6 @@ fn measure(node: &NodeUnderTest, time: Duration) -> Result<Phase, Error> {
 }
 
 fn sent(node: &NodeUnderTest) -> io::Result<u64> {
-    let replies = ask(node, Request::Status { counters: true })?.into_iter();
-    let counters = replies.flat_map(|reply| {
-        if let Reply::Status(status) = reply {
-            status.counters
-        } else {
-            Vec::new()
-        }
-    });
-    Ok(counters
-        .filter(|row| row.name == "shard_probes_total")
-        .map(|row| row.value)
-        .sum())
-}
-
-fn ask(node: &NodeUnderTest, request: Request) -> io::Result<Vec<Reply>> {
-    let mut replies = Vec::new();
-    let take = |reply| {
-        replies.push(reply);
-        Ok::<(), ClientError>(())
-    };
-    Client::connect(&node.socket())
-        .and_then(|mut client| client.request(request, take))
-        .map_err(io::Error::other)?;
-    Ok(replies)
+    let status = node_api::status(&node.socket()).map_err(io::Error::other)?;
+    Ok(node_api::counter(&status, "shard_probes_total"))
 }

@@ -9,7 +9,7 @@ use holdfast::api::{
 use holdfast_protocol::{SessionId, TunnelId};
 
 /// Asks `request`; the replies.
-fn ask(socket: &Path, request: Request) -> Result<Vec<Reply>, ClientError> {
+pub fn ask(socket: &Path, request: Request) -> Result<Vec<Reply>, ClientError> {
     let mut replies = Vec::new();
     Client::connect(socket)?.request::<ClientError>(request, |reply| {
         replies.push(reply);

@@ -63,16 +63,23 @@ impl Schedule {
         is_due
     }
 
-    /// The next line that is to be visited at `now`, if any.
-    pub fn next_due(&mut self, now: Duration) -> Option<(SessionIds, &mut Line)> {
-        let (due, key) = self.upcoming().unwrap_or((u64::MAX, 0));
+    /// The next lines that are to be visited at `now`, at most `N`.
+    pub fn next_due<const N: usize>(&mut self, now: Duration) -> [Option<(SessionIds, &mut Line)>; N] {
+        let (due, first) = self.upcoming().unwrap_or((u64::MAX, 0));
         self.quiet_until = due;
         if !self.is_due(now) {
-            return None;
+            return [const { None }; N];
         }
-        (self.tick, self.next_ids) = (due, (key & u64::from(u32::MAX)) + 1);
-        let ids = TunnelId::new((key >> 16) as u16).zip(SessionId::new(key as u16))?;
-        Some((ids, self.lines.get_mut(&key)?))
+        self.tick = due;
+        let mut slot = self.lines.range_mut(first..=first | u64::from(u32::MAX));
+        std::array::from_fn(|_| {
+            let (key, line) = slot.next()?;
+            self.next_ids = (key & u64::from(u32::MAX)) + 1;
+            Some((
+                (TunnelId::new((key >> 16) as u16)?, SessionId::new(*key as u16)?),
+                line,
+            ))
+        })
     }
 
     /// How long the thread may sleep, in whole milliseconds.

@@ -255,9 +255,11 @@ fn each_line_is_visited_once_per_second_and_the_visits_are_spread() {
     let (mut visits, mut now) = (std::collections::BTreeMap::<_, Vec<_>>::new(), Duration::ZERO);
     while now < 3_000 * MS {
         let mut at_once = 0;
-        while let Some((ids, _)) = schedule.next_due(now) {
-            visits.entry(ids).or_default().push(now.as_millis());
-            at_once += 1;
+        while schedule.is_due(now) {
+            for (ids, _) in schedule.next_due::<32>(now).into_iter().flatten() {
+                visits.entry(ids).or_default().push(now.as_millis());
+                at_once += 1;
+            }
         }
         assert!((60..=140).contains(&at_once), "{at_once}");
         now += schedule.wait(now);

@@ -41,7 +41,14 @@ fn authenticated_by(image: &Image, auth: &'static [&'static str], in_log: &str) 
     expect_that(client.count_in_ppp_log(in_log) > 0, || {
         format!("no {in_log} in pppd's log\n{}", client.logs())
     })?;
-    explain(&server, ping_host_behind(&guest))
+    explain(&server, ping_host_behind(&guest))?;
+    wait_until("pppd has answered a probe", || {
+        let session = server.sessions().unwrap_or_default().pop().unwrap_or_default();
+        let shown = server
+            .ask(&["session", &session.user, "--json"])
+            .unwrap_or_default();
+        shown["diagnosis"]["quality"]["recent"]["replies"].as_u64() > Some(0)
+    })
 }
 
 pub fn wrong_password(image: &Image) -> Result<()> {

@@ -9,6 +9,7 @@ use holdfast::api::SiteInfo;
 use super::explain;
 use super::traffic::{ping_from, ping_from_behind};
 use crate::bench::radius::{self, Radius};
+use crate::lab::capture::retry;
 use crate::lab::error::{LabError, Result, expect_that};
 use crate::lab::guest::Guest;
 use crate::lab::image::Image;
@@ -247,7 +248,8 @@ pub fn two_of_ours(image: &Image) -> Result<()> {
     node.daemon.kill().map_err(failed)?;
     thread::sleep(Duration::from_secs(2));
     node.daemon.start().map_err(failed)?;
-    reach(&server, &node)?;
+    // The port is bound before the node forwards.
+    retry(|| reach(&server, &node))?;
     let after = wait_up(&server)?;
     let ids = |site: &SiteInfo| (site.tunnel_id, site.session_id, site.address.clone());
     expect_that(ids(&after) == ids(&before), || {

@@ -13,10 +13,8 @@ use crate::dataplane::{DropReason, TableUpdate};
 use crate::io::batch::BATCH;
 use crate::io::clock;
 
-/// Probes that are sent before the thread returns to subscribers' packets.
-const PROBES_PER_ROUND: usize = BATCH;
-/// The same for lines that are visited without a probe.
-const VISITS_PER_ROUND: usize = 8 * BATCH;
+/// Lines that are visited before the thread returns to subscribers' packets.
+const VISITS_PER_ROUND: usize = BATCH;
 /// Best effort, so that a probe waits in the same queues as the subscriber's packets.
 const PROBE_TOS: u8 = 0;
 
@@ -29,6 +27,17 @@ pub(super) struct Probing {
     charged_until: Duration,
     /// Until then, a probe in flight may have lost its reply in this thread's own socket.
     doubt_until: Duration,
+}
+
+/// A probe that is to be sent.
+#[derive(Clone, Copy)]
+struct Due {
+    ids: SessionIds,
+    /// Of the session in the forwarding table.
+    index: u32,
+    /// The LCP Identifier.
+    id: u8,
+    node: u32,
 }
 
 impl Probing {
@@ -69,44 +78,64 @@ impl Worker {
         }
     }
 
-    /// Visits the lines that are due.
+    /// Sends the probes that are due.
     pub(super) fn send_probes(&mut self) {
         if !self.probing.schedule.is_due(self.now) {
             return;
         }
-        let (began, mut probes) = (clock::since_boot(), 0);
-        for _ in 0..VISITS_PER_ROUND {
-            let Some((ids, line)) = self.probing.schedule.next_due(self.now) else {
-                break;
-            };
-            let Some(index) = self.table.find_session(ids.0.get(), ids.1.get()) else {
-                continue;
-            };
-            let session = self.table.session(index);
-            let plan = self.table.tunnel_of(session).shared.plan();
-            if !self.forwards || self.now < self.probing.doubt_until {
+        let (began, mut has_sent) = (clock::since_boot(), false);
+        for due in self.visit_lines(began).into_iter().flatten() {
+            if self.send_probe(due).is_some() {
+                has_sent = true;
+            } else if let Some(line) = self.probing.schedule.get_mut(due.ids) {
                 line.forget_probes();
             }
-            let is_due = line.visit(plan, &session.shared.meter);
-            let is_ours = || match session.sequencing {
-                true => session.shared.sequence.is_here(),
-                false => plan.is_prober,
-            };
-            if is_due && self.forwards && is_ours() && session.shared.onward().is_none() {
-                probes += usize::from(self.send_probe(began, ids, index, plan.node).is_some());
-            }
-            if probes == PROBES_PER_ROUND {
-                break;
-            }
         }
-        if probes > 0 {
+        if has_sent {
             self.flush();
             self.shard.counters.count_probing(clock::since_boot() - began);
         }
     }
 
+    /// A session has left the cache since its last visit. The lookups therefore have loops of their own, in which the
+    /// processor can wait for several misses at once.
+    fn visit_lines(&mut self, began: Duration) -> [Option<Due>; VISITS_PER_ROUND] {
+        let (table, has_doubt) = (&self.table, !self.forwards || self.now < self.probing.doubt_until);
+        let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(self.now);
+        let lines = lines.map(|it| {
+            it.and_then(|(ids, line)| Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?)))
+        });
+        let lines =
+            lines.map(|it| it.map(|(ids, line, index)| (ids, line, index, &*table.session(index).shared)));
+        for (.., shared) in lines.iter().flatten() {
+            std::hint::black_box(shared.onward());
+            shared.meter.prefetch();
+        }
+        lines.map(|it| {
+            let (ids, line, index, shared) = it?;
+            let session = table.session(index);
+            let plan = table.tunnel_of(session).shared.plan();
+            if has_doubt {
+                line.forget_probes();
+            }
+            let is_ours = if session.sequencing {
+                shared.sequence.is_here()
+            } else {
+                plan.is_prober
+            };
+            let is_due =
+                line.visit(plan, &shared.meter) && self.forwards && is_ours && shared.onward().is_none();
+            is_due.then(|| Due {
+                ids,
+                index,
+                id: line.send(began),
+                node: plan.node,
+            })
+        })
+    }
+
     /// `None` if this node cannot reach the line, which is a gap in the measurement and not a loss.
-    fn send_probe(&mut self, now: Duration, ids: SessionIds, index: u32, node: u32) -> Option<()> {
+    fn send_probe(&mut self, Due { ids, index, id, node }: Due) -> Option<()> {
         let session = self.table.session(index);
         let encapsulation = Some(self.table.encapsulation(session)).filter(|it| it.is_active())?;
         let destination = self
@@ -118,7 +147,6 @@ impl Worker {
             self.ask_for_numbers(ids.0, ids.1, &session.shared, drawn.ask);
             ns = Some(drawn.ns?);
         }
-        let id = self.probing.schedule.get_mut(ids)?.send(now);
         let frame = probe::request(id, session.magics.local, node);
         let slot = self.free_slot();
         slot[HEADROOM..][..FRAME_BYTES].copy_from_slice(&frame);
