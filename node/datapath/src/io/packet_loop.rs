@@ -158,6 +158,8 @@ struct Worker {
     members: Option<Members>,
     ethernet: Ethernet,
     probing: Probing,
+    /// Set while the send batch has MPPE packets: the time by which they must leave.
+    encrypted_until: Option<Duration>,
     /// Holds the packet that is being fragmented.
     scratch: Vec<u8>,
     /// When this round began, since boot.
@@ -214,6 +216,7 @@ impl Worker {
                 .map(|passage| Members::new(passage, &shard.policy)),
             ethernet: Ethernet::default(),
             probing: Probing::new(now),
+            encrypted_until: None,
             scratch: vec![0; MAX_DATAGRAM],
             now,
             forwards: false,

@@ -288,10 +288,17 @@ impl SendBatch {
                 at += 1;
             }
         }
+        self.discard();
+        flushed
+    }
+
+    /// Empties the batch, and returns the number of its datagrams.
+    pub(crate) fn discard(&mut self) -> u64 {
+        let datagrams: usize = self.bursts.all().iter().map(|burst| burst.datagrams).sum();
         self.bursts.clear();
         self.used = self.held;
         self.headers = HEADERS;
-        flushed
+        datagrams as u64
     }
 
     /// The kernel did not take burst `at`. If that may be because it is one, its datagrams are sent one by one.

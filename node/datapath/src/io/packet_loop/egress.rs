@@ -261,6 +261,7 @@ impl Worker {
     pub(super) fn flush(&mut self) {
         self.flush_passed();
         self.flush_trunks();
+        self.discard_outdated();
         let flushed = self.send.flush(&self.shard.sockets);
         self.shard.counters.count_sent(flushed.sent);
         self.shard

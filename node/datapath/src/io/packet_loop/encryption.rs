@@ -11,6 +11,7 @@ use crate::dataplane::DropReason;
 use crate::dataplane::downlink::{self, HEADROOM};
 use crate::dataplane::ip::View;
 use crate::dataplane::rate::Offered;
+use crate::io::clock;
 use crate::io::handle::PppRoute;
 use crate::io::inbound::Inbound;
 
@@ -20,6 +21,10 @@ const KEY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The shortest time between two checks for a key. The checks become rarer, for the case that the cluster has no quorum.
 const KEY_CHECK_MIN: Duration = Duration::from_micros(200);
 
+/// How long after the end of the ownership lease this node still uses its keys, which bridges an election. Later, a successor
+/// may be more than 2,048 keys ahead, and the subscriber would take a packet from here for a jump forward and go deaf.
+const LEASE_GRACE: Duration = Duration::from_millis(500);
+
 /// What happens to the queued packets of a session.
 pub(super) enum KeyWait {
     Ready,
@@ -28,9 +33,28 @@ pub(super) enum KeyWait {
 }
 
 impl Worker {
+    /// Until when this node may send encrypted packets.
+    fn keys_until(&self) -> Duration {
+        self.ethernet.lease.saturating_add(LEASE_GRACE)
+    }
+
+    /// Empties the send batch if it has encrypted packets that a stall has made too old.
+    pub(super) fn discard_outdated(&mut self) {
+        if self
+            .encrypted_until
+            .take()
+            .is_some_and(|until| clock::since_boot() >= until)
+        {
+            self.shard
+                .counters
+                .count_drops(DropReason::Backlog, self.send.discard());
+        }
+    }
+
     /// Queues the packet in the free slot if its encrypted session has no key for it. Returns whether it did so.
     pub(super) fn hold_for_key(&mut self, index: u32, view: &View) -> bool {
-        let has_key = self.table.cipher(index).is_some_and(|cipher| cipher.has_key());
+        let has_key =
+            self.now < self.keys_until() && self.table.cipher(index).is_some_and(|cipher| cipher.has_key());
         let session = self.table.session(index);
         let ids = (self.table.tunnel_of(session).id.get(), session.id.get());
         // With a rate limit, the shaper itself keeps the order.
@@ -54,10 +78,11 @@ impl Worker {
     pub(super) fn wait_for_key(&mut self, index: u32) -> KeyWait {
         let is_own =
             downlink::anchor_shard(&self.table, self.table.session(index), &self.shard.policy).is_none();
+        let has_lease = self.now < self.keys_until();
         let Some(cipher) = self.table.cipher(index).filter(|_| is_own) else {
             return KeyWait::Expired;
         };
-        if cipher.has_key() {
+        if has_lease && cipher.has_key() {
             return KeyWait::Ready;
         }
         let waited = cipher.note_waiting(self.now);
@@ -93,6 +118,7 @@ impl Worker {
         let start = start.ok_or(DropReason::NoKey)?;
         self.send
             .push(&destination, start..HEADROOM + length, ns.is_some());
+        self.encrypted_until = self.encrypted_until.or(Some(self.keys_until()));
         self.shard.counters.count_downlink();
         Ok(())
     }
@@ -127,5 +153,62 @@ impl Worker {
             session: session.id,
             request: Box::new(request),
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use etherparse::PacketBuilder;
+
+    use super::*;
+    use crate::dataplane::TableUpdate;
+    use crate::dataplane::mppe::{Chain, Checkpoint};
+    use crate::io::packet_loop::backlog::tests::worker;
+    use crate::samples::entries::{session, tunnel};
+
+    #[test]
+    fn a_former_owner_sends_nothing_that_is_encrypted() {
+        let (mut worker, _, _) = worker();
+        worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
+        worker
+            .table
+            .apply(TableUpdate::Anchor(tunnel(4).tunnel.group(), true));
+        let (mut entry, mut send) = (session(4, 10, [10, 0, 0, 1]), Chain::new(&[7; 16]));
+        for reserved in [0, 64] {
+            send.advance_to(reserved);
+            entry.mppe = Some(Box::new(Checkpoint {
+                send,
+                receive: Chain::new(&[8; 16]),
+            }));
+            worker.table.apply(TableUpdate::Session(entry.clone()));
+        }
+        worker.shaper.prepare();
+        let mut packet = Vec::new();
+        PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64)
+            .udp(53, 53)
+            .write(&mut packet, &[7; 40])
+            .unwrap();
+        let mut deliver = |now, lease| {
+            (worker.now, worker.ethernet.lease) = (now, lease);
+            worker.free_slot()[HEADROOM..][..packet.len()].copy_from_slice(&packet);
+            worker.deliver_here(
+                worker.table.find_session(4, 10).unwrap(),
+                View::parse(&packet).unwrap(),
+            );
+            worker.flush();
+            let totals = worker.shard.counters.totals();
+            (totals.downlink, totals.dropped(DropReason::Backlog))
+        };
+        assert_eq!(deliver(Duration::ZERO, Duration::MAX), (1, 0));
+        assert_eq!(
+            deliver(Duration::ZERO, Duration::ZERO),
+            (2, 1),
+            "the thread stalls before it sends"
+        );
+        assert_eq!(
+            deliver(LEASE_GRACE, Duration::ZERO),
+            (2, 1),
+            "the packet waits for a lease"
+        );
     }
 }
