@@ -22,6 +22,11 @@ const HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// A living member that sends no claims for this long runs an older release. Until then it may be starting.
 const OLDER_AFTER: Duration = Duration::from_secs(15);
 
+/// So many more sessions within a second are a mass redial. Probing pauses for [`REDIAL_PAUSE`], so that it takes neither
+/// CPU time nor room in the sockets from the calls.
+const REDIAL_SESSIONS: usize = 100;
+const REDIAL_PAUSE: Duration = Duration::from_secs(5);
+
 /// Why no line is probed. An older member would relay every reply that it receives to the session's actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pause {
@@ -46,6 +51,9 @@ pub struct Planner {
     /// Since when living members have sent no claims.
     silent: BTreeMap<NodeId, Duration>,
     has_begun: bool,
+    /// The number of sessions a second ago.
+    sessions: Option<usize>,
+    redial_until: Duration,
 }
 
 impl Planner {
@@ -60,6 +68,7 @@ impl Planner {
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
         let sign_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
+        let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
         let mut intervals = BTreeMap::new();
         self.probed.clear();
         for (id, facts) in tunnels {
@@ -71,7 +80,7 @@ impl Planner {
             let interval = *intervals
                 .entry(profile)
                 .or_insert_with(|| config.probe_interval(profile));
-            let is_on = status.pause.is_none() && facts.state == TunnelState::Established;
+            let is_on = may_probe && facts.state == TunnelState::Established;
             facts.shared.set_plan(Plan {
                 node: published.me().get() as u32,
                 interval_s: if is_on {
@@ -93,6 +102,17 @@ impl Planner {
                 .into_iter()
                 .for_each(|node| _ = quality.send(node, &message));
         }
+    }
+
+    fn is_mass_redial(&mut self, now: Duration, sessions: usize) -> bool {
+        if self
+            .sessions
+            .replace(sessions)
+            .is_some_and(|before| sessions >= before + REDIAL_SESSIONS)
+        {
+            self.redial_until = now + REDIAL_PAUSE;
+        }
+        now < self.redial_until
     }
 
     fn claims(&self, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) -> BTreeMap<TunnelId, Claim> {
