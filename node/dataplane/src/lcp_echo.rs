@@ -18,8 +18,8 @@
 /// PPP protocol number of LCP.
 pub const PPP_LCP: u16 = 0xc021;
 
-const ECHO_REQUEST: u8 = 9;
-const ECHO_REPLY: u8 = 10;
+pub(crate) const ECHO_REQUEST: u8 = 9;
+pub(crate) const ECHO_REPLY: u8 = 10;
 /// Octets before the data.
 const HEADER: usize = 8;
 const MAGIC: std::ops::Range<usize> = 4..HEADER;

@@ -111,8 +111,13 @@ impl History {
     }
 
     /// Calls `take` with every call that has not expired, the newest first. Blocks.
-    pub fn each(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
+    pub fn each(&self, take: impl FnMut(&Record)) -> io::Result<()> {
         let _searching = self.searching.lock().expect("nothing panics with it locked");
+        self.scan(take)
+    }
+
+    /// The caller holds `searching`.
+    fn scan(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
         let expired_before = limits(&self.common.config.load()).expired_before(now_ms());
         disk::newest_first(&self.folder, |record| {
             if record.over_ms >= expired_before {
@@ -124,8 +129,9 @@ impl History {
 
     /// All calls of a user, the newest first. Blocks.
     pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
+        let _searching = self.searching.lock().expect("nothing panics with it locked");
         let (is_of_user, mut records) = (of_user(&self.folder, user)?, Vec::new());
-        self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
+        self.scan(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
         Ok(records)
     }
 }

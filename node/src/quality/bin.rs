@@ -85,12 +85,6 @@ impl Bin {
         self.round_trip_sum_us.checked_div(self.replies)
     }
 
-    /// The mean rates in bit/s.
-    pub fn rates(&self) -> [u64; 2] {
-        self.bytes
-            .map(|bytes| bytes.saturating_mul(8) / self.seconds.max(1))
-    }
-
     /// Adds a later period.
     pub fn then(self, later: Self) -> Self {
         Self {
@@ -209,6 +203,11 @@ impl Bin {
 pub(super) mod tests {
     use super::*;
 
+    /// The mean rates in bit/s.
+    fn rates(bin: Bin) -> [u64; 2] {
+        bin.bytes.map(|bytes| bytes * 8 / bin.seconds)
+    }
+
     /// A whole fine bin with this loss in percent and this round-trip time.
     pub fn bin(lost: u64, milliseconds: u64) -> Bin {
         let us = milliseconds * 1_000;
@@ -235,7 +234,7 @@ pub(super) mod tests {
         };
         let whole = bin(4, 10).beside(traffic_only);
         assert_eq!(
-            (whole.loss(), whole.round_trip_min_us, whole.rates()),
+            (whole.loss(), whole.round_trip_min_us, rates(whole)),
             (Some(0.04), 10_000, [4_000_000, 100_000])
         );
         let longer = bin(0, 10).then(bin(0, 30));
@@ -245,12 +244,12 @@ pub(super) mod tests {
             longer.round_trip_max_us,
         );
         assert_eq!(
-            (times, longer.rates()),
+            (times, rates(longer)),
             ((10_000, Some(20_000), 30_000), [2_000_000, 100_000])
         );
         assert_eq!(traffic_only.loss(), None);
         let before_and_after_a_failover = bin(0, 10).beside(bin(0, 10));
-        assert_eq!(before_and_after_a_failover.rates(), bin(0, 10).rates());
+        assert_eq!(rates(before_and_after_a_failover), rates(bin(0, 10)));
     }
 
     #[test]

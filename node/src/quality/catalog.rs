@@ -106,8 +106,8 @@ impl Retention {
         }
     }
 
-    pub fn keeps(self, slice: Slice, width: Option<Width>, now_s: u64) -> bool {
-        let kept = self.seconds(width);
+    pub fn keeps(self, slice: Slice, width: Width, now_s: u64) -> bool {
+        let kept = self.seconds(Some(width));
         kept > 0 && now_s < slice.end().saturating_add(kept)
     }
 }
@@ -173,7 +173,7 @@ impl Catalog {
     }
 
     fn is_needed(&self, name: Name, width: Width, retention: Retention, now_s: u64) -> bool {
-        retention.keeps(name.slice, Some(width), now_s) && self.sources(name.slice, width).contains(&name)
+        retention.keeps(name.slice, width, now_s) && self.sources(name.slice, width).contains(&name)
     }
 
     /// In the order of their serial numbers.

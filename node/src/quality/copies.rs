@@ -19,7 +19,7 @@ use super::{Key, file};
 
 /// How long a receipt may take. The receiver may be merging files.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a member that has failed to take a file is passed over.
+/// How long the sender skips a member that has failed to take a file.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// How long a forgotten user is erased from arriving copies, because the sender may hear of the request later.
 const FORGOTTEN_FOR: Duration = Duration::from_secs(600);
@@ -30,8 +30,8 @@ const UNSYNCED_CHUNKS_MAX: u64 = 16;
 #[derive(Debug, Default)]
 pub struct Sender {
     transfer: Option<Transfer>,
-    /// Until when members are passed over.
-    resting: BTreeMap<NodeId, Duration>,
+    /// Until when each member is skipped.
+    skipped_until: BTreeMap<NodeId, Duration>,
     failures: u64,
     /// The hours and the members to which parts have gone, until the hour is merged.
     holders: BTreeSet<(u64, NodeId)>,
@@ -130,7 +130,7 @@ impl Sender {
     fn begin(&self, store: &Store, members: &[NodeId], now: Duration) -> io::Result<Option<Transfer>> {
         let to = members
             .iter()
-            .find(|member| self.resting.get(member).is_none_or(|until| now >= *until));
+            .find(|member| self.skipped_until.get(member).is_none_or(|until| now >= *until));
         let catalog = store.catalog();
         let Some((to, (name, entry))) =
             to.and_then(|to| Some((to, catalog.0.iter().rfind(|(_, entry)| entry.is_local)?)))
@@ -148,7 +148,7 @@ impl Sender {
     }
 
     fn fail(&mut self, now: Duration) {
-        self.resting.extend(
+        self.skipped_until.extend(
             self.transfer
                 .take()
                 .map(|transfer| (transfer.to, now + RETRY_AFTER)),

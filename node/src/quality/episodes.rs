@@ -34,7 +34,7 @@ pub struct Episode {
 
 /// The current period of loss, or else the worst one.
 pub fn loss(line: &Series, lac: &Series, now_s: u64) -> Option<Episode> {
-    let periods = periods(line, now_s, |bin| bin.loss().map(|loss| loss > 0.0));
+    let periods = periods(line, now_s, |bin| bin.loss().is_some_and(|loss| loss > 0.0));
     let is_notable = |it: &Episode| it.sum.lost >= LOST_MIN && it.sum.loss() >= Some(LOSS_MIN);
     let mut episode = periods
         .into_iter()
@@ -51,7 +51,8 @@ pub fn loss(line: &Series, lac: &Series, now_s: u64) -> Option<Episode> {
 /// The current period of high latency, or else the longest one, with the line's usual latency in microseconds.
 pub fn delay(line: &Series, lac: &Series, now_s: u64) -> Option<(Episode, u64)> {
     let usual = usual_us(line)?;
-    let is_high = |bin: &Bin| mean_us(bin).map(|mean| mean >= usual.saturating_add(usual.max(RISE_MIN_US)));
+    let is_high =
+        |bin: &Bin| mean_us(bin).is_some_and(|mean| mean >= usual.saturating_add(usual.max(RISE_MIN_US)));
     let mut episode = periods(line, now_s, is_high)
         .into_iter()
         .max_by_key(|it| (it.is_current, it.sum.seconds))?;
@@ -77,9 +78,8 @@ fn usual_us(series: &Series) -> Option<u64> {
     means.get(means.len() / 10).copied()
 }
 
-/// `is_bad` returns `None` for a bin that says nothing.
-fn periods(line: &Series, now_s: u64, is_bad: impl Fn(&Bin) -> Option<bool>) -> Vec<Episode> {
-    let bad = line.0.iter().filter(|(_, bin)| is_bad(bin) == Some(true));
+fn periods(line: &Series, now_s: u64, is_bad: impl Fn(&Bin) -> bool) -> Vec<Episode> {
+    let bad = line.0.iter().filter(|(_, bin)| is_bad(bin));
     let bad: Vec<u64> = bad.map(|(start, _)| *start).collect();
     let episode = |starts: &[u64]| {
         let (first, last) = (starts[0], starts[starts.len() - 1]);

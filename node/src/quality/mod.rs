@@ -114,6 +114,10 @@ impl Quality {
         outcome.recv().map_err(|_| stopped())?
     }
 
+    fn retention(&self) -> catalog::Retention {
+        catalog::Retention::of(&self.common.config.load().quality)
+    }
+
     /// What this node has measured and forwarded, by LAC profile.
     pub fn totals(&self) -> recorder::TotalsByLac {
         lock(&self.totals).clone()

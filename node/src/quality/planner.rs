@@ -67,7 +67,7 @@ impl Planner {
         *lock(&quality.status) = status;
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
-        let sign_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
+        let keepalive_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
         let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
         let mut intervals = BTreeMap::new();
         self.probed.clear();
@@ -89,7 +89,7 @@ impl Planner {
                     0
                 },
                 is_prober,
-                sign_s: if published.owns(*id) { 0 } else { sign_s },
+                keepalive_s: if published.owns(*id) { 0 } else { keepalive_s },
             });
             claims.entry(*id).or_default().probes = is_prober;
             self.probed.extend(is_prober.then_some(*id));

@@ -10,7 +10,6 @@ use prost::encoding::{decode_varint, encode_varint};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout_at};
 
-use super::catalog::Retention;
 use super::messages::{Answer, Message, PIECE_BYTES, Question};
 use super::store::Holdings;
 use super::{Bin, Key, Quality, Series, Width, file, lock};
@@ -95,7 +94,7 @@ impl Exchange {
 impl Quality {
     /// The width that covers so many seconds best.
     pub fn width_for(&self, seconds: u64) -> Width {
-        let retention = Retention::of(&self.common.config.load().quality);
+        let retention = self.retention();
         match seconds <= retention.fine_s || retention.hourly_s <= retention.fine_s {
             true => Width::Fine,
             false => Width::Hour,
@@ -104,7 +103,7 @@ impl Quality {
 
     /// The bins of the last `seconds`, as all members that answer have them.
     pub async fn query(self: &Arc<Self>, range: Range, width: Width, seconds: u64) -> Found {
-        let kept = Retention::of(&self.common.config.load().quality).seconds(Some(width));
+        let kept = self.retention().seconds(Some(width));
         if kept == 0 {
             return Found::default();
         }

@@ -9,7 +9,6 @@ use holdfast_cluster::Initiator;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::TunnelId;
 
-use super::catalog::Retention;
 use super::memory::Memory;
 use super::planner::Planner;
 use super::writer::Event;
@@ -106,7 +105,7 @@ pub fn run(quality: &Quality, stop: &Receiver<()>) {
 fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: Option<u64>) {
     let (tunnels, samples) = collect(quality, tunnels);
     // After a suspension or a step of the clock it is not known to which bins the results belong.
-    let is_kept = Retention::of(&quality.common.config.load().quality).seconds(None) > 0;
+    let is_kept = quality.retention().seconds(None) > 0;
     let seconds = seconds.filter(|seconds| is_kept && *seconds <= Width::Fine.seconds());
     quality.store.memory().open.seconds += seconds.unwrap_or(0);
     let mut by_tunnel = vec![Totals::default(); tunnels.len()];

@@ -129,7 +129,7 @@ impl Store {
         held
     }
 
-    /// Writes the oldest unwritten block as a part. `now_ms` makes its serial number higher than those on a lost disk.
+    /// Writes a block as a part. `now_ms` makes its serial number higher than those on a lost disk.
     pub fn write(&self, block: &Arc<Block>, now_ms: u64) -> io::Result<()> {
         let slice = Slice {
             hour: Width::Hour.start(block.start),

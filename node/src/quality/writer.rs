@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-use super::catalog::Retention;
 use super::copies::{Receiver, Sender};
 use super::messages::{Chunk, Message, Receipt};
 use super::{Key, Quality, Width, lock};
@@ -68,7 +67,7 @@ pub fn run(quality: &Quality, events: &mpsc::Receiver<Event>) {
         }
         match events.recv_timeout(stop_at.unwrap_or(next_upkeep).saturating_sub(now)) {
             Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => {
-                stop_at = Some(now.max(clock::since_boot()) + LAST_COPY_TIMEOUT)
+                stop_at = Some(clock::since_boot() + LAST_COPY_TIMEOUT)
             }
             Ok(event) => writer.attempt(|writer| writer.handle(event)),
             Err(RecvTimeoutError::Timeout) => {}
@@ -102,7 +101,7 @@ impl Writer<'_> {
         match event {
             Event::Chunk(from, chunk) => {
                 let make_room = |bytes| {
-                    retention(quality).seconds(None) > 0 && make_room(quality, bytes).unwrap_or(false)
+                    quality.retention().seconds(None) > 0 && make_room(quality, bytes).unwrap_or(false)
                 };
                 let receipt = self.receiver.take(&quality.store, from, &chunk, now, make_room);
                 quality.send(from, &Message::Receipt(receipt));
@@ -163,11 +162,11 @@ impl Writer<'_> {
     fn upkeep(&mut self) -> io::Result<()> {
         self.load()?;
         let (quality, store, now) = (self.quality, &self.quality.store, clock::unix().as_secs());
-        store.prune(retention(quality), now)?;
+        store.prune(quality.retention(), now)?;
         make_room(quality, 0)?;
         let delay = MERGE_DELAY_S + quality.common.table.published().me().get() % 10 * MERGE_STAGGER_S;
         let catalog = store.catalog();
-        let Some((slice, width)) = catalog.next_merge(retention(quality), now, now.saturating_sub(delay))
+        let Some((slice, width)) = catalog.next_merge(quality.retention(), now, now.saturating_sub(delay))
         else {
             return Ok(());
         };
@@ -186,10 +185,6 @@ impl Writer<'_> {
     }
 }
 
-fn retention(quality: &Quality) -> Retention {
-    Retention::of(&quality.common.config.load().quality)
-}
-
 /// Deletes old files until `bytes` more fit into the quota and leave the Raft log its reserve. Returns `false` if they
 /// would not fit even without any file; only what exceeds the limits already is deleted then.
 fn make_room(quality: &Quality, bytes: u64) -> io::Result<bool> {
@@ -206,7 +201,7 @@ fn make_room(quality: &Quality, bytes: u64) -> io::Result<bool> {
         common.metrics.hit(Limit::QualityDisk);
         let victims = store
             .catalog()
-            .victims(excess, retention(quality), clock::unix().as_secs());
+            .victims(excess, quality.retention(), clock::unix().as_secs());
         store.delete(&victims)?;
     }
     Ok(fits)

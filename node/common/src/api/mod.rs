@@ -12,7 +12,9 @@ pub mod listener;
 mod pseudowire;
 mod quality;
 pub mod server;
+mod sessions;
 mod site;
+mod status;
 #[cfg(test)]
 mod tests;
 pub mod types;

@@ -205,7 +205,7 @@ fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: Waiting) 
     }
 }
 
-/// Such a reply is only a sign of life, and must not take the place of a control message.
+/// Such a reply only stands in for a keepalive, and must not take the place of a control message.
 fn is_probe_reply(packet: &Inbound) -> bool {
     let is_reply =
         |frame| crate::dataplane::probe::Reply::parse(frame).is_some_and(|reply| reply.sender.is_some());

@@ -156,6 +156,8 @@ struct Worker {
     parcels: Vec<Parcel>,
     /// The other members, in a cluster.
     members: Option<Members>,
+    /// The end of the ownership lease, as it was before the last table updates were taken. Trunks and MPPE keys need it.
+    lease: Duration,
     ethernet: Ethernet,
     probing: Probing,
     /// Set while the send batch has MPPE packets: the time by which they must leave.
@@ -214,6 +216,7 @@ impl Worker {
                 .passage
                 .take()
                 .map(|passage| Members::new(passage, &shard.policy)),
+            lease: Duration::ZERO,
             ethernet: Ethernet::default(),
             probing: Probing::new(now),
             encrypted_until: None,

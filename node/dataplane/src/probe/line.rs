@@ -54,7 +54,7 @@ pub struct Line {
     idle: u16,
     next_id: u8,
     passed: u8,
-    owes_sign: bool,
+    owes_keepalive: bool,
     /// Whether the CPE is known to copy the data of a request into its reply.
     copies_data: bool,
 }
@@ -69,7 +69,7 @@ impl Line {
             idle: u16::MAX,
             next_id: seed as u8,
             passed: 0,
-            owes_sign: false,
+            owes_keepalive: false,
             copies_data: false,
         }
     }
@@ -81,7 +81,7 @@ impl Line {
         self.judge(oldest, plan, meter);
         (self.visits, self.idle) = (self.visits.wrapping_add(1), self.idle.saturating_add(1));
         self.passed = 0;
-        self.owes_sign |= plan.sign_s > 0 && self.visits.is_multiple_of(plan.sign_s.into());
+        self.owes_keepalive |= plan.keepalive_s > 0 && self.visits.is_multiple_of(plan.keepalive_s.into());
         plan.interval_s > 0
             && self.visits.is_multiple_of(plan.interval_s.into())
             && self.idle >= self.judge.period_s().into()
@@ -127,9 +127,9 @@ impl Line {
         true
     }
 
-    /// Whether the session's owner should see the reply that has just arrived; see [`Plan::sign_s`].
-    pub fn take_sign(&mut self) -> bool {
-        std::mem::take(&mut self.owes_sign)
+    /// Whether the session's owner should see the reply that has just arrived; see [`Plan::keepalive_s`].
+    pub fn take_keepalive(&mut self) -> bool {
+        std::mem::take(&mut self.owes_keepalive)
     }
 
     /// Forgets the probes in flight, because this node may have missed their replies.

@@ -55,11 +55,6 @@ impl Meter {
         self.echoes.store(echoes as u8, Relaxed);
     }
 
-    /// Brings the meter into the cache.
-    pub fn prefetch(&self) {
-        std::hint::black_box(self.outcomes.load(Relaxed));
-    }
-
     /// Takes the results. `totals` are the session's. Only one thread may call this.
     pub fn take(&self, totals: &SessionTotals) -> Reading {
         let (timed, outcomes) = (self.replies.swap(0, Relaxed), self.outcomes.swap(0, Relaxed));

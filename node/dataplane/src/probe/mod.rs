@@ -22,15 +22,13 @@ pub use line::{Line, Verdict};
 pub use meter::{Meter, Reading};
 pub use schedule::Schedule;
 
-use super::lcp_echo::PPP_LCP;
+use super::lcp_echo::{ECHO_REPLY, ECHO_REQUEST, PPP_LCP};
 use super::uplink::ADDRESS_CONTROL;
 
 /// Bytes of a probe's PPP frame. A Holdfast that switches the session would take a longer one for traffic, and never find
 /// the session idle.
 pub const FRAME_BYTES: usize = 16;
 
-const ECHO_REQUEST: u8 = 9;
-const ECHO_REPLY: u8 = 10;
 /// Keeps the zeros with which a CPE may pad its reply to a keepalive from looking like a usual node ID.
 const MARK: u32 = u32::from_be_bytes(*b"HF\0\0");
 
@@ -43,9 +41,9 @@ pub struct Plan {
     pub interval_s: u16,
     /// Whether this node probes the sessions that are not sequenced. The owner probes the others.
     pub is_prober: bool,
-    /// Seconds between the replies of a line that are passed to its owner as a sign of life; 0 on the owner. A CPE that
-    /// rate-limits echoes may drop the owner's keepalives because of the probes.
-    pub sign_s: u8,
+    /// Seconds between the replies of a line that are passed to its owner in place of keepalives; 0 on the owner. A CPE
+    /// that rate-limits echoes may drop the owner's keepalives because of the probes.
+    pub keepalive_s: u8,
 }
 
 impl Plan {
@@ -53,7 +51,7 @@ impl Plan {
         u64::from(self.node) << 32
             | u64::from(self.interval_s) << 16
             | u64::from(self.is_prober) << 8
-            | u64::from(self.sign_s)
+            | u64::from(self.keepalive_s)
     }
 
     pub(crate) fn unpack(word: u64) -> Self {
@@ -61,7 +59,7 @@ impl Plan {
             node: (word >> 32) as u32,
             interval_s: (word >> 16) as u16,
             is_prober: word & 1 << 8 != 0,
-            sign_s: word as u8,
+            keepalive_s: word as u8,
         }
     }
 }

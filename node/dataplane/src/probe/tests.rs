@@ -11,7 +11,7 @@ const PLAN: Plan = Plan {
     node: 7,
     interval_s: 1,
     is_prober: true,
-    sign_s: 0,
+    keepalive_s: 0,
 };
 const MS: Duration = Duration::from_millis(1);
 
@@ -237,13 +237,19 @@ fn replies_are_sorted_by_their_sender() {
 }
 
 #[test]
-fn the_owner_gets_a_sign_of_life_per_period() {
-    let (mut line, plan) = (Line::new(3), Plan { sign_s: 20, ..PLAN });
-    let mut owes_sign = || {
+fn the_owner_gets_one_reply_per_keepalive_period() {
+    let (mut line, plan) = (
+        Line::new(3),
+        Plan {
+            keepalive_s: 20,
+            ..PLAN
+        },
+    );
+    let mut owes_keepalive = || {
         line.visit(plan, &Meter::default());
-        line.take_sign()
+        line.take_keepalive()
     };
-    assert_eq!((0..100).filter(|_| owes_sign()).count(), 5);
+    assert_eq!((0..100).filter(|_| owes_keepalive()).count(), 5);
     assert_eq!(Plan::unpack(plan.pack()), plan);
 }
 

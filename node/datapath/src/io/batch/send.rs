@@ -288,17 +288,21 @@ impl SendBatch {
                 at += 1;
             }
         }
-        self.discard();
+        self.clear();
         flushed
     }
 
     /// Empties the batch, and returns the number of its datagrams.
     pub(crate) fn discard(&mut self) -> u64 {
         let datagrams: usize = self.bursts.all().iter().map(|burst| burst.datagrams).sum();
+        self.clear();
+        datagrams as u64
+    }
+
+    fn clear(&mut self) {
         self.bursts.clear();
         self.used = self.held;
         self.headers = HEADERS;
-        datagrams as u64
     }
 
     /// The kernel did not take burst `at`. If that may be because it is one, its datagrams are sent one by one.

@@ -69,7 +69,7 @@ impl Worker {
     pub(super) fn look_for_stall(&mut self, receive: &mut ReceiveBatch) -> Duration {
         let now = clock::since_boot();
         self.forwards = (now.as_millis() as u64) < self.shard.forward_until_ms.load(Relaxed);
-        self.ethernet.lease = self.shard.trunks.lease();
+        self.lease = self.shard.trunks.lease();
         let Some(stalled) = self.stall.runs(now) else {
             return now;
         };

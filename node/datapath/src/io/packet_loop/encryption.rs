@@ -35,7 +35,7 @@ pub(super) enum KeyWait {
 impl Worker {
     /// Until when this node may send encrypted packets.
     fn keys_until(&self) -> Duration {
-        self.ethernet.lease.saturating_add(LEASE_GRACE)
+        self.lease.saturating_add(LEASE_GRACE)
     }
 
     /// Empties the send batch if it has encrypted packets that a stall has made too old.
@@ -189,7 +189,7 @@ mod tests {
             .write(&mut packet, &[7; 40])
             .unwrap();
         let mut deliver = |now, lease| {
-            (worker.now, worker.ethernet.lease) = (now, lease);
+            (worker.now, worker.lease) = (now, lease);
             worker.free_slot()[HEADROOM..][..packet.len()].copy_from_slice(&packet);
             worker.deliver_here(
                 worker.table.find_session(4, 10).unwrap(),

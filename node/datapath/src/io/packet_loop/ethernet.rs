@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use holdfast_protocol::SessionIds;
 
@@ -28,8 +27,6 @@ pub(super) struct Ethernet {
     trunks: Arc<Vec<Trunk>>,
     queues: Vec<Queue>,
     reader: Option<Box<Reader>>,
-    /// The end of the lease, as it was before the last table updates were taken.
-    pub(super) lease: Duration,
     /// How many of the detaches (`Trunks::detaches`) this thread has taken.
     detaches: u64,
     /// The L2TP sockets that may fragment while frames from a trunk are being sent, each with its fragment size.
@@ -123,7 +120,7 @@ impl Worker {
             .table
             .circuits()
             .get(ids)
-            .filter(|circuit| circuit.is_attached() && self.now < self.ethernet.lease)?;
+            .filter(|circuit| circuit.is_attached() && self.now < self.lease)?;
         let trunk = self
             .ethernet
             .trunks
@@ -149,7 +146,7 @@ impl Worker {
             match queue.writer.frames() {
                 0 => {}
                 // The thread may have been suspended since it queued them, and another node may have taken over.
-                _ if clock::since_boot() >= ethernet.lease || is_behind() => {
+                _ if clock::since_boot() >= self.lease || is_behind() => {
                     counters.count_drops(DropReason::TrunkDown, queue.writer.clear() as u64)
                 }
                 _ => queue
@@ -193,7 +190,7 @@ impl Worker {
             self.flush();
             self.judge_too_big();
             self.flush();
-            (self.now, self.ethernet.lease) = (clock::since_boot(), self.shard.trunks.lease());
+            (self.now, self.lease) = (clock::since_boot(), self.shard.trunks.lease());
             self.take_updates();
             (0..count).for_each(|at| self.take_from_trunk(trunk, &mut reader, at));
             self.end_fragmenting();
@@ -230,7 +227,7 @@ impl Worker {
         let is_usable = |circuit: &crate::dataplane::ethernet::Circuit| {
             circuit.was_attached(fresh_for) && trunk.serves(&circuit.entry.attachment)
         };
-        let is_usable = circuits.get(ids).is_some_and(is_usable) && self.now < self.ethernet.lease;
+        let is_usable = circuits.get(ids).is_some_and(is_usable) && self.now < self.lease;
         let Some(index) = self.table.find_session_again(ids.0.get(), ids.1.get()) else {
             return;
         };

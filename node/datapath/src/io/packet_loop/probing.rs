@@ -97,24 +97,14 @@ impl Worker {
         }
     }
 
-    /// A session has left the cache since its last visit. The lookups therefore have loops of their own, in which the
-    /// processor can wait for several misses at once.
+    /// Visits the lines of one round, and returns the probes that they need.
     fn visit_lines(&mut self, began: Duration) -> [Option<Due>; VISITS_PER_ROUND] {
         let (table, has_doubt) = (&self.table, !self.forwards || self.now < self.probing.doubt_until);
-        let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(self.now);
-        let lines = lines.map(|it| {
-            it.and_then(|(ids, line)| Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?)))
-        });
-        let lines =
-            lines.map(|it| it.map(|(ids, line, index)| (ids, line, index, &*table.session(index).shared)));
-        for (.., shared) in lines.iter().flatten() {
-            std::hint::black_box(shared.onward());
-            shared.meter.prefetch();
-        }
-        lines.map(|it| {
-            let (ids, line, index, shared) = it?;
+        self.probing.schedule.next_due(self.now).map(|it| {
+            let (ids, line) = it?;
+            let index = table.find_session(ids.0.get(), ids.1.get())?;
             let session = table.session(index);
-            let plan = table.tunnel_of(session).shared.plan();
+            let (shared, plan) = (&session.shared, table.tunnel_of(session).shared.plan());
             if has_doubt {
                 line.forget_probes();
             }
@@ -169,7 +159,7 @@ impl Worker {
         let session = self.table.session(index);
         let plan = self.table.tunnel_of(session).shared.plan();
         let verdict = line.receive(clock::since_boot(), reply, plan, &session.shared.meter);
-        let is_sign = line.take_sign();
+        let is_keepalive = line.take_keepalive();
         // A subscriber can send any number of the others, and must not slow down the probes of all lines.
         self.probing.replies += u32::from(matches!(verdict, Verdict::Measured | Verdict::Pass(_)));
         let is_for_actor = match verdict {
@@ -181,7 +171,7 @@ impl Worker {
                 false
             }
         };
-        is_sign || is_for_actor
+        is_keepalive || is_for_actor
     }
 
     /// Ends a batch of datagrams. Its replies are charged with their share of its time.

@@ -126,7 +126,7 @@ impl Bed {
         Ok(bed)
     }
 
-    /// A pause of the machine lets a member's lease lapse, which empties the loop. Such a measurement is repeated once.
+    /// Repeats a failed measurement once. In a cluster the loop sometimes runs empty; a lapsed lease is suspected, not proven.
     pub fn measure(&self, case: Case) -> Result<Reading> {
         self.measure_once(case).or_else(|error| {
             eprintln!("repeating {case:?}: {error}");
