@@ -82,7 +82,7 @@ for start in 1 2 3; do
     daemon=$!
     expect_both_carry
     if [ $start = 2 ]; then
-        holdfast disconnect pseudowire:udp --socket /tmp/holdfast.sock
+        holdfast disconnect --user pseudowire:udp --socket /tmp/holdfast.sock
         expect_both_carry
     fi
     busybox kill -9 $daemon
