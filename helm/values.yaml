@@ -100,6 +100,13 @@ partition: 0
 # 30 seconds. The last 30 seconds are reserved for the shutdown.
 terminationGracePeriodSeconds: 150
 
+# The web console and the HTTP API, behind the Service NAME-web. They are off without tlsSecret. Add the accounts to
+# config.account; "holdfast account" prints their hashes.
+web:
+  # Name of an existing Secret with tls.crt and tls.key, such as one that cert-manager renews.
+  tlsSecret: ""
+  serviceType: ClusterIP
+
 # Create a ServiceMonitor and alert rules for the Prometheus Operator, and a dashboard for the Grafana sidecar.
 monitoring:
   serviceMonitor: false

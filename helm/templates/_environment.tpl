@@ -16,6 +16,10 @@
   value: $(POD_IP):1710
 - name: HOLDFAST_HTTP__LISTEN
   value: $(POD_IP):9701
+{{- if (.Values.web).tlsSecret }}
+- name: HOLDFAST_WEB__LISTEN
+  value: $(POD_IP):9702
+{{- end }}
 {{- if include "holdfast.isAnycast" . }}
 - name: HOLDFAST_ANYCAST__ROUTER_ID
   value: $(POD_IP)
@@ -44,4 +48,16 @@
 - secret:
     name: {{ include "holdfast.certificates" . }}
 {{- end }}
+{{- end }}
+
+{{- /* The certificate of the console and the HTTP API. If the Secret is missing, the daemon says which file it cannot read. */ -}}
+{{- define "holdfast.webCertificateSource" -}}
+- secret:
+    name: {{ .Values.web.tlsSecret }}
+    optional: true
+    items:
+      - key: tls.crt
+        path: web-tls.pem
+      - key: tls.key
+        path: web-tls.key
 {{- end }}

@@ -41,6 +41,9 @@ spec:
             sources:
               - configMap:
                   name: {{ $name }}-check
+              {{- if (.Values.web).tlsSecret }}
+              {{- include "holdfast.webCertificateSource" . | nindent 14 }}
+              {{- end }}
               {{- with .Values.secrets }}
               - secret:
                   name: {{ . }}

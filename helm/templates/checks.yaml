@@ -23,6 +23,14 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- range $index, $account := .Values.config.account }}
+{{- if and (or $account.password_hash_file $account.token_hash_file) (not $.Values.secrets) }}
+{{- fail (printf "config.account[%d] refers to a key of a Secret, but `secrets` is empty; set `secrets` to the name of that Secret" $index) }}
+{{- end }}
+{{- end }}
+{{- if and (or .Values.config.account (hasKey .Values.config "web")) (not (.Values.web).tlsSecret) }}
+{{- fail "web.tlsSecret is missing: the console and the HTTP API need TLS; set it to the name of a Secret with tls.crt and tls.key" }}
+{{- end }}
 {{- if and (include "holdfast.isAnycast" .) (not (.Values.config.anycast).neighbours) }}
 {{- fail "config.anycast.neighbours is missing: list the routers to which the members announce config.anycast.addresses" }}
 {{- end }}

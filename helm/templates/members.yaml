@@ -100,6 +100,10 @@ spec:
               containerPort: 1710
             - name: http
               containerPort: 9701
+            {{- if (.Values.web).tlsSecret }}
+            - name: web
+              containerPort: 9702
+            {{- end }}
           # Do not kill a member that is waiting for other members or loading a large session table.
           startupProbe:
             httpGet:
@@ -195,6 +199,9 @@ spec:
               - configMap:
                   name: {{ $name }}
               {{- include "holdfast.certificateSources" . | nindent 14 }}
+              {{- if (.Values.web).tlsSecret }}
+              {{- include "holdfast.webCertificateSource" . | nindent 14 }}
+              {{- end }}
               {{- with .Values.secrets }}
               - secret:
                   name: {{ . }}

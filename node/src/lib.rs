@@ -13,6 +13,8 @@ pub mod keeper;
 pub mod operator;
 pub mod quality;
 pub mod server;
+pub mod service;
 pub mod watchers;
+pub mod web;
 
 pub use aliases::*;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $variant:ident => $name:literal, $help:literal;)*) => {
@@ -145,6 +146,12 @@ counters! {
         "Accounting records skipped because they do not fit in a RADIUS packet.";
     AccountingDropped => "accounting_dropped_total",
         "Accounting records lost because the queue of pending records was full, as seen by this node.";
+    WebRequests => "web_requests_total", "Requests to the HTTP API and the console.";
+    WebLoginsFailed => "web_logins_failed_total", "Such requests with a wrong password, token or link signature.";
+    WebForbidden => "web_forbidden_total",
+        "Such requests that were refused because of the account's role, or because another site sent them.";
+    WebBadRequests => "web_bad_requests_total", "Such requests with invalid parameters.";
+    WebEventsMissed => "web_events_missed_total", "Events that a client of the HTTP API missed because it read too slowly.";
     QualityDropped => "quality_dropped_total",
         "Measurements of lines that were not stored, because the disk was full, failed or was too slow.";
     QualityDamaged => "quality_damaged_total", "Times that a file with measurements of lines could not be read.";
@@ -444,6 +451,15 @@ limits! {
         "Size of the measurements of lines; at the limit, or when the volume runs low on space, the oldest are deleted.";
     HttpConnections => "http_connections", "connections",
         "HTTP connections for health checks and metrics; at the limit, the oldest is closed.";
+    WebConnections => "web_connections", "connections",
+        "Connections to the HTTP API and the console; at the limit, the oldest is closed.";
+    WebRequestRate => "web_request_rate", "requests/s",
+        "Requests of one account, or of one address without a login; excess requests get status 429.";
+    WebRequestSize => "web_request_size", "bytes", "Size of a request's body; larger requests get status 413.";
+    WebLoginFailures => "web_login_failures", "failures",
+        "Wrong passwords in a row for one account from one address; further attempts get status 429 for a minute.";
+    WebStreams => "web_streams", "streams",
+        "Event streams, traces and paced disconnects over HTTP; excess requests get status 503.";
     ApiConnections => "api_connections", "connections",
         "Connections to the control socket; excess connections get an error and are closed.";
 }
@@ -461,35 +477,35 @@ struct LimitCell {
     hits: AtomicU64,
 }
 
-/// A counter as it is shown.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The current value of a counter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CounterRow {
-    /// Ends in `_total`.
+    /// Name of the counter; ends in `_total`.
     pub name: String,
-    /// Such as `shard` = `3`; empty for the control side.
+    /// Labels of the counter, such as `"shard": "3"`. Absent for control-plane counters, which have none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Since the process started.
+    /// Count since the process started.
     pub value: u64,
-    /// What is counted.
+    /// Description of what is counted. Absent if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub help: String,
 }
 
-/// A limit as it is shown.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A limit and its current usage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LimitRow {
-    /// Named as in the configuration where it is set there.
+    /// Name of the limit. A configurable limit has the name of its configuration key.
     pub name: String,
-    /// Of `value` and `current`.
+    /// Unit of `value` and `current`.
     pub unit: String,
-    /// The bound; `None` where it is set for each profile or user.
+    /// Maximum allowed; null if the limit is set per profile or per user.
     pub value: Option<u64>,
-    /// Where we are now; `None` for rates and for what exists once for each source, tunnel, profile or user.
+    /// Current usage; null for rate limits and for limits that apply per source, tunnel, profile or user.
     pub current: Option<u64>,
-    /// How often something was refused or dropped because of it, since the process started.
+    /// Number of times that the limit caused something to be refused or dropped since the process started.
     pub hits: u64,
-    /// What happens at the bound.
+    /// What happens when the limit is reached. Absent if there is no description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub help: String,
 }

@@ -73,6 +73,7 @@ pub fn check(config: &Config, reader: &Reader) {
     if let Some(http) = &config.http {
         once_each("http.listen", &http.listen, reader);
     }
+    super::web::check(config, reader);
     pools(config, reader);
     super::login::check(config, reader);
     addresses::check_pools(config, reader);
@@ -100,12 +101,17 @@ pub type JudgeFiles = fn(&ClusterConfig, NodeId) -> Vec<Finding>;
 
 /// Notes what is wrong with the files that the configuration names.
 pub fn files(config: &Config, reader: &Reader, judge: JudgeFiles) {
-    if let Some(files) = config.http.as_ref().and_then(|http| http.tls.as_ref()) {
+    let servers = [
+        ("http", config.http.as_ref().and_then(|http| http.tls.as_ref())),
+        ("web", config.web.as_ref().and_then(|web| web.tls.as_ref())),
+    ];
+    for (section, files) in servers {
+        let Some(files) = files else { continue };
         let certificate = pem::certificates(&files.certificate).err();
         let key = pem::private_key(&files.key).err();
-        let wrong = [("http.certificate", certificate), ("http.key", key)];
+        let wrong = [("certificate", certificate), ("key", key)];
         let wrong = wrong.into_iter().filter_map(|(key, text)| Some((key, text?)));
-        wrong.for_each(|(key, text)| reader.mistake(key, text));
+        wrong.for_each(|(key, text)| reader.mistake(&format!("{section}.{key}"), text));
     }
     let Some(cluster) = &config.cluster else { return };
     let named = [&cluster.ca, &cluster.certificate, &cluster.key];
@@ -196,7 +202,7 @@ fn anycast(config: &Config, reader: &Reader) {
 }
 
 /// `list[i].name` must differ from those before it; empty ones have been complained of already.
-fn unique<'c>(list: &str, names: impl Iterator<Item = &'c str>, reader: &Reader) {
+pub(super) fn unique<'c>(list: &str, names: impl Iterator<Item = &'c str>, reader: &Reader) {
     let mut seen = BTreeMap::new();
     for (index, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
         if let Some(first) = seen.insert(name, index) {

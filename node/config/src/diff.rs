@@ -38,6 +38,7 @@ impl Reload {
         report.each_key("api", &running.api, &mut config.api);
         report.cluster(running, &mut config);
         report.http(running, &mut config);
+        report.web(running, &mut config);
         config.members = members(running, file);
         report
             .applied
@@ -93,6 +94,7 @@ impl Report {
             named("policy", &old.policies, &new.policies, |policy| &policy.name),
             named("filter", &old.filters, &new.filters, |filter| &filter.name),
             named("user", &old.users, &new.users, |user| &user.name),
+            named("account", &old.accounts, &new.accounts, |account| &account.name),
         ];
         self.applied.extend(lists.into_iter().flatten());
     }
@@ -108,6 +110,13 @@ impl Report {
         match (&old.cluster, &mut new.cluster) {
             (Some(old), Some(new)) => self.each_key("cluster", old, new),
             _ => self.added_or_removed("[cluster]", &old.cluster, &mut new.cluster),
+        }
+    }
+
+    fn web(&mut self, old: &Config, new: &mut Config) {
+        match (&old.web, &mut new.web) {
+            (Some(old), Some(new)) => self.each_key("web", old, new),
+            _ => self.added_or_removed("[web]", &old.web, &mut new.web),
         }
     }
 

@@ -33,7 +33,7 @@ section! {
     }
 }
 
-fn both_or_none(files: TlsFiles, s: &Section<'_>) -> Option<TlsFiles> {
+pub(super) fn both_or_none(files: TlsFiles, s: &Section<'_>) -> Option<TlsFiles> {
     for (one, other) in [("certificate", "key"), ("key", "certificate")] {
         if s.has(one) && !s.has(other) {
             s.mistake(other, format!("is missing; it is required when {one} is set"));
@@ -42,7 +42,7 @@ fn both_or_none(files: TlsFiles, s: &Section<'_>) -> Option<TlsFiles> {
     (s.is_set("certificate") && s.is_set("key")).then_some(files)
 }
 
-fn show_files(files: &Option<TlsFiles>) -> String {
+pub(super) fn show_files(files: &Option<TlsFiles>) -> String {
     match files {
         Some(files) => format!("{} with {}", files.certificate.display(), files.key.display()),
         None => "none".to_owned(),

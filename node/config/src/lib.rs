@@ -60,6 +60,7 @@ mod text;
 mod user;
 mod v3;
 mod values;
+pub mod web;
 
 pub use crate::attributes::AttributeName;
 pub use accounting::AccountingConfig;
@@ -100,6 +101,7 @@ pub use site::SiteConfig;
 pub use starter::starter;
 pub use user::UserConfig;
 pub use v3::{Digest, SiteTransport, Version};
+pub use web::{AccountConfig, Role, WebConfig};
 
 use holdfast_common::logging;
 use holdfast_dataplane as dataplane;

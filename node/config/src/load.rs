@@ -30,15 +30,17 @@ impl Config {
     }
 
     /// As [`Config::load`], for somebody who writes the file: one that can serve nobody is a mistake too, and so is what `missing` finds
-    /// that this host lacks.
+    /// that this host lacks. Without `judge`, no certificate is read.
     pub fn load_to_check(
         file: &Path,
-        judge: JudgeFiles,
+        judge: Option<JudgeFiles>,
         missing: fn(&Self) -> Vec<(String, String)>,
     ) -> Result<Self, LoadError> {
         let secrets = secrets_beside(file);
         Self::read(file, &text_of(file)?, environment(), secrets, |config, reader| {
-            check::files(config, reader, judge);
+            judge
+                .into_iter()
+                .for_each(|judge| check::files(config, reader, judge));
             if !reader.has_mistakes() {
                 sense::check(config, reader);
                 for (key, text) in missing(config) {

@@ -7,10 +7,10 @@ use holdfast_cluster::NodeId;
 use ipnet::IpNet;
 
 use super::{
-    AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, FilterConfig,
-    ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig,
-    MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, PseudowireConfig,
-    QualityConfig, RadiusConfig, RealmConfig, SiteConfig, TunConfig, UserConfig,
+    AaaConfig, AccountConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig,
+    FilterConfig, ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig,
+    LoginConfig, MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig,
+    PseudowireConfig, QualityConfig, RadiusConfig, RealmConfig, SiteConfig, TunConfig, UserConfig, WebConfig,
 };
 
 /// All that an operator can set.
@@ -72,6 +72,10 @@ pub struct Config {
     pub protect: ProtectConfig,
     /// Health and metrics; `None`: nobody is told.
     pub http: Option<HttpConfig>,
+    /// The HTTP API and the console; `None`: both are off.
+    pub web: Option<WebConfig>,
+    /// Who may use them; names are unique.
+    pub accounts: Vec<AccountConfig>,
     /// Files that secrets were read from.
     pub secret_files: Vec<PathBuf>,
 }

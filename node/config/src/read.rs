@@ -176,6 +176,11 @@ impl<'r> Section<'r> {
         value
     }
 
+    /// Whether a secret from a file is the file's content, and not a placeholder.
+    pub fn reads_secret_files(&self) -> bool {
+        matches!(self.reader.secrets, SecretFiles::Below(_))
+    }
+
     /// The path of `key` in this table.
     pub fn path_of(&self, key: &str) -> String {
         join(&self.path, key)

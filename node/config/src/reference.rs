@@ -10,7 +10,7 @@ use crate::sections::{SECTIONS, SectionInfo};
 const TABLE_HEADER: &str = "| Key | Default | Values | Reload | Description |";
 
 /// The keys that the chart sets, and that its values therefore must not contain. No keys means the whole section.
-const SET_BY_CHART: [(&str, &[&str]); 6] = [
+const SET_BY_CHART: [(&str, &[&str]); 7] = [
     ("node", &["id", "name", "data_dir", "reload_on_change"]),
     (
         "cluster",
@@ -19,6 +19,7 @@ const SET_BY_CHART: [(&str, &[&str]); 6] = [
     ("member", &[]),
     ("api", &[]),
     ("http", &[]),
+    ("web", &["listen", "certificate", "key"]),
     ("anycast", &["bird_socket", "router_id"]),
 ];
 

@@ -4,14 +4,15 @@ use crate::coa::Client;
 use crate::keys::{Declared, KeyInfo};
 use crate::read::Section;
 use crate::{
-    AaaConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, Config, FilterConfig,
-    ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig, LoginConfig,
-    MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig, PseudowireConfig,
-    QualityConfig, RadiusConfig, RateAttribute, RealmConfig, SiteConfig, TunConfig, UserConfig,
+    AaaConfig, AccountConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, Config,
+    FilterConfig, ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig,
+    LoginConfig, MemberConfig, NodeConfig, PolicyConfig, PoolConfig, PppConfig, ProtectConfig,
+    PseudowireConfig, QualityConfig, RadiusConfig, RateAttribute, RealmConfig, SiteConfig, TunConfig,
+    UserConfig, WebConfig,
 };
 use crate::{
     accounting, attribute_settings, cluster, coa, filter, forward, l2tp, login, node, policy, pool, ppp,
-    protect, pseudowire, quality, radius, site, user,
+    protect, pseudowire, quality, radius, site, user, web,
 };
 
 /// A section and its keys.
@@ -40,6 +41,7 @@ pub const SECTIONS: &[SectionInfo] = &[
     single::<QualityConfig>("quality"),
     single::<ProtectConfig>("protect"),
     single::<HttpConfig>("http"),
+    single::<WebConfig>("web"),
     list::<MemberConfig>("member"),
     list::<RadiusConfig>("radius"),
     list::<RealmConfig>("realm"),
@@ -53,6 +55,7 @@ pub const SECTIONS: &[SectionInfo] = &[
     list::<PolicyConfig>("policy"),
     list::<FilterConfig>("filter"),
     list::<UserConfig>("user"),
+    list::<AccountConfig>("account"),
 ];
 
 impl SectionInfo {
@@ -119,6 +122,8 @@ pub fn read(mut root: Section<'_>) -> Config {
         quality: QualityConfig::default(),
         protect: root.section("protect").read_with(protect::protect_rules),
         http: root.optional_section("http"),
+        web: root.optional_section("web"),
+        accounts: root.each("account", web::account_rules),
         secret_files: root.files_read(),
     };
     let (has_echoes, has_history) = (!config.ppp.echo_interval.is_zero(), config.history.days > 0);

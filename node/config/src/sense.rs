@@ -38,6 +38,7 @@ impl Config {
         warnings.extend(self.unheard_orders());
         warnings.extend(self.changed_secrets());
         warnings.extend(self.ignored_endpoints());
+        warnings.extend(super::web::warning(self));
         warnings
     }
 

@@ -18,8 +18,8 @@ use crate::peers::credentials;
 /// Checks `file` with the environment, and unless the node is to run `elsewhere` this host.
 pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
     let result = match elsewhere {
-        true => Config::load_to_check(file, |_, _| Vec::new(), |_| Vec::new()),
-        false => Config::load_to_check(file, credentials::examine, missing_here),
+        true => Config::load_to_check(file, None, |_| Vec::new()),
+        false => Config::load_to_check(file, Some(credentials::examine), missing_here),
     };
     if json {
         let mistakes = match &result {

@@ -16,7 +16,7 @@ const ASCII: [char; 9] = ['.', '_', ',', '-', ':', '=', '+', '*', '#'];
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Period {
     /// Draw this period, such as 90m, 6h or 30d
-    #[arg(long = "last", value_name = "PERIOD", default_value = "25h", value_parser = parse_period)]
+    #[arg(long = "last", value_name = "PERIOD", default_value = "25h", value_parser = human::parse_period)]
     seconds: u64,
 }
 
@@ -163,16 +163,6 @@ fn latency(microseconds: f64) -> String {
 
 fn rate(bytes_per_second: f64) -> String {
     human::throughput((bytes_per_second * 8.0) as u64)
-}
-
-fn parse_period(text: &str) -> Result<u64, String> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
-    let seconds = days
-        .map(|days| u64::from(days) * 86_400)
-        .or_else(|| Some(crate::config::duration::parse(text).ok()?.as_secs()));
-    seconds
-        .filter(|seconds| *seconds > 0)
-        .ok_or_else(|| "must be a period such as 90m, 6h or 30d".to_owned())
 }
 
 #[cfg(test)]

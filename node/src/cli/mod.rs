@@ -2,6 +2,7 @@
 //!
 //! Exit code 0 means success, 1 a failure, and 2 an error in the command line or the configuration.
 
+mod account;
 mod anycast;
 mod call;
 mod certificate;
@@ -9,11 +10,9 @@ mod check;
 mod cluster;
 mod cluster_orders;
 mod connect;
-mod csv;
 mod disconnect;
 mod graph;
 mod holder;
-mod human;
 mod import;
 mod in_turn;
 mod init;
@@ -33,7 +32,6 @@ mod recover;
 mod run;
 mod sessions;
 mod status;
-mod story;
 mod table;
 mod trace;
 mod ways;
@@ -50,6 +48,7 @@ use crate::api::{ClientError, Target};
 use crate::config::{Config, LoadError, STANDARD_FILE};
 use crate::names;
 use crate::peers::credentials;
+use crate::service::{self, csv, human, story};
 
 /// What an error is worth, see [`CliError::exit_code`].
 const FAILURE: u8 = 1;
@@ -118,6 +117,9 @@ enum Command {
     /// Generate strongSwan's configuration for L2TP/IPsec
     #[command(subcommand)]
     Ipsec(ipsec::IpsecCommand),
+    /// Create an account for the console or a token for the HTTP API
+    #[command(subcommand)]
+    Account(account::AccountCommand),
     /// Keep the fast path (XDP) forwarding while the daemon is down (normally started for you)
     ///
     /// The package runs the keeper as holdfast-keeper.service, and a node that you start manually starts its
@@ -265,7 +267,7 @@ enum Command {
         user: Option<String>,
         /// With --lac, disconnect sessions at this rate, such as 600/min or 5000/h; at most 50/s
         #[arg(long, value_name = "RATE", default_value = "20/s", requires = "lac")]
-        rate: disconnect::Rate,
+        rate: service::disconnect::Rate,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -435,6 +437,7 @@ pub fn main(commit: &str) -> ExitCode {
             anycast::bird_config(&config, log, output.as_deref())
         }
         Some(Command::Ipsec(command)) => ipsec::run(&command),
+        Some(Command::Account(command)) => account::run(command),
         Some(Command::Keeper(args)) => keeper::run(&args),
         Some(Command::Radius(args)) => radius::run(&args),
         Some(Command::Call(args)) => call::run(args),
@@ -482,7 +485,7 @@ pub fn main(commit: &str) -> ExitCode {
             node,
             json,
             ..
-        }) => sessions::disconnect_user(&node, user, json),
+        }) => disconnect::user(&node, user, json),
         Some(Command::Disconnect { id, node, json, .. }) => {
             query::disconnect(&node, id.expect("clap wants it without a LAC"), json)
         }

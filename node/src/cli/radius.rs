@@ -279,7 +279,7 @@ fn settings(session: &Granted) -> Vec<(&'static str, String)> {
     let rate = |bits| match bits {
         _ if !session.switched_to.is_empty() => String::new(),
         0 => "unlimited".to_owned(),
-        bits => super::sessions::bit_rate(bits),
+        bits => super::human::bit_rate(bits),
     };
     let timeout = |seconds: u32| {
         if seconds == 0 {

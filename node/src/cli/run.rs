@@ -5,15 +5,17 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use nix::sys::resource::{Resource, setrlimit};
+use socket2::{Domain, Socket, Type};
 
 use super::{CliError, RunArgs, check, connect, init, output};
 use crate::anycast::Leash;
 use crate::anycast::parent::{self, ParentError};
-use crate::config::{self, Config, Dev, DevOptions, LoadError, Secret};
+use crate::config::{self, AccountConfig, Config, Dev, DevOptions, LoadError, Role, Secret, WebConfig};
 use crate::io::host;
 use crate::logging;
 use crate::peers::credentials;
 use crate::server::{self, ConfigSource};
+use crate::web;
 
 /// Port of L2TP (RFC 2661 §8.1).
 const PORT: u16 = 1701;
@@ -43,6 +45,7 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     let failure = |error: ParentError| CliError::Failure(error.to_string());
     // Before anything that takes time: a parent that ends meanwhile must not leave us behind.
     let leash = args.child_of.map(Leash::take).transpose().map_err(failure)?;
+    let _console_port;
     let (config, source): (Config, ConfigSource) = match args.dev {
         false => {
             let file = args.config;
@@ -58,8 +61,9 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
             (config, source)
         }
         true => {
-            let Dev { config, dial_in } = dev(args)?;
+            let Dev { mut config, dial_in } = dev(args)?;
             output::print(dial_in)?;
+            _console_port = dev_console(&mut config)?;
             let none = "a node started with --dev uses built-in settings and has no configuration file to \
                 reload";
             let source = ConfigSource {
@@ -106,6 +110,55 @@ fn dev(args: RunArgs) -> Result<Dev, CliError> {
         connect::home()?
     };
     Ok(Config::dev(&home, options, config::environment())?)
+}
+
+/// Adds the console with an account to the configuration, and prints how to log in. The password is random, because any local
+/// user can reach the port. Returns the socket that reserves the port.
+fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliError> {
+    let mut reservation = None;
+    if config.web.is_none() {
+        let (socket, address) = reserve_port(config::web::PORT)
+            .or_else(|_| reserve_port(0))
+            .map_err(|error| CliError::Failure(format!("cannot open a TCP port for the console: {error}")))?;
+        reservation = Some(socket);
+        config.web = Some(WebConfig {
+            listen: vec![address],
+            ..WebConfig::default()
+        });
+    }
+    let (password, token) = (init::random_secret(), web::credentials::new_token());
+    let password_hash =
+        web::credentials::hash_password(password.as_bytes(), web::credentials::ITERATIONS_IF_RANDOM);
+    config.accounts.push(AccountConfig {
+        name: config::dev::DEMO.to_owned(),
+        role: Role::Operate,
+        password_hash: Some(Secret::new(password_hash)),
+        token_hash: Some(Secret::new(web::credentials::hash_token(&token))),
+    });
+    if let Some(url) = config
+        .web
+        .as_ref()
+        .and_then(|web| Some(web.url(*web.listen.first()?)))
+    {
+        output::print(format_args!(
+            "\nConsole: {url}/\n  log in as {} with the password {password}\n  API: curl -H 'Authorization: Bearer {token}' {url}/api/v1/sessions",
+            config::dev::DEMO
+        ))?;
+    }
+    Ok(reservation)
+}
+
+/// The port is bound exclusively, so that another node that starts at the same time takes a different one. Only then it is
+/// made available to this node's own listener.
+fn reserve_port(port: u16) -> std::io::Result<(Socket, SocketAddr)> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())?;
+    socket.set_reuse_address(true)?;
+    let address = socket
+        .local_addr()?
+        .as_socket()
+        .expect("an IPv4 socket has an IP address");
+    Ok((socket, address))
 }
 
 /// `ADDRESS:PORT`, or an address alone for L2TP's own port.

@@ -1,21 +1,18 @@
-//! `holdfast sessions`: lists, searches and sorts sessions; and `disconnect --user`.
+//! `holdfast sessions`: lists, searches and sorts sessions.
 
-use std::cmp::Reverse;
-
-use clap::{Args, ValueEnum};
+use clap::Args;
 
 use super::human::{dash, or_dash};
 use super::list::{Format, List};
-use super::output;
 use super::table::Align::{Left, Right};
 use super::table::TextTable;
 use super::{CliError, NodeArgs, connect, human, name_argument, query};
-use crate::api::{ClientError, ErrorCode, Reply, Request, SessionInfo, Target};
-use crate::names;
+use crate::api::{Reply, Request, SessionInfo};
+use crate::service::ranking::{Order, Ranking};
 
 mod details;
 
-pub use details::{bit_rate, show};
+pub use details::show;
 
 /// Which sessions, and how many.
 #[derive(Debug, Args)]
@@ -37,28 +34,6 @@ pub struct Which {
     top: Option<usize>,
 }
 
-/// What the first ones have most of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Order {
-    /// Current traffic rate, upstream plus downstream
-    Rate,
-    /// Packets dropped since the session started
-    Drops,
-    /// Time since the call arrived
-    Age,
-}
-
-impl Order {
-    fn of(self, info: &SessionInfo) -> u64 {
-        let rates = [info.rx_rate_bits_per_second, info.tx_rate_bits_per_second];
-        match self {
-            Self::Rate => rates.into_iter().flatten().sum(),
-            Self::Drops => info.drops,
-            Self::Age => info.age_seconds,
-        }
-    }
-}
-
 /// Lists them.
 pub fn sessions(node: &NodeArgs, which: Which, format: Format) -> Result<(), CliError> {
     let request = match which.find {
@@ -76,7 +51,6 @@ pub fn sessions(node: &NodeArgs, which: Which, format: Format) -> Result<(), Cli
     }
 }
 
-/// Holds no more than twice as many as are wanted.
 fn sorted(
     node: &NodeArgs,
     request: Request,
@@ -84,56 +58,14 @@ fn sorted(
     top: usize,
     format: Format,
 ) -> Result<(), CliError> {
-    let mut first: Vec<SessionInfo> = Vec::new();
-    let keep = |first: &mut Vec<SessionInfo>| {
-        first.sort_by_key(|info| Reverse(order.of(info)));
-        first.truncate(top);
-    };
+    let mut ranking = Ranking::new(order, top);
     connect::connect(node)?.request::<CliError>(request, |reply| {
-        first.push(session(reply).ok_or_else(query::unexpected)?);
-        if first.len() > top.saturating_mul(2) {
-            keep(&mut first);
-        }
+        ranking.add(session(reply).ok_or_else(query::unexpected)?);
         Ok(())
     })?;
-    keep(&mut first);
     List::new(format, "session", columns(), row)
         .without_count()
-        .all(&first)
-}
-
-/// Ends all sessions of a user.
-pub fn disconnect_user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
-    let mut client = connect::connect(node)?;
-    let mut ids = Vec::new();
-    client.request::<CliError>(
-        Request::Sessions {
-            user: Some(user.clone()),
-        },
-        |reply| {
-            let info = session(reply).ok_or_else(query::unexpected)?;
-            ids.extend(format!("{}/{}", info.tunnel_id, info.session_id).parse::<Target>());
-            Ok(())
-        },
-    )?;
-    let mut ended = 0;
-    for id in ids {
-        match client.request::<CliError>(Request::Disconnect { id }, |_| Ok(())) {
-            Ok(()) => ended += 1,
-            // He has hung up meanwhile.
-            Err(CliError::Client(ClientError::Refused(error))) if error.code == ErrorCode::NotFound => {}
-            Err(error) => return Err(error),
-        }
-    }
-    let user = names::printable(&user);
-    match (json, ended) {
-        (true, _) => output::print_json(&serde_json::json!({ "sessions": ended })),
-        (false, 0) => Err(CliError::Failure(format!("{user} is not online"))),
-        (false, _) => output::print(format_args!(
-            "disconnected {} of {user}",
-            human::count(ended, "session")
-        )),
-    }
+        .all(&ranking.finish())
 }
 
 fn session(reply: Reply) -> Option<SessionInfo> {

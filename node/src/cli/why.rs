@@ -2,12 +2,11 @@
 
 use std::io::{self, IsTerminal};
 
-use serde::Serialize;
 use serde_json::json;
 
 use super::human::{dash, or_dash};
 use super::output::{self, Output};
-use super::story::{Clock, Story, is_online, tell};
+use super::story::{Clock, Explanation, is_online};
 use super::table::Align::{Left, Right};
 use super::table::TextTable;
 use super::{CliError, NodeArgs, human, query};
@@ -17,15 +16,6 @@ use crate::names;
 /// Characters of a name and of a cause in the table.
 const NAME_MAX: usize = 32;
 const CAUSE_MAX: usize = 80;
-
-/// What `--json` prints.
-#[derive(Serialize)]
-struct Told<'a> {
-    #[serde(flatten)]
-    story: &'a Story,
-    #[serde(flatten)]
-    report: &'a WhyReport,
-}
 
 /// Asks, and tells it so that it can be read out.
 pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
@@ -40,13 +30,11 @@ pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
         return Err(query::unexpected());
     };
     let clock = Clock::local(report.now_unix_s);
-    let story = tell(&who, &report, clock);
+    let explanation = Explanation::new(&who, *report, clock);
     if json {
-        return output::print_json(&Told {
-            story: &story,
-            report: &report,
-        });
+        return output::print_json(&explanation);
     }
+    let Explanation { story, report } = explanation;
     let mut output = Output::new();
     for line in std::iter::once(&story.headline).chain(&story.notes) {
         output.line(names::printable(line))?;

@@ -5,14 +5,16 @@ use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use holdfast_cluster::records::Why;
+use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_cluster::replica::Replica;
+use holdfast_protocol::SessionIds;
 use prost::Message;
 use tokio::runtime::Handle;
+use tokio::sync::broadcast;
 use tokio::sync::mpsc::Receiver;
 
 use super::compaction::Compaction;
@@ -46,13 +48,26 @@ const REPEATED_MAX: usize = 4_096;
 /// The table's clock is wall time within a second or so. What is further away was decided while this node was not there.
 const LIVE_S: u64 = 5;
 
+/// Events that may wait for the slowest subscriber to [`History::follow`].
+const FOLLOWED_MAX: usize = 16_384;
+
+/// A subscriber has come online, or a call has ended.
+#[derive(Clone, Debug)]
+pub enum CallEvent {
+    Online(SessionIds, Arc<SessionRow>),
+    Ended(Arc<Record>),
+    /// So many logins were not reported.
+    Missed(u64),
+}
+
 /// The way to the history.
 #[derive(Debug)]
 pub struct History {
     common: Common,
     folder: PathBuf,
     thread: Mutex<Option<JoinHandle<()>>>,
-    searching: Mutex<()>,
+    searching: tokio::sync::Mutex<()>,
+    followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
 }
 
 impl History {
@@ -62,7 +77,9 @@ impl History {
         let folder = data_dir.join(FOLDER);
         let compaction = Arc::new(Compaction::load(&data_dir, clock::unix()));
         tokio::spawn(compaction.clone().run(common.clone()));
+        let followers = Arc::new(OnceLock::new());
         let writer = HistoryWriter {
+            followers: followers.clone(),
             common: common.clone(),
             checkpoint,
             quality,
@@ -83,8 +100,17 @@ impl History {
             common,
             folder,
             thread: Mutex::new(Some(thread)),
-            searching: Mutex::default(),
+            searching: Default::default(),
+            followers,
         })
+    }
+
+    /// The events of the whole cluster from now on.
+    pub fn follow(&self) -> broadcast::Receiver<CallEvent> {
+        self.common.table.published().calls_over.want_logins();
+        self.followers
+            .get_or_init(|| broadcast::Sender::new(FOLLOWED_MAX))
+            .subscribe()
     }
 
     /// Waits until everything is written that was noted before. Blocks.
@@ -97,9 +123,13 @@ impl History {
         }
     }
 
-    /// The newest calls of somebody, `limit` at the most. Blocks, and waits for other searches: one alone may take a core for some seconds.
+    /// To be held during a search, since one alone may take a core for some seconds. Waiting for it occupies no thread.
+    pub async fn turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.searching.lock().await
+    }
+
+    /// The newest calls of somebody, `limit` at the most. Blocks.
     pub fn search(&self, who: &Who, limit: usize) -> io::Result<Found> {
-        let _searching = self.searching.lock().expect("nothing panics with it locked");
         let now = clock::unix();
         let oldest = now.saturating_sub(limits(&self.common.config.load()).keep);
         search(&self.folder, who, limit, oldest, now)
@@ -111,13 +141,7 @@ impl History {
     }
 
     /// Calls `take` with every call that has not expired, the newest first. Blocks.
-    pub fn each(&self, take: impl FnMut(&Record)) -> io::Result<()> {
-        let _searching = self.searching.lock().expect("nothing panics with it locked");
-        self.scan(take)
-    }
-
-    /// The caller holds `searching`.
-    fn scan(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
+    pub fn each(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
         let expired_before = limits(&self.common.config.load()).expired_before(now_ms());
         disk::newest_first(&self.folder, |record| {
             if record.over_ms >= expired_before {
@@ -129,9 +153,8 @@ impl History {
 
     /// All calls of a user, the newest first. Blocks.
     pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
-        let _searching = self.searching.lock().expect("nothing panics with it locked");
         let (is_of_user, mut records) = (of_user(&self.folder, user)?, Vec::new());
-        self.scan(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
+        self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
         Ok(records)
     }
 }
@@ -145,6 +168,7 @@ fn limits(config: &Config) -> Limits {
 
 /// The state of the thread that writes the history.
 struct HistoryWriter {
+    followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
     common: Common,
     checkpoint: Arc<Checkpoint>,
     quality: Arc<Quality>,
@@ -161,6 +185,9 @@ impl HistoryWriter {
     fn keep(mut self, mut events: Receiver<Event>) {
         let mut batch = Vec::with_capacity(BATCH);
         while events.blocking_recv_many(&mut batch, BATCH) > 0 {
+            if let missed @ 1.. = self.common.table.published().calls_over.take_missed_logins() {
+                self.publish(|| CallEvent::Missed(missed));
+            }
             let mut records = Vec::new();
             for event in batch.drain(..) {
                 match event {
@@ -172,10 +199,22 @@ impl HistoryWriter {
                         let _ = told.map(|told| told.send(forgotten));
                     }
                     Event::Look => self.prune(),
-                    event => records.extend(self.record(event)),
+                    Event::Online(ids, row) => self.publish(|| CallEvent::Online(ids, row)),
+                    event => {
+                        if let Some(record) = self.record(event) {
+                            self.publish(|| CallEvent::Ended(Arc::new(record.clone())));
+                            records.push(record);
+                        }
+                    }
                 }
             }
             self.write(&records);
+        }
+    }
+
+    fn publish(&self, event: impl FnOnce() -> CallEvent) {
+        if let Some(followers) = self.followers.get().filter(|it| it.receiver_count() > 0) {
+            let _ = followers.send(event());
         }
     }
 
@@ -187,7 +226,7 @@ impl HistoryWriter {
                 let record = Record::decode(&*octets).ok()?;
                 self.is_new(&record).then_some(record)
             }
-            Event::Forget(..) | Event::Look | Event::Stop => None,
+            Event::Online(..) | Event::Forget(..) | Event::Look | Event::Stop => None,
         }
     }
 

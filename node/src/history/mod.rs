@@ -18,6 +18,6 @@ mod lines;
 mod record;
 mod search;
 
-pub use keeper::{History, expire, look};
+pub use keeper::{CallEvent, History, expire, look};
 pub use record::Record;
 pub use search::Found;

@@ -10,6 +10,7 @@
 //! duration. All endpoints are read-only. No client can lock out a health probe: `slots` makes room for every new
 //! connection, and requests are served in turn.
 
+pub mod connections;
 pub mod exposition;
 mod slots;
 mod tls;
@@ -24,31 +25,23 @@ use std::time::Duration;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use self::slots::Slot;
-pub use self::slots::Slots;
-use self::tls::Certificate;
+use self::connections::{Stream, listen};
+pub use self::slots::{Slot, Slots};
+pub use self::tls::Certificate;
 use crate::config::http::HttpConfig;
 
-/// Connections that may wait in the kernel to be accepted; the default of `net.core.somaxconn`, which caps it.
-const BACKLOG: u32 = 4096;
 /// Between two renderings of `/metrics`, so that scrapes leave time for probes and for the other tasks of this thread.
 const METRICS_PAUSE: Duration = Duration::from_millis(20);
-/// A client that is silent for so long, or takes so long over TLS, is dropped.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// No connection lasts longer, whatever comes over it: whoever watches connects again.
 const LONGEST: Duration = Duration::from_secs(3600);
-/// Octets of a request, its headers included.
-const MAX_REQUEST: usize = 16 * 1024;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const OVERVIEW: &str = "holdfast\n\n\
@@ -102,7 +95,7 @@ impl Sockets {
             listeners.push(listen(*address).map_err(|error| HttpError::Listen(*address, error))?);
         }
         let files = config.and_then(|config| config.tls.clone());
-        let certificate = files.map(Certificate::read).transpose();
+        let certificate = files.map(|files| Certificate::read("[http]", files)).transpose();
         Ok(Self {
             listeners,
             certificate: certificate.map_err(HttpError::Certificate)?,
@@ -116,74 +109,35 @@ impl Sockets {
         slots: &Arc<Slots>,
     ) -> Vec<impl Future<Output = ()> + Send + use<P>> {
         let server = Arc::new(Server {
-            certificate: self.certificate,
             pages: pages.clone(),
-            slots: slots.clone(),
             next_scrape: Mutex::new(Instant::now()),
         });
-        self.listeners
-            .into_iter()
-            .map(|listener| server.clone().accept(listener))
-            .collect()
+        let speak = move |stream, _, slot: Arc<Slot>| {
+            let server = server.clone();
+            async move {
+                tokio::select! {
+                    biased;
+                    () = server.speak(stream, &slot) => {}
+                    () = sleep(LONGEST) => {}
+                }
+            }
+        };
+        let certificate = self.certificate.map(Arc::new);
+        let accept =
+            |listener| connections::accept(listener, certificate.clone(), slots.clone(), speak.clone());
+        self.listeners.into_iter().map(accept).collect()
     }
-}
-
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
 }
 
 /// What the listeners and their connections share.
 struct Server<P> {
-    certificate: Option<Certificate>,
     pages: Arc<P>,
-    slots: Arc<Slots>,
     /// When `/metrics` may be rendered again; locked while it is rendered.
     next_scrape: Mutex<Instant>,
 }
 
 impl<P: Pages> Server<P> {
-    async fn accept(self: Arc<Self>, listener: TcpListener) {
-        loop {
-            let (stream, client) = match listener.accept().await {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    // Out of descriptors, most likely: they come back, and clients wait in the backlog.
-                    tracing::warn!(%error, "cannot accept an HTTP connection");
-                    sleep(Duration::from_millis(200)).await;
-                    continue;
-                }
-            };
-            let (slot, server) = (self.slots.take(client.ip()).await, self.clone());
-            tokio::spawn(async move {
-                tokio::select! {
-                    // A request that has arrived is answered before the connection is closed for another.
-                    biased;
-                    () = server.converse(stream, &slot) => {}
-                    () = slot.evicted() => {}
-                    () = sleep(LONGEST) => {}
-                }
-            });
-        }
-    }
-
-    async fn converse(&self, stream: TcpStream, slot: &Slot) {
-        let Some(certificate) = &self.certificate else {
-            return self.speak(stream, slot).await;
-        };
-        match timeout(PATIENCE, certificate.acceptor().accept(stream)).await {
-            Ok(Ok(stream)) => self.speak(stream, slot).await,
-            Ok(Err(error)) => tracing::debug!(%error, "the TLS handshake with an HTTP client failed"),
-            Err(_) => {}
-        }
-    }
-
-    async fn speak(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, slot: &Slot) {
+    async fn speak(&self, stream: Box<dyn Stream>, slot: &Slot) {
         let service = service_fn(move |request: Request<Incoming>| async move {
             let mut response = self.answer(request.method(), request.uri().path(), slot).await;
             match slot.may_keep_alive() {
@@ -197,10 +151,7 @@ impl<P: Pages> Server<P> {
             }
             Ok::<_, Infallible>(response)
         });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(PATIENCE)
-            .max_buf_size(MAX_REQUEST)
+        let connection = connections::http1()
             // A client may shut down its sending side once its request is out.
             .half_close(true)
             .serve_connection(TokioIo::new(stream), service);
@@ -222,8 +173,8 @@ impl<P: Pages> Server<P> {
             return refusal;
         }
         match path {
-            "/live" => verdict("live", &slot.probing(self.pages.unwell()).await),
-            "/ready" => verdict("ready", &slot.probing(self.pages.unready()).await),
+            "/live" => verdict("live", &slot.protecting(self.pages.unwell()).await),
+            "/ready" => verdict("ready", &slot.protecting(self.pages.unready()).await),
             "/metrics" => page(StatusCode::OK, exposition::CONTENT_TYPE, self.scrape().await),
             "/" => page(StatusCode::OK, TEXT, OVERVIEW.to_owned()),
             _ => page(

@@ -25,11 +25,12 @@ pub struct Slots {
     free: Arc<Semaphore>,
     open: Mutex<Open>,
     metrics: Arc<Metrics>,
+    limit: Limit,
 }
 
 /// One connection's slot; dropping it frees the slot.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub struct Slot {
     slots: Arc<Slots>,
     number: u64,
     eviction: Arc<Notify>,
@@ -47,19 +48,20 @@ struct Open {
 struct Connection {
     client: IpAddr,
     accepted: Instant,
-    /// It waits for the answer to a health probe.
-    is_probing: bool,
+    /// See [`Slot::protecting`].
+    is_protected: bool,
     eviction: Arc<Notify>,
 }
 
 impl Slots {
-    /// All are free.
-    pub fn new(metrics: Arc<Metrics>) -> Arc<Self> {
-        metrics.set_limit(Limit::HttpConnections, MAX_CONNECTIONS as u64);
+    /// All are free. `limit` is where their use is counted.
+    pub fn new(metrics: Arc<Metrics>, limit: Limit) -> Arc<Self> {
+        metrics.set_limit(limit, MAX_CONNECTIONS as u64);
         Arc::new(Self {
             free: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             open: Mutex::default(),
             metrics,
+            limit,
         })
     }
 
@@ -78,7 +80,7 @@ impl Slots {
         let connection = Connection {
             client,
             accepted: Instant::now(),
-            is_probing: false,
+            is_protected: false,
             eviction: eviction.clone(),
         };
         let number = open.next_number;
@@ -101,7 +103,7 @@ impl Slots {
                 if let Some(victim) = open.connections.remove(&number) {
                     victim.eviction.notify_one();
                 }
-                self.metrics.hit(Limit::HttpConnections);
+                self.metrics.hit(self.limit);
                 now + GRACE
             }
             Err(retry_at) => retry_at,
@@ -110,7 +112,7 @@ impl Slots {
 
     fn publish(&self, open: &Open) {
         let count = open.connections.len() as u64;
-        self.metrics.set_current(Limit::HttpConnections, count);
+        self.metrics.set_current(self.limit, count);
     }
 
     fn open(&self) -> MutexGuard<'_, Open> {
@@ -119,7 +121,7 @@ impl Slots {
 }
 
 impl Open {
-    /// The connection to close: the oldest that is not waiting for a probe's answer, or else the oldest. A client with more than half of
+    /// The connection to close: the oldest that is not protected, or else the oldest. A client with more than half of
     /// the slots loses its own. `Err`: none is old enough before then.
     fn victim(&self, now: Instant) -> Result<u64, Instant> {
         let greedy = self.greedy_client();
@@ -127,7 +129,7 @@ impl Open {
         let candidates = all.filter(|(_, one)| greedy.is_none_or(|client| one.client == client));
         let oldest = candidates.clone().next().map_or(now, |(_, one)| one.accepted);
         let old_enough = candidates.take_while(|(_, one)| one.accepted + GRACE <= now);
-        let victim = old_enough.min_by_key(|(_, one)| one.is_probing);
+        let victim = old_enough.min_by_key(|(_, one)| one.is_protected);
         victim.map(|(number, _)| *number).ok_or(oldest + GRACE)
     }
 
@@ -147,11 +149,11 @@ impl Slot {
         self.eviction.notified().await;
     }
 
-    /// Awaits the answer to a health probe. Meanwhile other connections are closed first.
-    pub(super) async fn probing<T>(&self, answer: impl Future<Output = T>) -> T {
-        let set = |is_probing| {
+    /// Awaits the answer to a health probe or to an authenticated request. Meanwhile other connections are closed first.
+    pub async fn protecting<T>(&self, answer: impl Future<Output = T>) -> T {
+        let set = |is_protected| {
             if let Some(connection) = self.slots.open().connections.get_mut(&self.number) {
-                connection.is_probing = is_probing;
+                connection.is_protected = is_protected;
             }
         };
         set(true);
@@ -183,7 +185,7 @@ mod tests {
         let connection = |number| Connection {
             client: IpAddr::from([192, 0, 2, client(number)]),
             accepted,
-            is_probing: false,
+            is_protected: false,
             eviction: Arc::default(),
         };
         let numbers = 0..MAX_CONNECTIONS as u64;
@@ -199,11 +201,11 @@ mod tests {
         let mut open = full(start, |number| number as u8);
         assert_eq!(open.victim(start), Err(start + GRACE));
         assert_eq!(open.victim(start + GRACE), Ok(0));
-        open.connections.get_mut(&0).unwrap().is_probing = true;
+        open.connections.get_mut(&0).unwrap().is_protected = true;
         assert_eq!(open.victim(start + GRACE), Ok(1));
         open.connections
             .values_mut()
-            .for_each(|one| one.is_probing = true);
+            .for_each(|one| one.is_protected = true);
         assert_eq!(open.victim(start + GRACE), Ok(0));
     }
 

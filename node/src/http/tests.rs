@@ -3,6 +3,8 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::slots::{MAX_CONNECTIONS, MAX_KEEP_ALIVE};
+use tokio::net::TcpStream;
+
 use super::*;
 use crate::config::http::TlsFiles;
 use crate::metrics::{Limit, Metrics};
@@ -31,7 +33,10 @@ async fn start(is_ready: bool, config: HttpConfig) -> (SocketAddr, Arc<Metrics>)
     let sockets = Sockets::open(Some(&config)).await.expect("a free port");
     let address = sockets.listeners[0].local_addr().expect("bound");
     let metrics = Arc::new(Metrics::default());
-    for entrance in sockets.serve(&Arc::new(Node(is_ready)), &Slots::new(metrics.clone())) {
+    for entrance in sockets.serve(
+        &Arc::new(Node(is_ready)),
+        &Slots::new(metrics.clone(), Limit::HttpConnections),
+    ) {
         tokio::spawn(entrance);
     }
     (address, metrics)

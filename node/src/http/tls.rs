@@ -16,17 +16,26 @@ use crate::config::pem;
 const READ_AGAIN: Duration = Duration::from_secs(60);
 
 /// See the module.
-pub(super) struct Certificate {
+pub struct Certificate {
+    /// The section of the configuration that names the files.
+    section: &'static str,
     files: TlsFiles,
     read: Mutex<(Instant, TlsAcceptor)>,
+}
+
+impl std::fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Certificate").field(&self.files).finish()
+    }
 }
 
 impl Certificate {
     /// # Errors
     /// What is wrong with the files.
-    pub(super) fn read(files: TlsFiles) -> Result<Self, String> {
+    pub fn read(section: &'static str, files: TlsFiles) -> Result<Self, String> {
         let acceptor = acceptor(&files)?;
         Ok(Self {
+            section,
             files,
             read: Mutex::new((Instant::now(), acceptor)),
         })
@@ -40,7 +49,8 @@ impl Certificate {
             match acceptor(&self.files) {
                 Ok(acceptor) => read.1 = acceptor,
                 Err(error) => tracing::warn!(
-                    "cannot reload the [http] certificate, so the previous one stays in use: {error}"
+                    "cannot reload the {} certificate, so the previous one stays in use: {error}",
+                    self.section
                 ),
             }
         }

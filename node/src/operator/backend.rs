@@ -7,13 +7,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
+use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_cluster::{Initiator, NodeId, Table};
-use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_protocol::TunnelId;
 use tokio::sync::mpsc;
 
+use super::search::There;
 use super::{
-    ConfigSource, Stop, cluster_orders, counters, disconnect, fast_path, ipsec, quality, reload,
+    ConfigSource, Stop, cluster_orders, conditions, counters, disconnect, fast_path, ipsec, quality, reload,
     session_info, sites, trace, why,
 };
 use crate::aaa::Filters;
@@ -22,8 +23,9 @@ use crate::accounting::Checkpoint;
 use crate::actors::context::Shared;
 use crate::api::{
     ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, EthernetInfo, Fault, HolderReport, LacInfo,
-    Page, RadiusStatus, ReloadReport, Reply, SeriesReport, SessionInfo, ShardStatus, SiteInfo, StateCount,
-    StatusReport, Subject, Target, TraceLine, TunStatus, TunnelInfo, WhyReport,
+    Page, PoolStatus, PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, SeriesReport, SessionInfo,
+    ShardStatus, SiteInfo, StateCount, StatusReport, Subject, Target, TraceLine, TunStatus, TunnelInfo,
+    WhyReport,
 };
 use crate::history::History;
 use crate::io::{Pulses, clock};
@@ -34,10 +36,10 @@ use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::{Counter, Limit};
 use crate::names;
 use crate::quality::Quality;
+use crate::table::directory::Directory;
 use crate::watchers::disk_space::DiskSpace;
 use crate::watchers::serving::{Hindrance, Sources};
 use crate::watchers::ways::Outlook;
-use crate::watchers::{health, removed};
 
 /// See [`Process::is_supervised`].
 pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
@@ -73,6 +75,8 @@ pub struct Process {
     pub outlook: Arc<ArcSwap<Outlook>>,
     /// Something starts this process again when it ends.
     pub is_supervised: bool,
+    /// Since when each problem has existed.
+    pub onsets: conditions::Onsets,
     /// Whether faults may be injected.
     pub fault_injection: bool,
 }
@@ -99,10 +103,21 @@ impl Process {
     }
 }
 
+/// How fresh the traffic counters in the reports on sessions are.
+#[derive(Clone, Copy, Debug)]
+enum Counters {
+    /// They are written to disk for each request, which takes time in proportion to the number of sessions.
+    Exact,
+    /// They may be as old as the last regular checkpoint.
+    Recent,
+}
+
 /// See the module.
+#[derive(Clone)]
 pub struct NodeBackend {
-    shared: Arc<Shared>,
-    process: Arc<Process>,
+    pub(super) shared: Arc<Shared>,
+    pub(super) process: Arc<Process>,
+    counters: Counters,
     stop: mpsc::Sender<Stop>,
     source: ConfigSource,
     log: LogControl,
@@ -131,6 +146,15 @@ impl NodeBackend {
             stop,
             source,
             log,
+            counters: Counters::Exact,
+        }
+    }
+
+    /// The same node for clients that may ask many times per second.
+    pub fn for_frequent_requests(&self) -> Self {
+        Self {
+            counters: Counters::Recent,
+            ..self.clone()
         }
     }
 
@@ -178,35 +202,23 @@ impl NodeBackend {
         })
     }
 
-    /// What an operator should look at.
-    fn warnings(&self) -> Vec<String> {
-        let (shared, node) = (&self.shared, self.shared.config.load().node.id);
-        let mut warnings = Vec::new();
-        if !self.process.has_tun {
-            warnings.push(self.process.tun_text.clone());
+    /// Brings the sessions' traffic counters up to date.
+    pub(super) async fn update_counters(&self) {
+        match self.counters {
+            Counters::Exact => self.process.checkpoint.write().await,
+            Counters::Recent => self.process.checkpoint.refresh().await,
         }
-        let members = shared.members.as_ref();
-        if members.is_some_and(|members| members.is_removed(node)) {
-            warnings.push(removed::removed_text(node));
+    }
+
+    /// `now` is the table's time and its elapsed time, in milliseconds.
+    pub(super) fn page(&self, rows: &[There], limit: usize, now: (u64, u64)) -> Page<SessionInfo> {
+        let tell =
+            |(ids, row): &There| session_info::tell(&self.shared, &self.process.checkpoint, *ids, row, now);
+        let last = rows.last().filter(|_| rows.len() == limit);
+        Page {
+            items: rows.iter().map(tell).collect(),
+            after: last.map(|((tunnel, session), _)| Target::Session(*tunnel, *session)),
         }
-        if shared.table.published().reserve_in_use() {
-            warnings.push(
-                "the disk of the data directory is full: new calls are refused; free some space".into(),
-            );
-        }
-        warnings.extend(self.process.space.warning());
-        let hindrances = self.process.hindrances(shared).into_iter();
-        // Without a device the text on that says all.
-        let said = |one: &Hindrance| !self.process.has_tun && *one == Hindrance::NoWayToCore;
-        warnings.extend(hindrances.filter(|one| !said(one)).map(|one| one.text()));
-        warnings.extend(ipsec::warnings(shared));
-        warnings.extend(self.process.over_ip.warning(&shared.engine.config.load()));
-        warnings.extend(super::pseudowires::warnings(shared));
-        warnings.extend(self.process.quality.warnings());
-        warnings.extend(self.process.unsupervised());
-        warnings.extend(health::unwatched(&self.process.pulses));
-        warnings.extend(shared.engine.subscribers.unknown_names().warning());
-        warnings
     }
 
     fn shards(&self, tunnels: &[TunnelId], sessions: &[TunnelId]) -> Vec<ShardStatus> {
@@ -231,25 +243,13 @@ impl NodeBackend {
 
 impl Backend for NodeBackend {
     async fn status(&self, with_counters: bool) -> Result<StatusReport, ApiError> {
-        let census = self.ask(Census::of).await?;
-        let shared = &self.shared;
+        // The answer shows that the table's thread is alive, and that it has handled all earlier changes.
+        self.ask(|_| ()).await?;
+        let (shared, node) = (&self.shared, self.shared.clone());
+        let census = why::blocking(move || Ok(Census::of(&node.directory))).await?;
         note_current(shared);
-        let (pools, outside_pools) = {
-            let pools = shared
-                .engine
-                .subscribers
-                .pools
-                .lock()
-                .expect("nothing panics with the pools locked");
-            (pools.status(clock::since_boot()), pools.outside())
-        };
-        let prefix_pools = shared
-            .engine
-            .subscribers
-            .prefixes
-            .lock()
-            .expect("nothing panics with the prefixes locked")
-            .status(clock::since_boot());
+        let (pools, outside_pools, prefix_pools) = pools(shared);
+        let (warnings, conditions) = conditions::of_node(shared, &self.process);
         let config = shared.config.load();
         let radius_attributes = shared.engine.subscribers.attribute_counts().report();
         Ok(StatusReport {
@@ -290,7 +290,8 @@ impl Backend for NodeBackend {
             } else {
                 Vec::new()
             },
-            warnings: self.warnings(),
+            warnings,
+            conditions,
         })
     }
 
@@ -341,50 +342,30 @@ impl Backend for NodeBackend {
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
         if after.is_none() {
-            self.process.checkpoint.write().await;
+            self.update_counters().await;
         }
-        let (user, users) = (
-            user.map(names::bytes),
-            self.shared.engine.subscribers.users.load_full(),
-        );
-        let is_wanted = move |row: &SessionRow| {
-            let is_of = |user| {
-                row.user()
-                    .is_some_and(|name| users.same_user().matches(name, user))
-            };
-            user.as_ref().is_none_or(is_of)
+        let (shared, user) = (self.shared.clone(), user.map(names::bytes));
+        let rows = match user {
+            None => self.ask(move |table| rows_after(table, after, limit)).await?,
+            Some(user) => {
+                self.ask(|_| ()).await?;
+                why::blocking(move || Ok(page_of(listed(&shared, Some(&user)), after, limit))).await?
+            }
         };
-        let (rows, now) = self
-            .ask(move |table| {
-                let now = (table.now_ms(), table.elapsed_ms());
-                (rows_after(table, is_wanted, after, limit), now)
-            })
-            .await?;
-        let last = rows
-            .last()
-            .map(|(tunnel, session, _)| Target::Session(*tunnel, *session));
-        let after = last.filter(|_| rows.len() == limit);
-        let tell = |(tunnel, session, row): &(TunnelId, SessionId, Arc<SessionRow>)| {
-            session_info::tell(
-                &self.shared,
-                &self.process.checkpoint,
-                (*tunnel, *session),
-                row,
-                now,
-            )
-        };
-        let items = rows.iter().map(tell).collect();
-        Ok(Page { items, after })
+        let now = self.ask(|table| (table.now_ms(), table.elapsed_ms())).await?;
+        Ok(self.page(&rows, limit, now))
     }
 
     async fn find(&self, who: &str) -> Result<Vec<SessionInfo>, ApiError> {
+        self.update_counters().await;
         why::find(&self.shared, &self.process, who).await
     }
 
     async fn why(&self, who: &str, all: bool) -> Result<WhyReport, ApiError> {
+        self.update_counters().await;
         match all {
             true => why::export(&self.shared, &self.process, who).await,
-            false => why::tell(&self.shared, &self.process, who).await,
+            false => why::tell(&self.shared, &self.process, who, why::meant(who)?).await,
         }
     }
 
@@ -496,6 +477,23 @@ impl Backend for NodeBackend {
     }
 }
 
+/// The IPv4 pools, the addresses in use outside them, and the IPv6 pools.
+pub(super) fn pools(shared: &Shared) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolStatus>) {
+    let (subscribers, now) = (&shared.engine.subscribers, clock::since_boot());
+    let (pools, outside) = {
+        let pools = subscribers
+            .pools
+            .lock()
+            .expect("nothing panics with the pools locked");
+        (pools.status(now), pools.outside())
+    };
+    let prefixes = subscribers
+        .prefixes
+        .lock()
+        .expect("nothing panics with the prefixes locked");
+    (pools, outside, prefixes.status(now))
+}
+
 /// Shows among the limits how far each is used.
 pub(super) fn note_current(shared: &Shared) {
     shared.engine.publish_limits();
@@ -526,29 +524,28 @@ struct Census {
 }
 
 impl Census {
-    fn of(table: &Table) -> Self {
+    fn of(directory: &Directory) -> Self {
         let mut census = Self {
             tunnels: BTreeMap::new(),
             sessions: BTreeMap::new(),
             tunnel_ids: Vec::new(),
             session_tunnels: Vec::new(),
         };
-        for (id, entry) in table.tunnels() {
-            *census
-                .tunnels
-                .entry(tunnel_state(entry.row().state()))
-                .or_default() += 1;
-            if entry.row().state() != TunnelState::Closed {
+        directory.for_each_tunnel(|id, facts| {
+            *census.tunnels.entry(tunnel_state(facts.state)).or_default() += 1;
+            if facts.state != TunnelState::Closed {
                 census.tunnel_ids.push(id);
             }
-            for (_, row) in entry
-                .sessions()
-                .filter(|(_, row)| SessionKind::of(row).is_listed())
-            {
-                *census.sessions.entry(session_info::state(row)).or_default() += 1;
+        });
+        directory.for_each_session(|(id, _), facts| {
+            if SessionKind::of(&facts.row).is_listed() {
+                *census
+                    .sessions
+                    .entry(session_info::state(&facts.row))
+                    .or_default() += 1;
                 census.session_tunnels.push(id);
             }
-        }
+        });
         census
     }
 }
@@ -563,12 +560,7 @@ fn counts(states: BTreeMap<&'static str, u64>) -> Vec<StateCount> {
         .collect()
 }
 
-fn rows_after(
-    table: &Table,
-    is_wanted: impl Fn(&SessionRow) -> bool,
-    after: Option<Target>,
-    limit: usize,
-) -> Vec<(TunnelId, SessionId, Arc<SessionRow>)> {
+fn rows_after(table: &Table, after: Option<Target>, limit: usize) -> Vec<There> {
     let first = match after {
         None => None,
         Some(Target::Tunnel(tunnel) | Target::Session(tunnel, _)) => Some(tunnel),
@@ -579,10 +571,29 @@ fn rows_after(
         .flat_map(|(id, entry)| entry.sessions().map(move |(session, row)| (id, session, row)))
         .filter(|(_, _, row)| SessionKind::of(row).is_listed())
         .filter(|(id, session, _)| after.is_none_or(|after| Target::Session(*id, *session) > after))
-        .filter(|(_, _, row)| is_wanted(row))
         .take(limit)
-        .map(|(id, session, row)| (id, session, row.clone()))
+        .map(|(id, session, row)| ((id, session), row.clone()))
         .collect()
+}
+
+/// The sessions of one user, or of all. It searches the directory, so that the table's thread does not look at every session.
+pub(super) fn listed(shared: &Shared, user: Option<&[u8]>) -> Vec<There> {
+    let users = shared.engine.subscribers.users.load_full();
+    shared.directory.select(usize::MAX, |_, row| {
+        let is_of = |user| {
+            row.user()
+                .is_some_and(|name| users.same_user().matches(name, user))
+        };
+        user.is_none_or(is_of) && SessionKind::of(row).is_listed()
+    })
+}
+
+/// The first `limit` sessions behind `after`, in the order of their IDs.
+pub(super) fn page_of(mut all: Vec<There>, after: Option<Target>, limit: usize) -> Vec<There> {
+    all.retain(|((tunnel, session), _)| Some(Target::Session(*tunnel, *session)) > after);
+    all.sort_unstable_by_key(|(ids, _)| *ids);
+    all.truncate(limit);
+    all
 }
 
 const fn tunnel_state(state: TunnelState) -> &'static str {
@@ -632,7 +643,7 @@ fn tunnel_info(id: TunnelId, row: &TunnelRow, sessions: usize, shards: usize, no
     }
 }
 
-fn radius_status(server: ServerState) -> RadiusStatus {
+pub(super) fn radius_status(server: ServerState) -> RadiusStatus {
     let counts = server.counts;
     RadiusStatus {
         group: server.group,

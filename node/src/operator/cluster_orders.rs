@@ -13,7 +13,7 @@ use tokio::time::{Duration, timeout};
 use super::backend::Process;
 use super::{cluster_status, handover, leader_orders, turns};
 use crate::actors::context::Shared;
-use crate::api::{ApiError, ClusterOrder, ClusterStatus, ErrorCode};
+use crate::api::{ApiError, ClusterOrder, ClusterStatus, Condition, ConditionCode, ErrorCode};
 use crate::io::clock;
 use crate::members::Members;
 use crate::peers::revoked::Revocation;
@@ -46,8 +46,13 @@ pub async fn carry_out(
     };
     let mut status = cluster_status::show(shared, members, process).await?;
     status.groups_moved = groups_moved;
-    let given_again = handover::given_again(&status, order);
-    status.warnings.extend(given_again);
+    if let Some(text) = handover::given_again(&status, order) {
+        status.conditions.push(Condition {
+            since_unix_s: clock::unix().as_secs(),
+            ..ConditionCode::DrainUndone.with(&text)
+        });
+        status.warnings.push(text);
+    }
     Ok(status)
 }
 

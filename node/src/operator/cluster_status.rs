@@ -10,13 +10,15 @@ use holdfast_cluster::{NodeId, replica};
 use holdfast_protocol::Group;
 
 use super::backend::Process;
+use super::conditions::{self, Scope};
 use crate::actors::context::Shared;
-use crate::api::{ApiError, ClusterStatus, ErrorCode, NodeStatus, RevokedCertificate};
+use crate::api::{
+    ApiError, ClusterStatus, Condition, ConditionCode as Code, ErrorCode, NodeStatus, RevokedCertificate,
+};
 use crate::config::{Config, MemberConfig};
 use crate::members::Members;
 use crate::peers::revoked::Revocation;
 use crate::peers::{PeerStatus, credentials};
-use crate::watchers::health;
 use crate::watchers::removed::removed_text;
 use crate::watchers::serving::Hindrance;
 
@@ -76,6 +78,14 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
         node.no_way_to_lacs = !ways.lacs.is_sure();
         node.no_way_to_core = !ways.core.is_sure();
     }
+    let mut conditions = of_members(&config, members, &group, table_version, &nodes);
+    conditions.extend(of_this_node(shared, members, process));
+    let warnings = conditions.iter().map(|it| it.text.clone()).collect();
+    conditions.extend(nodes.iter().flat_map(|node| {
+        let texts = node.disagreements.iter();
+        texts.map(|text| Code::MemberDisagrees.about(node.id, text))
+    }));
+    process.onsets.stamp(Scope::Cluster, &mut conditions);
     Ok(ClusterStatus {
         cluster_id: config
             .cluster
@@ -92,11 +102,8 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
         revoked: members.peers().revoked().iter().map(revoked).collect(),
         groups_without_owner: owned.get(&NodeId::NONE).map_or(0, |(groups, _, _)| *groups),
         groups_moved: 0,
-        warnings: all_warnings(&config, members, &group, table_version, &nodes)
-            .into_iter()
-            .chain(process.space.warning())
-            .chain(of_this_node(shared, process))
-            .collect(),
+        warnings,
+        conditions,
         nodes,
     })
 }
@@ -172,39 +179,54 @@ fn place(group: &replica::Members, node: NodeId) -> &'static str {
     }
 }
 
-/// Everything that is wrong and not the matter of one other node.
-fn all_warnings(
+/// What is wrong with the members and their membership.
+fn of_members(
     config: &Config,
     members: &Members,
     group: &replica::Members,
     table_version: u32,
     nodes: &[NodeStatus],
-) -> Vec<String> {
-    let node = config.node.id;
-    let cluster = config.cluster.as_ref();
-    let ending = cluster.and_then(|cluster| credentials::ends_soon(cluster, node));
-    if members.is_removed(node) {
-        return std::iter::once(removed_text(node)).chain(ending).collect();
+) -> Vec<Condition> {
+    if members.is_removed(config.node.id) {
+        return Vec::new();
     }
-    warnings(config, group)
-        .chain(held_back(table_version, nodes))
-        .chain(nodes.iter().filter_map(without_way))
-        .chain(silent(nodes, members.is_lonely()))
-        .chain(nodes.iter().filter(|node| members.is_full(node.id)).map(full))
-        .chain(
+    let each = |code: Code, text: &dyn Fn(&NodeStatus) -> Option<String>| {
+        Vec::from_iter(
             nodes
                 .iter()
-                .filter_map(|node| sickness::of_node(node, members.health(node.id))),
+                .filter_map(|node| Some(code.about(node.id, text(node)?))),
         )
-        .chain(sickness::of_timers(&members.timing(), table_version))
+    };
+    warnings(config, group)
+        .chain(held_back(table_version, nodes).map(|text| Code::TableVersionHeld.with(text)))
+        .chain(each(Code::MemberNoRoute, &without_way))
+        .chain(silent(nodes, members.is_lonely()))
+        .chain(each(Code::MemberDiskFull, &|node| {
+            members.is_full(node.id).then(|| full(node))
+        }))
+        .chain(each(Code::MemberUnhealthy, &|node| {
+            sickness::of_node(node, members.health(node.id))
+        }))
+        .chain(
+            sickness::of_timers(&members.timing(), table_version).map(|text| Code::FailureTimeout.with(text)),
+        )
         .chain(members.way_warnings())
-        .chain(ending)
-        .chain(own_revoked(members, node))
         .collect()
 }
 
+/// What is wrong with this node's own certificate.
+pub(super) fn of_certificate(config: &Config, members: &Members) -> impl Iterator<Item = Condition> + use<> {
+    let (node, cluster) = (config.node.id, config.cluster.as_ref());
+    let ending = cluster.and_then(|cluster| credentials::ends_soon(cluster, node));
+    let revoked = own_revoked(members, node).filter(|_| !members.is_removed(node));
+    let ending = ending.map(|text| Code::CertificateExpires.with(text));
+    ending
+        .into_iter()
+        .chain(revoked.map(|text| Code::CertificateRevoked.with(text)))
+}
+
 /// Where the Raft group and the configuration say otherwise.
-fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = String> {
+fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = Condition> {
     let is_automatic = config.is_automatic();
     let missing = config
         .members
@@ -212,7 +234,7 @@ fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = S
         .filter(|member| !group.contains(member.id))
         .map(move |member| {
             let id = member.id;
-            match is_automatic {
+            let text = match is_automatic {
                 true => format!(
                     "node {id} is configured but is not a member yet: it is added automatically once it is \
                      running and the configuration files of all members list it"
@@ -221,23 +243,28 @@ fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = S
                     "node {id} is configured but is not a member: start it with [cluster] join = true and \
                      run \"holdfast cluster add {id}\", or remove it from the configuration"
                 ),
-            }
+            };
+            Code::MemberNotAdded.about(id, text)
         });
     let learning = group.learners.iter().map(|id| {
-        format!(
+        let text = format!(
             "node {id} is not a voter yet: run \"holdfast cluster add {id}\" to finish adding it, or \
              \"holdfast cluster remove {id}\" to cancel"
-        )
+        );
+        Code::MemberNotVoter.about(id, text)
     });
-    let unknown = unconfigured(config, group).map(move |id| match is_automatic {
-        true => format!(
-            "node {id} is a member but is missing from this node's configuration: it is removed \
+    let unknown = unconfigured(config, group).map(move |id| {
+        let text = match is_automatic {
+            true => format!(
+                "node {id} is a member but is missing from this node's configuration: it is removed \
              automatically once no other member's configuration file lists it"
-        ),
-        false => format!(
-            "node {id} is a member but is missing from this node's configuration: add its [[member]] \
+            ),
+            false => format!(
+                "node {id} is a member but is missing from this node's configuration: add its [[member]] \
              section and run \"holdfast reload\", or run \"holdfast cluster remove {id}\""
-        ),
+            ),
+        };
+        Code::MemberNotConfigured.about(id, text)
     });
     missing.chain(learning).chain(unknown)
 }
@@ -272,7 +299,9 @@ fn rows_of_next_version(table: &Table) -> u64 {
 }
 
 /// What hinders the node that answers, and is not said of it as of any other.
-fn of_this_node(shared: &Shared, process: &Process) -> Vec<String> {
+fn of_this_node(shared: &Shared, members: &Members, process: &Process) -> Vec<Condition> {
+    let config = shared.config.load();
+    let node = config.node.id;
     let hindrances = process.hindrances(shared).into_iter();
     let others = hindrances.filter(|one| {
         !matches!(
@@ -280,10 +309,20 @@ fn of_this_node(shared: &Shared, process: &Process) -> Vec<String> {
             Hindrance::NoWayToLacs | Hindrance::NoWayToCore | Hindrance::Stalling | Hindrance::Hung
         )
     });
-    let mut texts: Vec<String> = others.map(|one| one.text()).collect();
-    texts.extend(process.unsupervised());
-    texts.extend(health::unwatched(&process.pulses));
-    texts
+    let removed = members
+        .is_removed(node)
+        .then(|| Code::Removed.with(removed_text(node)));
+    let all = removed
+        .into_iter()
+        .chain(of_certificate(&config, members))
+        .chain(process.space.warning().map(|text| Code::DiskLow.with(text)))
+        .chain(others.map(|one| one.condition()))
+        .chain(conditions::of_supervision(process));
+    all.map(|it| Condition {
+        node: node.get(),
+        ..it
+    })
+    .collect()
 }
 
 /// Of a node that cannot answer LACs, or cannot reach the core.
@@ -315,7 +354,7 @@ fn without_way(node: &NodeStatus) -> Option<String> {
 }
 
 /// Of members that do not answer, and how many more may go. Who hears no quorum is told that instead.
-fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<String> {
+fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<Condition> {
     let voters = || nodes.iter().filter(|node| node.membership == "voter");
     let alive = voters().filter(|node| node.state == ALIVE).count();
     let spare = alive.saturating_sub(voters().count() / 2 + 1);
@@ -329,11 +368,12 @@ fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<String> {
     silent
         .map(|node| {
             let id = node.id;
-            format!(
+            let text = format!(
                 "node {id} is unresponsive, so other nodes own its tunnels; until it returns, {more}. Check \
                  that its host and process are running and not frozen, and that TCP and UDP traffic passes \
                  between the members"
-            )
+            );
+            Code::MemberUnresponsive.about(id, text)
         })
         .collect()
 }
@@ -378,12 +418,12 @@ mod tests {
         nodes[1].state = "silent".into();
         let texts = silent(&nodes, false);
         assert!(
-            texts[0].starts_with("node 2 is unresponsive")
-                && texts[0].contains("cannot tolerate another failure")
+            texts[0].text.starts_with("node 2 is unresponsive")
+                && texts[0].text.contains("cannot tolerate another failure")
         );
         assert!(silent(&nodes, true).is_empty());
         nodes.extend((4..=5).map(|id| node(id, ALIVE)));
-        assert!(silent(&nodes, false)[0].contains("1 more of its members"));
+        assert!(silent(&nodes, false)[0].text.contains("1 more of its members"));
     }
 
     #[test]

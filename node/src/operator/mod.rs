@@ -2,6 +2,7 @@
 //!
 //! * `backend` serves the control socket, with `counters`, `cluster_status` and `reload`. `why` and `trace` serve the
 //!   support commands.
+//! * `conditions` lists the problems of this node, and `members` and `overview` answer for the whole cluster.
 //! * `health` and `exported` supply the HTTP endpoints, and `service_manager` reports the health to systemd.
 //! * Any node accepts a command. `disconnect` and `coa` pass it to the session's owner (`engine::orders`), and
 //!   `leader_orders` passes it to the leader. `membership` adds and removes members, and `handover` moves tunnel
@@ -15,6 +16,7 @@ mod backend;
 mod cluster_orders;
 mod cluster_status;
 pub mod coa;
+pub mod conditions;
 mod counters;
 mod diagnosis;
 mod disconnect;
@@ -26,9 +28,11 @@ mod holder;
 mod ipsec;
 pub mod leader_orders;
 pub mod link_resets;
+pub mod members;
 pub mod membership;
 pub mod observer;
 mod over_ip;
+pub mod overview;
 mod pseudowires;
 mod quality;
 mod reload;

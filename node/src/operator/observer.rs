@@ -39,7 +39,7 @@ pub(super) fn packed((tunnel, session): SessionIds) -> u32 {
     u32::from(tunnel.get()) << 16 | u32::from(session.get())
 }
 
-fn unpacked(ids: u32) -> Option<SessionIds> {
+pub(super) fn unpacked(ids: u32) -> Option<SessionIds> {
     TunnelId::new((ids >> 16) as u16).zip(SessionId::new(ids as u16))
 }
 

@@ -1,16 +1,20 @@
 //! Answers the requests for the measurements of lines and LACs.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::{SessionIds, TunnelId};
+use tokio::task::JoinSet;
 
+use super::observer::{packed, unpacked};
 use crate::actors::context::Shared;
 use crate::api::{
-    ApiError, EchoQuirk, ErrorCode, LacInfo, LineQuality, Measurement, SeriesReport, Subject, Target, Trouble,
+    ApiError, EchoQuirk, ErrorCode, LacInfo, LineQuality, Measurement, SeriesReport, Subject, Target,
+    Trouble, WorstLine,
 };
 use crate::http::exposition::Exposition;
 use crate::io::clock;
@@ -26,6 +30,12 @@ const WHY_S: u64 = 25 * 3_600;
 const JOINED_MAX: usize = 8;
 /// Lines of one user in an export.
 const EXPORTED_MAX: usize = 100;
+
+/// The worst lines of a LAC that are listed.
+const WORST_MAX: usize = 10;
+
+/// The loss and latency by which a session is ranked, and its packed IDs.
+pub type RankedLine = ((u32, u32), u32);
 
 /// A connected LAC.
 #[derive(Debug)]
@@ -62,7 +72,22 @@ pub async fn series(
             )
             .await
         }
-        Subject::Lac(name) => one(quality, lac_key(shared, &name)?, width, seconds).await,
+        Subject::Lac(name) => one(quality, lac(shared, &name)?.0, width, seconds).await,
+        Subject::Line { user, line: id } => {
+            let user = names::bytes(&user);
+            match id {
+                Some(id) => one(quality, Key::of_line(&user, &names::bytes(&id)), width, seconds).await,
+                None => {
+                    line(
+                        quality,
+                        last_measured(quality, &user, width, seconds).await?,
+                        width,
+                        seconds,
+                    )
+                    .await
+                }
+            }
+        }
     };
     Ok(report(&series, width, &found))
 }
@@ -90,6 +115,56 @@ pub async fn of_session(
         delay: delay.map(trouble),
         usual_latency_us,
     })
+}
+
+/// The sessions of a LAC with the highest loss and latency among those that this node probes.
+pub fn worst_here(shared: &Shared, name: &str) -> Result<Vec<RankedLine>, ApiError> {
+    let (tunnels, mut lines) = (lac(shared, name)?.1, Vec::new());
+    shared.directory.for_each_session(|ids, facts| {
+        if tunnels.contains(&ids.0) {
+            lines.extend(facts.shared.meter.trend().map(|rank| (rank, packed(ids))));
+        }
+    });
+    if lines.len() > WORST_MAX {
+        lines.select_nth_unstable_by_key(WORST_MAX, |line| Reverse(*line));
+        lines.truncate(WORST_MAX);
+    }
+    Ok(lines)
+}
+
+/// The worst of the lines that the members have named, with the same figures as `why` shows.
+pub async fn worst(shared: &Shared, quality: &Arc<Quality>, mut named: Vec<RankedLine>) -> Vec<WorstLine> {
+    named.sort_unstable_by_key(|line| Reverse(*line));
+    let (mut seen, mut reads) = (BTreeSet::new(), JoinSet::new());
+    named.retain(|(_, ids)| seen.insert(*ids));
+    for (tunnel, session) in named
+        .into_iter()
+        .take(WORST_MAX)
+        .filter_map(|(_, ids)| unpacked(ids))
+    {
+        let Some(facts) = shared.directory.session(tunnel, session) else {
+            continue;
+        };
+        let (quality, row) = (quality.clone(), facts.row);
+        reads.spawn(async move {
+            let (series, _) = one(&quality, Key::of_session(&row), Width::Fine, RECENT_S).await;
+            WorstLine {
+                tunnel_id: tunnel.get(),
+                session_id: session.get(),
+                user: names::text(row.user().unwrap_or_default()),
+                line: names::text(Key::line_id(&row)),
+                recent: recent(&series, clock::unix().as_secs()),
+            }
+        });
+    }
+    let mut lines = reads.join_all().await;
+    lines.sort_by_key(|WorstLine { recent, .. }| {
+        Reverse((
+            (recent.lost * 1_000).checked_div(recent.probes),
+            recent.latency_mean_us,
+        ))
+    });
+    lines
 }
 
 /// All series of a user, and whether there are more.
@@ -234,6 +309,30 @@ async fn line(quality: &Arc<Quality>, key: Key, width: Width, seconds: u64) -> (
     }
 }
 
+/// The line of a user that has the newest bin.
+async fn last_measured(
+    quality: &Arc<Quality>,
+    user: &[u8],
+    width: Width,
+    seconds: u64,
+) -> Result<Key, ApiError> {
+    let range = Range {
+        keys: Key::of_user(user),
+        most: JOINED_MAX + 1,
+    };
+    let found = quality.query(range, width, seconds).await;
+    if found.series.len() > JOINED_MAX || user.is_empty() {
+        let text =
+            "many lines share this user name; select one by its circuit ID, remote ID or calling number";
+        return Err(ApiError::new(ErrorCode::BadRequest, text));
+    }
+    let newest = found
+        .series
+        .iter()
+        .max_by_key(|(_, series)| series.0.keys().next_back());
+    Ok(newest.map_or_else(|| Key::of_line(user, b""), |(key, _)| *key))
+}
+
 /// By host name and address.
 fn connected(shared: &Shared) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
     let mut lacs = BTreeMap::new();
@@ -252,16 +351,18 @@ fn connected(shared: &Shared) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
     lacs
 }
 
-fn lac_key(shared: &Shared, name: &str) -> Result<Key, ApiError> {
+/// The series and the tunnels of the LAC or `[[lac]]` with this name.
+fn lac(shared: &Shared, name: &str) -> Result<(Key, BTreeSet<TunnelId>), ApiError> {
     if shared.config.load().lac_named(name).is_some() {
-        return Ok(Key::of_profile(name));
+        let tunnels = shared.directory.tunnels_where(|facts| *facts.profile == *name);
+        return Ok((Key::of_profile(name), tunnels));
     }
     let (host, at) = name
         .rsplit_once('@')
         .filter(|(_, at)| at.parse::<IpAddr>().is_ok())
         .unwrap_or((name, name));
     let (is_both, wanted, at) = (host != name, names::bytes(host), at.parse::<IpAddr>().ok());
-    let is_meant = |(host_name, address): &(Arc<[u8]>, IpAddr)| {
+    let is_meant = |((host_name, address), _): &((Arc<[u8]>, IpAddr), Lac)| {
         let fits = [
             names::eq_folded(host_name, &wanted),
             at == Some(address.to_canonical()),
@@ -272,8 +373,15 @@ fn lac_key(shared: &Shared, name: &str) -> Result<Key, ApiError> {
             fits.contains(&true)
         }
     };
-    match &Vec::from_iter(connected(shared).into_keys().filter(is_meant))[..] {
-        [(host_name, address)] => Ok(Key::of_lac(*address, host_name)),
+    match &Vec::from_iter(connected(shared).into_iter().filter(is_meant))[..] {
+        [((host_name, address), lac)] => Ok((
+            Key::of_lac(*address, host_name),
+            lac.tunnels.iter().copied().collect(),
+        )),
+        // The series of a LAC outlives its tunnels.
+        [] if let Some(address) = at.filter(|_| is_both) => {
+            Ok((Key::of_lac(address, &wanted), BTreeSet::new()))
+        }
         [] => Err(ApiError::new(
             ErrorCode::NotFound,
             format!(
@@ -281,7 +389,7 @@ fn lac_key(shared: &Shared, name: &str) -> Result<Key, ApiError> {
                 names::printable(name)
             ),
         )),
-        [(host_name, address), more @ ..] => Err(ApiError::new(
+        [((host_name, address), _), more @ ..] => Err(ApiError::new(
             ErrorCode::BadRequest,
             format!(
                 "{} LACs match; select one by its host name and address, such as {}@{address}",

@@ -27,6 +27,14 @@ pub(super) type Names = HashMap<u32, Vec<u8>>;
 
 /// The sessions that match best, and how well. Those that are online come first, then the newest.
 pub(super) fn best(shared: &Shared, who: &Who, names: &Names) -> (Option<Match>, Vec<There>) {
+    let (best, mut found) = all_best(shared, who, names);
+    found.sort_by_key(|(_, row)| Reverse((row.is_open(), row.created_ms)));
+    found.truncate(FOUND_MAX);
+    (best, found)
+}
+
+/// The same without an order or a limit.
+pub(super) fn all_best(shared: &Shared, who: &Who, names: &Names) -> (Option<Match>, Vec<There>) {
     let directory = &shared.directory;
     let of_lac = |tunnel: TunnelId| {
         let facts = directory.tunnel(tunnel)?;
@@ -45,12 +53,17 @@ pub(super) fn best(shared: &Shared, who: &Who, names: &Names) -> (Option<Match>,
         };
         SessionKind::of(row).is_listed().then(quality).flatten()
     };
-    // The limit applies afterwards, so that many weak matches cannot hide a better one.
-    let mut found = directory.select(usize::MAX, |ids, row| quality(ids, row).is_some());
-    let best = found.iter().filter_map(|(ids, row)| quality(*ids, row)).max();
-    found.retain(|(ids, row)| quality(*ids, row) == best);
-    found.sort_by_key(|(_, row)| Reverse((row.is_open(), row.created_ms)));
-    found.truncate(FOUND_MAX);
+    let (mut best, mut found) = (None, Vec::new());
+    directory.for_each_session(|ids, facts| {
+        let quality = quality(ids, &facts.row);
+        if quality > best {
+            best = quality;
+            found.clear();
+        }
+        if quality.is_some() && quality == best {
+            found.push((ids, facts.row.clone()));
+        }
+    });
     (best, found)
 }
 

@@ -37,12 +37,16 @@ pub(super) fn meant(who: &str) -> Result<Who, ApiError> {
 }
 
 /// Searches the current sessions and the history, and asks the nodes about what it finds.
-pub async fn tell(shared: &Arc<Shared>, process: &Arc<Process>, text: &str) -> Result<WhyReport, ApiError> {
-    let who = meant(text)?;
+pub async fn tell(
+    shared: &Arc<Shared>,
+    process: &Arc<Process>,
+    text: &str,
+    who: Who,
+) -> Result<WhyReport, ApiError> {
     let names = connecting_as(shared, text).await?;
-    process.checkpoint.write().await;
-    let (node, own) = (shared.clone(), process.clone());
+    let (node, own, turn) = (shared.clone(), process.clone(), process.history.turn().await);
     let mut report = blocking(move || look(&node, &own, &who, &names)).await?;
+    drop(turn);
     diagnosis::add(shared, process, &mut report.sessions).await;
     diagnosis::add(shared, process, report.unnamed_session.as_mut_slice()).await;
     // With a name it is another user's call, or it would have matched.
@@ -51,7 +55,7 @@ pub async fn tell(shared: &Arc<Shared>, process: &Arc<Process>, text: &str) -> R
 }
 
 /// The calls of all nodes that are not online yet and whose user name matches.
-async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Names, ApiError> {
+pub(super) async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Names, ApiError> {
     let node = shared.clone();
     if blocking(move || Ok(node.directory.select(1, |_, row| is_connecting(row))))
         .await?
@@ -69,9 +73,9 @@ async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Names, ApiErro
 
 /// All that is kept of a user.
 pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) -> Result<WhyReport, ApiError> {
-    process.checkpoint.write().await;
-    let (shared, process, user) = (shared.clone(), process.clone(), names::bytes(user));
+    let user = names::bytes(user);
     let (series, series_more) = super::quality::export(&process.quality, &user).await;
+    let (shared, _turn, process) = (shared.clone(), process.history.turn().await, process.clone());
     blocking(move || {
         let name = user.as_slice();
         let there = of_user(&shared, name, COUNTED);
@@ -100,11 +104,11 @@ pub async fn holder(
         let text = "that time is in the future; check the date and the time zone";
         return Err(ApiError::new(ErrorCode::BadRequest, text));
     }
-    let (shared, process) = (shared.clone(), process.clone());
+    let (shared, _turn, process) = (shared.clone(), process.history.turn().await, process.clone());
     blocking(move || super::holder::find(&shared, &process, address, at_unix_s).map_err(unreadable)).await
 }
 
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = tokio::task::spawn_blocking(work).await;
@@ -295,7 +299,6 @@ pub async fn find(
         Some(_) => Names::new(),
         None => connecting_as(shared, text).await?,
     };
-    process.checkpoint.write().await;
     let (node, own) = (shared.clone(), process.clone());
     let search = move || {
         let there = by_ids.unwrap_or_else(|| search::best(&node, &who, &names).1);
@@ -308,7 +311,7 @@ pub async fn find(
     Ok(found)
 }
 
-fn tell_of(shared: &Shared, process: &Process) -> impl Fn(&There) -> SessionInfo {
+pub(super) fn tell_of(shared: &Shared, process: &Process) -> impl Fn(&There) -> SessionInfo {
     let published = shared.table.published();
     let now = (published.table_ms(), published.elapsed_ms());
     move |(ids, row)| session_info::tell(shared, &process.checkpoint, *ids, row, now)
@@ -320,7 +323,7 @@ fn of_user(shared: &Shared, name: &[u8], most: usize) -> Vec<There> {
     shared.directory.select(most, |_, row| is_meant(row))
 }
 
-fn past_call(record: &Record) -> PastCall {
+pub(super) fn past_call(record: &Record) -> PastCall {
     let why = record.why();
     let [link_prefix, delegated_prefix] = record.prefixes().map(|net| net.map(|net| net.to_string()));
     PastCall {

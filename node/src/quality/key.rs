@@ -24,6 +24,11 @@ impl Key {
 
     /// The line of a session.
     pub fn of_session(row: &SessionRow) -> Self {
+        Self::of_line(row.user().unwrap_or_default(), Self::line_id(row))
+    }
+
+    /// What tells a session's line from the user's other lines.
+    pub fn line_id(row: &SessionRow) -> &[u8] {
         let line = LineIds::of(row);
         let ids = [
             SessionKind::of(row).site_name().as_bytes(),
@@ -31,8 +36,7 @@ impl Key {
             line.remote_id,
             line.calling_number,
         ];
-        let id = ids.into_iter().find(|id| !id.is_empty());
-        Self::of_line(row.user().unwrap_or_default(), id.unwrap_or_default())
+        ids.into_iter().find(|id| !id.is_empty()).unwrap_or_default()
     }
 
     /// `id` is the first of the circuit ID, the remote ID and the calling number that the LAC sends.

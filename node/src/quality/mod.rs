@@ -40,7 +40,7 @@ pub use self::query::{Found, Range};
 pub use self::recorder::Totals;
 pub use self::series::{Series, of_line};
 use self::store::Store;
-use crate::members::quality::{Listener, encode};
+use crate::members::topics::{Listener, Topic};
 use crate::metrics::Counter;
 use crate::peers::Frame;
 use crate::table::Common;
@@ -88,7 +88,7 @@ impl Quality {
         ];
         *lock(&quality.threads) = Some((stop, threads));
         if let Some(members) = &quality.common.members {
-            members.quality().listen(quality.clone());
+            members.topics().listen(Topic::Quality, quality.clone());
             tokio::spawn(query::serve(quality.clone()));
         }
         Ok(quality)
@@ -152,7 +152,7 @@ impl Quality {
     }
 
     fn send(&self, to: NodeId, message: &Message) -> bool {
-        let order = Frame::Order(encode(&message.to_bytes()));
+        let order = Frame::Order(Topic::Quality.encode(&message.to_bytes()));
         self.common
             .members
             .as_ref()

@@ -191,6 +191,7 @@ fn read(sample: &Sample, seconds: Option<u64>, memory: &mut Memory) -> Totals {
         return Totals::default();
     }
     let reading = sample.shared.meter.take(&sample.shared.totals());
+    sample.shared.meter.remember(&reading, seconds.unwrap_or(1));
     let is_online = sample.row.is_open() || kind.next_lns().is_some();
     let seconds = seconds.filter(|_| reading != Default::default() || (is_online && sample.is_own));
     let bin = Bin::of(&reading, seconds.unwrap_or(0), sample.is_own);

@@ -1,6 +1,6 @@
 //! Opens the control socket and the HTTP endpoints early, so that a node reports its status while it is still starting.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
 use super::start::StartError;
@@ -9,14 +9,17 @@ use crate::api::Listener;
 use crate::config::Config;
 use crate::http::exposition::Exposition;
 use crate::http::{self, Pages};
-use crate::metrics::Metrics;
+use crate::metrics::{Limit, Metrics};
 use crate::operator::Watched;
+use crate::web;
 
 /// Both, and what is said there as long as nobody else answers.
 #[derive(Debug)]
 pub struct Front {
     pub waits: Arc<Waits>,
     pub listener: Listener,
+    /// The HTTP API and the console, if they are configured.
+    pub web: Option<web::Server>,
     pages: Arc<Answers>,
     slots: Arc<http::Slots>,
     metrics: Arc<Metrics>,
@@ -41,11 +44,17 @@ impl Front {
             waits: waits.clone(),
             watched: OnceLock::new(),
         });
+        let starting = waits.clone();
+        let web = config
+            .web
+            .as_ref()
+            .map(|web| web::Server::start(web, metrics.clone(), move || starting.text()));
         let front = Self {
+            web: web.transpose()?,
             waits,
             listener,
             pages,
-            slots: http::Slots::new(metrics.clone()),
+            slots: http::Slots::new(metrics.clone(), Limit::HttpConnections),
             metrics: metrics.clone(),
         };
         front.serve_http(config, false).await?;
@@ -64,11 +73,19 @@ impl Front {
             .iter()
             .flat_map(|anycast| anycast.addresses.clone());
         let of_tun: Vec<IpAddr> = gateways.chain(anycast).collect();
+        let is_due = |address: &SocketAddr| {
+            (!address.ip().is_unspecified() && of_tun.contains(&address.ip())) == on_tun
+        };
+        if let Some((server, web)) = self.web.as_ref().zip(config.web.as_ref()) {
+            web.listen
+                .iter()
+                .copied()
+                .filter(is_due)
+                .try_for_each(|address| server.listen(address))?;
+        }
         let mut http = config.http.clone();
         if let Some(http) = &mut http {
-            http.listen.retain(|address| {
-                (!address.ip().is_unspecified() && of_tun.contains(&address.ip())) == on_tun
-            });
+            http.listen.retain(is_due);
         }
         let http = http::Sockets::open(http.as_ref()).await?;
         for task in http.serve(&self.pages, &self.slots) {

@@ -40,6 +40,7 @@ use crate::config::Config;
 use crate::history;
 use crate::io::{self, host};
 use crate::logging::LogControl;
+use crate::operator::members::AllMembers;
 use crate::operator::{
     NodeBackend, Stop, Watched, automatic, coa, handover, leader_orders, observer, role, service_manager,
     trace, turns,
@@ -106,6 +107,11 @@ pub fn run(
         let mut watchers = watch(&node);
         watchers.extend(node.protecting.take());
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
+        let all_members = AllMembers::start(backend.for_frequent_requests());
+        watchers.push(tokio::spawn(all_members.clone().keep_reporting()));
+        if let Some(web) = &front.web {
+            web.hand_over(all_members);
+        }
         let watched = Arc::new(Watched::new(shared.clone(), process.clone()));
         front.hand_over(watched.clone());
         let telling = tokio::spawn(service_manager::keep(watched));

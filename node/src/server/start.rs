@@ -77,6 +77,9 @@ pub enum StartError {
     /// Health and metrics.
     #[error(transparent)]
     Http(#[from] HttpError),
+    /// The HTTP API and the console.
+    #[error(transparent)]
+    Web(#[from] crate::web::StartError),
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
@@ -243,6 +246,7 @@ impl Node {
             outlook,
             deposit,
             is_supervised: is_tried_out(&config) || is_supervised(),
+            onsets: Default::default(),
             fault_injection: std::env::var_os("HOLDFAST_FAULT_INJECTION").is_some(),
         });
         let shared = Arc::new(Shared {

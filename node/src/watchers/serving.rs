@@ -15,6 +15,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::ways::{Outlook, SpeakerSays};
 use crate::anycast::Standing;
+use crate::api::{Condition, ConditionCode};
 use crate::config::Config;
 use crate::engine::Gate;
 use crate::io::Pulses;
@@ -198,6 +199,20 @@ impl Hindrance {
     /// Whoever finds it out says so.
     fn is_said_at_once(&self) -> bool {
         !matches!(self, Self::NotAnnounced(_))
+    }
+
+    /// The same as [`Self::text`], with its code.
+    pub fn condition(&self) -> Condition {
+        let code = match self {
+            Self::Isolated => ConditionCode::Isolated,
+            Self::NoQuorum => ConditionCode::NoQuorum,
+            Self::NoWayToLacs => ConditionCode::NoRouteToLacs,
+            Self::NoWayToCore => ConditionCode::NoRouteToCore,
+            Self::NotAnnounced(_) => ConditionCode::NotAnnounced,
+            Self::Stalling => ConditionCode::Stalling,
+            Self::Hung => ConditionCode::Hung,
+        };
+        code.with(self.text())
     }
 
     /// What it is, what it costs, and what to do.

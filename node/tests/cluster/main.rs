@@ -43,5 +43,6 @@ mod recover;
 mod simulated_lac;
 mod site;
 mod sites;
+mod web;
 mod whole;
 mod why;

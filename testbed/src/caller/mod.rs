@@ -2,12 +2,14 @@
 //! LNS dial by it.
 
 mod client;
+mod connected;
 mod encrypted;
 mod lac;
 mod scripted;
 pub mod v3;
 
 pub use client::{Client, Event, Fall};
+pub use connected::ConnectedLac;
 pub use encrypted::PACKETS_PER_PING;
 pub use lac::{Call, Lac, data_message, ocrq};
 pub use scripted::ScriptedLac;

@@ -23,7 +23,17 @@ fn chart() -> Value {
     let section = |properties: Value| {
         let keys = properties.as_object().into_iter().flat_map(Map::keys);
         let required: Vec<&String> = keys
-            .filter(|key| !["global", "group", "lostNodes", "fastPathInterfaces"].contains(&key.as_str()))
+            .filter(|key| {
+                ![
+                    "global",
+                    "group",
+                    "lostNodes",
+                    "fastPathInterfaces",
+                    "web",
+                    "serviceType",
+                ]
+                .contains(&key.as_str())
+            })
             .collect();
         json!({
             "type": "object",
@@ -73,6 +83,10 @@ fn chart() -> Value {
         "resources": object(),
         "birdResources": object(),
         "terminationGracePeriodSeconds": { "type": "integer", "minimum": 60, "maximum": 86400 },
+        "web": section(json!({
+            "tlsSecret": text(),
+            "serviceType": { "enum": ["ClusterIP", "NodePort", "LoadBalancer"] },
+        })),
         "monitoring": section(json!({
             "serviceMonitor": { "type": "boolean" },
             "alerts": { "type": "boolean" },

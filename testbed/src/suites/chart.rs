@@ -52,6 +52,7 @@ fn values() -> Value {
         "lostNodes": ["worker-2"],
         "fastPathInterfaces": ["eth1", "eth2"],
         "secrets": "of-isp",
+        "web": { "tlsSecret": "console-tls" },
         "monitoring": { "serviceMonitor": true, "alerts": true, "dashboard": true, "labels": { "release": "prometheus" } },
         "test": { "user": "test", "passwordKey": "test", "lacSecretKey": "carrier" },
         "config": {
@@ -61,6 +62,8 @@ fn values() -> Value {
             "radius": [{ "address": "10.0.0.6", "secret_file": "radius", "timeout": "2s" }],
             "filter": [{ "name": "no-mail", "rules": ["deny in tcp from any to any 25"] }],
             "policy": [{ "name": "fibre", "rate_down": "100M", "filters": ["no-mail"] }],
+            "web": { "requests_per_second": 50 },
+            "account": [{ "name": "portal", "role": "read", "token_hash": format!("sha256:{}", "0".repeat(64)) }],
             "ppp": { "dns": ["192.0.2.53"], "mru": 1492 },
         },
     })
@@ -237,6 +240,18 @@ impl Chart {
         expect_that(text.contains("\nfast_path = [\"eth1\",\"eth2\"]\n"), || {
             format!("fastPathInterfaces has no effect:\n{text}")
         })?;
+        let web = objects
+            .iter()
+            .find(|object| object["metadata"]["name"] == "lns-web");
+        let is_mounted = members["spec"]["template"]["spec"]["volumes"]
+            .to_string()
+            .contains("console-tls");
+        expect_that(
+            web.is_some_and(|web| web["spec"]["selector"] == *labels)
+                && is_mounted
+                && text.contains("web-tls.pem"),
+            || format!("web.tlsSecret has no effect:\n{text}"),
+        )?;
         let strays = objects
             .iter()
             .filter(|object| object["kind"] == "Pod" || object["kind"] == "Job");
@@ -304,7 +319,7 @@ impl Chart {
     }
 
     fn names_mistakes(&self) -> Result<()> {
-        let mistakes: [(&str, &[&str]); 14] = [
+        let mistakes: [(&str, &[&str]); 15] = [
             ("replicas=10", &["/replicas", "9"]),
             ("config.ppp.mrru=1500", &["/config/ppp", "mrru"]),
             ("config.ppp.mru=99999", &["/config/ppp/mru", "9"]),
@@ -320,6 +335,7 @@ impl Chart {
                 "config.tun.fast_path={eth3}",
                 &["fastPathInterfaces and config.tun.fast_path"],
             ),
+            ("web.tlsSecret=", &["web.tlsSecret is missing"]),
             ("fullname=x", &["fullname"]),
             ("witnesses={7}", &["member 7 does not exist"]),
             ("lostNodes={lns 2}", &["/lostNodes/0", "lns 2"]),

@@ -26,6 +26,8 @@ const NEEDED: &[(&str, &str)] = &[
     ("bird", "bird2"),
     ("ethtool", "ethtool"),
     ("iperf3", "iperf3"),
+    ("chromium", "chromium"),
+    ("chromedriver", "chromium-driver"),
 ];
 
 /// Suites that wait and run side by side. More of them disturb each other's timers on two cores.

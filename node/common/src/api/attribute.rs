@@ -1,17 +1,18 @@
 //! What `holdfast status` shows of RADIUS attributes.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// An attribute that had no effect or caused a rejection since the process started.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A RADIUS attribute that had no effect or caused a rejection since the process started.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct AttributeCount {
-    /// Its name, as `[aaa] ignore_attributes` takes it.
+    /// Attribute name, in the form that `[aaa] ignore_attributes` accepts.
     pub attribute: String,
-    /// Whether it rejected the login or the CoA-Request; otherwise it was ignored.
+    /// True if the attribute caused the login or CoA-Request to be rejected; false if it was ignored.
     pub rejected: bool,
-    /// How often.
+    /// Number of occurrences since the process started.
     pub count: u64,
-    /// Why, the last time.
+    /// Reason for the most recent occurrence.
     pub reason: String,
 }

@@ -1,4 +1,4 @@
-//! The audit log: records which operator requested a subscriber's data or ended a session, with the user name if the
+//! The audit log: records which operator requested a subscriber's data or changed something, with the user name if the
 //! system knows it.
 
 use std::fs;
@@ -6,6 +6,7 @@ use std::fs;
 use nix::unistd::{Uid, User};
 use tokio::net::UnixStream;
 
+use super::ClusterOrder;
 use super::types::Request;
 use crate::logging::Escaped;
 
@@ -43,7 +44,7 @@ impl Operator {
     }
 }
 
-/// Notes a request that concerns somebody.
+/// Logs a request that concerns a subscriber or changes something.
 pub fn note(operator: Option<Operator>, request: &Request) {
     let (what, who) = match request {
         Request::Why { who, all: false } => {
@@ -58,12 +59,26 @@ pub fn note(operator: Option<Operator>, request: &Request) {
             of: super::Subject::Session(id),
             ..
         } => ("looked at the graph of a line", id.to_string()),
+        Request::Series {
+            of: super::Subject::Line { user, .. },
+            ..
+        } => ("looked at the graph of a line", user.clone()),
         Request::Find { who } => ("searched for sessions", who.clone()),
         Request::Trace { who, packets, .. } if packets.is_empty() => ("started a trace", who.clone()),
         Request::Trace { who, .. } => ("started a trace with data packets", who.clone()),
         Request::Forget { user } => ("deleted the call history of a user", user.clone()),
         Request::Sessions { user: Some(user) } => ("searched for sessions", user.clone()),
         Request::Disconnect { id } => ("disconnected a session or tunnel", id.to_string()),
+        Request::Sessions { user: None } => ("listed all sessions", String::new()),
+        Request::Reload => ("reloaded the configuration", String::new()),
+        Request::Shutdown { .. } => ("stopped the node", String::new()),
+        Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),
+        // A node that waits for its turn repeats that request.
+        Request::Cluster { order }
+            if !matches!(order, ClusterOrder::Show | ClusterOrder::TakeTurn { .. }) =>
+        {
+            ("changed the cluster", serde_json::json!(order).to_string())
+        }
         _ => return,
     };
     let reason = match request {

@@ -2,6 +2,7 @@
 
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// What an operator may want of a cluster. Answered by `Reply::Cluster`, with the cluster as it is then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,95 +40,102 @@ pub enum ClusterOrder {
     },
 }
 
-/// The cluster as one node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of the cluster, as seen by the responding node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ClusterStatus {
-    /// Of `[cluster]`.
+    /// Cluster ID from the `[cluster]` section of the configuration.
     pub cluster_id: String,
-    /// The node that answers.
+    /// ID of the responding node.
+    #[schema(value_type = u64)]
     pub node: NodeId,
-    /// The node that leads the session table; 0: none is known, nothing can be changed.
+    /// ID of the Raft leader of the session table; 0 if no leader is known, in which case nothing can be changed.
+    #[schema(value_type = u64)]
     pub leader: NodeId,
-    /// Raft's term.
+    /// Current Raft term.
     pub term: u64,
-    /// Version of commands and rows that the session table uses: the newest that every member knows.
+    /// Format version of the session table's commands and rows: the newest that every member supports.
     pub table_version: u32,
-    /// Rows with the field of the stand-in for a later release, in the table of the node that answers.
+    /// Upgrade test builds only: rows in the responding node's table that have the simulated next release's field.
     #[cfg(holdfast_next)]
     pub rows_of_next_version: u64,
-    /// After this silence a member is declared down.
+    /// Time after which an unresponsive member is declared down, in milliseconds.
     pub failure_timeout_ms: u64,
-    /// How long an owner may send without hearing from the leader.
+    /// How long a tunnel's owner may keep sending without contact with the leader, in milliseconds.
     pub lease_ms: u64,
-    /// Certificates that no member takes any more.
+    /// Revoked certificates, which no member accepts.
     pub revoked: Vec<RevokedCertificate>,
-    /// Groups of tunnels without an owner.
+    /// Number of tunnel groups that have no owner.
     pub groups_without_owner: u32,
-    /// Groups that an order is about to move.
+    /// Number of tunnel groups that the requested operation, such as a drain, is about to move.
     pub groups_moved: u32,
-    /// What is wrong with the cluster as a whole, one sentence each.
+    /// Problems of the cluster as a whole, one sentence each.
     pub warnings: Vec<String>,
-    /// Every `[[member]]`, and those whom the Raft group has besides.
+    /// The entries of `warnings` with their codes, plus the members' `disagreements`.
+    pub conditions: Vec<super::Condition>,
+    /// Every configured `[[member]]`, plus any other member of the Raft group.
     pub nodes: Vec<NodeStatus>,
 }
 
-/// A certificate whose key was stolen.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A node certificate that was revoked because its key was compromised.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct RevokedCertificate {
-    /// Its SHA-256, 64 hexadecimal digits.
+    /// SHA-256 fingerprint of the certificate, as 64 hexadecimal digits.
     pub certificate: String,
-    /// For which member it was made; 0: not known.
+    /// ID of the member that the certificate was issued for; 0 if unknown.
+    #[schema(value_type = u64)]
     pub node: NodeId,
-    /// Seconds since 1970 when it was revoked.
+    /// Time of revocation, in Unix seconds.
     pub since: u64,
 }
 
-/// A member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A cluster member, as seen by the responding node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct NodeStatus {
-    /// Its id.
+    /// Node ID of the member.
+    #[schema(value_type = u64)]
     pub id: NodeId,
-    /// Where other members reach it.
+    /// Address at which the other members reach this member.
     pub address: String,
-    /// `alive`, or `silent`: it does not answer this node.
+    /// `alive`, or `silent` if the member does not answer the responding node.
     pub state: String,
-    /// Whether it has lost its way to the LACs, or has it back for some seconds only.
+    /// True if the member has lost its route to the LACs, or regained it only a few seconds ago.
     pub no_way_to_lacs: bool,
-    /// The same of the way to the core.
+    /// True if the member has lost its route to the core network, or regained it only a few seconds ago.
     pub no_way_to_core: bool,
-    /// Whether it votes without owning groups.
+    /// True if the member is a witness: it votes but owns no tunnel groups.
     pub witness: bool,
-    /// Its place in the Raft group: `voter`, `learner` (it has the table and no vote), or `none`.
+    /// Role in the Raft group: `voter`, `learner` (replicates the session table but does not vote) or `none`.
     pub membership: String,
-    /// Whether it leads.
+    /// True if the member is the Raft leader.
     pub leader: bool,
-    /// The last entry of the log that its table has, as it last said; none: it was never heard.
+    /// Index of the last Raft log entry that the member reported as applied; null if it has never reported.
     pub applied: Option<u64>,
-    /// Entries that it lacks of what the furthest node has applied.
+    /// Number of log entries by which the member lags the most advanced node; null if it has never reported.
     pub behind: Option<u64>,
-    /// Groups of tunnels that it owns, of 256.
+    /// Number of tunnel groups that the member owns, out of 256.
     pub groups: u32,
-    /// Tunnels that it owns.
+    /// Number of tunnels that the member owns.
     pub tunnels: u64,
-    /// Sessions that it owns.
+    /// Number of sessions that the member owns.
     pub sessions: u64,
-    /// Its program's version, once it was heard.
+    /// Holdfast version that the member runs; empty until the member has reported it.
     pub program: String,
-    /// The newest version of commands and rows that its program knows; 0: it was not heard yet.
+    /// Newest format version of the session table that the member supports; 0 until the member has reported it.
     pub newest_table_version: u32,
-    /// The SHA-256 of the certificate that it shows, 64 hexadecimal digits; empty while there is no stream to it.
+    /// SHA-256 fingerprint of the member's certificate, as 64 hexadecimal digits; empty while it is not connected.
     pub certificate: String,
-    /// Whether this node has a stream to it.
+    /// True if the responding node has a connection to the member, or is that member.
     pub connected: bool,
-    /// Why the last attempt to reach it failed.
+    /// Why the last attempt to connect to the member failed; empty if there is no error.
     pub last_error: String,
-    /// What it has otherwise than the node that answers, and shall not have; one sentence each, with its remedy.
+    /// Settings that must match but differ between the member and the responding node; one sentence each, with the
+    /// fix.
     pub disagreements: Vec<String>,
-    /// `well`, `unsteady`, `stalling` or `hung`; empty if the member is silent.
+    /// `well`, `unsteady`, `stalling` or `hung`; empty if the member is unresponsive.
     pub health: String,
-    /// From the node that answers, in microseconds; none for that node itself and for a member that is not heard.
+    /// Round-trip time from the responding node, in microseconds; null for that node and for an unresponsive member.
     pub round_trip_us: Option<u64>,
 }

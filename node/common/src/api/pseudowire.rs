@@ -2,44 +2,46 @@
 
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// An Ethernet pseudowire.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of an Ethernet pseudowire.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct EthernetInfo {
-    /// Of the `[[pseudowire]]`.
+    /// Name of the `[[pseudowire]]` in the configuration.
     pub name: String,
     /// `up` or `down`.
     pub state: String,
-    /// Why it is down; empty while it is up.
+    /// Why the pseudowire is down; empty while it is up.
     pub reason: String,
-    /// As configured.
+    /// Configured signalling mode: `dial`, `answer`, `static` or `keyed`.
     pub signalling: String,
-    /// The interface on which it ends.
+    /// Local interface on which the pseudowire terminates.
     pub trunk: String,
-    /// `None`: the whole port.
+    /// VLAN ID on the trunk; null if the pseudowire carries the whole port.
     pub vlan: Option<u16>,
-    /// The peer's IP address; empty if it is not known.
+    /// IP address of the peer; empty if unknown.
     pub peer: String,
-    /// Of its session; 0 without one.
+    /// Local tunnel ID of the pseudowire's session; 0 if there is no session.
     pub tunnel_id: u16,
-    /// The same.
+    /// Local ID of the pseudowire's session; 0 if there is no session.
     pub session_id: u16,
-    /// The node that uses the trunk for it; 0 without a session.
+    /// ID of the node that forwards the pseudowire's frames on the trunk; 0 if there is no session.
+    #[schema(value_type = u64)]
     pub owner: NodeId,
-    /// Since its session has opened.
+    /// Time since the session opened, in seconds; 0 if there is no session.
     pub age_seconds: u64,
-    /// The MAC addresses that have been learned behind the peer.
+    /// Number of MAC addresses learned behind the peer.
     pub addresses: u64,
-    /// Frames from the peer in this session, over all nodes.
+    /// Frames received from the peer in this session, summed over all nodes.
     pub rx_frames: u64,
-    /// Their bytes, without the FCS.
+    /// Bytes of the frames received from the peer, excluding the FCS.
     pub rx_bytes: u64,
-    /// Frames to the peer.
+    /// Frames sent to the peer in this session, summed over all nodes.
     pub tx_frames: u64,
-    /// Their bytes.
+    /// Bytes of the frames sent to the peer, excluding the FCS.
     pub tx_bytes: u64,
-    /// Frames that were dropped, in both directions.
+    /// Frames dropped in this session, in both directions.
     pub drops: u64,
 }
 

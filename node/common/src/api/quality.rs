@@ -1,6 +1,7 @@
 //! The reports on the loss, latency and throughput of lines and LACs.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::Target;
 
@@ -12,111 +13,171 @@ pub enum Subject {
     Session(Target),
     /// A `[[lac]]` by its name, or a connected LAC by its host name or address.
     Lac(String),
+    /// A line of a user, whether it is online or not. `line` is the first of its site name, circuit ID, remote ID and
+    /// calling number that is not empty. Without it, the line that was measured last is meant, under any ID that it has had.
+    Line { user: String, line: Option<String> },
 }
 
-/// What was measured in one period.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Loss, latency and traffic of a subscriber line or a LAC in one period.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Measurement {
-    /// The start of the period, in seconds since 1970.
+    /// Start of the period, in Unix seconds.
     pub from_unix_s: u64,
-    /// For how long of the period the line was online and observed.
+    /// Time within the period for which the line was online and monitored, in seconds.
     pub seconds: u64,
-    /// LCP echoes with a known outcome. Without any there is no loss figure.
+    /// Number of LCP echo requests with a known outcome. If it is 0, packet loss is unknown.
     pub probes: u64,
-    /// Those of them that got no reply within 4 seconds.
+    /// Number of LCP echo requests that got no reply within 4 seconds.
     pub lost: u64,
-    /// The replies that were timed.
+    /// Number of LCP echo replies whose round-trip time was measured.
     pub replies: u64,
-    /// Their round-trip times.
+    /// Minimum round-trip time of the LCP echoes, in microseconds; null if no reply was timed.
     pub latency_min_us: Option<u64>,
+    /// Mean round-trip time of the LCP echoes, in microseconds; null if no reply was timed.
     pub latency_mean_us: Option<u64>,
+    /// Maximum round-trip time of the LCP echoes, in microseconds; null if no reply was timed.
     pub latency_max_us: Option<u64>,
-    /// Bytes of IP packets.
+    /// Bytes of IP packets sent to the subscriber (downstream).
     pub down_bytes: u64,
+    /// Bytes of IP packets received from the subscriber (upstream).
     pub up_bytes: u64,
-    /// Packets that the rate limit has dropped.
+    /// Downstream packets dropped by the rate limit.
     pub down_drops: u64,
+    /// Upstream packets dropped by the rate limit.
     pub up_drops: u64,
-    /// Set if the CPE does not answer all echoes.
+    /// Present only if the CPE does not answer all LCP echo requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub echoes: Option<EchoQuirk>,
-    /// Of a LAC: the lines with a loss figure, and those of them that lost 1 % or more.
+    /// Number of lines for which loss was measured. Present only for a LAC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lines: Option<u64>,
+    /// Number of measured lines with a loss of 1% or more. Present only for a LAC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lossy_lines: Option<u64>,
 }
 
-/// How a CPE treats LCP echoes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// How a CPE that does not answer all LCP echo requests treats them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EchoQuirk {
+    /// The CPE does not answer LCP echo requests.
     Ignored,
+    /// The CPE limits the rate of its LCP echo replies.
     RateLimited,
 }
 
-/// The measurements of a line or a LAC over time.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A time series of the measurements of a subscriber line or a LAC.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct SeriesReport {
-    /// The node's clock, in seconds since 1970.
+    /// Current time on the responding node, in Unix seconds.
     pub now_unix_s: u64,
-    /// 100 or 3600.
+    /// Length of each bin, in seconds: 100 or 3600.
     pub bin_seconds: u64,
-    /// The oldest first. A period without a bin was not measured.
+    /// One measurement per bin, oldest first. A period without a bin was not measured.
     pub bins: Vec<Measurement>,
-    /// The nodes that did not answer; what only they have is missing.
+    /// IDs of the nodes that did not respond. Data that only those nodes hold is missing.
     pub missing_nodes: Vec<u64>,
 }
 
-/// What `why` says about a line's measurements.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Summary of the loss and latency of a subscriber line, as shown by `holdfast why`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct LineQuality {
-    /// The last five minutes or so.
+    /// Measurements of about the last five minutes.
     pub recent: Measurement,
-    /// The current period of loss, or else the worst one in the fine bins.
+    /// The ongoing period of packet loss, or else the worst one in the 100-second bins; null if there is none.
     pub loss: Option<Trouble>,
-    /// The same for high latency.
+    /// The ongoing period of high latency, or else the worst one in the 100-second bins; null if there is none.
     pub delay: Option<Trouble>,
-    /// The latency that the line usually has, if there is a `delay`.
+    /// Usual round-trip time of the line, in microseconds; null if `delay` is null.
     pub usual_latency_us: Option<u64>,
 }
 
-/// A period of loss or high latency.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A period of packet loss or high latency on a subscriber line.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Trouble {
+    /// Measurements of the line over the whole period.
     pub measured: Measurement,
-    /// `None` while it lasts.
+    /// End of the period, in Unix seconds; null while it is ongoing.
     pub until_unix_s: Option<u64>,
-    /// The other lines of the LAC that were measured then, and those of them that had loss.
+    /// Number of other lines of the same LAC that were measured during the period.
     pub other_lines: u64,
+    /// Number of other lines of the same LAC that had packet loss during the period.
     pub other_lossy_lines: u64,
-    /// Whether the LAC's other lines had the same trouble, which points to the carrier.
+    /// True if the LAC's other lines had the same problem, which points to the carrier.
     pub is_shared: bool,
 }
 
-/// `holdfast lacs`. The figures cover the last five minutes or so.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// A connected LAC, as listed by `holdfast lacs`. Measurements cover about the last five minutes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct LacInfo {
+    /// Host name of the LAC (Host Name AVP).
     pub host_name: String,
+    /// IP address of the LAC.
     pub address: String,
-    /// The name of its `[[lac]]`.
+    /// Name of the `[[lac]]` profile that applies.
     pub profile: String,
+    /// Number of established tunnels from the LAC.
     pub tunnels: u64,
+    /// Number of sessions in the LAC's tunnels.
     pub sessions: u64,
+    /// LCP echo loss over the LAC's lines, in percent; null if not measured.
     pub loss_percent: Option<f64>,
-    /// Lines that lost 1 % or more.
+    /// Number of lines with a loss of 1% or more; null if not measured.
     pub lossy_lines: Option<u64>,
+    /// Mean LCP echo round-trip time over the LAC's lines, in microseconds; null if not measured.
     pub latency_mean_us: Option<u64>,
+    /// Mean throughput to the LAC's subscribers, in bit/s; null if not measured.
     pub down_bits_per_second: Option<u64>,
+    /// Mean throughput from the LAC's subscribers, in bit/s; null if not measured.
     pub up_bits_per_second: Option<u64>,
 }
 
+/// One of the subscriber lines of a LAC with the highest loss or latency.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WorstLine {
+    /// Local tunnel ID of the line's session.
+    pub tunnel_id: u16,
+    /// Local ID of the line's session.
+    pub session_id: u16,
+    /// User name of the subscriber.
+    pub user: String,
+    /// Line identifier: the circuit ID, or else the remote ID, or else the calling number.
+    pub line: String,
+    /// Measurements of about the last five minutes.
+    pub recent: Measurement,
+}
+
 impl Measurement {
+    /// Consecutive periods as one.
+    pub fn sum(periods: &[Self]) -> Self {
+        let total = |of: fn(&Self) -> u64| periods.iter().map(of).fold(0, u64::saturating_add);
+        let highest = |of: fn(&Self) -> Option<u64>| periods.iter().filter_map(of).max();
+        let replies = total(|it| it.replies);
+        let latency_sum_us = total(|it| it.latency_mean_us.unwrap_or(0).saturating_mul(it.replies));
+        Self {
+            from_unix_s: periods.first().map_or(0, |it| it.from_unix_s),
+            seconds: total(|it| it.seconds),
+            probes: total(|it| it.probes),
+            lost: total(|it| it.lost),
+            replies,
+            latency_min_us: periods.iter().filter_map(|it| it.latency_min_us).min(),
+            latency_mean_us: latency_sum_us.checked_div(replies),
+            latency_max_us: highest(|it| it.latency_max_us),
+            down_bytes: total(|it| it.down_bytes),
+            up_bytes: total(|it| it.up_bytes),
+            down_drops: total(|it| it.down_drops),
+            up_drops: total(|it| it.up_drops),
+            echoes: periods.last().and_then(|it| it.echoes),
+            lines: highest(|it| it.lines),
+            lossy_lines: highest(|it| it.lossy_lines),
+        }
+    }
+
     /// `None` without probes.
     pub fn loss_percent(&self) -> Option<f64> {
         (self.probes > 0).then(|| 100.0 * self.lost as f64 / self.probes as f64)

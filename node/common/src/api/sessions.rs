@@ -2,180 +2,184 @@
 
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::why::Diagnosis;
 
 /// The IPsec state of a tunnel on one node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct TunnelIpsec {
-    /// `required`, `routed`, or `conflict` if the node's configuration demands another mode than the tunnel has.
+    /// `required`, `routed`, or `conflict` if the node's configuration requires a different mode than the tunnel uses.
     pub mode: String,
-    /// The node cannot send to the tunnel's peer.
+    /// True if the node lacks the SA or route that it needs to send to the tunnel's peer.
     pub is_missing: bool,
-    /// The SA or interface, or what is missing.
+    /// Human-readable description of the SA or interface in use, or of what is missing.
     pub text: String,
 }
 
-/// `holdfast tunnels`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// An L2TP tunnel, as listed by `holdfast tunnels`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct TunnelInfo {
-    /// Our id.
+    /// Local tunnel ID.
     pub tunnel_id: u16,
-    /// The peer's id; 0 when not known yet.
+    /// Tunnel ID assigned by the peer; 0 if not yet known.
     pub peer_tunnel_id: u32,
-    /// The L2TP version: 2 or 3.
+    /// L2TP version: 2 or 3.
     pub version: u8,
-    /// `udp`, or `ip` for IP protocol 115. `peer` and `local` have the port 0 then.
+    /// `udp`, or `ip` for IP protocol 115. With `ip`, the port in `peer` and `local` is 0.
     pub transport: String,
-    /// In L2TPv3: `md5` or `sha1`, if control messages have a digest.
+    /// Digest algorithm of L2TPv3 control messages: `md5` or `sha1`. Absent if they carry no digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// Address and port of the LAC.
+    /// IP address and port of the peer, usually a LAC.
     pub peer: String,
-    /// Address and port that it dialled.
+    /// Local IP address and port of the tunnel, which the LAC connected to.
     pub local: String,
-    /// The LAC profile that applies.
+    /// Name of the `[[lac]]` profile that applies, unless `dialled` is true.
     pub profile: String,
-    /// We have opened it, to another LNS; `profile` is the name of a `[[forward]]` or `[[site]]` then.
+    /// True if Holdfast opened the tunnel to another LNS; `profile` then names a `[[forward]]` or `[[site]]`.
     pub dialled: bool,
-    /// The LAC's Host Name AVP, with unprintable bytes escaped.
+    /// The peer's Host Name AVP, with unprintable bytes escaped.
     pub host_name: String,
-    /// The LAC's Vendor Name AVP, with unprintable bytes escaped.
+    /// The peer's Vendor Name AVP, with unprintable bytes escaped.
     pub vendor_name: String,
     /// `half_open`, `established`, `closing` or `closed`.
     pub state: String,
-    /// The node that owns it.
+    /// ID of the node that owns the tunnel.
+    #[schema(value_type = u64)]
     pub owner: NodeId,
-    /// Sessions in it.
+    /// Number of sessions in the tunnel.
     pub sessions: u32,
-    /// Packet thread that carries its uplink.
+    /// Index of the packet thread that handles the tunnel's upstream traffic.
     pub shard: u32,
-    /// Next sequence number that we send.
+    /// Sequence number of the next control message to send (Ns).
     pub ns: u16,
-    /// Next sequence number that we expect.
+    /// Sequence number of the next control message expected from the peer (Nr).
     pub nr: u16,
-    /// Messages under way that the LAC allows.
+    /// The peer's receive window: the number of unacknowledged control messages that it allows.
     pub peer_window: u16,
-    /// Our messages that it has not acknowledged yet.
+    /// Number of control messages that the peer has not yet acknowledged.
     pub unacknowledged: u32,
-    /// Since it was created.
+    /// Time since the tunnel was created, in seconds.
     pub age_seconds: u64,
-    /// Only if it uses IPsec.
+    /// IPsec state of the tunnel. Present only if the tunnel uses IPsec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipsec: Option<TunnelIpsec>,
 }
 
-/// What an L2TPv3 session has negotiated.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The negotiated parameters of an L2TPv3 session.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct PseudowireInfo {
-    /// The 32-bit Session ID that this side has assigned.
+    /// Locally assigned 32-bit Session ID.
     pub local_session_id: u32,
-    /// As text, as a number or in hex.
+    /// Remote End ID, shown as text, as a number or in hexadecimal.
     pub remote_end_id: String,
-    /// Bytes of the cookie in data messages to the peer.
+    /// Length of the cookie in data messages sent to the peer, in bytes.
     pub cookie_bytes_down: u8,
-    /// The same from the peer.
+    /// Length of the cookie in data messages received from the peer, in bytes.
     pub cookie_bytes_up: u8,
-    /// Whether data messages to the peer have the default sublayer.
+    /// True if data messages sent to the peer carry the default L2-Specific Sublayer.
     pub sublayer: bool,
-    /// Whether they have sequence numbers.
+    /// True if data messages sent to the peer carry sequence numbers.
     pub sequencing: bool,
-    /// `false` while the peer reports its circuit as down or in standby.
+    /// False while the peer reports its circuit as down or in standby.
     pub circuit_active: bool,
 }
 
-/// `holdfast sessions`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// An L2TP session, as listed by `holdfast sessions`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct SessionInfo {
-    /// Our id of the tunnel.
+    /// Local ID of the session's tunnel.
     pub tunnel_id: u16,
-    /// Our id.
+    /// Local session ID.
     pub session_id: u16,
-    /// The peer's id.
+    /// Session ID assigned by the peer.
     pub peer_session_id: u32,
-    /// Only in L2TPv3.
+    /// Negotiated L2TPv3 parameters. Present only for L2TPv3 sessions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pseudowire: Option<PseudowireInfo>,
-    /// As authenticated, with unprintable bytes escaped; empty before.
+    /// Authenticated user name, with unprintable bytes escaped; empty before authentication.
     pub user: String,
-    /// The subscriber's; `None` before IPCP is open.
+    /// IPv4 address of the subscriber; null until IPCP is open.
     pub address: Option<String>,
-    /// The IPv6 prefix of the link; `None` before IPV6CP is open.
+    /// IPv6 prefix of the PPP link; null until IPV6CP is open, or if there is none.
     pub link_prefix: Option<String>,
-    /// The delegated one; `None` before IPV6CP is open.
+    /// IPv6 prefix delegated to the subscriber; null until IPV6CP is open, or if there is none.
     pub delegated_prefix: Option<String>,
-    /// `wait_connect`, `negotiating`, `open` or `forwarded`.
+    /// `wait_connect`, `negotiating`, `open`, or `forwarded` (switched to another LNS).
     pub state: String,
-    /// Calling Number AVP.
+    /// Calling Number AVP; empty if the LAC sent none.
     pub calling_number: String,
-    /// Called Number AVP.
+    /// Called Number AVP; empty if the LAC sent none.
     pub called_number: String,
-    /// Name of the accounting session; outlives takeovers.
+    /// RADIUS Acct-Session-Id of the session. It does not change on failover.
     pub acct_session_id: String,
-    /// `pap`, `chap-md5`, `ms-chap-v2`; empty before.
+    /// Authentication method: `pap`, `chap-md5` or `ms-chap-v2`; empty before authentication.
     pub auth_method: String,
-    /// Whether the session is encrypted with MPPE.
+    /// True if the session is encrypted with MPPE.
     #[serde(default)]
     pub mppe: bool,
-    /// Largest inner packet towards the subscriber, in bytes.
+    /// Size of the largest inner packet that can be sent to the subscriber, in bytes; 0 until PPP is open.
     pub mru: u16,
-    /// Policy to which the session is held; empty: none.
+    /// Name of the policy applied to the session; empty if there is none.
     pub policy: String,
-    /// The rate from the subscriber; 0: unlimited.
+    /// Rate limit for traffic from the subscriber (upstream), in bit/s; 0 means unlimited.
     pub rate_up_bits_per_second: u64,
-    /// The rate to the subscriber; 0: unlimited.
+    /// Rate limit for traffic to the subscriber (downstream), in bit/s; 0 means unlimited.
     pub rate_down_bits_per_second: u64,
-    /// Names of the session's filters, in the order in which they are asked.
+    /// Names of the session's filters, in order of evaluation.
     pub filters: Vec<String>,
-    /// Rules of its own, which RADIUS has brought along.
+    /// Per-session filter rules received from RADIUS.
     pub filter_rules: Vec<String>,
-    /// (Tx) Connect Speed AVP.
+    /// Downstream speed reported by the LAC in the (Tx) Connect Speed AVP, in bit/s.
     pub tx_bits_per_second: u64,
-    /// Rx Connect Speed AVP; 0 when as the other way.
+    /// Upstream speed from the Rx Connect Speed AVP, in bit/s; equals `tx_bits_per_second` if the LAC sent none.
     pub rx_bits_per_second: u64,
-    /// Since PPP opened; `None` before.
+    /// Time since PPP opened, in seconds; null until then.
     pub connected_seconds: Option<u64>,
-    /// Since the call arrived.
+    /// Time since the call arrived, in seconds.
     pub age_seconds: u64,
-    /// From the subscriber.
+    /// Packets received from the subscriber.
     pub rx_packets: u64,
-    /// From the subscriber, inner packets.
+    /// Bytes received from the subscriber, counting inner packets only.
     pub rx_octets: u64,
-    /// To the subscriber.
+    /// Packets sent to the subscriber.
     pub tx_packets: u64,
-    /// To the subscriber, inner packets.
+    /// Bytes sent to the subscriber, counting inner packets only.
     pub tx_octets: u64,
-    /// Either way.
+    /// Packets dropped, in both directions.
     pub drops: u64,
-    /// What the subscriber sends now, the mean of some seconds; `None`: not known yet.
+    /// Current throughput from the subscriber, in bit/s, averaged over a few seconds; null if not yet known.
     pub rx_rate_bits_per_second: Option<u64>,
-    /// The same for what the subscriber receives.
+    /// Current throughput to the subscriber, in bit/s, averaged over a few seconds; null if not yet known.
     pub tx_rate_bits_per_second: Option<u64>,
-    /// Where it was passed on to: the name of a `[[forward]]`, and the LNS's address; empty: it is served here.
+    /// For a switched session, the name of the `[[forward]]` and the address of the next LNS, such as `shops at
+    /// 192.0.2.7:1701`. Empty if the session terminates here.
     pub onward: String,
     /// The LAC's Host Name AVP, with unprintable bytes escaped.
     pub lac: String,
-    /// Address and port of the LAC.
+    /// IP address and port of the LAC.
     pub lac_address: String,
-    /// The node that owns the session.
+    /// ID of the node that owns the session.
+    #[schema(value_type = u64)]
     pub owner: NodeId,
-    /// Agent Circuit ID (RFC 5515).
+    /// Agent Circuit ID of the access line (RFC 5515); empty if the LAC sent none.
     pub circuit_id: String,
-    /// Agent Remote ID.
+    /// Agent Remote ID of the access line (RFC 5515); empty if the LAC sent none.
     pub remote_id: String,
-    /// Actual data rate of the access line to the subscriber (RFC 5515); 0: not sent.
+    /// Actual downstream data rate of the access line (RFC 5515), in bit/s; 0 if the LAC did not send it.
     pub line_down_bits_per_second: u64,
-    /// The same from the subscriber.
+    /// Actual upstream data rate of the access line (RFC 5515), in bit/s; 0 if the LAC did not send it.
     pub line_up_bits_per_second: u64,
-    /// The DNS servers that the subscriber was offered.
+    /// Addresses of the DNS servers offered to the subscriber.
     pub dns_servers: Vec<String>,
-    /// The `[[site]]` that the session was dialled for; empty for a subscriber.
+    /// Name of the `[[site]]` that the session was dialled for; empty for a subscriber.
     pub site: String,
-    /// Present in the answers to `why` and `session`.
+    /// Live diagnosis. Present only in the result of a `why` query or of a lookup of a single session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub diagnosis: Option<Diagnosis>,
 }

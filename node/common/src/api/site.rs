@@ -1,29 +1,31 @@
 //! What `holdfast sites` shows.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// A line of our own to another site.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of a site-to-site tunnel.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct SiteInfo {
-    /// Of the `[[site]]`.
+    /// Name of the `[[site]]` in the configuration.
     pub name: String,
-    /// `up`, `dialling`, `down`, or `called`: the far end has a line to us, and that does.
+    /// `up`, `dialling`, `down`, or `called` if the remote site has opened a tunnel to this side, which is used
+    /// instead.
     pub state: String,
-    /// The far end's address that is dialled, or was last.
+    /// Address and port of the remote site that is being dialled, or was dialled last; empty if there is none.
     pub endpoint: String,
-    /// Our address on the line; empty without one.
+    /// Local IP address on the link; empty if there is none.
     pub address: String,
-    /// The far end's.
+    /// IP address of the remote site on the link; empty if there is none.
     pub far_address: String,
-    /// The prefix that the far end has delegated to us.
+    /// IPv6 prefix that the remote site has delegated to this side; empty if there is none.
     pub prefix: String,
-    /// Since it is up.
+    /// Time since the link came up, in seconds; 0 while it is not up.
     pub age_seconds: u64,
-    /// Our ids, as in `holdfast session`; 0 while there is no session.
+    /// Local tunnel ID, as used by `holdfast session`; 0 while there is no session.
     pub tunnel_id: u16,
-    /// See `tunnel_id`.
+    /// Local session ID, as used by `holdfast session`; 0 while there is no session.
     pub session_id: u16,
-    /// Why the line was last lost, or did not come up.
+    /// Why the link last went down or failed to come up; empty if neither has happened.
     pub last_end: String,
 }

@@ -2,238 +2,244 @@
 
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::attribute::AttributeCount;
 use crate::metrics::{CounterRow, LimitRow};
 
-/// `holdfast status`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// The state of a node, as shown by `holdfast status`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct StatusReport {
-    /// Of the program.
+    /// Holdfast version that the node runs.
     pub version: String,
     /// Name of the node.
     pub node: String,
-    /// Raft id of the node.
+    /// Raft ID of the node.
+    #[schema(value_type = u64)]
     pub node_id: NodeId,
-    /// Process id.
+    /// Process ID of the daemon.
     pub pid: u32,
-    /// Since the process started.
+    /// Time since the process started, in seconds.
     pub uptime_seconds: u64,
-    /// Where the session table lives.
+    /// Directory in which the session table is stored.
     pub data_dir: String,
-    /// Addresses for L2TP.
+    /// Addresses on which the node listens for L2TP.
     pub listen: Vec<String>,
-    /// Packet threads.
+    /// Statistics of each packet thread.
     pub shards: Vec<ShardStatus>,
-    /// The session table.
+    /// Replication state of the session table.
     pub table: TableStatus,
-    /// The interface towards the core.
+    /// State of the TUN interface towards the core network.
     pub tun: TunStatus,
-    /// What the kernel forwards by itself, if it is to.
+    /// State of the XDP fast path, which forwards packets in the kernel. Absent if the fast path is not enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fast_path: Option<FastPathStatus>,
-    /// Only if this node uses IPsec.
+    /// IPsec state of the node. Present only if the node uses IPsec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipsec: Option<IpsecStatus>,
-    /// Tunnels by state.
+    /// Number of tunnels in each state.
     pub tunnels: Vec<StateCount>,
-    /// Sessions by state.
+    /// Number of sessions in each state.
     pub sessions: Vec<StateCount>,
-    /// Address pools.
+    /// Usage of each IPv4 address pool.
     pub pools: Vec<PoolStatus>,
-    /// Addresses in use that lie in no pool.
+    /// Number of addresses in use that belong to no pool.
     pub outside_pools: u64,
-    /// RADIUS servers.
+    /// State of each RADIUS server. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub radius: Vec<RadiusStatus>,
     /// RADIUS attributes that had no effect or caused a rejection.
     #[serde(default)]
     pub radius_attributes: Vec<AttributeCount>,
-    /// IPv6 of each pool.
+    /// Usage of the IPv6 prefixes of each pool.
     pub prefix_pools: Vec<PrefixPoolStatus>,
-    /// Every bound.
+    /// All limits, with their current usage.
     pub limits: Vec<LimitRow>,
-    /// Every counter, if asked for.
+    /// All counters. Present only if requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub counters: Vec<CounterRow>,
-    /// What an operator should look at, one sentence each.
+    /// Problems that need an operator's attention, one sentence each.
     pub warnings: Vec<String>,
+    /// The entries of `warnings` with their codes, plus problems of RADIUS servers and pools.
+    pub conditions: Vec<super::Condition>,
 }
 
-/// One packet thread.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Statistics of one packet thread (shard).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ShardStatus {
-    /// From 0.
+    /// Index of the thread, starting at 0.
     pub index: u32,
-    /// Tunnels whose uplink it carries.
+    /// Number of tunnels whose upstream traffic the thread handles.
     pub tunnels: u64,
-    /// Sessions in them.
+    /// Number of sessions in the thread's tunnels.
     pub sessions: u64,
-    /// From LACs.
+    /// Packets received from LACs.
     pub rx_packets: u64,
-    /// To LACs.
+    /// Packets sent to LACs.
     pub tx_packets: u64,
-    /// Either way.
+    /// Packets dropped, in both directions.
     pub drops: u64,
 }
 
-/// The replicated session table.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of the replicated session table on this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct TableStatus {
-    /// `leader`, `follower` or `candidate`.
+    /// Raft role of this node: `leader`, `follower` or `candidate`.
     pub role: String,
-    /// Raft id of the leader; 0 when there is none.
+    /// Raft ID of the leader; 0 if there is none.
+    #[schema(value_type = u64)]
     pub leader_id: NodeId,
-    /// Raft's term.
+    /// Current Raft term.
     pub term: u64,
-    /// Last entry known to be committed.
+    /// Index of the last log entry known to be committed.
     pub commit_index: u64,
-    /// Last entry applied.
+    /// Index of the last log entry applied to the table.
     pub applied_index: u64,
-    /// Entries of the log behind the last snapshot.
+    /// Size of the log entries written since the last snapshot, in bytes.
     pub log_octets: u64,
-    /// Size of the last snapshot.
+    /// Size of the last snapshot, in bytes.
     pub snapshot_octets: u64,
 }
 
-/// The TUN interface.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of the TUN interface.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct TunStatus {
     /// Name of the interface.
     pub name: String,
-    /// Whether it carries packets.
+    /// True if the interface can carry packets.
     pub up: bool,
-    /// For people: its state, or why there is none.
+    /// Human-readable state of the interface, or the reason why there is no interface.
     pub text: String,
 }
 
-/// The fast path.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of the XDP fast path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct FastPathStatus {
-    /// By which packets leave.
+    /// Interfaces through which the fast path sends packets.
     pub interfaces: Vec<String>,
-    /// Whether it works.
+    /// True if the fast path is active.
     pub on: bool,
-    /// For people: what it does, or why it does nothing.
+    /// Human-readable summary of the fast path's activity, or the reason why it is inactive.
     pub text: String,
-    /// That go this way.
+    /// Number of sessions that use the fast path.
     pub sessions: u64,
-    /// Forwarded since the start.
+    /// Packets forwarded by the fast path since it started.
     pub packets: u64,
-    /// How many in a hundred of all subscribers' packets these are.
+    /// Share of all subscriber packets that the fast path forwarded, in percent.
     pub percent: u64,
-    /// For how long it would go on if the process ended now.
+    /// How long the fast path would keep forwarding if the process exited now, in seconds.
     pub linger_s: u64,
-    /// The same for people, or why it would not; empty where it is not meant to.
+    /// Human-readable form of `linger_s`, or why forwarding would stop; empty if it is not meant to continue.
     pub keeper: String,
 }
 
-/// How many there are in a state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The number of tunnels or sessions in one state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StateCount {
-    /// As in [`TunnelInfo::state`] or [`SessionInfo::state`].
+    /// A value of the `state` field of a tunnel or session, such as `established` or `open`.
     pub state: String,
-    /// How many.
+    /// Number of tunnels or sessions in this state.
     pub count: u64,
 }
 
-/// One address pool.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Usage of one IPv4 address pool.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct PoolStatus {
-    /// As configured.
+    /// Configured name of the pool.
     pub name: String,
-    /// As configured.
+    /// Configured prefixes of the pool.
     pub prefixes: Vec<String>,
-    /// Our own address in these sessions.
+    /// Local address of the LNS in sessions that use this pool.
     pub gateway: String,
-    /// Addresses that subscribers may have.
+    /// Number of addresses that can be assigned to subscribers.
     pub size: u64,
-    /// In sessions, proposals under way included.
+    /// Number of addresses assigned to sessions, including assignments that are not yet committed.
     pub in_use: u64,
-    /// Released less than 30 s ago.
+    /// Number of addresses in hold-down: released less than 30 seconds ago.
     pub resting: u64,
-    /// Kept for users with a fixed address.
+    /// Number of addresses reserved for users with a fixed address.
     pub fixed: u64,
-    /// Rejections because none was free.
+    /// Number of rejections because no address was free.
     pub exhausted: u64,
-    /// Nobody gets a new address from it.
+    /// True if the pool is draining: it assigns no new addresses.
     pub draining: bool,
-    /// In use, of prefixes that a reload has taken from the pool since the process started.
+    /// Number of addresses still in use from prefixes that a reload removed from the pool since the process started.
     pub leaving: u64,
 }
 
-/// One RADIUS server for one purpose, as this node finds it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of one RADIUS server for one purpose (access or accounting), as seen by this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct RadiusStatus {
-    /// Of its group.
+    /// Name of the server group.
     pub group: String,
-    /// Address and port.
+    /// IP address and port of the server.
     pub address: String,
     /// `access` or `accounting`.
     pub purpose: String,
     /// `alive`, `suspect`, `dead` or `on trial`.
     pub state: String,
-    /// Requests and probes under way.
+    /// Number of requests and probes that await a reply.
     pub outstanding: u64,
-    /// Packets for the first time.
+    /// Packets sent, excluding retransmissions.
     pub sent: u64,
-    /// Packets again.
+    /// Packets retransmitted.
     pub retransmitted: u64,
-    /// Access-Accepts and Accounting-Responses.
+    /// Access-Accept and Accounting-Response packets received.
     pub accepted: u64,
-    /// Access-Rejects and Challenges.
+    /// Access-Reject and Access-Challenge packets received.
     pub rejected: u64,
-    /// Waits in vain.
+    /// Number of times that the wait for a reply timed out.
     pub timeouts: u64,
-    /// Replies dropped.
+    /// Replies dropped because they failed verification or matched no request.
     pub dropped: u64,
     /// Status-Server packets sent.
     pub probes: u64,
-    /// From the last transmission to the newest reply.
+    /// Response time of the latest reply, measured from the last transmission of its request, in microseconds.
     pub last_wait_us: u64,
 }
 
-/// What a pool hands out of IPv6 for one use.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Usage of a pool's IPv6 prefixes of one kind: link prefixes or delegated prefixes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct PrefixPoolStatus {
     /// Name of the pool.
     pub pool: String,
-    /// Delegated by DHCPv6; otherwise for the link.
+    /// True for prefixes delegated by DHCPv6; false for link prefixes.
     pub delegated: bool,
-    /// As configured.
+    /// Configured ranges from which prefixes are assigned.
     pub prefixes: Vec<String>,
-    /// Length of a prefix that is handed out.
+    /// Length of each assigned prefix, in bits.
     pub length: u8,
-    /// Prefixes that subscribers may have.
+    /// Number of prefixes that can be assigned to subscribers.
     pub size: u64,
-    /// In sessions, proposals under way included.
+    /// Number of prefixes assigned to sessions, including assignments that are not yet committed.
     pub in_use: u64,
-    /// Released less than 30 s ago.
+    /// Number of prefixes in hold-down: released less than 30 seconds ago.
     pub resting: u64,
-    /// Sessions that got none because none was free.
+    /// Number of sessions that got no prefix because none was free.
     pub exhausted: u64,
 }
 
 /// The IPsec state of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct IpsecStatus {
-    /// The tunnels of the whole cluster that use IPsec.
+    /// Number of tunnels in the whole cluster that use IPsec.
     pub tunnels: u64,
-    /// Those for which this node should have an SA or a route, and has none.
+    /// Number of IPsec tunnels for which this node needs an SA or a route but has none.
     pub tunnels_without_sa: u64,
-    /// The usable transport-mode SAs of this node.
+    /// Number of usable transport-mode SAs on this node.
     pub associations: u64,
-    /// The interfaces for routed mode.
+    /// Interfaces used for routed mode.
     pub interfaces: Vec<String>,
-    /// In a cluster, the node that announces `[ipsec] addresses`.
+    /// ID of the cluster node that announces `[ipsec] addresses`; null if there is none or no cluster.
+    #[schema(value_type = Option<u64>)]
     pub holder: Option<NodeId>,
 }

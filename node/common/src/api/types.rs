@@ -10,6 +10,7 @@ use std::str::FromStr;
 use holdfast_cluster::NodeId;
 use holdfast_protocol::{SessionId, TunnelId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use utoipa::ToSchema;
 
 use super::cluster::{ClusterOrder, ClusterStatus};
 use super::holder::HolderReport;
@@ -36,98 +37,102 @@ pub struct Envelope {
     pub request: Request,
 }
 
-/// What an operator can ask for.
+/// A request from an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "request", rename_all = "snake_case")]
 pub enum Request {
-    /// Answered by [`Reply::Status`].
+    /// Gets the state of the node. Answered by [`Reply::Status`].
     Status {
-        /// Whether every counter is wanted.
+        /// Whether to include all counters.
         #[serde(default)]
         counters: bool,
     },
-    /// Answered by a [`Reply::Tunnel`] each.
+    /// Lists the tunnels. Answered by one [`Reply::Tunnel`] per tunnel.
     Tunnels,
-    /// Answered by a [`Reply::Site`] each.
+    /// Lists the site-to-site tunnels. Answered by one [`Reply::Site`] per site.
     Sites,
-    /// The Ethernet pseudowires.
+    /// Lists the Ethernet pseudowires. Answered by one [`Reply::Pseudowire`] per pseudowire.
     Pseudowires,
-    /// Answered by a [`Reply::Session`] each.
+    /// Lists the sessions. Answered by one [`Reply::Session`] per session.
     Sessions {
-        /// Only those of this user.
+        /// If set, only this user's sessions are listed.
         #[serde(default)]
         user: Option<String>,
     },
-    /// Answered by a [`Reply::Session`] each.
+    /// Searches the current sessions. Answered by one [`Reply::Session`] per match.
     Find {
-        /// A name, part of one, a calling number, an address, a network or a LAC; or one session by its ids.
+        /// A full or partial user name, a calling number, an address, a network, a LAC, or the IDs of one session.
         who: String,
     },
-    /// Answered by [`Reply::Why`].
+    /// Explains the state of the matching subscribers. Answered by [`Reply::Why`].
     Why {
-        /// A name, part of one, a calling number, an address or a LAC.
+        /// A full or partial user name, a calling number, an address or a LAC.
         who: String,
-        /// All that is known, of that very name or number.
+        /// Whether to export everything known about exactly this name or number.
         #[serde(default)]
         all: bool,
     },
-    /// Answered by [`Reply::Holder`].
+    /// Finds the subscribers that held an address at a given time. Answered by [`Reply::Holder`].
     Holder {
+        /// The address to look up.
         address: std::net::IpAddr,
-        /// Seconds since 1970.
+        /// The time to look up, in Unix seconds.
         at_unix_s: u64,
     },
-    /// Answered by [`Reply::Series`].
+    /// Gets the measurements of a line or a LAC over time. Answered by [`Reply::Series`].
     Series {
+        /// The line or LAC.
         of: Subject,
-        /// How far back it goes. The bins are hourly if the fine ones are not kept for so long.
+        /// How far back the series goes, in seconds. Bins are hourly if 100-second bins are not kept that long.
         seconds: u64,
     },
-    /// Answered by a [`Reply::Lac`] each.
+    /// Lists the connected LACs. Answered by one [`Reply::Lac`] per LAC.
     Lacs,
-    /// Answered by a [`Reply::Traced`] for each thing that is said, and by one without a text now and then.
+    /// Starts a trace. Answered by one [`Reply::Traced`] per event, and periodically by one without text as a
+    /// keepalive.
     Trace {
-        /// As in `Why`.
+        /// What to trace: a search text as in [`Request::Why`].
         who: String,
-        /// For how long, an hour at most.
+        /// Duration of the trace, in seconds; at most one hour.
         seconds: u64,
-        /// Why the operator has to see the subscriber's own packets, too; empty: he does not.
+        /// The operator's reason for also capturing the subscriber's data packets; if empty, they are not captured.
         #[serde(default)]
         packets: String,
     },
-    /// Deletes what is kept of a user's calls, at all members that answer. Answered by [`Reply::Forgotten`].
+    /// Deletes a user's call history on all reachable members. Answered by [`Reply::Forgotten`].
     Forget {
-        /// His whole name.
+        /// The full user name.
         user: String,
     },
-    /// Answered by [`Reply::Disconnected`].
+    /// Disconnects a tunnel or a session. Answered by [`Reply::Disconnected`].
     Disconnect {
         /// A tunnel with all its sessions, or one session.
         id: Target,
     },
-    /// Answered by [`Reply::ShuttingDown`], after which the process ends.
+    /// Stops the daemon. Answered by [`Reply::ShuttingDown`], after which the process exits.
     Shutdown {
-        /// Whether sessions are ended properly, rather than kept for the next start.
+        /// Whether to disconnect the sessions cleanly instead of keeping them for the next start.
         disconnect: bool,
     },
-    /// Answered by [`Reply::Reloaded`].
+    /// Reloads the configuration. Answered by [`Reply::Reloaded`].
     Reload,
-    /// Answered by [`Reply::Cluster`].
+    /// Runs a cluster command. Answered by [`Reply::Cluster`].
     Cluster {
-        /// What to do first.
+        /// The command to run before the cluster status is reported.
         order: ClusterOrder,
     },
-    /// Have no member take a certificate any more. Answered by [`Reply::Cluster`].
+    /// Revokes a node certificate on all members. Answered by [`Reply::Cluster`].
     Revoke {
-        /// Its SHA-256, 64 hexadecimal digits.
+        /// SHA-256 fingerprint of the certificate, as 64 hexadecimal digits.
         certificate: String,
-        /// For which member it was made; 0: not known.
+        /// The member that the certificate was issued for; 0 if unknown.
         #[serde(default)]
         node: NodeId,
     },
-    /// Answered by [`Reply::Injected`]; for tests. Refused by a process that was not started for fault injection.
+    /// Injects a fault, for tests. Answered by [`Reply::Injected`]. Refused unless the process was started with fault
+    /// injection enabled.
     Inject {
-        /// What goes wrong.
+        /// The fault to inject.
         fault: Fault,
     },
 }
@@ -144,120 +149,126 @@ pub enum Fault {
     ForgetAddress(Ipv4Addr),
 }
 
-/// One line from the server. Each answer ends with `End` or `Error`, so one connection may carry several requests.
+/// One line from the server. Each response ends with `End` or `Error`, so one connection can carry several requests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reply {
-    /// To [`Request::Status`].
+    /// The response to [`Request::Status`].
     Status(Box<StatusReport>),
-    /// One of [`Request::Tunnels`].
+    /// One item of the response to [`Request::Tunnels`].
     Tunnel(Box<TunnelInfo>),
-    /// One of [`Request::Sites`].
+    /// One item of the response to [`Request::Sites`].
     Site(Box<SiteInfo>),
-    /// One of [`Request::Pseudowires`].
+    /// One item of the response to [`Request::Pseudowires`].
     Pseudowire(Box<EthernetInfo>),
-    /// One of [`Request::Sessions`].
+    /// One item of the response to [`Request::Sessions`] or [`Request::Find`].
     Session(Box<SessionInfo>),
-    /// To [`Request::Why`].
+    /// The response to [`Request::Why`].
     Why(Box<WhyReport>),
-    /// To [`Request::Holder`].
+    /// The response to [`Request::Holder`].
     Holder(Box<HolderReport>),
-    /// To [`Request::Series`].
+    /// The response to [`Request::Series`].
     Series(Box<SeriesReport>),
-    /// One of [`Request::Lacs`].
+    /// One item of the response to [`Request::Lacs`].
     Lac(Box<LacInfo>),
-    /// One of [`Request::Trace`].
+    /// One item of the response to [`Request::Trace`].
     Traced(Box<TraceLine>),
-    /// To [`Request::Forget`].
+    /// The response to [`Request::Forget`].
     Forgotten {
-        /// Calls that this node had.
+        /// Number of calls deleted from this node's history.
         calls: u64,
-        /// Sessions of his that are there now; they are noted when they end.
+        /// Number of the user's current sessions. They are added to the history when they end.
         sessions: u64,
-        /// Members that were not reached.
+        /// Members that could not be reached.
         missing: Vec<NodeId>,
     },
-    /// To [`Request::Disconnect`].
+    /// The response to [`Request::Disconnect`].
     Disconnected {
-        /// Sessions that are being ended.
+        /// Number of sessions being disconnected.
         sessions: u64,
     },
-    /// To [`Request::Shutdown`].
+    /// The response to [`Request::Shutdown`].
     ShuttingDown {
-        /// Sessions that are being ended, or kept.
+        /// Number of sessions being disconnected, or kept for the next start.
         sessions: u64,
     },
-    /// To [`Request::Reload`].
+    /// The response to [`Request::Reload`].
     Reloaded(ReloadReport),
-    /// To [`Request::Cluster`].
+    /// The response to [`Request::Cluster`] or [`Request::Revoke`].
     Cluster(Box<ClusterStatus>),
-    /// To [`Request::Inject`].
+    /// The response to [`Request::Inject`].
     Injected,
-    /// Nothing more comes.
+    /// Ends a successful response.
     End {
-        /// Replies before this one.
+        /// Number of replies that preceded this one.
         count: u64,
     },
-    /// Nothing more comes, for this reason.
+    /// Ends a response with an error.
     Error(ApiError),
 }
 
-/// Why a request failed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+/// The reason why a request failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, ToSchema)]
 #[error("{message}")]
 pub struct ApiError {
-    /// For programs.
+    /// Machine-readable error code.
     pub code: ErrorCode,
-    /// For people: what, and where possible what to do.
+    /// Human-readable description of the error and, where possible, how to fix it.
     pub message: String,
 }
 
-/// Kinds of [`ApiError`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Machine-readable category of an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorCode {
-    /// The request is not understood.
+    /// The request is malformed or invalid.
     BadRequest,
-    /// The tunnel or session does not exist.
+    /// The requested object, such as a tunnel or session, does not exist.
     NotFound,
-    /// The process was not started for this.
+    /// The operation is not permitted, for example because the process was not started with it enabled.
     NotAllowed,
-    /// The configuration has mistakes; nothing changed.
+    /// The configuration has errors; nothing was changed.
     Configuration,
-    /// It will be allowed by itself.
+    /// The operation is not allowed yet, but will be without operator action. Retry later.
     NotYet,
-    /// Not now: starting, shutting down, too many connections.
+    /// The node is temporarily unavailable: it is starting, is shutting down or has too many connections.
     Unavailable,
-    /// Our own fault.
+    /// An internal error occurred in Holdfast.
     Internal,
+    /// HTTP only: the token or login is missing or invalid.
+    Unauthenticated,
+    /// HTTP only: the client has sent too many requests or wrong passwords.
+    RateLimited,
+    /// HTTP only: the request exceeds the size limit.
+    TooLarge,
 }
 
-/// What `disconnect` names: `TUNNEL` or `TUNNEL/SESSION`, by our own ids.
+/// A tunnel or a session, as given to `disconnect`: `TUNNEL` or `TUNNEL/SESSION`, using local IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
-    /// With all its sessions.
+    /// A tunnel with all its sessions.
     Tunnel(TunnelId),
     /// One session.
     Session(TunnelId, SessionId),
 }
 
-/// A part of a long list, so that no list is ever held or written whole.
+/// One page of a long list, so that the full list is never held in memory or written at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// In the order of their ids; may be empty.
+    /// The items, ordered by ID; may be empty.
     pub items: Vec<T>,
-    /// Where the next page begins: just after this one. `None` when nothing is left.
+    /// The cursor for the next page, which starts just after this ID. `None` on the last page.
     pub after: Option<Target>,
 }
 
-/// `holdfast reload`, or SIGHUP.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of a configuration reload by `holdfast reload` or SIGHUP.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReloadReport {
-    /// What took effect, one sentence each.
+    /// Changes that took effect, one sentence each.
     pub applied: Vec<String>,
-    /// What waits for the next start, one sentence each.
+    /// Changes that take effect only after a restart, one sentence each.
     pub needs_restart: Vec<String>,
-    /// What is allowed and hardly meant, one sentence each.
+    /// Settings that are valid but probably unintended, one sentence each.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
@@ -269,6 +280,16 @@ impl ApiError {
             code,
             message: message.into(),
         }
+    }
+}
+
+impl Target {
+    /// A session by the IDs in a report. `None` if one of them is 0.
+    pub fn session(tunnel_id: u16, session_id: u16) -> Option<Self> {
+        Some(Self::Session(
+            TunnelId::new(tunnel_id)?,
+            SessionId::new(session_id)?,
+        ))
     }
 }
 

@@ -1,214 +1,219 @@
 //! The reports for `holdfast why` and `holdfast trace`.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::site::SiteInfo;
 use super::types::SessionInfo;
 
-/// All that is known about the subscribers who best match a search text.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// Everything known about the subscribers that best match a search text.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct WhyReport {
-    /// The node's clock, in seconds since 1970.
+    /// Current time on the responding node, in Unix seconds.
     pub now_unix_s: u64,
-    /// The subscribers who match, those online first; at most 20.
+    /// Matching subscribers, online ones first; at most 20.
     pub subscribers: Vec<Subscriber>,
-    /// How many match.
+    /// Total number of matching subscribers.
     pub subscribers_total: u64,
-    /// Whether that number is only a lower bound.
+    /// True if `subscribers_total` is only a lower bound.
     pub subscribers_more: bool,
-    /// The `[[site]]` that has this name.
+    /// The `[[site]]` whose name matches the search text; null if there is none.
     pub site: Option<SiteInfo>,
-    /// The `[[pseudowire]]` with this name.
+    /// The `[[pseudowire]]` whose name matches the search text; null if there is none.
     pub pseudowire: Option<super::EthernetInfo>,
-    /// A call from the newest call's line that is negotiating now and has sent no user name yet.
+    /// A session on the line of the latest call that is negotiating and has sent no user name yet; null if none.
     pub unnamed_session: Option<SessionInfo>,
-    /// A later call from that line that ended without a user name.
+    /// A later call on the line of the latest call that ended without a user name; null if there is none.
     pub unnamed_call: Option<PastCall>,
-    /// The current sessions; at most 20.
+    /// Current sessions that match; at most 20, except in an export.
     pub sessions: Vec<SessionInfo>,
-    /// How many there are.
+    /// Total number of current sessions that match.
     pub sessions_total: u64,
-    /// Sessions of the newest call's user that do not fit what was asked, such as on another line.
+    /// Sessions of the latest call's user that do not match the search, for example on another line.
     pub elsewhere: Vec<SessionInfo>,
-    /// The calls that have ended, newest first; at most 20.
+    /// Matching calls that have ended, newest first; at most 20, except in an export.
     pub past: Vec<PastCall>,
-    /// How many more are known.
+    /// Number of further ended calls that match but are not listed in `past`.
     pub past_more: u64,
-    /// How many lines of the newest one's LAC were lost for the same reason within a minute of it, itself among them.
+    /// Number of lines on the latest call's LAC that disconnected for the same reason within a minute of that call,
+    /// including its own line.
     pub together: u64,
-    /// Since when anything is known of anybody.
+    /// Start of the call history for all subscribers, in Unix seconds; null if the history is empty.
     pub since_unix_s: Option<u64>,
-    /// LACs whose calls were turned away within the last hour, the newest first.
+    /// Refused attempts of LACs within the last hour, newest first.
     pub turned_away: Vec<PastCall>,
-    /// What keeps this node from doing its whole work, one sentence each.
+    /// Problems that impair this node or the nodes that serve the listed sessions, one sentence each.
     pub hindrances: Vec<String>,
-    /// Only in an export: the series of the user's lines, fine and hourly.
+    /// Time series of the user's lines, in 100-second and hourly bins. Present only in an export.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub series: Vec<super::SeriesReport>,
-    /// Whether the user has more lines than that.
+    /// True if the user has more lines than `series` includes; absent otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub series_more: bool,
 }
 
-/// One of the subscribers who match.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A subscriber that matches the search text.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Subscriber {
-    /// Empty if no call sent one.
+    /// User name; empty if no call sent one.
     pub user: String,
-    /// The `[[site]]`, if it is one.
+    /// Name of the `[[site]]` if the match is a site-to-site tunnel; empty otherwise.
     pub site: String,
-    /// Calling Number AVP.
+    /// Calling Number AVP; empty if the LAC sent none.
     pub calling_number: String,
-    /// Agent Circuit ID.
+    /// Agent Circuit ID of the access line (RFC 5515); empty if the LAC sent none.
     pub circuit_id: String,
-    /// Agent Remote ID.
+    /// Agent Remote ID of the access line (RFC 5515); empty if the LAC sent none.
     pub remote_id: String,
     /// `online`, `connecting` or `offline`.
     pub state: String,
-    /// When the last call ended, if the subscriber is offline.
+    /// Time at which the last call ended, in Unix seconds; null unless the subscriber is offline.
     pub over_unix_s: Option<u64>,
-    /// Why it ended.
+    /// Human-readable reason why the last call ended; empty unless the subscriber is offline.
     pub cause: String,
 }
 
-/// What the nodes observe about a session right now. Only `why` and `session` collect it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Live observations of a session from all nodes. Collected only for a `why` query or a lookup of a single session.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Diagnosis {
-    /// How far a call that is not online has come: `wait_connect`, `lcp`, `authentication`, `held`, `radius`, `ncp`, `switching` or
-    /// `terminating`. Empty if it is online, or if its node did not answer.
+    /// Setup phase of a call that is not online: `wait_connect`, `lcp`, `authentication`, `held`, `radius`, `ncp`,
+    /// `switching` or `terminating`. Empty if the session is online or its node did not respond.
     pub phase: String,
-    /// What is already known to be wrong with such a call.
+    /// Known reason why a call that is not online will fail; null if there is none.
     pub problem: Option<Problem>,
-    /// Dropped packets by reason, summed over all nodes; the largest count first.
+    /// Dropped packets by reason, summed over all nodes, largest count first.
     pub dropped: Vec<DropCount>,
-    /// Whether packets for the subscriber are being delayed by the rate limit.
+    /// True if the rate limit is currently delaying packets to the subscriber.
     pub is_shaped: bool,
-    /// Control messages that the LAC is overdue to acknowledge.
+    /// Number of control messages whose acknowledgement from the LAC is overdue.
     pub unacknowledged: u32,
-    /// The same for the next LNS of a switched session.
+    /// For a switched session, the number of control messages whose acknowledgement from the next LNS is overdue.
     pub unacknowledged_by_next_lns: u32,
-    /// The IPsec state of the session's tunnel on its owner, if it uses IPsec.
+    /// IPsec state of the session's tunnel on the node that owns it. Present only if the tunnel uses IPsec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipsec: Option<super::TunnelIpsec>,
-    /// The same for the tunnel to the next LNS of a switched session.
+    /// For a switched session, the IPsec state of the tunnel to the next LNS. Present only if that tunnel uses IPsec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipsec_to_next_lns: Option<super::TunnelIpsec>,
-    /// Whether the session is online with IPv6 only, although it has an IPv4 address.
+    /// True if the session is online with IPv6 only, although it has an IPv4 address.
     pub is_ipcp_down: bool,
-    /// The filters that have a portal.
+    /// Names of the session's filters that have a captive portal.
     pub portals: Vec<String>,
-    /// The filters that deny everything they do not explicitly permit.
+    /// Names of the session's filters that deny all traffic that they do not explicitly permit.
     pub denying_by_default: Vec<String>,
-    /// A filter that the configuration does not have, so that nothing passes.
+    /// Name of a session filter that is missing from the configuration, which blocks all traffic; empty if none.
     pub unknown_filter: String,
-    /// The nodes that did not answer; their observations are missing.
+    /// IDs of the nodes that did not respond. Their observations are missing.
     pub missing_nodes: Vec<u64>,
-    /// The loss and latency of the line, if any of it was measured.
+    /// Loss and latency of the line. Absent if nothing was measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quality: Option<Box<super::LineQuality>>,
 }
 
-/// Why a call that is still there will fail.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The reason why a call that is still in progress will fail.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Problem {
-    /// As [`PastCall::cause`].
+    /// Human-readable cause of the failure.
     pub cause: String,
-    /// As [`PastCall::side_text`].
+    /// Human-readable description of where to look for the fault.
     pub side_text: String,
-    /// As [`PastCall::remedy`].
+    /// Suggested action; may be empty.
     pub remedy: String,
 }
 
 /// The packets of a session that were dropped for one reason.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct DropCount {
-    /// As in the metric `shard_drops_total`; `unknown` if the process that counted them is gone or did not answer.
+    /// Drop reason, as in the metric `shard_drops_total`; `unknown` if the process that counted the packets has exited
+    /// or did not respond.
     pub reason: String,
-    /// How many.
+    /// Number of packets dropped.
     pub packets: u64,
-    /// About how long ago the last one was dropped; `None`: not known.
+    /// Approximate time since the last drop, in seconds; null if unknown.
     pub last_seconds_ago: Option<u64>,
 }
 
 /// A call that has ended, whether or not it was ever online.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct PastCall {
-    /// When it was over.
+    /// Time at which the call ended, in Unix seconds.
     pub over_unix_s: u64,
-    /// Since the call arrived.
+    /// Time from the arrival of the call to its end, in seconds.
     pub lasted_seconds: u64,
-    /// How long the subscriber was online; `None`: never.
+    /// Time for which the subscriber was online, in seconds; null if the call never came online.
     pub online_seconds: Option<u64>,
-    /// As the peer sent it: see [`crate::names::text`].
+    /// User name as sent by the peer. NUL, bytes that are not valid UTF-8, and a backslash that would be read as the
+    /// start of an escape are escaped in the form `\x{fc}`.
     pub user: String,
-    /// Calling Number AVP.
+    /// Calling Number AVP; empty if the LAC sent none.
     pub calling_number: String,
-    /// Agent Circuit ID.
+    /// Agent Circuit ID of the access line (RFC 5515); empty if the LAC sent none.
     pub circuit_id: String,
-    /// Agent Remote ID.
+    /// Agent Remote ID of the access line (RFC 5515); empty if the LAC sent none.
     pub remote_id: String,
-    /// The `[[site]]` that the call was dialled for.
+    /// Name of the `[[site]]` that the call was dialled for; empty for a subscriber.
     pub site: String,
-    /// As the LAC calls itself.
+    /// Host name that the LAC reported.
     pub lac: String,
-    /// Where it is.
+    /// IP address of the LAC; empty if unknown.
     pub lac_address: String,
-    /// The subscriber's.
+    /// IPv4 address of the subscriber; null if there was none.
     pub address: Option<String>,
-    /// The IPv6 prefix of the link.
+    /// IPv6 prefix of the PPP link; null if there was none.
     pub link_prefix: Option<String>,
-    /// The delegated one.
+    /// IPv6 prefix delegated to the subscriber; null if there was none.
     pub delegated_prefix: Option<String>,
-    /// From the subscriber, as far as it was known at once.
+    /// Bytes received from the subscriber, as known when the call ended.
     pub rx_octets: u64,
-    /// To the subscriber.
+    /// Bytes sent to the subscriber, as known when the call ended.
     pub tx_octets: u64,
-    /// Octets of the largest packet to the subscriber, as negotiated.
+    /// Negotiated size of the largest packet to the subscriber, in bytes.
     pub mru: u32,
-    /// The policy that applied.
+    /// Name of the policy that applied; empty if there was none.
     pub policy: String,
-    /// Name of the accounting session.
+    /// RADIUS Acct-Session-Id of the session.
     pub acct_session_id: String,
-    /// For programs, such as `wrong_password`.
+    /// Machine-readable reason why the call ended, such as `wrong_password`.
     pub why: String,
-    /// In words.
+    /// Human-readable reason why the call ended.
     pub cause: String,
-    /// Where to look, for programs: `nowhere`, `router`, `line`, `carrier`, `account` or `provider`.
+    /// Where to look for the fault: `nowhere` (no fault), `router` (the CPE), `line`, `carrier`, `account`,
+    /// `provider`, `next_lns` (of a switched session) or `far_end` (of a site-to-site tunnel).
     pub side: String,
-    /// The same in words.
+    /// Human-readable form of `side`.
     pub side_text: String,
-    /// What to do; may be empty.
+    /// Suggested action; may be empty.
     pub remedy: String,
 }
 
-/// One thing that was said or done while somebody is traced. No secret is in it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// One message or event in a trace. It contains no secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct TraceLine {
-    /// Microseconds since 1970.
+    /// Time of the event, in microseconds since the Unix epoch.
     pub at_unix_us: u64,
-    /// The node that heard or did it.
+    /// ID of the node that recorded the event.
     pub node: u64,
-    /// Our ids; 0: of the tunnel as a whole.
+    /// Local tunnel ID.
     pub tunnel_id: u16,
-    /// See there.
+    /// Local session ID; 0 if the event concerns the tunnel as a whole.
     pub session_id: u16,
-    /// User, calling number or LAC, as far as known then.
+    /// User name, calling number or LAC, as far as known at the time of the event.
     pub who: String,
-    /// In words; empty: nothing, the trace goes on.
+    /// Human-readable description of the event; empty in a keepalive, which only shows that the trace is running.
     pub text: String,
-    /// It came from the LAC; otherwise we sent or did it.
+    /// True if the message came from the LAC; false for a message sent or an action taken by Holdfast.
     pub came: bool,
-    /// The L2TP datagram in hexadecimal digits, with nothing in place of secrets; empty: there was none.
+    /// The L2TP datagram in hexadecimal, with secrets blanked out; empty if the event has no datagram.
     pub datagram: String,
-    /// Its ends, address and port.
+    /// IP address and port of the LAC's end of the datagram.
     pub lac: String,
-    /// See there.
+    /// IP address and port of the local end of the datagram.
     pub local: String,
 }

@@ -41,17 +41,19 @@ const MOVED: [(&str, &str); 7] = [
     ("holdfast::server", "holdfast::watchers"),
 ];
 
+/// The audit log of the console and the HTTP API, which no level turns off.
+const WEB_AUDIT: &str = "holdfast::web::audit";
+
 /// Applies `[log] level` to public targets.
 #[derive(Debug)]
 pub(super) struct Filter(Targets);
 
 impl Filter {
     pub(super) fn new(level: &str) -> Self {
-        Self(
-            with_moved_targets(level)
-                .parse()
-                .expect("the configuration checked it"),
-        )
+        let targets: Targets = with_moved_targets(level)
+            .parse()
+            .expect("the configuration checked it");
+        Self(targets.with_target(WEB_AUDIT, Level::INFO))
     }
 
     fn allows(&self, path: &str, level: &Level) -> bool {

@@ -27,6 +27,10 @@ pub struct Who {
     number: Option<Vec<u8>>,
     /// Set if it is an address or a network.
     net: Option<IpNet>,
+    /// See [`Self::exactly`].
+    is_exact: bool,
+    /// If set, only calls on the line with this ID match.
+    line: Option<Vec<u8>>,
 }
 
 /// How well a search text matches, from worst to best. A search shows only its best matches.
@@ -136,13 +140,33 @@ impl str::FromStr for Who {
                 .or_else(|_| text.parse())
                 .ok(),
             name,
+            is_exact: false,
+            line: None,
         })
     }
 }
 
 impl Who {
+    /// The same text where it names a subscriber, instead of searching for one: a part of another name does not match.
+    pub fn exactly(self, line: Option<Vec<u8>>) -> Self {
+        let is_exact = true;
+        Self {
+            is_exact,
+            line,
+            ..self
+        }
+    }
+
     /// How well a call matches; `None`: not at all. Letter case is ignored.
     pub fn matches(&self, call: &Identity<'_>) -> Option<Match> {
+        let is_on_line = self
+            .line
+            .as_ref()
+            .is_none_or(|line| call.line.all().contains(&&line[..]));
+        is_on_line.then(|| self.rate(call)).flatten()
+    }
+
+    fn rate(&self, call: &Identity<'_>) -> Option<Match> {
         let names = [call.user, call.site.as_bytes()];
         if names.iter().any(|name| is_same_user(&self.name, name)) {
             return Some(Match::Name);
@@ -158,6 +182,7 @@ impl Who {
         }
         match () {
             () if is_whole => Some(Match::Whole),
+            () if self.is_exact => None,
             () if self.has_number(&numbers, is_same_number) => Some(Match::Number),
             () if texts.iter().any(|text| self.is_part_of(text)) => Some(Match::Part),
             () => self.has_number(&numbers, contains).then_some(Match::Part),

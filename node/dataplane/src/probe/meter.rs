@@ -7,6 +7,8 @@ use crate::{DropReason, SessionTotals};
 
 /// The number of replies shares a word with the sum of their round-trip times, so that the two always agree.
 const REPLY: u64 = 1 << 44;
+/// The time after which a reading has about a third of its weight in the trend, in seconds.
+const TREND_S: f32 = 200.0;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -20,6 +22,8 @@ pub struct Meter {
     echoes: AtomicU8,
     /// The session's traffic totals at the last reading.
     traffic: [AtomicU64; 6],
+    /// The probes, losses, replies and round-trip times of past readings as `f32`, with less weight the older they are.
+    trend: [AtomicU32; 4],
 }
 
 /// What has happened since the last reading. Arrays have the downstream direction first.
@@ -53,6 +57,31 @@ impl Meter {
             Relaxed,
         );
         self.echoes.store(echoes as u8, Relaxed);
+    }
+
+    /// Adds a reading that covers so many seconds to the trend. Only the thread that takes the results may call this.
+    pub fn remember(&self, reading: &Reading, seconds: u64) {
+        let weight = TREND_S / (TREND_S + seconds as f32);
+        let new = [
+            reading.probes,
+            reading.lost,
+            reading.replies,
+            reading.round_trip_sum_us,
+        ];
+        for (sum, new) in self.trend.iter().zip(new) {
+            sum.store(
+                (f32::from_bits(sum.load(Relaxed)) * weight + new as f32).to_bits(),
+                Relaxed,
+            );
+        }
+    }
+
+    /// The loss in thousandths and the latency in microseconds over the last minutes, roughly, for ranking lines. `None` if this
+    /// node has not probed the line lately.
+    pub fn trend(&self) -> Option<(u32, u32)> {
+        let [probes, lost, replies, sum_us] =
+            self.trend.each_ref().map(|sum| f32::from_bits(sum.load(Relaxed)));
+        (probes >= 0.5).then(|| ((1e3 * lost / probes) as u32, (sum_us / replies) as u32))
     }
 
     /// Takes the results. `totals` are the session's. Only one thread may call this.

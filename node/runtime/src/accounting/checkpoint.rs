@@ -37,6 +37,10 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// next writing.
 const OTHERS_HEARD: u32 = 3;
 
+/// See [`Checkpoint::refresh`].
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+const REFRESH_SESSIONS_MAX: usize = 5_000;
+
 /// Name of the file with what other members have reported.
 const OTHERS_FILE: &str = "counters-of-others";
 
@@ -59,6 +63,8 @@ pub struct Checkpoint {
     writing: Mutex<()>,
     /// How often this process has written them.
     written: AtomicU32,
+    /// When [`Self::refresh`] was last due.
+    refreshed: Mutex<Duration>,
     inherited: Mutex<HashMap<String, Totals>>,
     /// By accounting id, with what other members have reported.
     shown: Mutex<Reading>,
@@ -92,6 +98,7 @@ impl Checkpoint {
             common,
             writing: Mutex::default(),
             written: AtomicU32::new(0),
+            refreshed: Mutex::default(),
             inherited: Mutex::new(inherited),
             shown: Mutex::default(),
             earlier: Mutex::default(),
@@ -124,6 +131,21 @@ impl Checkpoint {
     pub fn is_complete(&self) -> bool {
         let needed = self.common.members.as_ref().map_or(1, |_| OTHERS_HEARD);
         self.written.load(Relaxed) >= needed
+    }
+
+    /// Writes the totals only if that is cheap, so that frequent queries cannot keep the table's thread and the disk busy.
+    pub async fn refresh(self: &Arc<Self>) {
+        let now = clock::since_boot();
+        // The attempt counts, so that neither parallel requests nor a full disk lead to more writes.
+        let is_due = {
+            let mut last = lock(&self.refreshed);
+            let is_due = *last + REFRESH_INTERVAL <= now;
+            *last = if is_due { now } else { *last };
+            is_due
+        };
+        if is_due && self.common.directory.sessions() <= REFRESH_SESSIONS_MAX {
+            self.write().await;
+        }
     }
 
     /// Writes the totals of all sessions now.

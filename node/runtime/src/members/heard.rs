@@ -50,7 +50,7 @@ pub struct Heard {
     pub(crate) hosts: Hosts,
     pub(crate) knocks: Knocks,
     pub(crate) trunks: super::trunks::TrunkReports,
-    pub(crate) quality: super::quality::QualityInbox,
+    pub(crate) topics: super::topics::Listeners,
     /// A member was connected, which may know nothing of earlier reports.
     pub(crate) newcomer: AtomicBool,
     /// An operator has drained this node.
@@ -90,7 +90,7 @@ impl Heard {
             hosts: Hosts::default(),
             knocks: Knocks::default(),
             trunks: Default::default(),
-            quality: Default::default(),
+            topics: Default::default(),
             newcomer: AtomicBool::new(false),
             drained: AtomicBool::new(false),
             resets_links: AtomicBool::new(false),

@@ -14,10 +14,10 @@ pub mod inquiries;
 pub mod joining;
 pub mod leader_orders;
 mod probe_ways;
-pub mod quality;
 pub mod relayed;
 pub mod remote_orders;
 mod stand_ins;
+pub mod topics;
 pub mod traces;
 mod transport;
 pub mod trunks;
@@ -264,7 +264,7 @@ impl Members {
     }
 
     /// What is wrong with the ways between the members, one sentence each.
-    pub fn way_warnings(&self) -> Vec<String> {
+    pub fn way_warnings(&self) -> Vec<crate::api::Condition> {
         self.heard.probe_ways.warnings()
     }
 
@@ -341,9 +341,9 @@ impl Members {
         &self.heard.trunks
     }
 
-    /// The messages for the measurement of lines.
-    pub fn quality(&self) -> &quality::QualityInbox {
-        &self.heard.quality
+    /// The messages that other crates define.
+    pub fn topics(&self) -> &topics::Listeners {
+        &self.heard.topics
     }
 
     /// What the others' hosts take themselves.

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
+use crate::api::{Condition, ConditionCode};
+
 /// So long without a datagram, while the stream brings probes, is no accident.
 const MISSED: Duration = Duration::from_secs(3);
 
@@ -56,10 +58,12 @@ impl ProbeWays {
     }
 
     /// What is to be said of members whose datagrams are missed, one sentence each.
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Condition> {
         let members = self.lock();
         let missed = members.iter().filter(|(_, ways)| ways.is_missed);
-        missed.map(|(node, _)| text(*node)).collect()
+        missed
+            .map(|(node, _)| ConditionCode::MemberNoUdp.about(node, text(*node)))
+            .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Ways>> {
@@ -88,7 +92,7 @@ mod tests {
             assert!(ways.warnings().is_empty(), "{second}");
         }
         ways.by_stream(at(6), node);
-        assert!(ways.warnings()[0].contains("node 2"));
+        assert!(ways.warnings()[0].text.contains("node 2"));
         ways.by_datagram(at(7), node);
         assert!(ways.warnings().is_empty());
         // It was away altogether.

@@ -331,6 +331,18 @@ impl TableEngine {
                 self.note_over(*tunnel, row, reason.clone());
             }
         }
+        if let Effect::SessionChanged {
+            tunnel,
+            session,
+            row,
+            before_open: false,
+            after_open: true,
+        } = effect
+        {
+            self.published
+                .calls_over
+                .note_online(&self.metrics, (*tunnel, *session), row);
+        }
         if let Effect::SessionReplaced { tunnel, session, row } = effect {
             self.metrics.count(Counter::SessionsReplaced);
             let reason = reason::of(Why::Replaced, "");

@@ -58,7 +58,7 @@ impl Incoming {
         if let Some(packet) = relayed::disconnect_from(order) {
             return self.deliver(Some(packet), 0);
         }
-        if self.heard.quality.take(from, order) {
+        if self.heard.topics.take(from, order) {
             return;
         }
         if let Some(agreement) = Agreement::decode(order) {

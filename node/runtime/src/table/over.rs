@@ -2,10 +2,11 @@
 //! events.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use holdfast_cluster::records::{Reason, SessionRow};
-use holdfast_protocol::TunnelId;
+use holdfast_protocol::{SessionIds, TunnelId};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::metrics::{Counter, Metrics};
@@ -16,6 +17,8 @@ pub const WAITING_MAX: usize = 131_072;
 /// See the module.
 #[derive(Debug)]
 pub enum Event {
+    /// A subscriber has come online. It takes this queue so that it stays in order with the ends of sessions.
+    Online(SessionIds, Arc<SessionRow>),
     /// A session has left the table.
     Over(Over),
     /// There was none: a LAC or its call was turned away.
@@ -67,6 +70,8 @@ pub struct TurnedAway {
 pub struct CallsOver {
     sender: mpsc::Sender<Event>,
     receiver: Mutex<Option<mpsc::Receiver<Event>>>,
+    wants_logins: AtomicBool,
+    missed_logins: AtomicU64,
 }
 
 impl Default for CallsOver {
@@ -75,6 +80,8 @@ impl Default for CallsOver {
         Self {
             sender,
             receiver: Mutex::new(Some(receiver)),
+            wants_logins: AtomicBool::new(false),
+            missed_logins: AtomicU64::new(0),
         }
     }
 }
@@ -85,6 +92,25 @@ impl CallsOver {
         if self.sender.try_send(event).is_err() {
             metrics.count(Counter::HistoryDropped);
         }
+    }
+
+    /// From now on, [`Self::note_online`] has an effect.
+    pub fn want_logins(&self) {
+        self.wants_logins.store(true, Relaxed);
+    }
+
+    /// Never waits. Logins leave half of the queue to the events that the history stores.
+    pub fn note_online(&self, metrics: &Metrics, ids: SessionIds, row: &Arc<SessionRow>) {
+        match () {
+            () if !self.wants_logins.load(Relaxed) => {}
+            () if self.sender.capacity() < WAITING_MAX / 2 => _ = self.missed_logins.fetch_add(1, Relaxed),
+            () => self.note(metrics, Event::Online(ids, row.clone())),
+        }
+    }
+
+    /// The logins that found no room since this was last called.
+    pub fn take_missed_logins(&self) -> u64 {
+        self.missed_logins.swap(0, Relaxed)
     }
 
     /// Waits for room, so it must not be called where others wait.

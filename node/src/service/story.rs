@@ -59,9 +59,10 @@ impl Clock {
     }
 }
 
-/// The first lines of `why`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
+/// The verdict of `why`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, utoipa::ToSchema)]
 pub struct Story {
+    /// The state of the subscriber, in one sentence.
     pub headline: String,
     /// Where the fault lies.
     pub fault: String,
@@ -69,6 +70,25 @@ pub struct Story {
     pub remedy: String,
     /// The findings behind it, and what else is worth knowing.
     pub notes: Vec<String>,
+    /// Whether a finding points to a fault.
+    pub has_fault: bool,
+}
+
+/// A verdict with the facts behind it.
+#[derive(Debug, serde::Serialize, utoipa::ToSchema)]
+pub struct Explanation {
+    #[serde(flatten)]
+    pub story: Story,
+    #[serde(flatten)]
+    pub report: WhyReport,
+}
+
+impl Explanation {
+    /// Explains what a node has answered about the search text `who`.
+    pub fn new(who: &str, report: WhyReport, clock: Clock) -> Self {
+        let story = tell(who, &report, clock);
+        Self { story, report }
+    }
 }
 
 impl Story {
@@ -89,12 +109,13 @@ impl Story {
             fault: fault.to_owned(),
             remedy: remedy.to_owned(),
             notes: notes.collect(),
+            has_fault: first.is_some(),
         }
     }
 }
 
 /// Tells what a node has answered about the search text `who`.
-pub fn tell(who: &str, report: &WhyReport, clock: Clock) -> Story {
+fn tell(who: &str, report: &WhyReport, clock: Clock) -> Story {
     // Its calls can look like several subscribers. A subscriber with the same name who is online goes first.
     let is_pseudowire = |session: &SessionInfo| session.user.starts_with(crate::lns::ethernet::PREFIX);
     if let Some(wire) = report
@@ -501,6 +522,7 @@ fn unknown(who: &str, report: &WhyReport, clock: Clock) -> Story {
             check the CPE, the line and the carrier."
             .to_owned(),
         notes: Vec::new(),
+        has_fault: false,
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
 use crate::api::{Diagnosis, DropCount, ReportedKind, SessionInfo, TunnelIpsec};
-use crate::cli::human;
-use crate::cli::sessions::bit_rate;
+use crate::service::human;
+use crate::service::human::bit_rate;
 
 /// Older drops are listed, but do not explain a current complaint.
 const CURRENT_S: u64 = 600;

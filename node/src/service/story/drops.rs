@@ -1,8 +1,8 @@
 //! Explains a session's drop counters for support staff.
 
 use crate::api::DropCount;
-use crate::cli::human;
 use crate::dataplane::DropReason;
+use crate::service::human;
 
 /// The nodes sample their counters twice a minute, so a drop that was noticed this recently happened within the last minute.
 const JUST_NOW_S: u64 = 30;
@@ -16,6 +16,7 @@ pub const RATE_LIMIT: &str = "the rate limit";
 pub const AT_RATE_LIMIT: &str = "Check what is using the bandwidth, or raise the rate limit in the account.";
 
 /// What a reason means for a subscriber.
+#[derive(Debug)]
 pub struct Meaning {
     /// Continues "3 packets dropped".
     pub text: &'static str,

@@ -4,7 +4,7 @@ use super::Clock;
 use super::drops::CARRIER;
 use super::findings::Finding;
 use crate::api::{EchoQuirk, LineQuality, Measurement, Trouble};
-use crate::cli::human;
+use crate::service::human;
 
 const LINE: &str = "the line, or the subscriber's router";
 

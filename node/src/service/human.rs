@@ -56,6 +56,29 @@ pub fn throughput(bits_per_second: u64) -> String {
     format!("{number} {prefix}bit/s")
 }
 
+/// Such as `950 kbit/s` or `12.3 Mbit/s`.
+pub fn bit_rate(bits_per_second: u64) -> String {
+    const UNITS: [(u64, &str); 3] = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
+    let unit = UNITS.into_iter().find(|(factor, _)| bits_per_second >= *factor);
+    let (factor, prefix) = unit.unwrap_or((1, ""));
+    let value = format!("{:.3}", bits_per_second as f64 / factor as f64);
+    format!(
+        "{} {prefix}bit/s",
+        value.trim_end_matches('0').trim_end_matches('.')
+    )
+}
+
+/// Seconds from a period such as `90m`, `6h` or `30d`.
+pub fn parse_period(text: &str) -> Result<u64, String> {
+    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
+    let seconds = days
+        .map(|days| u64::from(days) * 86_400)
+        .or_else(|| Some(crate::config::duration::parse(text).ok()?.as_secs()));
+    seconds
+        .filter(|seconds| *seconds > 0)
+        .ok_or_else(|| "must be a period such as 90m, 6h or 30d".to_owned())
+}
+
 /// `0 %`, `0.03 %`, `4.2 %`, `37 %`. Only zero is shown as zero.
 pub fn percent(value: f64) -> String {
     let text = match value {
@@ -87,6 +110,14 @@ pub fn or_dash(text: &str) -> String {
     match text {
         "" => dash(),
         text => text.to_owned(),
+    }
+}
+
+/// `950`, `12,345`.
+pub fn number(number: u64) -> String {
+    match number {
+        ..1_000 => number.to_string(),
+        _ => format!("{},{:03}", self::number(number / 1_000), number % 1_000),
     }
 }
 

@@ -1,0 +1,103 @@
+//! Problems of a node or a cluster, with stable codes.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A problem that an operator should look at.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct Condition {
+    /// The kind of problem, such as `no_quorum`. Codes are stable, and later releases may add more.
+    pub code: String,
+    /// The member, pool, server, LAC, site or pseudowire concerned, if the code can apply to several.
+    pub subject: String,
+    /// The node that has the problem; 0 for a problem of the whole cluster.
+    pub node: u64,
+    /// The cause and the remedy, for people. The wording may change.
+    pub text: String,
+    /// When a running node first observed it, in seconds since 1970.
+    pub since_unix_s: u64,
+}
+
+macro_rules! codes {
+    ($($variant:ident => $name:literal, $meaning:literal;)*) => {
+        /// The codes of this release. Reports carry them as text, because another member may know more of them.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum ConditionCode {
+            $(#[doc = $meaning] $variant,)*
+        }
+
+        impl ConditionCode {
+            /// Each code with its meaning, as the manual lists them.
+            pub const ALL: &[(&str, &str)] = &[$(($name, $meaning),)*];
+
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)* }
+            }
+        }
+    };
+}
+
+codes! {
+    NoTun => "no_tun", "The node has no TUN interface, so it forwards no traffic.";
+    Removed => "removed", "The node was removed from the cluster.";
+    DiskFull => "disk_full", "The volume of the data directory is full.";
+    DiskLow => "disk_low", "That volume is nearly full.";
+    Isolated => "isolated", "The node is not in sync with the leader.";
+    NoQuorum => "no_quorum", "The node cannot reach a majority of the members.";
+    NoRouteToLacs => "no_route_to_lacs", "The node has no route to the LACs.";
+    NoRouteToCore => "no_route_to_core", "The node has no route to the core.";
+    NotAnnounced => "not_announced", "BIRD does not announce the node's routes.";
+    Stalling => "stalling", "The node's threads stall repeatedly.";
+    Hung => "hung", "A thread of the node has stopped.";
+    Ipsec => "ipsec", "IPsec cannot be set up or enforced.";
+    NoIpTransport => "no_ip_transport", "L2TPv3 over IP protocol 115 does not work.";
+    TrunkDown => "trunk_down", "A trunk for pseudowires cannot be used.";
+    LineMeasurement => "line_measurement", "Lines are not probed as configured, or the results are not stored.";
+    Unsupervised => "unsupervised", "No supervisor would restart the daemon.";
+    Unwatched => "unwatched", "No watch process would withdraw the routes of a frozen daemon.";
+    UnknownNames => "unknown_names", "RADIUS has named a policy, filter or pool that is not configured.";
+    CertificateExpires => "certificate_expires", "The node's cluster certificate expires within a month.";
+    CertificateRevoked => "certificate_revoked", "The node's cluster certificate was revoked.";
+    RadiusDown => "radius_down", "A RADIUS server does not answer.";
+    PoolNearlyFull => "pool_nearly_full", "At least 95 % of a pool's addresses or prefixes are in use.";
+    MemberNotAdded => "member_not_added", "A configured node is not a member.";
+    MemberNotVoter => "member_not_voter", "A member is not a voter yet.";
+    MemberNotConfigured => "member_not_configured", "A member is missing from the configuration.";
+    MemberUnresponsive => "member_unresponsive", "A member does not answer.";
+    MemberNoRoute => "member_no_route", "A member has no route to the LACs or to the core.";
+    MemberDiskFull => "member_disk_full", "A member's volume is full.";
+    MemberUnhealthy => "member_unhealthy", "A member stalls, or has a hung thread.";
+    MemberNoUdp => "member_no_udp", "No UDP arrives from a member.";
+    MemberDisagrees => "member_disagrees", "A member's configuration differs from that of the node that answers.";
+    TableVersionHeld => "table_version_held", "Members with an older release hold back the version of the session table.";
+    FailureTimeout => "failure_timeout", "The failure timeout is too short for the distance between the members.";
+    DrainUndone => "drain_undone", "A node was given tunnel groups while it was being drained.";
+    LacLoss => "lac_loss", "The lines of a LAC lose 1 % of their packets or more.";
+    SiteDown => "site_down", "A site-to-site link is down.";
+    PseudowireDown => "pseudowire_down", "An Ethernet pseudowire is down.";
+}
+
+impl ConditionCode {
+    /// A condition of this kind.
+    pub fn with(self, text: impl Into<String>) -> Condition {
+        self.about("", text)
+    }
+
+    /// A condition of this kind that concerns one of several things.
+    pub fn about(self, subject: impl ToString, text: impl Into<String>) -> Condition {
+        Condition {
+            code: self.name().to_owned(),
+            subject: subject.to_string(),
+            text: text.into(),
+            ..Condition::default()
+        }
+    }
+}
+
+impl Condition {
+    /// What stays the same for as long as the problem lasts. The text may contain changing figures.
+    pub fn identity(&self) -> (u64, String, String) {
+        (self.node, self.code.clone(), self.subject.clone())
+    }
+}

@@ -1,0 +1,53 @@
+//! The audit log of the console and the HTTP API. `[log] level` does not apply to this module.
+
+use std::net::IpAddr;
+
+use axum::http::request::Parts;
+
+use super::guard::{self, CSRF_FIELD, Caller};
+use crate::names::printable;
+
+/// One request. Nothing of it is cut off in the log, or padding could hide whom it concerns.
+#[derive(Debug)]
+pub struct Entry<'a> {
+    pub operator: &'a str,
+    pub client: IpAddr,
+    /// The method and the path.
+    pub request: String,
+    /// The query, and the form or the JSON body, decoded so that the log can be searched for a name.
+    pub parameters: String,
+}
+
+impl<'a> Entry<'a> {
+    pub fn of(caller: &'a Caller, parts: &Parts, body: &[u8]) -> Self {
+        let json = serde_json::from_slice::<serde_json::Value>(body).ok();
+        let mut fields = guard::fields(parts.uri.query().unwrap_or_default().as_bytes());
+        fields.extend(guard::fields(if json.is_none() { body } else { &[] }));
+        fields.retain(|(name, _)| name != CSRF_FIELD);
+        let fields = fields.iter().map(|(name, value)| format!("{name}={value}"));
+        Self {
+            operator: &caller.account.name,
+            client: guard::connection(parts).client,
+            request: format!("{} {}", parts.method, parts.uri.path()),
+            parameters: Vec::from_iter(fields.chain(json.map(|json| json.to_string()))).join(" "),
+        }
+    }
+
+    pub fn accepted(&self) {
+        let [operator, request, parameters] = self.texts();
+        tracing::info!(operator, client = %self.client, request, parameters, "an operator sent a request over HTTP");
+    }
+
+    pub fn refused(&self, reason: &str) {
+        let ([operator, request, parameters], reason) = (self.texts(), printable(reason));
+        tracing::warn!(operator, client = %self.client, request, parameters, reason, "an operator was refused a request");
+    }
+
+    fn texts(&self) -> [String; 3] {
+        [self.operator, &self.request, &self.parameters].map(printable)
+    }
+}
+
+pub fn logged_in(operator: &str, client: IpAddr) {
+    tracing::info!(operator = printable(operator), %client, "an operator logged in to the console");
+}

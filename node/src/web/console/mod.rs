@@ -1,0 +1,137 @@
+//! The web console: pages that the node renders, and one script that keeps them current.
+//!
+//! `maud` escapes every value in a template. Names from peers also pass through [`crate::names::printable`], so that they
+//! cannot reorder the text around them.
+
+mod lacs;
+mod layout;
+mod line;
+mod login;
+mod overview;
+mod search;
+mod widgets;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::Method;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{MethodRouter, get, post};
+
+use self::layout::Frame;
+use super::Web;
+use super::error::Failure;
+use super::guard::{Access, Client};
+use crate::api::ErrorCode;
+use crate::config::Role;
+
+type State = axum::extract::State<Arc<Web>>;
+
+/// The path, the media type and the content of each static file.
+const ASSETS: [(&str, &str, &str); 3] = [
+    (
+        "/assets/console.css",
+        "text/css; charset=utf-8",
+        include_str!("console.css"),
+    ),
+    (
+        "/assets/console.js",
+        "text/javascript; charset=utf-8",
+        include_str!("console.js"),
+    ),
+    ("/assets/icon.svg", "image/svg+xml", include_str!("icon.svg")),
+];
+
+pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
+    let guarded = |role, is_logged, route: MethodRouter<Arc<Web>>| {
+        let (web, access) = (
+            web.clone(),
+            Access {
+                role,
+                is_logged,
+                client: Client::Browser,
+            },
+        );
+        route.layer(middleware::from_fn(move |request, next| {
+            admit(web.clone(), access, request, next)
+        }))
+    };
+    let (read, support) = (Some(Role::Read), Some(Role::Support));
+    let unknown = async || Failure::new(ErrorCode::NotFound, "there is no such page");
+    let pages = Router::new()
+        .route("/", guarded(read, false, get(overview::page)))
+        .route("/search", guarded(read, true, get(search::page)))
+        .route("/line", guarded(read, true, get(line::page)))
+        .route("/lacs", guarded(read, false, get(lacs::list)))
+        .route("/lac", guarded(read, true, get(lacs::page)))
+        .route("/disconnect", guarded(support, true, post(line::disconnect)))
+        .route("/logout", guarded(read, true, post(login::log_out)))
+        .route(
+            "/login",
+            guarded(None, false, get(login::page).post(login::log_in)),
+        )
+        .fallback_service(guarded(None, false, axum::routing::any(unknown)).with_state(web.clone()));
+    ASSETS.into_iter().fold(pages, |pages, (path, kind, content)| {
+        // Pages name the files with a digest of their content.
+        let headers = [(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=86400")];
+        pages.route(path, get(async move || (headers, content)))
+    })
+}
+
+/// Sends a visitor without a login to the login page, and draws every other failure as a page.
+async fn admit(web: Arc<Web>, access: Access, request: Request, next: Next) -> Response {
+    let frame = Frame::new(&web, request.headers(), web.authenticate(request.headers()).ok());
+    let wanted = match *request.method() {
+        Method::GET => request
+            .uri()
+            .path_and_query()
+            .map_or("/", |it| it.as_str())
+            .to_owned(),
+        _ => "/".to_owned(),
+    };
+    let response = web.admit(access, request, next).await.into_response();
+    match response.extensions().get::<Failure>() {
+        Some(failure) if failure.error.code == ErrorCode::Unauthenticated => {
+            Redirect::to(&url("/login", &[("next", &wanted)])).into_response()
+        }
+        Some(failure) => failure.with_body(frame.failure(&failure.error)),
+        None => response,
+    }
+}
+
+/// A path with those parameters that are not empty.
+fn url(path: &str, parameters: &[(&str, &str)]) -> String {
+    let parameters: Vec<_> = parameters.iter().filter(|(_, value)| !value.is_empty()).collect();
+    match serde_urlencoded::to_string(parameters).expect("pairs of strings can be encoded") {
+        query if query.is_empty() => path.to_owned(),
+        query => format!("{path}?{query}"),
+    }
+}
+
+/// The page of a user, whichever line the user is on. That of a call without a name is its line's.
+fn user_url(names: [&str; 2], ids: [&str; 3]) -> String {
+    url(
+        "/line",
+        &[("who", first_of(&[names[1], names[0], first_of(&ids)]))],
+    )
+}
+
+/// The page of one line of a user. `names` are the user's and the site's, and `ids` the circuit ID, the remote ID and the calling number.
+fn line_url(names: [&str; 2], ids: [&str; 3]) -> String {
+    match names {
+        [user, ""] if !user.is_empty() => url("/line", &[("who", user), ("line", first_of(&ids))]),
+        _ => user_url(names, ids),
+    }
+}
+
+/// The first text that is not empty.
+fn first_of<'a>(texts: &[&'a str]) -> &'a str {
+    texts
+        .iter()
+        .copied()
+        .find(|text| !text.is_empty())
+        .unwrap_or_default()
+}

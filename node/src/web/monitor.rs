@@ -1,0 +1,68 @@
+//! Watches the cluster in the background, for the graph of the session count and for the events about problems.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::{Web, now_unix_s};
+use crate::api::{Backend, Condition};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The figures of the LACs take the other members' disks, so they are read only in every so many rounds.
+const ROUNDS_PER_LAC_QUERY: u64 = 4;
+/// How long the session count is kept.
+pub const KEPT_S: u64 = 25 * 3_600;
+
+/// Problems by their [`Condition::identity`].
+pub type Problems = BTreeMap<(u64, String, String), Condition>;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Monitor {
+    /// Seconds since 1970, and the sessions of the cluster then.
+    sessions: Mutex<VecDeque<(u64, u64)>>,
+    pub problems: watch::Sender<Problems>,
+}
+
+impl Monitor {
+    /// The oldest first.
+    pub fn session_counts(&self) -> Vec<(u64, u64)> {
+        self.sessions().iter().copied().collect()
+    }
+
+    fn note_sessions(&self, now_s: u64, count: u64) {
+        let mut sessions = self.sessions();
+        // The clock may have been set back.
+        while sessions.pop_back_if(|(at, _)| *at >= now_s).is_some() {}
+        while sessions.pop_front_if(|(at, _)| *at + KEPT_S < now_s).is_some() {}
+        sessions.push_back((now_s, count));
+    }
+
+    fn sessions(&self) -> MutexGuard<'_, VecDeque<(u64, u64)>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// To be spawned.
+pub async fn keep(web: Arc<Web>) {
+    let mut lacs = Vec::new();
+    for round in 0_u64.. {
+        if let Ok(status) = web.backend().status(false).await {
+            web.monitor.note_sessions(
+                now_unix_s(),
+                status.sessions.iter().map(|state| state.count).sum(),
+            );
+        }
+        if round.is_multiple_of(ROUNDS_PER_LAC_QUERY) {
+            lacs = web.backend().lacs().await.unwrap_or_default();
+        }
+        if let Ok(problems) = web.members.problems(&lacs).await {
+            web.monitor
+                .problems
+                .send_replace(problems.into_iter().map(|it| (it.identity(), it)).collect());
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}

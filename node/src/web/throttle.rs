@@ -1,0 +1,90 @@
+//! Rate limits for any number of clients in constant memory.
+
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Keys with the same hash share a bucket. The hash is keyed, so a client cannot choose whose bucket it shares.
+const BUCKETS: usize = 16_384;
+
+/// One event per `interval` on average, and `burst` at once.
+#[derive(Clone, Copy, Debug)]
+pub struct Rate {
+    pub interval: Duration,
+    pub burst: u32,
+}
+
+/// A token bucket for each key, stored as the time at which it is full again.
+pub struct Throttle {
+    hasher: RandomState,
+    full_at: Mutex<Vec<Duration>>,
+}
+
+impl Default for Throttle {
+    fn default() -> Self {
+        Self {
+            hasher: RandomState::new(),
+            full_at: Mutex::new(vec![Duration::ZERO; BUCKETS]),
+        }
+    }
+}
+
+impl Throttle {
+    /// Takes a token, or returns how long it takes until there is one.
+    pub fn take(&self, now: Duration, key: impl Hash, rate: Rate) -> Result<(), Duration> {
+        let full_at = &mut self.buckets()[self.index(key)];
+        let after = now.max(*full_at) + rate.interval;
+        let wait = after.saturating_sub(now + rate.interval * rate.burst);
+        if !wait.is_zero() {
+            return Err(wait);
+        }
+        *full_at = after;
+        Ok(())
+    }
+
+    /// Returns a token that was taken.
+    pub fn refund(&self, key: impl Hash, rate: Rate) {
+        let full_at = &mut self.buckets()[self.index(key)];
+        *full_at = full_at.saturating_sub(rate.interval);
+    }
+
+    fn index(&self, key: impl Hash) -> usize {
+        self.hasher.hash_one(key) as usize % BUCKETS
+    }
+
+    fn buckets(&self) -> MutexGuard<'_, Vec<Duration>> {
+        self.full_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl std::fmt::Debug for Throttle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Throttle").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_passes_and_then_one_event_per_interval() {
+        let (throttle, at) = (Throttle::default(), Duration::from_secs);
+        let rate = Rate {
+            interval: at(10),
+            burst: 2,
+        };
+        let take = |second| throttle.take(at(second), "key", rate);
+        assert_eq!(
+            [100, 100, 100, 109, 110, 110].map(take),
+            [Ok(()), Ok(()), Err(at(10)), Err(at(1)), Ok(()), Err(at(10))]
+        );
+        throttle.refund("key", rate);
+        assert_eq!(take(110), Ok(()));
+        assert_eq!(
+            [900; 3].map(take),
+            [Ok(()), Ok(()), Err(at(10))],
+            "idle time is not saved up"
+        );
+    }
+}

@@ -1,0 +1,157 @@
+//! A support call in Chromium.
+
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+
+use super::browser::{Browser, ENTER};
+use super::{Client, Lac, PASSWORD, configure};
+use crate::site::{Site, others};
+
+const HOSTILE: &str = "\"><img src=x onerror=alert(1)>&lt;";
+const DELAY_MS: u64 = 150;
+
+/// The number at the start of a text.
+fn number(text: &str) -> f64 {
+    text.split(' ')
+        .next()
+        .and_then(|number| number.parse().ok())
+        .unwrap_or(0.0)
+}
+
+#[test]
+#[ignore = "needs chromium and chromedriver"]
+fn a_support_call_from_the_login_to_the_disconnect_survives_the_death_of_the_owner() {
+    let site = Site::new();
+    configure(
+        &site,
+        &[1, 2, 3],
+        &format!("[[user]]\nname = '{HOSTILE}'\npassword = 'pw'\n"),
+    );
+    let mut nodes = site.start_three().map(Some);
+    let lac = Lac::new(&site, 1, 1);
+    // Call 1 loses every fourth probe, and gets the others late.
+    lac.with(|caller| {
+        let mut probes = 0_u32;
+        caller.impair = Box::new(move |call, frame| match (call.get(), frame) {
+            (1, [0xff, 3, 0xc0, 0x21, 9, .., b'H', b'F', _, _]) => {
+                probes += 1;
+                (!probes.is_multiple_of(4)).then_some(Duration::from_millis(DELAY_MS))
+            }
+            _ => Some(Duration::ZERO),
+        });
+    });
+    [(1, "257"), (2, "258"), (3, HOSTILE)]
+        .into_iter()
+        .for_each(|(call, user)| lac.dial(call, user));
+    let api = Client::of(&site, 1, "read");
+    let owner = api.session(&site, "257")["owner"].as_u64().unwrap() as u8;
+    api.session(&site, HOSTILE);
+    let [serving, arrival] = others(owner)[..] else {
+        unreachable!()
+    };
+    let address = site.address(arrival);
+    lac.with(move |caller| caller.send_to(&address));
+
+    let browser = Browser::start(&site);
+    browser.resize(1280, 900);
+    browser.go(&format!("{}/lacs", Client::anonymous(&site, serving).origin));
+    browser.type_into("#name", "support");
+    browser.type_into("#password", &format!("wrong{ENTER}"));
+    browser.until_shows("[role=alert]", "The name or the password is wrong.");
+    browser.type_into("#password", &format!("{PASSWORD}{ENTER}"));
+    browser.until_shows("#lacs", "lac-1");
+    browser.until_shows("footer", "UTC+05:30");
+    browser.press(&format!("/onerror{ENTER}"));
+    browser.until_shows("#verdict", HOSTILE);
+    assert_eq!(
+        browser.evaluate("document.querySelectorAll('main img').length"),
+        0
+    );
+    browser.type_into("#search", &format!("25{ENTER}"));
+    browser.until_shows("main h2", "2 subscribers");
+    browser.click("main a[href^='/line?who=257']");
+    browser.until_shows("#verdict", "257 has been online since");
+    browser.evaluate("window.isSamePage = true");
+    shows_the_injected_loss_and_delay(&site, &browser);
+
+    let session = browser.text("#sessions h2");
+    nodes[usize::from(owner) - 1]
+        .take()
+        .unwrap()
+        .stop(Signal::SIGKILL);
+    site.until("the page shows the new owner", || {
+        let details = browser.text("#sessions dl").to_lowercase();
+        others(owner)
+            .iter()
+            .any(|node| details.lines().any(|line| line.trim() == format!("node {node}")))
+    });
+    assert!(
+        browser.text("#sessions h2") == session
+            && browser.evaluate("window.isSamePage") == true
+            && lac.is_up(1)
+    );
+
+    browser.click(".confirm summary");
+    browser.click(".confirm button");
+    browser.until_shows("#verdict .badge", "Offline");
+    site.until("only that session has ended", || !lac.is_up(1) && lac.is_up(2));
+    browser.click("#trace");
+    browser.until_shows("#trace-state", "Tracing");
+    lac.dial(9, "257");
+    browser.until_shows("#trace-lines", "IPCP");
+    browser.until_shows("#verdict .badge", "Online");
+    site.until("two logins and a disconnect are marked", || {
+        browser.evaluate("document.querySelectorAll('.graph .mark').length") == 3
+    });
+
+    browser.resize(360, 740);
+    let fits = || browser.evaluate("document.documentElement.scrollWidth <= innerWidth") == true;
+    assert!(fits());
+    browser.click("#sessions a[href^='/lac?']");
+    browser.until_shows("#worst tbody", "258");
+    assert!(fits());
+    browser.click("header nav a");
+    browser.until_shows("#problems", &format!("Node {owner} is unresponsive"));
+    assert!(fits() && browser.text("#totals").contains("2 of 3"));
+    nodes[usize::from(serving) - 1]
+        .take()
+        .unwrap()
+        .stop(Signal::SIGKILL);
+    browser.until_shows("#connection", "The node does not answer");
+    assert_eq!(browser.errors(), [(); 0].map(|()| serde_json::Value::Null));
+}
+
+/// The page updates itself meanwhile.
+fn shows_the_injected_loss_and_delay(site: &Site, browser: &Browser<'_>) {
+    let mut figures = Vec::new();
+    site.until("twenty probes are shown", || {
+        let all =
+            browser.evaluate("[...document.querySelectorAll('#quality dd *')].map((it) => it.innerText)");
+        figures = serde_json::from_value::<Vec<String>>(all).unwrap_or_default();
+        figures
+            .get(1)
+            .and_then(|it| it.split_once(" of "))
+            .is_some_and(|(_, probes)| number(probes) >= 20.0)
+    });
+    let (lost, probes) = figures[1]
+        .split_once(" of ")
+        .map(|(lost, probes)| (number(lost), number(probes)))
+        .unwrap();
+    // A change of the probing node leaves the outcome of a few probes unknown.
+    assert!(
+        (lost - probes / 4.0).abs() <= 2.0 && (number(&figures[0]) - 100.0 * lost / probes).abs() <= 0.5,
+        "{figures:?}"
+    );
+    // A busy machine adds to the delay of some probes, but not to all.
+    let (lowest, mean) = (number(&figures[3]), number(&figures[2]));
+    assert!(
+        (DELAY_MS as f64 - 10.0..1.5 * DELAY_MS as f64).contains(&lowest) && mean >= lowest,
+        "{figures:?}"
+    );
+    browser.until_shows("#verdict", "% loss since");
+    assert_eq!(
+        browser.evaluate("document.querySelector('.graph .fill.loss').getBBox().height > 0"),
+        true
+    );
+}

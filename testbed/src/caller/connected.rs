@@ -1,0 +1,138 @@
+//! A scripted LAC and its subscribers on a real socket and the real clock.
+
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use holdfast_protocol::header::{self, Packet};
+use holdfast_protocol::{SessionId, Settings};
+
+use super::{ScriptedLac, data_message};
+
+/// How long the socket is listened to before the timers are looked at.
+const TURN: Duration = Duration::from_millis(2);
+
+/// See the module.
+pub struct ConnectedLac {
+    pub lac: ScriptedLac,
+    socket: UdpSocket,
+    /// The node that the routers send the LAC's datagrams to.
+    pub target: SocketAddr,
+    /// A call whose subscriber says nothing for now; what it has to say is kept.
+    pub silent: Option<SessionId>,
+    /// By how much a frame for a subscriber is delayed; `None` loses it.
+    pub impair: Impairment,
+    delayed: Vec<(Duration, SessionId, Vec<u8>)>,
+    /// Data messages that were sent, which also gives their Ns.
+    sent: u16,
+    started: Instant,
+}
+
+pub type Impairment = Box<dyn FnMut(SessionId, &[u8]) -> Option<Duration> + Send>;
+
+impl ConnectedLac {
+    /// Opens the tunnel with this ID of the LAC's.
+    pub fn open(socket: UdpSocket, target: SocketAddr, tunnel: u16, settings: Settings) -> io::Result<Self> {
+        socket.set_read_timeout(Some(TURN))?;
+        Ok(Self {
+            lac: ScriptedLac::new(Duration::from_secs(1), socket.local_addr()?, tunnel, 0, settings),
+            socket,
+            target,
+            silent: None,
+            impair: Box::new(|_, _| Some(Duration::ZERO)),
+            delayed: Vec::new(),
+            sent: 0,
+            started: Instant::now(),
+        })
+    }
+
+    pub fn place_call(&mut self, call: u16) -> SessionId {
+        let now = self.now();
+        self.lac.place_call(now, call);
+        self.turn();
+        SessionId::new(call).expect("not zero")
+    }
+
+    /// The subscriber's line is cut.
+    pub fn hang_up(&mut self, call: u16) {
+        let now = self.now();
+        self.lac.hang_up(now, SessionId::new(call).expect("not zero"));
+        self.turn();
+    }
+
+    /// Takes what comes within a moment, and sends what is due.
+    pub fn turn(&mut self) {
+        let mut buffer = [0; 2048];
+        // Nothing came, or a node that is gone refused.
+        if let Ok(length) = self.socket.recv(&mut buffer) {
+            self.receive(&buffer[..length]);
+        }
+        let now = self.now();
+        for (_, session, frame) in self.delayed.extract_if(.., |(due, ..)| *due <= now) {
+            if let Some(call) = self.lac.line.calls.get_mut(&session).filter(|call| !call.over) {
+                call.client.handle_input(now, &frame);
+            }
+        }
+        self.lac.line.connection.handle_timeout(now);
+        for call in self.lac.line.calls.values_mut() {
+            call.client.handle_timeout(now);
+        }
+        self.lac.settle(now);
+        while let Some(datagram) = self.lac.line.connection.poll_transmit(now) {
+            self.send(&datagram);
+        }
+        for datagram in self.frames() {
+            self.send(&datagram);
+        }
+    }
+
+    pub fn now(&self) -> Duration {
+        Duration::from_secs(1) + self.started.elapsed()
+    }
+
+    fn receive(&mut self, datagram: &[u8]) {
+        let now = self.now();
+        match header::decode(datagram).expect("a node sends L2TP") {
+            Packet::Control(_) => self.lac.handle_input(now, datagram),
+            Packet::Data(data) => {
+                let due = data
+                    .session
+                    .and_then(|session| Some((now + (self.impair)(session, data.payload)?, session)));
+                self.delayed
+                    .extend(due.map(|(due, session)| (due, session, data.payload.to_vec())));
+            }
+        }
+    }
+
+    /// What the subscribers have to say, as data of the tunnel.
+    fn frames(&mut self) -> Vec<Vec<u8>> {
+        let Some(tunnel) = self.lac.line.connection.peer().tunnel else {
+            return Vec::new();
+        };
+        let mut datagrams = Vec::new();
+        for (session, call) in &mut self.lac.line.calls {
+            let Some(peer) = call.peer.filter(|_| self.silent != Some(*session)) else {
+                continue;
+            };
+            let frames = call.client.out.drain(..);
+            datagrams.extend(frames.map(|frame| data_message(tunnel, peer, &frame)));
+        }
+        for datagram in datagrams.iter_mut().filter(|_| self.lac.line.sequencing) {
+            datagram[0] |= 0x08;
+            datagram.splice(6..6, (u32::from(self.sent) << 16).to_be_bytes());
+            self.sent += 1;
+        }
+        datagrams
+    }
+
+    fn send(&self, datagram: &[u8]) {
+        // As lost as any, if the node's process is gone.
+        let _ = self.socket.send_to(datagram, self.target);
+    }
+}
+
+impl std::fmt::Debug for ConnectedLac {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("ConnectedLac").field(&self.lac).finish()
+    }
+}
