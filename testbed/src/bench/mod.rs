@@ -2,6 +2,7 @@
 //! durable log on.
 
 mod cluster;
+mod console;
 mod hold;
 mod outage;
 pub(crate) mod path;
@@ -55,6 +56,9 @@ pub struct Options {
     /// Measure the CPU time, memory and disk space that probing N lines costs
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
     probes: Option<u32>,
+    /// Measure how long the pages of the web console take with N lines
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
+    console: Option<u32>,
     /// Measure the packet rates of MPPE and sequenced sessions in a cluster of two, in this many rounds (needs root)
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     anchored: Option<u8>,
@@ -107,12 +111,19 @@ impl Options {
     pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
         // What is measured is what users install.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
-        let counts = [self.hold, self.cluster, self.outage, self.probes];
-        if !self.setup && self.anchored.or(self.ethernet).is_none() && counts == [None; 4] {
+        let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
+        if !self.setup && self.anchored.or(self.ethernet).is_none() && counts == [None; 5] {
             return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
         }
         // The cluster sees to its namespaces itself.
-        if self.setup || self.hold.or(self.outage).or(self.probes).is_some() {
+        if self.setup
+            || self
+                .hold
+                .or(self.outage)
+                .or(self.probes)
+                .or(self.console)
+                .is_some()
+        {
             cleanup::install()?;
         }
         let setting = Setting {
@@ -146,6 +157,11 @@ impl Options {
         if let Some(count) = self.probes {
             let result = probes::probes(&setting, count)?;
             passed &= result.on.probes_per_second > 0.0;
+            self.print(&result)?;
+        }
+        if let Some(count) = self.console {
+            let result = console::console(&setting, count)?;
+            passed &= result.sessions_lost == 0;
             self.print(&result)?;
         }
         if let Some(rounds) = self.anchored {

@@ -1,9 +1,11 @@
 //! The demonstration: subscribers dial in, a node is killed with -9 before your eyes, nobody notices.
 //!
 //! As root three nodes behind an anycast address ([`cluster`]); else, or if asked for, one node ([`one`]).
+//! [`console`] shows the web console instead.
 
 mod canvas;
 mod cluster;
+mod console;
 mod one;
 mod screen;
 
@@ -33,6 +35,12 @@ pub struct Options {
     /// Use a standalone node and leave it running, so that you can connect your own LAC
     #[arg(long)]
     keep: bool,
+    /// Run three nodes with lively subscribers until Ctrl-C, to try the web console; does not need root
+    #[arg(long, conflicts_with_all = ["one", "sessions", "keep", "dead", "seconds"])]
+    console: bool,
+    /// With --console, stop after this many seconds
+    #[arg(long, value_name = "SECONDS", requires = "console")]
+    stop_after: Option<u64>,
     /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
@@ -57,7 +65,7 @@ impl Options {
             dead: Duration::from_secs(self.dead),
         };
         let privileged = nix::unistd::Uid::effective().is_root();
-        let alone = self.one || self.keep || !privileged;
+        let alone = self.one || self.keep || self.console || !privileged;
         // Each leaves behind what the other knows nothing of.
         if alone {
             cleanup::install()?;
@@ -65,14 +73,16 @@ impl Options {
             lab::cleanup::install()?;
             lab::apt::install_missing(crate::chaos::NEEDED)?;
         }
-        if !privileged {
+        if !privileged && !self.console {
             screen.say("using a standalone node; run as root to see a failover in a three-node cluster");
         }
         if self.program.is_none() {
             screen.say("building holdfast");
         }
         let program = node_program::find_or_build(self.program.as_deref())?;
-        let unnoticed = if alone {
+        let unnoticed = if self.console {
+            console::play(&program, self.stop_after.map(Duration::from_secs), &screen)?
+        } else if alone {
             one::play(&setting, &program, self.keep, screen)?
         } else {
             cluster::play(&setting, &program, screen).map_err(|error| {

@@ -36,6 +36,10 @@ pub fn demo(context: &Context) -> Outcome {
         let play = |arguments: &[&str]| succeed(&mut against(node, arguments), DEMO_LIMIT);
         let mut outcome = Outcome::single("demo --one", play(&["demo", "--one"]));
         outcome.add("demo", play(&["demo"]));
+        outcome.add(
+            "demo --console",
+            play(&["demo", "--console", "--stop-after", "1"]),
+        );
         outcome
     })
 }

@@ -1,0 +1,175 @@
+//! `bench --console`: how long the console's pages take on a node with many lines, and what a flood of requests costs.
+
+use std::fmt::{self, Write};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use holdfast::web::credentials;
+use serde::Serialize;
+
+use super::hold::grow;
+use super::path::cpu;
+use super::{LACS, Setting, open_tunnels, release};
+use crate::daemon::unused_port;
+use crate::load_generator::{Plan, Simulator};
+use crate::node_config::{NodeUnderTest, Settings};
+use crate::restart::Error;
+
+const PAGES: [(&str, &str); 9] = [
+    ("overview", "/"),
+    ("search, one match", "/search?q=user7@isp.example"),
+    ("search, all match", "/search?q=isp.example"),
+    ("search, no match", "/search?q=nobody"),
+    ("line", "/line?who=user7@isp.example"),
+    ("line, 30 days", "/line?who=user7@isp.example&last=30d"),
+    ("all LACs", "/lacs"),
+    ("one LAC", "/lac?name=lac0"),
+    ("profile with all lines", "/lac?name=any"),
+];
+const ROUNDS: usize = 21;
+/// Until a bin of every line is on disk.
+const WARM_UP: Duration = Duration::from_secs(105);
+const FLOOD: Duration = Duration::from_secs(15);
+const FLOOD_CLIENTS: usize = 16;
+
+/// One standalone node whose lines are probed. Each subscriber has one earlier call in the history.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ConsoleResult {
+    pub sessions: u32,
+    pub pages: Vec<PageTime>,
+    /// While many clients request all pages without a pause.
+    pub flood_pages_per_second: f64,
+    /// Of one core, for the whole process, without and with the flood.
+    pub cpu_percent: [f64; 2],
+    pub sessions_lost: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct PageTime {
+    pub page: &'static str,
+    pub median_ms: f64,
+    pub longest_ms: f64,
+}
+
+impl fmt::Display for ConsoleResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "console: {} lines on one node; median and longest of {ROUNDS} requests",
+            self.sessions
+        )?;
+        for PageTime {
+            page,
+            median_ms,
+            longest_ms,
+        } in &self.pages
+        {
+            writeln!(f, "  {page:<24}{median_ms:>6.0} ms{longest_ms:>6.0} ms")?;
+        }
+        let [quiet, flooded] = self.cpu_percent;
+        write!(
+            f,
+            "  flood by {FLOOD_CLIENTS} clients: {:.0} pages/s, CPU from {quiet:.0} % to {flooded:.0} % of a core, {} sessions lost",
+            self.flood_pages_per_second, self.sessions_lost
+        )
+    }
+}
+
+pub fn console(setting: &Setting, sessions: u32) -> Result<ConsoleResult, Error> {
+    let (port, token) = (unused_port()?, credentials::new_token());
+    let (node, mut simulator) = start(setting, sessions, port, &token)?;
+    let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).max_redirects(0).build());
+    let get = |path: &str| {
+        let request = agent
+            .get(format!("http://127.0.0.1:{port}{path}"))
+            .header("Authorization", format!("Bearer {token}"));
+        request
+            .call()
+            .and_then(|response| response.into_body().read_to_vec())
+            .map_err(io::Error::other)
+    };
+    let cpu_percent = |work: &dyn Fn()| {
+        let ran = || cpu::ran(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
+        let (before, begun) = (ran()?, Instant::now());
+        work();
+        io::Result::Ok(100.0 * (ran()? - before).as_secs_f64() / begun.elapsed().as_secs_f64())
+    };
+    let quiet = cpu_percent(&|| thread::sleep(WARM_UP))?;
+    let pages = PAGES
+        .iter()
+        .map(|(page, path)| time(page, || get(path)))
+        .collect::<io::Result<_>>()?;
+    let (answered, until) = (AtomicU64::new(0), Instant::now() + FLOOD);
+    let flood = || {
+        let paths = PAGES.iter().cycle().take_while(|_| Instant::now() < until);
+        answered.fetch_add(
+            paths.filter(|(_, path)| get(path).is_ok()).count() as u64,
+            Relaxed,
+        );
+    };
+    let flooded =
+        cpu_percent(&|| thread::scope(|scope| (0..FLOOD_CLIENTS).for_each(|_| _ = scope.spawn(flood))))?;
+    Ok(ConsoleResult {
+        sessions,
+        pages,
+        flood_pages_per_second: answered.into_inner() as f64 / FLOOD.as_secs_f64(),
+        cpu_percent: [quiet, flooded],
+        sessions_lost: u64::from(sessions).saturating_sub(simulator.report()?.sessions_open),
+    })
+}
+
+fn start(
+    setting: &Setting,
+    sessions: u32,
+    port: u16,
+    token: &str,
+) -> Result<(NodeUnderTest, Simulator), Error> {
+    let hash = credentials::hash_token(token);
+    let mut sections = format!(
+        "[web]\nlisten = ['127.0.0.1:{port}']\n[[account]]\nname = 'bench'\nrole = 'support'\ntoken_hash = '{hash}'\n"
+    );
+    (0..sessions).for_each(|number| {
+        _ = writeln!(
+            sections,
+            "[[user]]\nname = 'user{number}@isp.example'\npassword = 'pw'"
+        )
+    });
+    let settings = Settings {
+        sections,
+        ..Settings::default()
+    };
+    let mut node = NodeUnderTest::with(&setting.program, &settings)?;
+    node.daemon.start()?;
+    let plan = Plan {
+        target: node.daemon.address(),
+        lacs: LACS,
+        tunnels: setting.tunnels,
+        sessions,
+        user: "user%@isp.example".into(),
+        password: "pw".into(),
+        ..Plan::default()
+    };
+    let mut simulator = Simulator::spawn(&setting.testbed, &plan)?;
+    open_tunnels(&mut simulator, setting.tunnels)?;
+    grow(&mut simulator, setting, sessions)?;
+    release(&mut simulator)?;
+    grow(&mut simulator, setting, sessions)?;
+    Ok((node, simulator))
+}
+
+fn time(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<PageTime> {
+    let mut times = Vec::new();
+    for _ in 0..ROUNDS {
+        let begun = Instant::now();
+        get()?;
+        times.push(begun.elapsed().as_secs_f64() * 1e3);
+        thread::sleep(Duration::from_millis(100));
+    }
+    times.sort_by(f64::total_cmp);
+    Ok(PageTime {
+        page,
+        median_ms: times[ROUNDS / 2],
+        longest_ms: times[ROUNDS - 1],
+    })
+}
