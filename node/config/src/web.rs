@@ -212,7 +212,7 @@ pub(super) fn check(config: &Config, reader: &Reader) {
 pub(super) fn warning(config: &Config) -> Option<String> {
     let text = match (&config.web, config.accounts.is_empty()) {
         (Some(_), true) => {
-            "[web] has no [[account]], so nobody can log in; create one with \"holdfast account password\""
+            "[web] has no [[account]], so every login fails; create one with \"holdfast account password\""
         }
         (None, false) => "[[account]] has no effect without [web]; add that section and restart the node",
         _ => return None,

@@ -15,6 +15,9 @@ use crate::node_config::Settings;
 /// Three waves of them leave less than every tenth id free.
 const TUNNELS: u32 = 20_000;
 const WAVES: usize = 3;
+/// This test is about IDs. If all tunnels start in the same instant, their retransmissions come in bursts too, and a node that is
+/// short of CPU time drops some SCCRQs in each of them (`setup_full`). `bench --outage` measures that case.
+const AT_ONCE: u32 = 1_000;
 const LACS: u16 = 1_000;
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(127, 10, 0, 1);
 /// A closed tunnel answers its LAC for half a minute before it is gone.
@@ -76,7 +79,7 @@ pub fn waves(setting: &Setting) -> Result<Outcome, Error> {
     let mut lacs = site.simulate(&plan)?;
     let (mut repeated, mut sent_again) = (Vec::new(), 0);
     for wave in 1..=WAVES {
-        lacs.dial(TUNNELS, None)?;
+        lacs.dial(TUNNELS, Some(AT_ONCE))?;
         let report = lacs.wait_until("all tunnels are up", DIALLED, |report| {
             report.sessions_open == u64::from(TUNNELS)
         })?;

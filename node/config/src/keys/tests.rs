@@ -26,6 +26,17 @@ const SAMPLE: &str = r#"
 [http]
 certificate = "/etc/holdfast/http.pem"
 key = "/etc/holdfast/http.key"
+[web]
+certificate = "/etc/holdfast/web.pem"
+key = "/etc/holdfast/web.key"
+[[account]]
+name = "desk"
+role = "support"
+password_hash_file = "desk"
+[[account]]
+name = "shop"
+role = "read"
+token_hash_file = "shop"
 [cluster]
 id = "isp-1"
 listen = "0.0.0.0:1710"
@@ -163,6 +174,13 @@ fn candidates(key: &KeyInfo) -> Vec<String> {
     let mut all = key.named_values();
     if key.name == "transport" {
         all.push(TLS.to_owned());
+    }
+    // The examples of hashes show only their form.
+    if key.name.ends_with("_hash") {
+        all = all
+            .iter()
+            .map(|form| form.replace("HASH", &"0".repeat(64)))
+            .collect();
     }
     // An unread file's path stands for its content.
     if key.name.ends_with("cookie_file") {

@@ -222,7 +222,7 @@ fn disconnect_form(session: &SessionInfo, ids: &str, frame: &Frame, page: &str) 
         details.confirm {
             summary { "Disconnect…" }
             form method="post" action="/disconnect" {
-                p { "End this session of " strong { (text(first_of(&[&session.site, &session.user, &session.calling_number]))) } " now? The CPE normally redials by itself." }
+                p { "End this session of " strong { (text(first_of(&[&session.site, &session.user, &session.calling_number]))) } " now? The CPE normally redials automatically." }
                 input type="hidden" name="next" value=(page);
                 input type="hidden" name="session" value=(ids);
                 input type="hidden" name="acct_session_id" value=(session.acct_session_id);
