@@ -40,6 +40,7 @@ const PACKAGES: &[&str] = &[
     "busybox-static",
     "dash",
     "iproute2",
+    "ethtool",
     "libbpf1",
     "libbsd0",
     "libc6",
