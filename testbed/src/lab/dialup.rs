@@ -25,6 +25,8 @@ pub struct Dialup {
     pub mru: u16,
     /// xl2tpd's UDP port.
     pub port: u16,
+    /// Whether xl2tpd repeats a control message for minutes. Otherwise it gives up after 31 seconds.
+    pub is_patient: bool,
     /// Further options of pppd, one a line.
     pub ppp_options: Vec<String>,
 }
@@ -40,6 +42,7 @@ impl Dialup {
             challenge: false,
             mru: 1400,
             port: 1701,
+            is_patient: false,
             ppp_options: Vec::new(),
         }
     }
@@ -205,8 +208,12 @@ fn interface_of(line: &str, event: &str) -> Option<Interface> {
 }
 
 fn tunnel_configuration(own: Ipv4Addr, dialup: &Dialup) -> String {
+    let retries = match dialup.is_patient {
+        true => "max retries = 200\ncap backoff = 2\n",
+        false => "",
+    };
     let mut text = format!(
-        "[global]\nport = {}\nlisten-addr = {own}\naccess control = no\n\
+        "[global]\n{retries}port = {}\nlisten-addr = {own}\naccess control = no\n\
          debug tunnel = yes\ndebug state = yes\nauth file = /share/l2tp-secrets\n\n\
          [lac holdfast]\nlns = {}\nautodial = no\nredial = no\nppp debug = yes\nlength bit = yes\n\
          pppoptfile = /share/ppp.options\n",

@@ -92,6 +92,8 @@ pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Client<'g>> {
     guest.check(&format!("ip route replace unreachable {BEHIND_ADDRESS} metric 9"))?;
     let dialup = Dialup {
         mru: 1492,
+        // A client may dial before its SA exists, and that can take a minute on a busy machine.
+        is_patient: true,
         ..Dialup::new(LNS, user, user)
     };
     let mut client = Client::start(guest, &dialup)?;
