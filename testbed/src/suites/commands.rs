@@ -9,8 +9,8 @@ use super::{Context, Outcome};
 use crate::lab::process::own_program;
 
 const DEMO_LIMIT: Duration = Duration::from_secs(120);
-/// With two threads no more than 90 seconds of processor time.
-const SIM_SECONDS: &str = "42";
+/// The simulation keeps two cores busy for this long.
+const SIM_SECONDS: &str = "20";
 const SIM_LIMIT: Duration = Duration::from_secs(120);
 const LONG_SIM_LIMIT: Duration = Duration::from_secs(1000);
 const RESTART_LIMIT: Duration = Duration::from_secs(600);

@@ -57,6 +57,8 @@ pub enum Load {
 
 /// The suite that needs a cluster: it runs where one is given.
 pub const KUBERNETES: &str = "kubernetes";
+/// The suites that run only with `--long`, or if `--only` names them.
+pub const ONLY_IN_LONG: [&str; 2] = [libraries::NAME, "bench"];
 
 /// All suites, in the order in which they start. Of those that wait, the longest come first, so that all end at about the same time.
 pub const ALL: &[Suite] = &[
@@ -258,7 +260,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "bench",
-        about: "forwarding benchmarks (against l2tpns, and the fast path), with no pass threshold",
+        about: "with --long: forwarding benchmarks (against l2tpns, and the fast path), with no pass threshold",
         load: Load::Measures,
         after: None,
         run: bench::run,

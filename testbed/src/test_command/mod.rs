@@ -155,7 +155,7 @@ fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
 impl Arguments {
     fn wants(&self, suite: &Suite) -> bool {
         match self.only.is_empty() {
-            true if suite.name == suites::libraries::NAME => self.long,
+            true if suites::ONLY_IN_LONG.contains(&suite.name) => self.long,
             true => suite.name != KUBERNETES || self.kubernetes.context.is_some(),
             false => self.only.iter().any(|name| name == suite.name),
         }

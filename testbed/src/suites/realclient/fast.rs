@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::traffic::expect_transfers;
+use super::traffic::{TRANSFER_BYTES, expect_transfers};
 use super::{connect, explain, ping_host_behind};
 use crate::lab::capture::retry;
 use crate::lab::dialup::Dialup;
@@ -30,8 +30,8 @@ filters = ["no-mail"]
 const ROUTER: &str = "203.0.113.3";
 /// How long it may take to find and try its cards.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Packets of the client that are to have gone this way: most of 50 MB each way. Large ones that the kernel has joined go up.
-const LEAST: u64 = 10_000;
+/// The fast path must forward more packets than this. The kernel may merge segments into packets of several times the MTU.
+const LEAST: u64 = TRANSFER_BYTES as u64 / 5_000;
 
 pub fn path(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
@@ -55,7 +55,7 @@ pub fn path(image: &Image) -> Result<()> {
     let (client, _) = connect(&guest, &server, &Dialup::new(LNS_ADDRESS, USER, PASSWORD))?;
     explain(&server, ping_host_behind(&guest))?;
     wait_for_cards(&server)?;
-    expect_transfers(&lab, &server, &guest)?;
+    expect_transfers(&lab, &server, &guest, TRANSFER_BYTES)?;
     let status = server.ask(&["status", "--json", "--counters"])?;
     let fast = &status["fast_path"];
     let packets = fast["packets"].as_u64().unwrap_or_default();

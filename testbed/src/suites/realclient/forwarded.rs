@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use super::traffic::expect_transfers;
+use super::traffic::{TRANSFER_BYTES, expect_transfers};
 use super::{PASSWORD, connect, explain, ping_host_behind, subscriber};
 use crate::bench::radius::{self, Radius};
 use crate::lab::dialup::UP_LIMIT;
@@ -23,8 +23,6 @@ const SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 66, 0, 7);
 const CARRIER: Ipv4Addr = Ipv4Addr::new(10, 71, 0, 40);
 const WHOLESALE: &str = "wholesale";
 const WHOLESALE_USER: &str = "ada@shop.example";
-/// Less than goes over TCP.
-const OCTETS: u64 = 50_000_000;
 
 pub fn to_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
@@ -48,10 +46,12 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     expect_that(interface.local == SUBSCRIBER, || format!("{interface:?}"))?;
     explain(&server, ping_host_behind(&guest)).map_err(blamed)?;
 
-    expect_transfers(&lab, &server, &guest).map_err(blamed)?;
+    expect_transfers(&lab, &server, &guest, TRANSFER_BYTES).map_err(blamed)?;
     let sessions = server.sessions()?;
     expect_that(
-        sessions.len() == 1 && sessions[0].state == "forwarded" && sessions[0].tx_octets > OCTETS,
+        sessions.len() == 1
+            && sessions[0].state == "forwarded"
+            && sessions[0].tx_octets > TRANSFER_BYTES as u64,
         || format!("{sessions:?}"),
     )?;
     client.expect_undisturbed()

@@ -75,7 +75,7 @@ const TESTS: &[LabTest] = &[
         run: outgoing::from_xl2tpd,
     },
     LabTest {
-        name: "MPPE: IPv6, 50 MB over TCP each way, five restarts, and no clear text",
+        name: "MPPE: IPv6, 10 MB over TCP each way, five restarts, and no clear text",
         guests: 1,
         run: mppe::required,
     },
@@ -110,17 +110,17 @@ const TESTS: &[LabTest] = &[
         run: protected::host_of_the_lns,
     },
     LabTest {
-        name: "50 MB over TCP each way",
+        name: "10 MB over TCP each way",
         guests: 1,
         run: traffic::transfer_both_ways,
     },
     LabTest {
-        name: "the kernel forwards by itself: ping, and 50 MB over TCP each way",
+        name: "the kernel forwards by itself: ping, and 10 MB over TCP each way",
         guests: 1,
         run: fast::path,
     },
     LabTest {
-        name: "passed on to l2tpns: ping, and 50 MB over TCP",
+        name: "passed on to l2tpns: ping, and 10 MB over TCP",
         guests: 1,
         run: forwarded::to_l2tpns,
     },
@@ -216,10 +216,17 @@ const TESTS: &[LabTest] = &[
     },
 ];
 
+const LONG_TESTS: &[LabTest] = &[LabTest {
+    name: "50 MB over TCP each way",
+    guests: 1,
+    run: traffic::long_transfer_both_ways,
+}];
+
 pub fn run(context: &Context) -> Outcome {
+    let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
     // The lab starts the program that is built beside this one.
     context.with_node(|_| match Image::prepare() {
-        Ok(image) => run_all(&image, TESTS, &context.filter),
+        Ok(image) => run_all(&image, &tests, &context.filter),
         Err(error) => Outcome::single("image", Err(error.to_string())),
     })
 }

@@ -1,7 +1,7 @@
 //! MPPE with pppd and the kernel's `ppp_mppe`.
 
 use super::ipv6::{learned, ping_both_ways};
-use super::traffic::{expect_transfers, ping_from_behind};
+use super::traffic::{TRANSFER_BYTES, expect_transfers, ping_from_behind};
 use super::{connect, explain, ping_host_behind};
 use crate::lab::capture::{Capture, retry};
 use crate::lab::dialup::{Client, Dialup};
@@ -42,7 +42,7 @@ pub fn required(image: &Image) -> Result<()> {
     expect_encrypted(&server, &client, true)?;
     let address = explain(&server, learned(&guest, &interface.name))?;
     explain(&server, ping_both_ways(&lab, image, &guest, address))?;
-    expect_transfers(&lab, &server, &guest)?;
+    expect_transfers(&lab, &server, &guest, TRANSFER_BYTES)?;
     // MPPE takes 4 of the 1400 bytes.
     for arguments in ["-M do -s 1368", "-M dont -s 4000"] {
         explain(

@@ -14,7 +14,10 @@ use crate::lab::process::run;
 use crate::lab::server::{Server, Settings, USERS};
 use crate::lab::{BEHIND_ADDRESS, Lab};
 
-const TRANSFER_OCTETS: usize = 50_000_000;
+/// The guest's kernel makes a transfer slow: about two seconds of CPU time for each megabyte, both ways.
+pub(super) const TRANSFER_BYTES: usize = 10_000_000;
+/// For `--long`.
+const LONG_TRANSFER_BYTES: usize = 50_000_000;
 const TRANSFER_LIMIT: Duration = Duration::from_secs(120);
 /// IPv4 and ICMP headers: what a ping's size does not count.
 const PING_HEADERS: u16 = 28;
@@ -37,17 +40,25 @@ pub fn ping_behind(image: &Image) -> Result<()> {
 }
 
 pub fn transfer_both_ways(image: &Image) -> Result<()> {
+    transfer(image, TRANSFER_BYTES)
+}
+
+pub fn long_transfer_both_ways(image: &Image) -> Result<()> {
+    transfer(image, LONG_TRANSFER_BYTES)
+}
+
+fn transfer(image: &Image, bytes: usize) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
     let (client, _) = connect(&guest, &server, &subscriber(0))?;
-    expect_transfers(&lab, &server, &guest)?;
+    expect_transfers(&lab, &server, &guest, bytes)?;
     client.expect_undisturbed()
 }
 
-/// What goes over TCP between the client and the host behind the LNS, 50 MB each way, comes whole.
-pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest) -> Result<()> {
-    let source = Transfer::source(lab, TRANSFER_OCTETS)?;
+/// Sends so many bytes over TCP each way between the client and the host behind the LNS, and compares their checksums.
+pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest, bytes: usize) -> Result<()> {
+    let source = Transfer::source(lab, bytes)?;
     let script = format!("nc {BEHIND_ADDRESS} {} </dev/null | md5sum", source.port);
     let start = Instant::now();
     let seen = explain(server, guest.finish(guest.start(&script)?, TRANSFER_LIMIT))?.stdout;
@@ -58,7 +69,7 @@ pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest) -> Res
     })?;
 
     let sink = Transfer::sink(lab)?;
-    guest.check(&format!("head -c {TRANSFER_OCTETS} /dev/urandom >/share/up"))?;
+    guest.check(&format!("head -c {bytes} /dev/urandom >/share/up"))?;
     let script = format!("md5sum </share/up; nc {BEHIND_ADDRESS} {} </share/up", sink.port);
     let start = Instant::now();
     let sent = explain(server, guest.finish(guest.start(&script)?, TRANSFER_LIMIT))?.stdout;
