@@ -447,6 +447,8 @@ limits! {
          warning.";
     ProbeCpu => "probe_cpu", "percent",
         "CPU time for the probes that measure lines, in percent of one core; at the limit, lines are probed less often.";
+    HistoryIndex => "history_index", "MiB",
+        "Memory for the index of the call history; beyond it, searches read the oldest files in full and take longer.";
     QualityDisk => "quality_disk", "MiB",
         "Size of the measurements of lines; at the limit, or when the volume runs low on space, the oldest are deleted.";
     HttpConnections => "http_connections", "connections",

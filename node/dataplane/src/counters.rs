@@ -394,6 +394,13 @@ impl SessionShared {
         }
     }
 
+    /// Loads into the CPU's cache what a probe and its reply need.
+    #[inline]
+    pub fn fetch_for_probe(&self) {
+        std::hint::black_box((self.last_received_ms.load(Relaxed), self.onward.load(Relaxed)));
+        self.meter.fetch();
+    }
+
     fn fast(&self) -> MutexGuard<'_, Option<Box<Fast>>> {
         self.fast.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -16,8 +16,8 @@ use prost::bytes::Bytes;
 use super::Record;
 
 /// What a file begins with; another number is another format.
-const MARK: &[u8; 8] = b"HFHIST 1";
-const HEAD: usize = 6;
+pub(super) const MARK: &[u8; 8] = b"HFHIST 1";
+pub(super) const HEAD: usize = 6;
 /// Extension of a file that is being written anew.
 const UNFINISHED: &str = "new";
 /// Octets after which another file is begun.
@@ -202,8 +202,8 @@ impl Disk {
     }
 }
 
-/// Reads everything, the newest record first, until `take` has seen enough and says `false`. What is damaged is passed over with the rest of its file.
-pub fn newest_first(folder: &Path, mut take: impl FnMut(&Record) -> bool) -> io::Result<()> {
+/// Reads all records, the newest first. A damaged record is skipped with the rest of its file.
+pub fn newest_first(folder: &Path, mut take: impl FnMut(&Record)) -> io::Result<()> {
     // Each is read into the memory of the one before, straight from its file's: there may be millions.
     let mut record = Record::default();
     for (number, _) in files(folder)?.into_iter().rev() {
@@ -216,8 +216,8 @@ pub fn newest_first(folder: &Path, mut take: impl FnMut(&Record) -> bool) -> io:
         let text = Bytes::from(text);
         for octets in records(&text).0.into_iter().rev() {
             record.clear();
-            if record.merge(text.slice_ref(octets)).is_ok() && !take(&record) {
-                return Ok(());
+            if record.merge(text.slice_ref(octets)).is_ok() {
+                take(&record);
             }
         }
     }
@@ -266,21 +266,26 @@ fn frame(body: &[u8]) -> Vec<u8> {
 
 /// All records of a file as they stand there, and how many of its octets are whole.
 fn records(text: &[u8]) -> (Vec<&[u8]>, usize) {
-    let mut records = Vec::new();
-    let Some(mut rest) = text.strip_prefix(MARK) else {
-        return (records, 0);
+    let Some(rest) = text.strip_prefix(MARK) else {
+        return (Vec::new(), 0);
     };
-    while let Some((head, behind)) = rest.split_first_chunk::<HEAD>() {
-        let [l0, l1, c0, c1, c2, c3] = *head;
-        let length = usize::from(u16::from_le_bytes([l0, l1]));
-        let Some(body) = behind.get(..length) else { break };
-        if crc32c::crc32c(body) != u32::from_le_bytes([c0, c1, c2, c3]) {
-            break;
-        }
-        records.push(body);
-        rest = &behind[length..];
-    }
-    (records, text.len() - rest.len())
+    let records: Vec<_> = frames(rest).map_while(body).collect();
+    let length = records.iter().map(|body| HEAD + body.len()).sum::<usize>();
+    (records, MARK.len() + length)
+}
+
+/// Splits bytes that begin with a record into records with their heads. Only [`body`] verifies them.
+pub(super) fn frames(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let length = usize::from(u16::from_le_bytes(*rest.first_chunk()?));
+        rest.split_off(..HEAD + length)
+    })
+}
+
+/// The data of a record, unless it is damaged.
+pub(super) fn body(frame: &[u8]) -> Option<&[u8]> {
+    let (&[_, _, a, b, c, d], body) = frame.split_first_chunk::<HEAD>()?;
+    (crc32c::crc32c(body) == u32::from_le_bytes([a, b, c, d])).then_some(body)
 }
 
 /// Deletes everything.
@@ -303,7 +308,7 @@ fn remove_unfinished(folder: &Path) -> io::Result<()> {
 }
 
 /// Numbers and sizes, the oldest first.
-fn files(folder: &Path) -> io::Result<Vec<(u64, u64)>> {
+pub(super) fn files(folder: &Path) -> io::Result<Vec<(u64, u64)>> {
     let mut found = Vec::new();
     let entries = match fs::read_dir(folder) {
         // Nobody has called yet.
@@ -321,7 +326,7 @@ fn files(folder: &Path) -> io::Result<Vec<(u64, u64)>> {
     Ok(found)
 }
 
-fn path(folder: &Path, number: u64) -> PathBuf {
+pub(super) fn path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("{number:010}"))
 }
 
@@ -341,7 +346,6 @@ mod tests {
         let mut users = Vec::new();
         newest_first(folder, |record| {
             users.push(String::from_utf8(record.user.clone()).expect("as written"));
-            true
         })
         .expect("it can be read");
         users

@@ -19,16 +19,16 @@ use tokio::sync::mpsc::Receiver;
 
 use super::compaction::Compaction;
 use super::disk::{Disk, Limits};
-use super::search::{Found, of_user, search, together};
+use super::index::{Index, TERMS_BYTES_MAX};
+use super::search::{Reader, of_user};
 use super::{Record, backups, disk, lines};
 use crate::accounting::Checkpoint;
 use crate::config::Config;
 use crate::io::clock;
 use crate::members::history;
-use crate::metrics::Counter;
+use crate::metrics::{Counter, Limit};
 use crate::names;
 use crate::quality::Quality;
-use crate::support::Who;
 use crate::table::Common;
 use crate::table::over::{Event, Over, TurnedAway};
 use crate::throttled;
@@ -64,9 +64,8 @@ pub enum CallEvent {
 #[derive(Debug)]
 pub struct History {
     common: Common,
-    folder: PathBuf,
     thread: Mutex<Option<JoinHandle<()>>>,
-    searching: tokio::sync::Mutex<()>,
+    index: Arc<tokio::sync::Mutex<Index>>,
     followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
 }
 
@@ -96,11 +95,13 @@ impl History {
             }
         };
         let thread = thread::Builder::new().name("history".into()).spawn(work)?;
+        common
+            .metrics
+            .set_limit(Limit::HistoryIndex, (TERMS_BYTES_MAX >> 20) as u64);
         Ok(Self {
             common,
-            folder,
             thread: Mutex::new(Some(thread)),
-            searching: Default::default(),
+            index: Arc::new(Index::new(folder).into()),
             followers,
         })
     }
@@ -123,39 +124,19 @@ impl History {
         }
     }
 
-    /// To be held during a search, since one alone may take a core for some seconds. Waiting for it occupies no thread.
-    pub async fn turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.searching.lock().await
-    }
-
-    /// The newest calls of somebody, `limit` at the most. Blocks.
-    pub fn search(&self, who: &Who, limit: usize) -> io::Result<Found> {
-        let now = clock::unix();
-        let oldest = now.saturating_sub(limits(&self.common.config.load()).keep);
-        search(&self.folder, who, limit, oldest, now)
-    }
-
-    /// See [`together`]. Blocks.
-    pub fn together(&self, with: &Record) -> io::Result<u64> {
-        together(&self.folder, with)
-    }
-
-    /// Calls `take` with every call that has not expired, the newest first. Blocks.
-    pub fn each(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
-        let expired_before = limits(&self.common.config.load()).expired_before(now_ms());
-        disk::newest_first(&self.folder, |record| {
-            if record.over_ms >= expired_before {
-                take(record);
-            }
-            true
-        })
-    }
-
-    /// All calls of a user, the newest first. Blocks.
-    pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
-        let (is_of_user, mut records) = (of_user(&self.folder, user)?, Vec::new());
-        self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
-        Ok(records)
+    /// Waits until no other search is running, which occupies no thread.
+    pub async fn reader(&self) -> Reader {
+        let (index, metrics) = (self.index.clone().lock_owned().await, &self.common.metrics);
+        let (bytes, is_full) = index.usage();
+        metrics.set_current(Limit::HistoryIndex, (bytes >> 20) as u64);
+        if is_full {
+            metrics.hit(Limit::HistoryIndex);
+        }
+        Reader {
+            index,
+            now_ms: now_ms(),
+            kept_from_ms: limits(&self.common.config.load()).expired_before(now_ms()),
+        }
     }
 }
 

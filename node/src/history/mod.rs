@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   table's thread, actors --Event--> HistoryWriter (a thread) --Record--> log line, Disk
-//!   "holdfast why" --> searches the Disk and the current sessions
+//!   "holdfast why" --> Reader --> Index --> the blocks of the Disk that may match
 //! ```
 //!
 //! Every node learns of every session's end through the session table, so each has the whole history since it joined or
@@ -13,11 +13,13 @@
 mod backups;
 mod compaction;
 mod disk;
+mod index;
 mod keeper;
 mod lines;
 mod record;
 mod search;
 
+pub use disk::Disk;
 pub use keeper::{CallEvent, History, expire, look};
 pub use record::Record;
-pub use search::Found;
+pub use search::{Matches, Reader};

@@ -160,6 +160,11 @@ impl Record {
         }
     }
 
+    /// Whether it tells of a LAC that was refused a tunnel.
+    pub fn is_lac_turned_away(&self) -> bool {
+        matches!(self.why(), Why::LacUnknown | Why::LacSecret)
+    }
+
     /// Whether the subscriber was online.
     pub fn was_online(&self) -> bool {
         self.online_ms > 0

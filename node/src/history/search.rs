@@ -2,54 +2,40 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
-use std::time::Duration;
 
-use holdfast_cluster::records::Why;
+use tokio::sync::OwnedMutexGuard;
 
+use super::index::{Block, Index};
 use super::{Record, disk};
-use crate::support::{Key, Match, Who, is_same_user};
+use crate::support::{Key, Match, Sieve, Term, Who, is_same_user};
 
-/// The calls that match best.
+/// How far apart the ends of one failure are.
+const TOGETHER_MS: u64 = 60_000;
+/// How long ago a LAC may have been turned away to be reported.
+const LATELY_MS: u64 = 3_600_000;
+/// So many of those LACs are reported.
+const LACS_MAX: usize = 5;
+/// A search ends when it has found more subscribers than this.
+const SUBSCRIBERS_MAX: usize = 10_000;
+
+/// The calls that match a search text.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Matches {
-    /// How well they match; `None`: there are none.
-    pub quality: Option<Match>,
     /// The newest ones, newest first.
     pub records: Vec<Record>,
     /// How many more there are.
     pub more: u64,
     /// The newest call of each subscriber, for at most [`SUBSCRIBERS_MAX`] of them.
     pub subscribers: BTreeMap<Key, Record>,
-    /// Whether there are more subscribers than that.
+    /// Whether there are more subscribers than that. Then `more` is a lower bound.
     pub has_more_subscribers: bool,
-    /// A call from the line of the newest match that came after it and sent no user name.
-    pub later: Option<Record>,
-}
-
-/// The result of a search.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Found {
-    pub matches: Matches,
-    /// Since when there are any, in milliseconds since 1970.
-    pub since_ms: Option<u64>,
-    /// LACs that were turned away lately, each once, the newest first.
-    pub turned_away: Vec<Record>,
 }
 
 impl Matches {
-    /// Takes a record that is older than all before it. `unnamed` has the newest call without a user name of each line so far.
-    fn add(&mut self, quality: Match, record: &Record, limit: usize, unnamed: &BTreeMap<Key, Record>) {
-        if Some(quality) < self.quality {
-            return;
-        }
-        if Some(quality) > self.quality {
-            *self = Self {
-                quality: Some(quality),
-                later: unnamed.get(&record.line().key()).cloned(),
-                ..Self::default()
-            };
-        }
+    /// Takes a record that is older than all before it.
+    fn add(&mut self, record: &Record, limit: usize) {
         match self.records.len() < limit {
             true => self.records.push(record.clone()),
             false => self.more += 1,
@@ -63,51 +49,131 @@ impl Matches {
     }
 }
 
-impl Found {
-    fn note_turned_away(&mut self, record: &Record) {
-        let is_lac = matches!(record.why(), Why::LacUnknown | Why::LacSecret);
-        let is_known =
-            |known: &Record| (&known.lac_address, &known.lac) == (&record.lac_address, &record.lac);
-        if is_lac && self.turned_away.len() < LACS_MAX && !self.turned_away.iter().any(is_known) {
-            self.turned_away.push(record.clone());
-        }
-    }
+/// The right to read the history. There is only one, because a search may take a core for seconds. All methods block.
+#[derive(Debug)]
+pub struct Reader {
+    pub(super) index: OwnedMutexGuard<Index>,
+    /// In milliseconds since 1970, as all times here.
+    pub(super) now_ms: u64,
+    /// Older records have expired, but may still be in their files.
+    pub(super) kept_from_ms: u64,
 }
 
-/// How far apart the ends of one failure are.
-const TOGETHER_MS: u64 = 60_000;
-/// What is lately.
-const LATELY: Duration = Duration::from_secs(3_600);
-/// Of so many LACs it is told.
-const LACS_MAX: usize = 5;
-/// Subscribers, and lines with calls without a user name, that one search keeps apart.
-const SUBSCRIBERS_MAX: usize = 10_000;
+impl Reader {
+    /// The calls that match exactly this well. The newest `limit` are returned.
+    pub fn matching(&mut self, who: &Who, quality: Match, limit: usize) -> io::Result<Matches> {
+        let (lookup, kept_from_ms, mut matches) =
+            (who.lookup(quality), self.kept_from_ms, Matches::default());
+        let take = |record: &Record| {
+            if record.over_ms >= kept_from_ms && who.matches(&record.identity()) == Some(quality) {
+                matches.add(record, limit);
+            }
+            if matches.has_more_subscribers {
+                Break(())
+            } else {
+                Continue(())
+            }
+        };
+        if !lookup.is_empty() {
+            self.index
+                .read(|block| lookup.includes(&block.terms), who.sieve(), take)?;
+        }
+        Ok(matches)
+    }
 
-/// Looks through all files for at most `limit` records since `oldest`, by wall time.
-pub fn search(folder: &Path, who: &Who, limit: usize, oldest: Duration, now: Duration) -> io::Result<Found> {
-    let mut found = Found::default();
-    let mut unnamed = BTreeMap::new();
-    disk::newest_first(folder, |record| {
-        let over = Duration::from_millis(record.over_ms);
-        // Older records may still be followed by newer ones, if the clock was stepped.
-        if over < oldest {
-            return true;
+    /// The newest call from the line of `named` that came after it and sent no user name.
+    pub fn later_unnamed(&mut self, named: &Record) -> io::Result<Option<Record>> {
+        let (line, mut later) = (named.line(), None);
+        let terms = [Term::unnamed(line), Term::name(&named.user)];
+        let take = |record: &Record| {
+            later = (record.user.is_empty() && record.line() == line).then(|| record.clone());
+            if later.is_some() || record == named {
+                Break(())
+            } else {
+                Continue(())
+            }
+        };
+        if line.is_known() {
+            self.index
+                .read(|block| block.terms.may_contain(&terms), Sieve::default(), take)?;
         }
-        found.since_ms = Some(record.over_ms);
-        if over + LATELY >= now {
-            found.note_turned_away(record);
-        }
-        if let Some(quality) = who.matches(&record.identity()) {
-            found.matches.add(quality, record, limit, &unnamed);
-        }
-        if record.user.is_empty() && record.line().is_known() && unnamed.len() < SUBSCRIBERS_MAX {
-            unnamed
-                .entry(record.line().key())
-                .or_insert_with(|| record.clone());
-        }
-        true
-    })?;
-    Ok(found)
+        Ok(later)
+    }
+
+    /// How many lines of its LAC were lost for the same reason within a minute of this call, itself among them.
+    pub fn together(&mut self, with: &Record) -> io::Result<u64> {
+        let (from_ms, until_ms) = (
+            with.over_ms.saturating_sub(TOGETHER_MS),
+            with.over_ms.saturating_add(TOGETHER_MS),
+        );
+        let is_same = |record: &Record| {
+            record.why == with.why
+                && record.lac_address == with.lac_address
+                && record.lac == with.lac
+                && record.was_online() == with.was_online()
+        };
+        let is_near = |block: &Block| block.oldest_ms <= until_ms && block.newest_ms >= from_ms;
+        let mut count = 0;
+        self.index.read(is_near, Sieve::of(&with.lac), |record| {
+            count += u64::from((from_ms..=until_ms).contains(&record.over_ms) && is_same(record));
+            Continue(())
+        })?;
+        Ok(count)
+    }
+
+    /// The LACs that were turned away lately, each once, the newest first.
+    pub fn turned_away(&mut self) -> io::Result<Vec<Record>> {
+        let from_ms = self.now_ms.saturating_sub(LATELY_MS).max(self.kept_from_ms);
+        let is_wanted = |block: &Block| block.has_turned_away && block.newest_ms >= from_ms;
+        let mut lacs = Vec::new();
+        self.index.read(is_wanted, Sieve::default(), |record| {
+            let is_known =
+                |known: &Record| (&known.lac_address, &known.lac) == (&record.lac_address, &record.lac);
+            if record.is_lac_turned_away() && record.over_ms >= from_ms && !lacs.iter().any(is_known) {
+                lacs.push(record.clone());
+            }
+            if lacs.len() < LACS_MAX {
+                Continue(())
+            } else {
+                Break(())
+            }
+        })?;
+        Ok(lacs)
+    }
+
+    /// The time of the oldest call.
+    pub fn since_ms(&mut self) -> io::Result<Option<u64>> {
+        let (kept, mut of_blocks, mut of_records) = (self.kept_from_ms..u64::MAX, Vec::new(), Vec::new());
+        let is_partly_expired = |block: &Block| {
+            of_blocks.push(block.oldest_ms);
+            !kept.contains(&block.oldest_ms) && kept.contains(&block.newest_ms)
+        };
+        self.index.read(is_partly_expired, Sieve::default(), |record| {
+            of_records.push(record.over_ms);
+            Continue(())
+        })?;
+        Ok(of_blocks
+            .into_iter()
+            .chain(of_records)
+            .filter(|time| kept.contains(time))
+            .min())
+    }
+
+    /// Calls `take` with every call, the newest first.
+    pub fn each(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
+        disk::newest_first(self.index.folder(), |record| {
+            if record.over_ms >= self.kept_from_ms {
+                take(record);
+            }
+        })
+    }
+
+    /// All calls of a user, the newest first.
+    pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
+        let (is_of_user, mut records) = (of_user(self.index.folder(), user)?, Vec::new());
+        self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
+        Ok(records)
+    }
 }
 
 /// Recognises the calls of a user: those with the user's name, and those without a name from the user's lines.
@@ -119,7 +185,6 @@ pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> boo
             numbers.insert(record.calling_number.clone());
             lines.insert(record.line().key());
         }
-        true
     })?;
     Ok(
         move |record: &Record| match (&record.user[..], &record.calling_number[..]) {
@@ -130,26 +195,37 @@ pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> boo
     )
 }
 
-/// How many lines of its LAC were lost for the same reason within a minute of it, itself among them.
-pub fn together(folder: &Path, with: &Record) -> io::Result<u64> {
-    let mut count = 0;
-    let is_same = |record: &Record| {
-        record.why == with.why
-            && record.lac_address == with.lac_address
-            && record.lac == with.lac
-            && record.was_online() == with.was_online()
-    };
-    disk::newest_first(folder, |record| {
-        let is_near = record.over_ms.abs_diff(with.over_ms) <= TOGETHER_MS;
-        count += u64::from(is_near && is_same(record));
-        record.over_ms + TOGETHER_MS >= with.over_ms
-    })?;
-    Ok(count)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use holdfast_cluster::records::Why;
+
+    use super::super::Disk;
     use super::*;
+
+    fn reader(records: &[Record]) -> (tempfile::TempDir, Reader) {
+        let folder = tempfile::tempdir().expect("a directory");
+        Disk::open(folder.path())
+            .and_then(|mut disk| disk.append(records))
+            .expect("room");
+        let index = Arc::new(tokio::sync::Mutex::new(Index::new(folder.path().into())));
+        let reader = Reader {
+            index: index.try_lock_owned().expect("not in use"),
+            now_ms: 0,
+            kept_from_ms: 0,
+        };
+        (folder, reader)
+    }
+
+    fn call(over_ms: u64, user: &str, calling_number: &str) -> Record {
+        Record {
+            over_ms,
+            user: user.into(),
+            calling_number: calling_number.into(),
+            ..Record::default()
+        }
+    }
 
     #[test]
     fn a_call_is_found_by_any_part_of_what_is_known_about_it() {
@@ -164,11 +240,13 @@ mod tests {
             delegated_prefix: [&[0x20, 1, 0xd, 0xb8][..], &[0; 12], &[48]].concat(),
             ..Record::default()
         };
-        let is_found = |who: &str| {
-            who.parse::<Who>()
-                .expect("a search text")
-                .matches(&record.identity())
-                .is_some()
+        let (_folder, mut reader) = reader(&[record]);
+        let mut is_found = |who: &str| {
+            let who = who.parse().expect("a search text");
+            let mut found = Match::BEST_FIRST
+                .into_iter()
+                .map(|quality| reader.matching(&who, quality, 1));
+            found.any(|found| !found.expect("readable").records.is_empty())
         };
         for who in [
             "ada@",
@@ -190,23 +268,48 @@ mod tests {
     }
 
     #[test]
-    fn only_the_best_matches_are_kept_whichever_come_first() {
-        let who: Who = "ann".parse().expect("a search text");
-        let mut matches = Matches::default();
-        for user in ["joanna", "ann@a", "hannah", "ann@b", "ANN@a"] {
-            let record = Record {
-                user: user.into(),
-                ..Record::default()
-            };
-            let quality = who.matches(&record.identity()).expect("it matches");
-            matches.add(quality, &record, 2, &BTreeMap::new());
-        }
-        let users: Vec<_> = matches
-            .subscribers
-            .values()
-            .map(|record| &record.user[..])
-            .collect();
+    fn only_calls_of_the_wanted_quality_are_counted() {
+        let (_folder, mut reader) =
+            reader(&["ANN@a", "ann@b", "hannah", "ann@a", "joanna"].map(|user| call(1, user, "")));
+        let matches = reader
+            .matching(&"ann".parse().expect("a text"), Match::Whole, 2)
+            .expect("readable");
+        let users = Vec::from_iter(matches.subscribers.values().map(|record| &record.user[..]));
         assert_eq!(users, [b"ann@a", b"ann@b"]);
         assert_eq!((matches.records.len(), matches.more), (2, 1));
+    }
+
+    #[test]
+    fn questions_about_times_span_blocks_and_leave_out_what_has_expired() {
+        let mut calls =
+            Vec::from_iter((0..20_000).map(|number| call(number * 1_000, &format!("user{number}"), "")));
+        (calls[100].lac, calls[19_000].lac) = ("old".into(), "new".into());
+        (calls[100].why, calls[19_000].why) = (Why::LacSecret.into(), Why::LacUnknown.into());
+        let (_folder, mut reader) = reader(&calls);
+        (reader.now_ms, reader.kept_from_ms) = (20_000_000, 5_500);
+        assert_eq!(reader.since_ms().expect("readable"), Some(6_000));
+        assert_eq!(reader.turned_away().expect("readable"), [calls[19_000].clone()]);
+        for call in calls[1_000..4_000].iter().step_by(100) {
+            assert_eq!(reader.together(call).expect("readable"), 121);
+        }
+        let expired = reader.matching(&"user5".parse().expect("a text"), Match::Name, 1);
+        assert_eq!(expired.expect("readable"), Matches::default());
+    }
+
+    #[test]
+    fn a_call_without_a_name_counts_only_if_it_came_later() {
+        let calls = [
+            call(1, "", "1"),
+            call(1, "ada", "1"),
+            call(2, "ben", "2"),
+            call(3, "", "2"),
+            call(4, "", "3"),
+        ];
+        let (_folder, mut reader) = reader(&calls);
+        assert_eq!(reader.later_unnamed(&calls[1]).expect("readable"), None);
+        assert_eq!(
+            reader.later_unnamed(&calls[2]).expect("readable").as_ref(),
+            Some(&calls[3])
+        );
     }
 }

@@ -579,7 +579,8 @@ fn rows_after(table: &Table, after: Option<Target>, limit: usize) -> Vec<There> 
 /// The sessions of one user, or of all. It searches the directory, so that the table's thread does not look at every session.
 pub(super) fn listed(shared: &Shared, user: Option<&[u8]>) -> Vec<There> {
     let users = shared.engine.subscribers.users.load_full();
-    shared.directory.select(usize::MAX, |_, row| {
+    shared.directory.select(usize::MAX, |_, facts| {
+        let row = &facts.row;
         let is_of = |user| {
             row.user()
                 .is_some_and(|name| users.same_user().matches(name, user))

@@ -4,10 +4,9 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::backend::Process;
 use crate::actors::context::Shared;
 use crate::api::{HolderReport, Tenure};
-use crate::history::Record;
+use crate::history::{Reader, Record};
 use crate::io::clock;
 use crate::names;
 
@@ -26,13 +25,16 @@ struct Search {
 /// Searches the current sessions and the history. Blocks.
 pub fn find(
     shared: &Shared,
-    process: &Process,
+    history: &Reader,
     address: IpAddr,
     at_unix_s: u64,
 ) -> std::io::Result<HolderReport> {
     let (published, now) = (shared.table.published(), clock::unix());
     let mut search = Search::new(address.to_canonical(), at_unix_s, now.as_secs());
-    for ((tunnel, _), row) in shared.directory.select(usize::MAX, |_, row| row.is_open()) {
+    for ((tunnel, _), row) in shared
+        .directory
+        .select(usize::MAX, |_, facts| facts.row.is_open())
+    {
         let mut record = Record::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
         if search.network(&record).is_some() {
@@ -43,7 +45,7 @@ pub fn find(
             search.add(&record, true);
         }
     }
-    process.history.each(|record| {
+    history.each(|record| {
         search.report.since_unix_s = Some(record.over_ms / 1_000);
         search.add(record, false);
     })?;

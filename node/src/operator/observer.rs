@@ -103,8 +103,9 @@ async fn connecting_as(shared: &Arc<Shared>, who: &Who) -> Vec<Observation> {
     let node = shared.clone();
     let select = move || {
         let is_ours = |tunnel| node.table.published().owns(tunnel);
-        node.directory
-            .select(CALLS_ASKED_MAX, |ids, row| is_connecting(row) && is_ours(ids.0))
+        node.directory.select(CALLS_ASKED_MAX, |ids, facts| {
+            facts.is_connecting && is_ours(ids.0)
+        })
     };
     let calls = spawn_blocking(select).await.unwrap_or_default();
     let calls = progress(shared, calls.into_iter().map(|(ids, _)| ids).collect()).await;

@@ -151,7 +151,7 @@ impl NodeBackend {
         self.update_counters().await;
         why::blocking(move || {
             let found = match search {
-                Some((who, names)) => search::all_best(&node.shared, &who, &names).1,
+                Some((who, names)) => search::all_best(&node.shared, &who, &names),
                 None => listed(&node.shared, user.as_deref()),
             };
             Ok(work(&node, found))

@@ -181,7 +181,7 @@ fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
     };
     let (_, row) = shared
         .directory
-        .select(1, |_, row| gone_of(row).is_some())
+        .select(1, |_, facts| gone_of(&facts.row).is_some())
         .pop()?;
     let name = gone_of(&row)?;
     Some(format!(

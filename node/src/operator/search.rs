@@ -1,20 +1,17 @@
 //! Finds the current sessions that match a search text.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::{SessionIds, TunnelId};
-use ipnet::IpNet;
 
 use super::observer::packed;
-use crate::aaa::prefixes::of_row;
 use crate::actors::context::Shared;
 use crate::lns::kind::SessionKind;
-use crate::support::{Identity, LineIds, Match, Who};
-use crate::table::forwarding;
+use crate::support::{Identity, Match, Who};
+use crate::table::identity;
 
 /// Sessions that one search returns.
 pub(super) const FOUND_MAX: usize = 100_000;
@@ -25,61 +22,56 @@ pub(super) type There = (SessionIds, Arc<SessionRow>);
 /// The user names of calls that are not online yet, by [`packed`] IDs.
 pub(super) type Names = HashMap<u32, Vec<u8>>;
 
-/// The sessions that match best, and how well. Those that are online come first, then the newest.
-pub(super) fn best(shared: &Shared, who: &Who, names: &Names) -> (Option<Match>, Vec<There>) {
-    let (best, mut found) = all_best(shared, who, names);
-    found.sort_by_key(|(_, row)| Reverse((row.is_open(), row.created_ms)));
-    found.truncate(FOUND_MAX);
-    (best, found)
+/// The sessions that match best, as [`ordered`] leaves them.
+pub(super) fn best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> {
+    ordered(all_best(shared, who, names))
 }
 
 /// The same without an order or a limit.
-pub(super) fn all_best(shared: &Shared, who: &Who, names: &Names) -> (Option<Match>, Vec<There>) {
-    let directory = &shared.directory;
-    let of_lac = |tunnel: TunnelId| {
-        let facts = directory.tunnel(tunnel)?;
+pub(super) fn all_best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> {
+    let mut found = Match::BEST_FIRST
+        .into_iter()
+        .map(|quality| matching(shared, who, names, quality));
+    found.find(|found| !found.is_empty()).unwrap_or_default()
+}
+
+/// The first [`FOUND_MAX`] sessions: those that are online, then the newest.
+pub(super) fn ordered(mut found: Vec<There>) -> Vec<There> {
+    found.sort_by_cached_key(|(_, row)| Reverse((row.is_open(), row.created_ms)));
+    found.truncate(FOUND_MAX);
+    found
+}
+
+/// The sessions that match exactly this well, or whose LAC does.
+pub(super) fn matching(shared: &Shared, who: &Who, names: &Names, quality: Match) -> Vec<There> {
+    let lookup = who.lookup(quality);
+    if lookup.is_empty() {
+        return Vec::new();
+    }
+    let tunnels = tunnels(shared, who, quality);
+    shared.directory.select(usize::MAX, |ids, facts| {
+        let is_candidate = facts.is_connecting || lookup.includes(&facts.terms);
+        let is_match = || who.matches(&identity(ids, &facts.row, names)) == Some(quality);
+        (tunnels.contains(&ids.0) || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()
+    })
+}
+
+fn tunnels(shared: &Shared, who: &Who, quality: Match) -> BTreeSet<TunnelId> {
+    shared.directory.tunnels_where(|facts| {
         let lac = Identity {
             lac: &facts.host_name,
             networks: [Some(facts.peer.ip().into()), None, None, None],
             ..Identity::default()
         };
-        Some((tunnel, who.matches(&lac)?))
-    };
-    let lacs: BTreeMap<_, _> = directory.all_tunnels().into_iter().filter_map(of_lac).collect();
-    let quality = |ids: SessionIds, row: &SessionRow| {
-        let quality = || {
-            who.matches(&identity(ids, row, names))
-                .max(lacs.get(&ids.0).copied())
-        };
-        SessionKind::of(row).is_listed().then(quality).flatten()
-    };
-    let (mut best, mut found) = (None, Vec::new());
-    directory.for_each_session(|ids, facts| {
-        let quality = quality(ids, &facts.row);
-        if quality > best {
-            best = quality;
-            found.clear();
-        }
-        if quality.is_some() && quality == best {
-            found.push((ids, facts.row.clone()));
-        }
-    });
-    (best, found)
+        who.matches(&lac) == Some(quality)
+    })
 }
 
 /// Everything by which a session can be found, except its LAC.
 pub(super) fn identity<'a>(ids: SessionIds, row: &'a SessionRow, names: &'a Names) -> Identity<'a> {
-    let address = forwarding::address(row).map(|address| IpAddr::V4(address).into());
-    let [link, delegated] = of_row(row).map(|prefix| prefix.map(IpNet::V6));
+    let stored = identity::of_session(row);
     Identity {
-        user: names
-            .get(&packed(ids))
-            .map(Vec::as_slice)
-            .or(row.user())
-            .unwrap_or_default(),
-        site: SessionKind::of(row).site_name(),
-        line: LineIds::of(row),
-        lac: &[],
-        networks: [None, address, link, delegated],
+        user: names.get(&packed(ids)).map_or(stored.user, Vec::as_slice),
+        ..stored
     }
 }

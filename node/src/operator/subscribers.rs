@@ -1,7 +1,7 @@
 //! Groups the sessions and past calls that match a search by subscriber.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
 
 use crate::api::Subscriber;
 use crate::history::Record;
@@ -55,19 +55,26 @@ impl Call<'_> {
 /// The first `most` subscribers that these calls belong to, and how many there are.
 pub(super) fn of(mut calls: Vec<Call<'_>>, most: usize) -> (Vec<Subscriber>, u64) {
     calls.sort_by_key(Call::order);
-    let mut first: BTreeMap<Key, usize> = BTreeMap::new();
-    // A call without a user name counts as a subscriber only if its line is known, and no named subscriber has that line.
-    let mut taken = BTreeSet::from([LineIds::default().key()]);
+    let (mut named, mut places) = (HashSet::with_capacity(calls.len()), Vec::new());
+    let mut unnamed = BTreeMap::new();
     for (at, call) in calls.iter().enumerate() {
         let identity = call.identity();
-        let key = identity.key();
-        if !matches!(key, Key::Line(_)) {
-            taken.insert(identity.line.key());
+        match identity.key() {
+            Key::Line(_) => _ = unnamed.entry(identity.line).or_insert(at),
+            key => places.extend(named.insert(key).then_some(at)),
         }
-        first.entry(key).or_insert(at);
     }
-    first.retain(|key, _| !taken.contains(key));
-    let places: BTreeSet<usize> = first.into_values().collect();
+    // A call without a user name counts as a subscriber only if its line is known, and no named subscriber has that line.
+    unnamed.remove(&LineIds::default());
+    if !unnamed.is_empty() {
+        let named = calls
+            .iter()
+            .map(Call::identity)
+            .filter(|it| !matches!(it.key(), Key::Line(_)));
+        named.for_each(|identity| _ = unnamed.remove(&identity.line));
+    }
+    places.extend(unnamed.into_values());
+    places.sort_unstable();
     let shown = places.iter().take(most).map(|at| calls[*at].subscriber());
     (shown.collect(), places.len() as u64)
 }

@@ -76,7 +76,7 @@ fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
              and reload",
         ));
     }
-    match search::best(shared, who, &Names::new()).1.len() {
+    match search::best(shared, who, &Names::new()).len() {
         0..=SESSIONS_MAX => Ok(()),
         fit => Err(ApiError::new(
             ErrorCode::BadRequest,
@@ -174,7 +174,7 @@ async fn chosen(shared: &Arc<Shared>) -> Option<Vec<SessionIds>> {
     let shared = shared.clone();
     let look = move || {
         let there = whose.iter().flat_map(|who| {
-            let there = search::best(&shared, who, &Names::new()).1.into_iter();
+            let there = search::best(&shared, who, &Names::new()).into_iter();
             there.take(SESSIONS_MAX)
         });
         there.map(|(ids, _)| ids).collect()

@@ -19,15 +19,15 @@ use crate::api::{
     ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, Reply, SessionInfo, SiteInfo, Target,
     WhyReport,
 };
-use crate::history::{Found, Record};
+use crate::history::{Matches, Reader, Record};
 use crate::io::clock;
 use crate::lns::ethernet::listed_as;
 use crate::lns::kind::is_connecting;
 use crate::members::history;
 use crate::members::inquiries::Question;
 use crate::names;
-use crate::support::{Identity, LineIds, Match, Who, is_same_user, words};
-use crate::table::directory::TunnelFacts;
+use crate::support::{Identity, LineIds, Match, Term, Who, is_same_user, words};
+use crate::table::directory::{SessionFacts, TunnelFacts};
 use crate::table::over::Event;
 
 /// Parses an operator's search text.
@@ -44,9 +44,9 @@ pub async fn tell(
     who: Who,
 ) -> Result<WhyReport, ApiError> {
     let names = connecting_as(shared, text).await?;
-    let (node, own, turn) = (shared.clone(), process.clone(), process.history.turn().await);
-    let mut report = blocking(move || look(&node, &own, &who, &names)).await?;
-    drop(turn);
+    let (node, own, mut history) = (shared.clone(), process.clone(), process.history.reader().await);
+    let mut report =
+        blocking(move || look(&node, &own, &mut history, &who, &names).map_err(unreadable)).await?;
     diagnosis::add(shared, process, &mut report.sessions).await;
     diagnosis::add(shared, process, report.unnamed_session.as_mut_slice()).await;
     // With a name it is another user's call, or it would have matched.
@@ -57,7 +57,7 @@ pub async fn tell(
 /// The calls of all nodes that are not online yet and whose user name matches.
 pub(super) async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Names, ApiError> {
     let node = shared.clone();
-    if blocking(move || Ok(node.directory.select(1, |_, row| is_connecting(row))))
+    if blocking(move || Ok(node.directory.select(1, |_, facts| facts.is_connecting)))
         .await?
         .is_empty()
     {
@@ -75,11 +75,11 @@ pub(super) async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Nam
 pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) -> Result<WhyReport, ApiError> {
     let user = names::bytes(user);
     let (series, series_more) = super::quality::export(&process.quality, &user).await;
-    let (shared, _turn, process) = (shared.clone(), process.history.turn().await, process.clone());
+    let (shared, history, process) = (shared.clone(), process.history.reader().await, process.clone());
     blocking(move || {
         let name = user.as_slice();
         let there = of_user(&shared, name, COUNTED);
-        let past = process.history.of_user(name).map_err(unreadable)?;
+        let past = history.of_user(name).map_err(unreadable)?;
         Ok(WhyReport {
             now_unix_s: clock::unix().as_secs(),
             sessions: there.iter().map(tell_of(&shared, &process)).collect(),
@@ -104,8 +104,8 @@ pub async fn holder(
         let text = "that time is in the future; check the date and the time zone";
         return Err(ApiError::new(ErrorCode::BadRequest, text));
     }
-    let (shared, _turn, process) = (shared.clone(), process.history.turn().await, process.clone());
-    blocking(move || super::holder::find(&shared, &process, address, at_unix_s).map_err(unreadable)).await
+    let (shared, history) = (shared.clone(), process.history.reader().await);
+    blocking(move || super::holder::find(&shared, &history, address, at_unix_s).map_err(unreadable)).await
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
@@ -120,21 +120,38 @@ fn unreadable(error: io::Error) -> ApiError {
     ApiError::new(ErrorCode::Internal, text)
 }
 
-fn look(shared: &Shared, process: &Process, who: &Who, names: &Names) -> Result<WhyReport, ApiError> {
-    let Found {
-        matches: mut past,
-        since_ms,
-        turned_away,
-    } = process.history.search(who, SHOWN).map_err(unreadable)?;
-    let (quality, mut there) = search::best(shared, who, names);
+/// The sessions and the past calls that match best. `is_configured`: the text names a site or a pseudowire.
+fn best(
+    shared: &Shared,
+    history: &mut Reader,
+    (who, names): (&Who, &Names),
+    is_configured: bool,
+) -> io::Result<(Vec<There>, Matches)> {
+    for quality in Match::BEST_FIRST {
+        let there = search::matching(shared, who, names, quality);
+        let past = history.matching(who, quality, SHOWN)?;
+        if is_configured || !there.is_empty() || !past.records.is_empty() {
+            return Ok((search::ordered(there), past));
+        }
+    }
+    Ok(Default::default())
+}
+
+fn look(
+    shared: &Shared,
+    process: &Process,
+    history: &mut Reader,
+    who: &Who,
+    names: &Names,
+) -> io::Result<WhyReport> {
     let site = site(shared, who);
     let pseudowire = pseudowire(shared, process, who);
-    let configured = (site.is_some() || pseudowire.is_some()).then_some(Match::Name);
-    let best = quality.max(past.quality).max(configured);
-    there.retain(|_| quality == best);
-    if past.quality < best {
-        past = Default::default();
-    }
+    let (there, past) = best(
+        shared,
+        history,
+        (who, names),
+        site.is_some() || pseudowire.is_some(),
+    )?;
     let current = there.iter().map(|(ids, row)| match is_connecting(row) {
         true => Call::Connecting(search::identity(*ids, row, names)),
         false => Call::Online(search::identity(*ids, row, names)),
@@ -142,11 +159,16 @@ fn look(shared: &Shared, process: &Process, who: &Who, names: &Names) -> Result<
     let calls = current.chain(past.subscribers.values().map(Call::Past));
     let (subscribers, subscribers_total) = subscribers::of(calls.collect(), SHOWN);
     let newest = past.records.first();
-    let together = newest.map(|newest| process.history.together(newest)).transpose();
+    let together = newest.map(|newest| history.together(newest)).transpose()?;
     let sessions: Vec<SessionInfo> = there.iter().take(SHOWN).map(tell_of(shared, process)).collect();
     let last = newest.filter(|newest| there.is_empty() && !newest.user.is_empty());
     let elsewhere = last.map_or_else(Vec::new, |last| of_user(shared, &last.user, SHOWN));
     let unnamed = last.and_then(|last| connecting_on(shared, last.line()));
+    let later = last
+        .map(|last| history.later_unnamed(last))
+        .transpose()?
+        .flatten();
+    let turned_away = history.turned_away()?;
     let turned_away = turned_away.iter().filter(|lac| !has_tunnel(shared, lac));
     Ok(WhyReport {
         now_unix_s: clock::unix().as_secs(),
@@ -156,15 +178,15 @@ fn look(shared: &Shared, process: &Process, who: &Who, names: &Names) -> Result<
         site,
         pseudowire,
         unnamed_session: unnamed.as_ref().map(tell_of(shared, process)),
-        unnamed_call: last.and(past.later.as_ref()).map(past_call),
+        unnamed_call: later.as_ref().map(past_call),
         sessions_total: there.len() as u64,
         elsewhere: elsewhere.iter().map(tell_of(shared, process)).collect(),
         hindrances: hindrances(shared, process, &sessions),
         sessions,
         past: past.records.iter().map(past_call).collect(),
         past_more: past.more,
-        together: together.map_err(unreadable)?.unwrap_or_default(),
-        since_unix_s: since_ms.map(|since| since / 1_000),
+        together: together.unwrap_or_default(),
+        since_unix_s: history.since_ms()?.map(|since| since / 1_000),
         turned_away: turned_away.map(past_call).collect(),
         ..WhyReport::default()
     })
@@ -207,7 +229,8 @@ fn pseudowire(shared: &Shared, process: &Process, who: &Who) -> Option<EthernetI
 
 /// A call from this line that is not online yet.
 fn connecting_on(shared: &Shared, line: LineIds<'_>) -> Option<There> {
-    let is_meant = |_, row: &SessionRow| line.is_known() && is_connecting(row) && LineIds::of(row) == line;
+    let is_meant =
+        |_, facts: &SessionFacts| line.is_known() && facts.is_connecting && LineIds::of(&facts.row) == line;
     shared.directory.select(1, is_meant).pop()
 }
 
@@ -301,7 +324,7 @@ pub async fn find(
     };
     let (node, own) = (shared.clone(), process.clone());
     let search = move || {
-        let there = by_ids.unwrap_or_else(|| search::best(&node, &who, &names).1);
+        let there = by_ids.unwrap_or_else(|| search::best(&node, &who, &names));
         Ok(there.iter().map(tell_of(&node, &own)).collect())
     };
     let mut found: Vec<SessionInfo> = blocking(search).await?;
@@ -320,7 +343,10 @@ pub(super) fn tell_of(shared: &Shared, process: &Process) -> impl Fn(&There) -> 
 /// The sessions of one user, `most` at the most.
 fn of_user(shared: &Shared, name: &[u8], most: usize) -> Vec<There> {
     let is_meant = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
-    shared.directory.select(most, |_, row| is_meant(row))
+    let term = [Term::name(name)];
+    shared.directory.select(most, |_, facts| {
+        facts.terms.may_contain(&term) && is_meant(&facts.row)
+    })
 }
 
 pub(super) fn past_call(record: &Record) -> PastCall {

@@ -1,10 +1,12 @@
 //! `bench --console`: how long the console's pages take on a node with many lines, and what a flood of requests costs.
 
 use std::fmt::{self, Write};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{io, thread};
 
+use holdfast::history::{Disk, Record};
 use holdfast::web::credentials;
 use serde::Serialize;
 
@@ -16,9 +18,12 @@ use crate::load_generator::{Plan, Simulator};
 use crate::node_config::{NodeUnderTest, Settings};
 use crate::restart::Error;
 
-const PAGES: [(&str, &str); 9] = [
+const PAGES: [(&str, &str); 12] = [
     ("overview", "/"),
     ("search, one match", "/search?q=user7@isp.example"),
+    ("search, a number", "/search?q=%2B49+30+5000007"),
+    ("search, an address", "/search?q=100.64.0.7"),
+    ("search, a part of a name", "/search?q=ser7777"),
     ("search, all match", "/search?q=isp.example"),
     ("search, no match", "/search?q=nobody"),
     ("line", "/line?who=user7@isp.example"),
@@ -30,10 +35,13 @@ const PAGES: [(&str, &str); 9] = [
 const ROUNDS: usize = 21;
 /// Until a bin of every line is on disk.
 const WARM_UP: Duration = Duration::from_secs(105);
+/// Per subscriber: two a day for the default retention.
+const PAST_CALLS: u64 = 13;
+const PAST_CALL_MS: u64 = 12 * 3_600_000;
 const FLOOD: Duration = Duration::from_secs(15);
 const FLOOD_CLIENTS: usize = 16;
 
-/// One standalone node whose lines are probed. Each subscriber has one earlier call in the history.
+/// One standalone node whose lines are probed. Each subscriber has a week of earlier calls in the history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ConsoleResult {
     pub sessions: u32,
@@ -65,7 +73,7 @@ impl fmt::Display for ConsoleResult {
             longest_ms,
         } in &self.pages
         {
-            writeln!(f, "  {page:<24}{median_ms:>6.0} ms{longest_ms:>6.0} ms")?;
+            writeln!(f, "  {page:<26}{median_ms:>6.0} ms{longest_ms:>6.0} ms")?;
         }
         let [quiet, flooded] = self.cpu_percent;
         write!(
@@ -140,6 +148,7 @@ fn start(
         ..Settings::default()
     };
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
+    write_history(&node.data_folder().join("history"), sessions)?;
     node.daemon.start()?;
     let plan = Plan {
         target: node.daemon.address(),
@@ -156,6 +165,38 @@ fn start(
     release(&mut simulator)?;
     grow(&mut simulator, setting, sessions)?;
     Ok((node, simulator))
+}
+
+fn write_history(folder: &Path, subscribers: u32) -> io::Result<()> {
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_err(io::Error::other)?;
+    let mut disk = Disk::open(folder)?;
+    for age in (1..=PAST_CALLS).rev() {
+        let start_ms = now.as_millis() as u64 - age * PAST_CALL_MS;
+        let call = |number: u32| Record {
+            over_ms: start_ms + PAST_CALL_MS * u64::from(number) / u64::from(subscribers),
+            lasted_ms: PAST_CALL_MS,
+            online_ms: PAST_CALL_MS,
+            user: format!("user{number}@isp.example").into(),
+            calling_number: format!("030{}", 5_000_000 + number).into(),
+            circuit_id: format!("dslam{} eth 1/1/{}:7", number / 500, number % 500).into(),
+            lac: format!("lac{}", number % 10).into(),
+            lac_address: vec![192, 0, 2, (number % 10) as u8],
+            address: (u32::from_be_bytes([100, 64, 0, 0]) + number)
+                .to_be_bytes()
+                .into(),
+            rx_octets: 1 << 28,
+            tx_octets: 1 << 32,
+            session: format!("{age:08x}{number:08x}"),
+            mru: 1492,
+            ..Record::default()
+        };
+        for calls in Vec::from_iter((0..subscribers).map(call)).chunks(1_000) {
+            disk.append(calls)?;
+        }
+    }
+    Ok(())
 }
 
 fn time(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<PageTime> {

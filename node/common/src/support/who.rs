@@ -9,7 +9,9 @@ use ipnet::IpNet;
 use crate::names;
 
 /// A telephone number with fewer digits identifies no line.
-const DIGITS_MIN: usize = 5;
+pub(super) const DIGITS_MIN: usize = 5;
+/// What may stand between the digits of a telephone number.
+pub(super) const NUMBER_PUNCTUATION: &[u8] = b" +-/()";
 /// The longest search text, in bytes. No name is longer than an L2TP attribute.
 const TEXT_BYTES_MAX: usize = 1_024;
 /// RFC 5515 §5.1 and §5.2.
@@ -20,17 +22,17 @@ const AGENT_REMOTE_ID: u32 = 2;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Who {
     /// As typed.
-    name: Vec<u8>,
+    pub(super) name: Vec<u8>,
     /// Without surrounding spaces, and in lower case.
-    folded: Vec<u8>,
+    pub(super) folded: Vec<u8>,
     /// The digits, if it looks like a telephone number.
-    number: Option<Vec<u8>>,
+    pub(super) number: Option<Vec<u8>>,
     /// Set if it is an address or a network.
-    net: Option<IpNet>,
+    pub(super) net: Option<IpNet>,
     /// See [`Self::exactly`].
-    is_exact: bool,
+    pub(super) is_exact: bool,
     /// If set, only calls on the line with this ID match.
-    line: Option<Vec<u8>>,
+    pub(super) line: Option<Vec<u8>>,
 }
 
 /// How well a search text matches, from worst to best. A search shows only its best matches.
@@ -44,6 +46,11 @@ pub enum Match {
     Whole,
     /// It is the name of the user or of the site.
     Name,
+}
+
+impl Match {
+    /// The order in which a search tries them.
+    pub const BEST_FIRST: [Self; 4] = [Self::Name, Self::Whole, Self::Number, Self::Part];
 }
 
 /// What the LAC sends to identify an access line. Each part may be empty.
@@ -68,7 +75,7 @@ pub struct Identity<'a> {
 }
 
 /// What tells one subscriber from another.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
     /// A `[[site]]`.
     Site(String),
@@ -78,7 +85,30 @@ pub enum Key {
     Line([Vec<u8>; 3]),
 }
 
-impl Identity<'_> {
+impl<'a> Identity<'a> {
+    /// The texts that a search text is compared with.
+    pub(super) fn texts(&self) -> [&'a [u8]; 6] {
+        let [calling, circuit, remote] = self.line.all();
+        [
+            self.user,
+            self.site.as_bytes(),
+            calling,
+            circuit,
+            remote,
+            self.lac,
+        ]
+    }
+
+    /// The texts that may be telephone numbers.
+    pub(super) fn numbers(&self) -> [&'a [u8]; 4] {
+        [
+            self.user,
+            login(self.user),
+            self.line.calling_number,
+            self.line.remote_id,
+        ]
+    }
+
     /// Calls with the same key belong to the same subscriber.
     pub fn key(&self) -> Key {
         match (self.site, self.user) {
@@ -171,9 +201,7 @@ impl Who {
         if names.iter().any(|name| is_same_user(&self.name, name)) {
             return Some(Match::Name);
         }
-        let [calling, circuit, remote] = call.line.all();
-        let texts = [call.user, names[1], calling, circuit, remote, call.lac];
-        let numbers = [call.user, login(call.user), calling, remote];
+        let texts = call.texts();
         let is_whole = texts.iter().any(|text| self.is(text)) || self.is(login(call.user));
         if let Some(wanted) = &self.net {
             // 10.0.0.1 is not a part of 10.0.0.15.
@@ -183,9 +211,9 @@ impl Who {
         match () {
             () if is_whole => Some(Match::Whole),
             () if self.is_exact => None,
-            () if self.has_number(&numbers, is_same_number) => Some(Match::Number),
+            () if self.has_number(call, is_same_number) => Some(Match::Number),
             () if texts.iter().any(|text| self.is_part_of(text)) => Some(Match::Part),
-            () => self.has_number(&numbers, contains).then_some(Match::Part),
+            () => self.has_number(call, contains).then_some(Match::Part),
         }
     }
 
@@ -204,10 +232,11 @@ impl Who {
         }
     }
 
-    fn has_number(&self, texts: &[&[u8]], fits: fn(&[u8], &[u8]) -> bool) -> bool {
-        let mut numbers = texts.iter().filter_map(|text| number(text));
-        let wanted = self.number.as_ref();
-        wanted.is_some_and(|wanted| numbers.any(|number| fits(&number, wanted)))
+    fn has_number(&self, call: &Identity<'_>, fits: fn(&[u8], &[u8]) -> bool) -> bool {
+        self.number.as_ref().is_some_and(|wanted| {
+            let mut numbers = call.numbers().into_iter().filter_map(number);
+            numbers.any(|number| fits(&number, wanted))
+        })
     }
 }
 
@@ -217,14 +246,14 @@ pub fn is_same_user(one: &[u8], other: &[u8]) -> bool {
 }
 
 /// A user name without its realm: `ann` of `ann@isp.example` and of `CORP\ann`.
-fn login(user: &[u8]) -> &[u8] {
+pub(super) fn login(user: &[u8]) -> &[u8] {
     let end = user.iter().rposition(|byte| *byte == b'@');
     let user = &user[..end.unwrap_or(user.len())];
     user.rsplit(|byte| *byte == b'\\').next().unwrap_or(user)
 }
 
 /// Lower case. Bytes that are not UTF-8 stay as they are.
-fn fold(text: &[u8]) -> Vec<u8> {
+pub(super) fn fold(text: &[u8]) -> Vec<u8> {
     let mut folded = Vec::with_capacity(text.len());
     for chunk in text.utf8_chunks() {
         folded.extend_from_slice(chunk.valid().to_lowercase().as_bytes());
@@ -245,10 +274,10 @@ fn is_same_number(one: &[u8], other: &[u8]) -> bool {
 }
 
 /// The digits of a telephone number, without punctuation and leading zeros.
-fn number(text: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn number(text: &[u8]) -> Option<Vec<u8>> {
     if !text
         .iter()
-        .all(|byte| byte.is_ascii_digit() || b" +-/()".contains(byte))
+        .all(|byte| byte.is_ascii_digit() || NUMBER_PUNCTUATION.contains(byte))
     {
         return None;
     }

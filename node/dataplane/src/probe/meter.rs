@@ -10,8 +10,9 @@ const REPLY: u64 = 1 << 44;
 /// The time after which a reading has about a third of its weight in the trend, in seconds.
 const TREND_S: f32 = 200.0;
 
-/// See the module.
+/// See the module. The fields that each probe updates come first, side by side.
 #[derive(Debug, Default)]
+#[repr(C)]
 pub struct Meter {
     replies: AtomicU64,
     /// Probes in the high half, losses in the low half.
@@ -45,9 +46,21 @@ pub struct Reading {
 }
 
 impl Meter {
+    #[inline]
+    pub(crate) fn fetch(&self) {
+        std::hint::black_box((self.replies.load(Relaxed), self.echoes.load(Relaxed)));
+    }
+
     pub(super) fn note_reply(&self, round_trip_us: u32) {
-        self.shortest_us.fetch_max(!round_trip_us, Relaxed);
-        self.longest_us.fetch_max(round_trip_us, Relaxed);
+        for (extreme, new) in [
+            (&self.shortest_us, !round_trip_us),
+            (&self.longest_us, round_trip_us),
+        ] {
+            // A load costs far less than an update.
+            if new > extreme.load(Relaxed) {
+                extreme.fetch_max(new, Relaxed);
+            }
+        }
         self.replies.fetch_add(REPLY + u64::from(round_trip_us), Relaxed);
     }
 

@@ -24,6 +24,7 @@ use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::lns::{ipsec, onward, rows};
 use crate::names;
+use crate::support::TermSet;
 use crate::table::circuits::CircuitIndex;
 use crate::table::ended::EndedSessions;
 use crate::table::lines::SiteStatuses;
@@ -87,6 +88,10 @@ pub struct SessionFacts {
     pub shared: Arc<SessionShared>,
     /// The address that its row holds.
     pub address: Option<Ipv4Addr>,
+    /// Lets a search pass over the session without reading its row, which would cost several cache misses.
+    pub terms: TermSet<[u64; 2]>,
+    /// [`crate::lns::kind::is_connecting`] of the row, for the same reason.
+    pub is_connecting: bool,
     /// Its row as the table has it; the session's actor shares it.
     pub row: Arc<SessionRow>,
 }
@@ -292,10 +297,10 @@ impl Directory {
     pub fn select(
         &self,
         most: usize,
-        is_meant: impl Fn(SessionIds, &SessionRow) -> bool,
+        is_meant: impl Fn(SessionIds, &SessionFacts) -> bool,
     ) -> Vec<(SessionIds, Arc<SessionRow>)> {
         let sessions = self.sessions.iter();
-        let meant = sessions.filter(|entry| is_meant(*entry.key(), &entry.row));
+        let meant = sessions.filter(|entry| is_meant(*entry.key(), entry.value()));
         meant
             .take(most)
             .map(|entry| (*entry.key(), entry.row.clone()))

@@ -38,6 +38,7 @@ use crate::lns::repeats::PeerKey;
 use crate::lns::{ipv6, mppe, reason, rows, v3};
 use crate::metrics::{Counter, Metrics};
 use crate::names;
+use crate::support::TermSet;
 
 /// The rates of a session; most have none.
 fn limits(ppp: &PppRow) -> Limits {
@@ -374,6 +375,8 @@ impl Forwarding {
             encapsulation,
             shared: shared.clone(),
             address: address(row),
+            terms: TermSet::of_call(&super::identity::of_session(row)),
+            is_connecting: crate::lns::kind::is_connecting(row),
             row: row.clone(),
         };
         let now_held = facts.address;

@@ -21,6 +21,7 @@ pub mod filter_sets;
 pub mod forwarding;
 pub mod handle;
 mod holders;
+pub mod identity;
 pub mod incoming;
 pub mod ipsec_holder;
 mod isolation;

@@ -63,8 +63,12 @@ impl Process {
     /// The open sessions that the cluster terminates, in order.
     fn online(&self) -> Vec<(SessionIds, Arc<SessionRow>)> {
         let is_online =
-            |_, row: &SessionRow| row.is_open() && matches!(SessionKind::of(row), SessionKind::Terminated);
-        let mut online = self.runtime.shared.directory.select(usize::MAX, is_online);
+            |row: &SessionRow| row.is_open() && matches!(SessionKind::of(row), SessionKind::Terminated);
+        let mut online = self
+            .runtime
+            .shared
+            .directory
+            .select(usize::MAX, |_, facts| is_online(&facts.row));
         online.sort_by_key(|(ids, _)| *ids);
         online
     }

@@ -100,9 +100,20 @@ impl Worker {
     /// Visits the lines of one round, and returns the probes that they need.
     fn visit_lines(&mut self, began: Duration) -> [Option<Due>; VISITS_PER_ROUND] {
         let (table, has_doubt) = (&self.table, !self.forwards || self.now < self.probing.doubt_until);
-        self.probing.schedule.next_due(self.now).map(|it| {
-            let (ids, line) = it?;
-            let index = table.find_session(ids.0.get(), ids.1.get())?;
+        let lines = self
+            .probing
+            .schedule
+            .next_due::<VISITS_PER_ROUND>(self.now)
+            .map(|it| {
+                let (ids, line) = it?;
+                Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?))
+            });
+        // A line is out of the cache after a second. These misses overlap, but those between atomic updates would not.
+        for (_, _, index) in lines.iter().flatten() {
+            table.session(*index).shared.fetch_for_probe();
+        }
+        lines.map(|it| {
+            let (ids, line, index) = it?;
             let session = table.session(index);
             let (shared, plan) = (&session.shared, table.tunnel_of(session).shared.plan());
             if has_doubt {

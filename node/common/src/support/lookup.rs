@@ -1,0 +1,306 @@
+//! Rules out the calls that cannot match a search text, without decoding them or comparing their texts.
+//!
+//! An index keeps the [`Term`]s of a session, or of a block of past calls, in a [`TermSet`]. A part of a text has no term, so a
+//! [`Sieve`] looks for it in the stored bytes. Both may let too much through, and [`Who::matches`] decides. Neither loses a match.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::IpNet;
+use memchr::memmem::Finder;
+
+use super::who::{DIGITS_MIN, NUMBER_PUNCTUATION, fold, login, number};
+use super::{Identity, LineIds, Match, Who};
+use crate::names;
+
+/// The hash of a name, an ID, a number or an address. It is never stored on disk or sent to another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Term(u64);
+
+/// Keeps equal texts with different meanings apart.
+#[derive(Clone, Copy)]
+enum Kind {
+    Name = 1,
+    Whole,
+    Number,
+    Address,
+    Unnamed,
+}
+
+impl Term {
+    /// That of the calls from this line that sent no user name.
+    pub fn unnamed(line: LineIds<'_>) -> Self {
+        Self::of(Kind::Unnamed, &line.all().concat())
+    }
+
+    /// That of a user or a site.
+    pub fn name(name: &[u8]) -> Self {
+        Self::folded(Kind::Name, name, names::folded)
+    }
+
+    fn whole(text: &[u8]) -> Self {
+        Self::folded(Kind::Whole, text.trim_ascii(), fold)
+    }
+
+    /// Two ways to write a number differ only in their beginning.
+    fn number(digits: &[u8]) -> Self {
+        Self::of(Kind::Number, last_digits(digits))
+    }
+
+    fn address(address: Ipv4Addr) -> Self {
+        Self::of(Kind::Address, &address.octets())
+    }
+
+    fn folded(kind: Kind, text: &[u8], fold: fn(&[u8]) -> Vec<u8>) -> Self {
+        match text.is_ascii() {
+            true => Self::of(kind, text),
+            false => Self::of(kind, &fold(text)),
+        }
+    }
+
+    /// FNV-1a, which ignores the case of ASCII letters here, and a final mix so that all bits depend on the last bytes.
+    fn of(kind: Kind, bytes: &[u8]) -> Self {
+        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        let start = step(0xcbf2_9ce4_8422_2325, kind as u8);
+        let hash = bytes.iter().map(u8::to_ascii_lowercase).fold(start, step);
+        let hash = (hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        Self(hash ^ hash >> 32)
+    }
+
+    /// Its word in a set of so many, and its bits in that word.
+    fn place(self, words: usize) -> (usize, u64) {
+        let bits = (0..5).fold(0, |bits, at| bits | 1 << (self.0 >> (6 * at) & 63));
+        ((((self.0 >> 32) * words as u64) >> 32) as usize, bits)
+    }
+}
+
+/// A Bloom filter. With [`TERMS_PER_WORD`] terms per word, it claims about 1 % of the terms that it does not have.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TermSet<Words>(Words);
+
+const TERMS_PER_WORD: usize = 5;
+
+impl<Words: AsRef<[u64]> + AsMut<[u64]>> TermSet<Words> {
+    /// `false` if none of these terms was added. A set without words may contain anything.
+    pub fn may_contain(&self, terms: &[Term]) -> bool {
+        let words = self.0.as_ref();
+        let mut places = terms.iter().map(|term| term.place(words.len()));
+        places.any(|(at, bits)| words.get(at).is_none_or(|word| word & bits == bits))
+    }
+
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        size_of_val(self.0.as_ref())
+    }
+
+    fn add(&mut self, term: Term) {
+        let (at, bits) = term.place(self.0.as_ref().len());
+        self.0.as_mut()[at] |= bits;
+    }
+}
+
+impl TermSet<[u64; 2]> {
+    /// The terms of one call.
+    pub fn of_call(call: &Identity<'_>) -> Self {
+        let mut set = Self::default();
+        call.terms().for_each(|term| set.add(term));
+        set
+    }
+}
+
+impl TermSet<Box<[u64]>> {
+    /// A set of the size that these terms need.
+    pub fn of(mut terms: Vec<Term>) -> Self {
+        terms.sort_unstable();
+        terms.dedup();
+        let mut set = Self(vec![0; terms.len() / TERMS_PER_WORD + 1].into());
+        terms.into_iter().for_each(|term| set.add(term));
+        set
+    }
+}
+
+impl Identity<'_> {
+    /// All terms by which the call can be looked up.
+    pub fn terms(&self) -> impl Iterator<Item = Term> {
+        let is_set = |text: &&[u8]| !text.is_empty();
+        let names = [self.user, self.site.as_bytes()].into_iter().filter(is_set);
+        let texts = self.texts().into_iter().chain([login(self.user)]).filter(is_set);
+        let numbers = self.numbers().into_iter().filter_map(number);
+        let addresses = self.networks.into_iter().flatten().filter_map(ipv4_host);
+        let is_unnamed = self.user.is_empty() && self.line.is_known();
+        (names.map(Term::name))
+            .chain(texts.map(Term::whole))
+            .chain(numbers.map(|digits| Term::number(&digits)))
+            .chain(addresses.map(Term::address))
+            .chain(is_unnamed.then(|| Term::unnamed(self.line)))
+    }
+}
+
+/// Which calls must be compared with a search text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lookup {
+    /// Those that have one of these terms.
+    AnyOf(Vec<Term>),
+    All,
+}
+
+impl Lookup {
+    /// Whether no call can match.
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Self::AnyOf(terms) if terms.is_empty())
+    }
+
+    /// Whether calls with these terms must be compared.
+    pub fn includes(&self, set: &TermSet<impl AsRef<[u64]> + AsMut<[u64]>>) -> bool {
+        match self {
+            Self::AnyOf(terms) => set.may_contain(terms),
+            Self::All => true,
+        }
+    }
+}
+
+impl Who {
+    /// How to find the calls that match exactly this well.
+    pub fn lookup(&self, quality: Match) -> Lookup {
+        let is_loose = !self.is_exact && self.net.is_none();
+        let whole = Term::whole(&self.name);
+        let terms = match (quality, &self.line, self.net) {
+            (Match::Number | Match::Part, ..) if !is_loose => Vec::new(),
+            // Thousands of lines may share a login.
+            (_, Some(line), _) if !line.is_empty() => vec![Term::whole(line)],
+            (Match::Name, ..) => vec![Term::name(&self.name)],
+            (Match::Whole, _, None) => vec![whole],
+            (Match::Whole, _, Some(net)) => match ipv4_host(net) {
+                Some(address) => vec![whole, Term::address(address)],
+                None => return Lookup::All,
+            },
+            (Match::Number, ..) => Vec::from_iter(self.number.as_deref().map(Term::number)),
+            (Match::Part, ..) => return Lookup::All,
+        };
+        Lookup::AnyOf(terms)
+    }
+
+    /// Passes the stored bytes of every call that matches.
+    pub fn sieve(&self) -> Sieve {
+        match &self.number {
+            // Addresses are not stored as text, and other letters than ASCII may change their bytes with their case.
+            _ if self.net.is_some() || !self.name.is_ascii() => Sieve::default(),
+            Some(digits) => Sieve {
+                skips_punctuation: true,
+                ..Sieve::of(last_digits(digits))
+            },
+            None => Sieve::of(&self.folded),
+        }
+    }
+}
+
+/// Looks for a text in encoded records. The default passes everything.
+#[derive(Debug, Default)]
+pub struct Sieve {
+    wanted: Option<Finder<'static>>,
+    skips_punctuation: bool,
+    /// The last input, as it was compared.
+    folded: Vec<u8>,
+}
+
+impl Sieve {
+    /// Passes what contains this text, whatever the case of its ASCII letters.
+    pub fn of(text: &[u8]) -> Self {
+        Self {
+            wanted: Some(Finder::new(&text.to_ascii_lowercase()).into_owned()),
+            ..Self::default()
+        }
+    }
+
+    pub fn passes(&mut self, bytes: &[u8]) -> bool {
+        let Some(wanted) = &self.wanted else {
+            return true;
+        };
+        self.folded.clear();
+        match self.skips_punctuation {
+            true => self
+                .folded
+                .extend(bytes.iter().filter(|byte| !IS_PUNCTUATION[usize::from(**byte)])),
+            false => self.folded.extend(bytes.iter().map(u8::to_ascii_lowercase)),
+        }
+        wanted.find(&self.folded).is_some()
+    }
+}
+
+/// A table, because every byte of the history is looked up in it.
+static IS_PUNCTUATION: [bool; 256] = {
+    let (mut table, mut at) = ([false; 256], 0);
+    while at < NUMBER_PUNCTUATION.len() {
+        table[NUMBER_PUNCTUATION[at] as usize] = true;
+        at += 1;
+    }
+    table
+};
+
+fn last_digits(digits: &[u8]) -> &[u8] {
+    &digits[digits.len() - DIGITS_MIN..]
+}
+
+/// Every IPv4 network of an [`Identity`] is a single address.
+fn ipv4_host(net: IpNet) -> Option<Ipv4Addr> {
+    match net.addr() {
+        IpAddr::V4(address) if net.prefix_len() == 32 => Some(address),
+        IpAddr::V4(_) | IpAddr::V6(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Few letters, so that many texts match. The Kelvin sign and the final sigma have irregular lower cases.
+    const TEXT: &str = "[aAkK\u{212a}äÄΣσς@\\\\ ]{0,4}|[+0]{0,2}[12 -]{4,9}(@a)?|10\\.0\\.0\\.[12](/3[12])?";
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(4_000))]
+
+        #[test]
+        fn no_match_is_ruled_out(
+            texts in proptest::array::uniform6(TEXT),
+            (other, source, skipped, is_upper) in (TEXT, 0..8usize, 0..3usize, any::<bool>()),
+            line in proptest::option::of(proptest::option::of(2..5usize)),
+        ) {
+            let [user, site, calling, circuit, remote, lac] = &texts;
+            let call = Identity {
+                user: user.as_bytes(),
+                site,
+                line: LineIds {
+                    calling_number: calling.as_bytes(),
+                    circuit_id: circuit.as_bytes(),
+                    remote_id: remote.as_bytes(),
+                },
+                lac: lac.as_bytes(),
+                networks: [None, "10.0.0.1/32".parse().ok(), None, None],
+            };
+            let text: String = texts.get(source).unwrap_or(&other).chars().skip(skipped).collect();
+            let text = if is_upper { text.to_uppercase() } else { text };
+            let Ok(mut who) = text.parse::<Who>() else { return Ok(()) };
+            if let Some(line) = line {
+                who = who.exactly(line.map(|at| texts[at].clone().into_bytes()));
+            }
+            if let Some(quality) = who.matches(&call) {
+                prop_assert!(who.lookup(quality).includes(&TermSet::of_call(&call)), "{quality:?}");
+                prop_assert!(who.sieve().passes(texts.join("\x12").as_bytes()), "{quality:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn nearly_all_other_calls_are_ruled_out() {
+        let name = |number: usize| Term::name(format!("user{number}@isp.example").as_bytes());
+        let set = TermSet::of((0..2_000).map(name).collect());
+        let claimed = (2_000..102_000).filter(|number| set.may_contain(&[name(*number)]));
+        assert!(claimed.count() < 1_500);
+        assert!((0..2_000).all(|number| set.may_contain(&[name(number)])));
+
+        let passes = |text: &str, stored: &[u8]| text.parse::<Who>().expect("a text").sieve().passes(stored);
+        assert!(passes("ann", b"\x12JOANNA") && !passes("ann", b"\x12an n"));
+        assert!(passes("030 1234567", b"+49 30 1234-567") && !passes("030 1234567", b"1234x567"));
+    }
+}
