@@ -55,7 +55,7 @@ __noinline int write_to_trunk(struct xdp_md *ctx, __u32 slot, __u32 lead, __u32 
 	why = SIZE;
 	if (octets + added > trunk->mtu + ETH_HLEN + tag)
 		goto slow;
-	if (!may_send(way, octets)) {
+	if (!police(way, octets)) {
 		count_policed(way);
 		return XDP_DROP;
 	}
@@ -197,7 +197,7 @@ static __always_inline int from_trunk(struct xdp_md *ctx)
 		goto slow;
 	/* The slow path drops it, and counts it for the session. */
 	why = RATE;
-	if (!may_send(way, octets))
+	if (!police(way, octets))
 		goto slow;
 	finish_inner_sum(ctx, length);
 	why = ROOM;

@@ -103,7 +103,7 @@ static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct fra
 		return NO_SESSION;
 	if (octets > way->mtu)
 		return SIZE;
-	why = find_peer(ctx, hop, way, front + octets, datagram->tos, recent);
+	why = find_peer(ctx, hop, way, front + octets, datagram->tos & DSCP, recent);
 	if (why != FAST)
 		return why;
 	if (!make_room(ctx, frame->ethernet + datagram->lead, hop->ethernet + front))
@@ -113,7 +113,7 @@ static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct fra
 	ip = begin(ctx, hop, 0);
 	if (!ip || ip + front > (void *)(long)ctx->data_end)
 		return ROOM;
-	write_udp(write_ipv4(ip, way, front + octets, datagram->tos, recent), way, front + octets - sizeof(struct iphdr));
+	write_udp(write_ipv4(ip, way, front + octets, datagram->tos & DSCP, recent), way, front + octets - sizeof(struct iphdr));
 	return FAST;
 }
 
@@ -130,6 +130,10 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 	void *packet;
 
 	if (why != FAST)
+		goto slow;
+	/* The slow path finds the IP packet inside a frame, and marks it. */
+	why = MARKS;
+	if ((datagram.tos & ECN) == CE && datagram.way->traits & (ETHERNET | ONWARD))
 		goto slow;
 	if (datagram.way->traits & ETHERNET)
 		return carries_ethernet ? to_trunk(ctx, datagram.way, frame->ethernet + lead, datagram.octets - lead) : XDP_PASS;
@@ -172,7 +176,10 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 		why = find_core(ctx, &hop, packet, frame->end, &found);
 	if (why != FAST)
 		goto slow;
-	if (!may_send(found.way, found.octets)) {
+	if (!is_within_rate(found.way, found.octets)) {
+		why = RATE;
+		if (!is_flood(found.way, found.octets))
+			goto slow;
 		count_policed(found.way);
 		return XDP_DROP;
 	}
@@ -298,7 +305,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	if (why != FAST)
 		goto slow;
 	why = RATE;
-	if (!may_receive(found.way, found.octets))
+	if (!is_within_rate(found.way, found.octets))
 		goto slow;
 	unfinished = unfinished_at(packet, frame->end, &found);
 	why = ROOM;

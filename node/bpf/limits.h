@@ -4,38 +4,58 @@
 #pragma once
 #include "packet.h"
 
-/* A packet of at most so many octets may have the last part of a burst. */
-#define SMALL 200
+/* A policer reserves the last eighth of its burst for frames of at most this many bytes. */
+#define SMALL_FRAME 200
+/* The same for the IP packets of a flood. The shaper gives such packets priority. */
+#define SMALL_IP 512
+/* A subscriber floods if it sends this many times its upstream rate limit, */
+#define FLOOD_FACTOR 4
+/* beyond a burst of this many steps at that rate. */
+#define FLOOD_BURST (100000000ULL * STEPS)
 
-/* Lets a packet pass that the rate has room for, and has it pay. `room`: how far the clock may be ahead, in steps. */
-static __always_inline int take(struct way *way, __u32 octets, __u64 room)
+static __always_inline __u64 cost_of(const struct way *way, __u32 octets)
 {
-	__u64 now = bpf_ktime_get_boot_ns() * STEPS;
-	__u64 until = way->until, cost = (__u64)octets * way->price >> (way->shift & 63), from;
+	return (__u64)octets * way->price >> (way->shift & 63);
+}
 
-	from = until < now ? now : until;
+/* Advances a virtual clock by `cost`, unless it is more than `room` steps ahead. */
+static __always_inline int advance(__u64 *clock, __u64 cost, __u64 room)
+{
+	__u64 now = bpf_ktime_get_boot_ns() * STEPS, until = *clock, from = until < now ? now : until;
+
 	if (from - now > room)
 		return 0;
 	cost += !cost;
-	/* If another packet has paid meanwhile, this one pays behind it. */
-	if (__sync_val_compare_and_swap(&way->until, until, from + cost) != until)
-		__sync_fetch_and_add(&way->until, cost);
+	/* If another packet was charged meanwhile, this one is charged behind it. */
+	if (__sync_val_compare_and_swap(clock, until, from + cost) != until)
+		__sync_fetch_and_add(clock, cost);
 	return 1;
 }
 
-/* From a subscriber: what is too much is lost. */
-static __always_inline int may_send(struct way *way, __u32 octets)
+/* The policer of an Ethernet pseudowire. */
+static __always_inline int police(struct way *way, __u32 octets)
 {
 	__u64 burst = (__u64)way->burst << BURST_SHIFT;
 
-	return !way->price || take(way, octets, octets <= SMALL ? burst : burst - burst / 8);
+	return !way->price || advance(&way->until, cost_of(way, octets), octets <= SMALL_FRAME ? burst : burst - burst / 8);
 }
 
-/* To him: what is too much waits on the slow path. That lets packets go while seven eighths of the burst are used up; so half of it tells
- * that none waits any more, and nobody overtakes. */
-static __always_inline int may_receive(struct way *way, __u32 octets)
+/* Whether an IP packet need not wait on the slow path. A packet thread sends from its queue until the whole burst is used, so the
+ * queue is empty when half of the burst is free again, and this packet overtakes no other. */
+static __always_inline int is_within_rate(struct way *way, __u32 octets)
 {
-	return !way->price || take(way, octets, (__u64)way->burst << BURST_SHIFT >> 1);
+	return !way->price || advance(&way->until, cost_of(way, octets), (__u64)way->burst << BURST_SHIFT >> 1);
+}
+
+/* Whether an upstream packet that would have to wait is dropped here, which limits what one subscriber costs the packet threads.
+ * TCP stays below this limit even in slow start. */
+static __always_inline int is_flood(const struct way *way, __u32 octets)
+{
+	__u32 session = way->session;
+	__u64 *clock = bpf_map_lookup_elem(&excess, &session);
+	__u64 burst = FLOOD_BURST + ((__u64)way->burst << BURST_SHIFT) / FLOOD_FACTOR;
+
+	return clock && !advance(clock, cost_of(way, octets) / FLOOD_FACTOR, octets <= SMALL_IP ? burst : burst - burst / 8);
 }
 
 /* Before the frame is written: an atomic addition waits for all writes before it, and those to a frame take long. */

@@ -46,6 +46,14 @@ struct {
 	__type(value, __u64);
 } policed SEC(".maps");
 
+/* By `session`, a virtual clock for the upstream packets that were left to the slow path because of the rate limit. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, PAIRS_MAX);
+	__type(key, __u32);
+	__type(value, __u64);
+} excess SEC(".maps");
+
 /* From our tunnel id and session id, as they stand in the header, to the way from the subscriber. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);

@@ -140,6 +140,8 @@ pub mod attribute {
     pub const RX_CONNECT_SPEED: u16 = 38;
     pub const SEQUENCING_REQUIRED: u16 = 39;
     pub const PPP_DISCONNECT_CAUSE: u16 = 46;
+    /// RFC 9601.
+    pub const ECN_CAPABILITY: u16 = 103;
 }
 
 /// Result codes of StopCCN (RFC 2661 §4.4.2).

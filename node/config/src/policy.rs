@@ -24,16 +24,14 @@ section! {
     pub struct PolicyConfig {
         /// Name of the policy. It must be unique among policies and filters.
         name: String = name::<253>().example("fibre-100").required(),
-        /// Upload rate limit (from the subscriber), 1k to 400G bit/s. Traffic is policed: excess packets are
-        /// dropped.
+        /// Upload rate limit (from the subscriber), 1k to 400G bit/s.
         rate_up: u64 = converted(|rate: Rate| rate.0).example("40M").unset("unlimited", 0),
-        /// Download rate limit (to the subscriber), 1k to 400G bit/s. Traffic is shaped: excess packets wait
-        /// in an FQ-CoDel queue.
+        /// Download rate limit (to the subscriber), 1k to 400G bit/s.
         rate_down: u64 = converted(|rate: Rate| rate.0).example("100M").unset("unlimited", 0),
         /// Upload burst size: how many bytes the subscriber may send faster than `rate_up`.
-        burst_up: u32 = number(BURST_MIN..=BURST_MAX).unset("125 ms at the rate limit", 0),
+        burst_up: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 125 ms for an Ethernet pseudowire", 0),
         /// Download burst size: how many bytes the subscriber may receive faster than `rate_down`.
-        burst_down: u32 = number(BURST_MIN..=BURST_MAX).unset("125 ms at the rate limit", 0),
+        burst_down: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 125 ms for an Ethernet pseudowire", 0),
         /// Names of the `[[filter]]` sections to apply to the sessions, at most 16.
         filters: Vec<String> = list().example("no-mail").default("").listed_after("idle_timeout"),
         /// Maximum duration of a session. `"0s"` means no limit.

@@ -49,6 +49,7 @@ pub struct ShardCounters {
     passed_by_stream: AtomicU64,
     passed_in: AtomicU64,
     lcp_echoes: AtomicU64,
+    ecn_marks: AtomicU64,
     probes: AtomicU64,
     probing_ns: AtomicU64,
     icmp_errors: AtomicU64,
@@ -73,6 +74,7 @@ impl Default for ShardCounters {
             passed_by_stream: AtomicU64::new(0),
             passed_in: AtomicU64::new(0),
             lcp_echoes: AtomicU64::new(0),
+            ecn_marks: AtomicU64::new(0),
             probes: AtomicU64::new(0),
             probing_ns: AtomicU64::new(0),
             icmp_errors: AtomicU64::new(0),
@@ -111,6 +113,8 @@ pub struct ShardTotals {
     pub passed_in: u64,
     /// LCP Echo-Requests answered.
     pub lcp_echoes: u64,
+    /// Packets that a rate limit marked with ECN instead of dropping them.
+    pub ecn_marks: u64,
     /// Probes sent; see [`crate::probe`].
     pub probes: u64,
     /// The time that probes and their replies have taken.
@@ -177,6 +181,9 @@ impl ShardCounters {
     pub fn count_lcp_echo(&self) {
         add(&self.lcp_echoes, 1);
     }
+    pub fn count_ecn_mark(&self) {
+        add(&self.ecn_marks, 1);
+    }
     pub fn count_probe(&self) {
         add(&self.probes, 1);
     }
@@ -217,6 +224,7 @@ impl ShardCounters {
             passed_by_stream: self.passed_by_stream.load(Relaxed),
             passed_in: self.passed_in.load(Relaxed),
             lcp_echoes: self.lcp_echoes.load(Relaxed),
+            ecn_marks: self.ecn_marks.load(Relaxed),
             probes: self.probes.load(Relaxed),
             probing: Duration::from_nanos(self.probing_ns.load(Relaxed)),
             icmp_errors: self.icmp_errors.load(Relaxed),

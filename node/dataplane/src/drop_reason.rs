@@ -48,11 +48,11 @@ drop_reasons! {
     Filter = "filter",
     /// From a subscriber, denied by a filter and not answered: too many others were in this second.
     FilterAnswerRate = "filter_answer_rate",
-    /// From a subscriber, beyond the rate of the session.
+    /// From a subscriber, beyond the session's rate limit.
     RateUp = "rate_up",
-    /// For a subscriber: it waited too long for the session's rate, or too many did.
+    /// For a subscriber, beyond the session's rate limit.
     RateDown = "rate_down",
-    /// For a subscriber: it would have had to wait, and there is no room on this shard, or it is too long for it.
+    /// It had to wait for a rate limit, but the shard's queues were short of room, or it is too long for them.
     RateFull = "rate_full",
     /// A data message without a whole PPP protocol field, or with nothing behind it (S-92).
     EmptyPpp = "empty_ppp",

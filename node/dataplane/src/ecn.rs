@@ -1,4 +1,4 @@
-//! Congestion that the carrier's network marks on a datagram, carried on to the packet inside (RFC 9601, RFC 6040 §4.2).
+//! Sets ECN marks, and propagates those of an outer header to the inner packet (RFC 9601, RFC 6040 §4.2).
 //!
 //! | inside \ outside | Not-ECT | ECT(0) | ECT(1) | CE |
 //! |---|---|---|---|---|
@@ -7,10 +7,11 @@
 //! | ECT(1) | ECT(1) | ECT(1) | ECT(1) | CE |
 //! | CE | CE | CE | CE | CE |
 //!
-//! Towards the LAC the outer field is zero: it has not told that it would do the same (AVP 103), so no mark may be made there that would
-//! be lost.
+//! The outer field of sent datagrams is always zero, which is the compatibility mode of RFC 6040 §4.1.
 
 use super::checksum;
+use super::ethernet::frame;
+use super::ip::View;
 
 /// The two bits in a TOS or Traffic Class octet.
 pub const ECN: u8 = 3;
@@ -18,12 +19,43 @@ pub const ECN: u8 = 3;
 const NOT_ECT: u8 = 0;
 const ECT_1: u8 = 1;
 const ECT_0: u8 = 2;
-const CE: u8 = 3;
+/// Congestion Experienced.
+pub const CE: u8 = 3;
 
 /// Where the bits stand in the second octet of an IPv6 header.
 const V6_SHIFT: u32 = 4;
 /// Where IPv4 has the checksum of its header.
 const V4_CHECKSUM: std::ops::Range<usize> = 10..12;
+
+/// Marks a well-formed packet with CE. `false`: it is not ECN-capable, and must be dropped instead.
+#[must_use]
+pub fn mark(packet: &mut [u8]) -> bool {
+    carry(packet, CE)
+}
+
+/// As [`mark`], for the IP packet in a PPP frame. Any other frame must be dropped.
+#[must_use]
+pub fn mark_ppp(frame: &mut [u8]) -> bool {
+    match frame {
+        [0xff, 0x03, 0, 0x21 | 0x57, packet @ ..]
+        | [0xff, 0x03, 0x21 | 0x57, packet @ ..]
+        | [0, 0x21 | 0x57, packet @ ..]
+        | [0x21 | 0x57, packet @ ..] => View::parse(packet).is_ok() && mark(packet),
+        _ => false,
+    }
+}
+
+/// The same for an Ethernet frame, with any number of VLAN tags.
+#[must_use]
+pub fn mark_ethernet(frame: &mut [u8]) -> bool {
+    let at = frame::payload_start(frame);
+    match frame.get_mut(at - 2..) {
+        Some([0x08, 0x00, packet @ ..] | [0x86, 0xdd, packet @ ..]) => {
+            View::parse(packet).is_ok() && mark(packet)
+        }
+        _ => false,
+    }
+}
 
 /// Carries the outer field over to a well-formed packet. `false`: the packet is to be dropped, as the router would have done that had to
 /// mark it.
@@ -101,6 +133,37 @@ mod tests {
                 );
                 assert_eq!((now.traffic_class >> 2, now.flow_label), (46, header.flow_label));
             }
+        }
+    }
+
+    #[test]
+    fn the_packet_in_a_frame_is_marked_and_anything_else_is_dropped() {
+        let packet = |ecn: u8| [&[0x60, ecn << V6_SHIFT][..], &[0; 38]].concat();
+        let ethernet = |kinds: &[u8]| [&[2; 12][..], kinds].concat();
+        let marked = |mark: fn(&mut [u8]) -> bool, header: &[u8], packet: &[u8]| {
+            let mut frame = [header, packet].concat();
+            mark(&mut frame).then(|| frame.split_off(header.len()))
+        };
+        for (mark, header, is_ip) in [
+            (mark_ppp as fn(&mut [u8]) -> bool, vec![0xff, 3, 0, 0x57], true),
+            (mark_ppp, vec![0x57], true),
+            (mark_ppp, vec![0xff, 3, 0, 0xfd], false),
+            (mark_ethernet, ethernet(&[0x86, 0xdd]), true),
+            (
+                mark_ethernet,
+                ethernet(&[0x88, 0xa8, 0, 5, 0x81, 0, 0, 7, 0x86, 0xdd]),
+                true,
+            ),
+            (mark_ethernet, ethernet(&[0x88, 0x64]), false),
+            (mark_ethernet, Vec::new(), false),
+        ] {
+            assert_eq!(
+                marked(mark, &header, &packet(ECT_0)),
+                is_ip.then(|| packet(CE)),
+                "{header:x?}"
+            );
+            assert_eq!(marked(mark, &header, &packet(NOT_ECT)), None);
+            assert_eq!(marked(mark, &header, &packet(ECT_0)[..2]), None);
         }
     }
 }

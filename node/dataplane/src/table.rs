@@ -7,7 +7,6 @@
 use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
@@ -23,7 +22,7 @@ use super::lcp_echo::Magics;
 use super::mppe::{self, Cipher, Ciphers, Debt};
 use super::path;
 use super::protect::Protected;
-use super::rate::Limit;
+use super::rate::{Limit, Rate};
 use super::routes::{AssignedMap, Routes};
 use super::sequence::ReceiveSequence;
 use super::slab::{NONE, Slab};
@@ -121,10 +120,14 @@ impl Session {
         self.limited.then(|| self.shared.buckets.up.limit()).flatten()
     }
 
-    /// Whether the rate from the subscriber lets a packet of `octets` pass at `now`, since boot.
-    pub fn admits(&self, now: Duration, octets: usize) -> bool {
-        let up = &self.shared.buckets.up;
-        self.up_limit().is_none_or(|limit| up.take(&limit, now, octets))
+    /// The downstream limit with its bucket.
+    pub fn down_rate(&self) -> Option<Rate<'_>> {
+        Some((self.down_limit()?, &self.shared.buckets.down))
+    }
+
+    /// The upstream limit with its bucket.
+    pub fn up_rate(&self) -> Option<Rate<'_>> {
+        Some((self.up_limit()?, &self.shared.buckets.up))
     }
 
     /// Our address on the session's IPv6 link.

@@ -56,6 +56,8 @@ pub struct Candidate {
     pub hash: u64,
     /// Set if it is answered in L2TPv3.
     pub v3: Option<Box<v3::Request>>,
+    /// Whether it has the ECN Capability AVP. Only then does the SCCRP have it.
+    pub offers_ecn: bool,
 }
 
 impl Candidate {
@@ -121,7 +123,7 @@ pub fn read(
     if let Some(opening) = Opening::of(datagram) {
         let known = opening.host_name().and_then(|name| profile(&name));
         if !opening.allows_fallback() || known.as_ref().is_some_and(|profile| profile.allows_v3) {
-            return read_v3(&opening, hash(datagram), local, known);
+            return read_v3(&opening, datagram, local, known);
         }
     }
     let Ok(Packet::Control(packet)) = header::decode(datagram) else {
@@ -166,6 +168,7 @@ pub fn read(
             sccrq,
             profile,
             hash: hash(datagram),
+            offers_ecn: Connection::offers_ecn(datagram),
         }))),
         None => Err(Rejection::NotAllowed {
             refusal: Refusal::new(local, sccrq.assigned_tunnel_id, unknown_lac()),
@@ -176,7 +179,7 @@ pub fn read(
 
 fn read_v3(
     opening: &Opening<'_>,
-    hash: u64,
+    datagram: &[u8],
     local: TunnelId,
     known: Option<LacProfile>,
 ) -> Result<First, Rejection> {
@@ -218,8 +221,9 @@ fn read_v3(
             Ok(First::Request(Box::new(Candidate {
                 sccrq,
                 profile,
-                hash,
+                hash: hash(datagram),
                 v3: Some(request),
+                offers_ecn: Connection::offers_ecn(datagram),
             })))
         }
         (Err(v3::Rejection::Digest(error)), _) => Err(Rejection::Unauthentic { host_name, error }),
@@ -257,7 +261,10 @@ pub fn first_row(
         Some(request) => Connection::respond_v3(settings, previous, now.monotonic, (local, fresh), request),
         None => Connection::respond(settings, now.monotonic, local, &candidate.sccrq),
     };
-    let connection = connection.map_err(Rejection::Refused)?;
+    let mut connection = connection.map_err(Rejection::Refused)?;
+    if candidate.offers_ecn {
+        connection.offer_ecn();
+    }
     Ok(TunnelRow {
         local: Some(to.into()),
         peer: Some(from.into()),
@@ -354,6 +361,53 @@ mod tests {
             address(LNS),
         )
         .expect("acceptable")
+    }
+
+    #[test]
+    fn the_sccrp_has_the_ecn_capability_only_if_the_sccrq_has_it() {
+        let offer = v3::Offer {
+            digest: Some(v3::Algorithm::Sha1),
+            fallback: false,
+        };
+        let settings = || Settings {
+            secret: Some(Secret::new("s")),
+            challenge: Some([7; 16]),
+            ..Settings::default()
+        };
+        let profile = |name: &[u8]| {
+            known(Some(Secret::new("s")))(name).map(|it| LacProfile {
+                allows_v3: true,
+                ..it
+            })
+        };
+        for (is_v3, offers) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut lac = match is_v3 {
+                true => Connection::initiate_v3(settings(), Duration::ZERO, (id(7), FRESH), offer),
+                false => Connection::initiate(settings(), Duration::ZERO, id(7)),
+            };
+            (0..2).filter(|_| offers).for_each(|_| lac.offer_ecn());
+            lac.accept(Duration::ZERO, lac.progress());
+            let sccrq = lac.poll_transmit(Duration::ZERO).expect("an SCCRQ");
+            // Length 6, no M bit, attribute 103.
+            let count = |message: &[u8]| {
+                message
+                    .windows(6)
+                    .filter(|avp| *avp == [0, 6, 0, 0, 0, 103])
+                    .count()
+            };
+            let Ok(First::Request(candidate)) = read(&sccrq, id(9), profile) else {
+                panic!("the SCCRQ is valid, and so is its digest");
+            };
+            let (from, to) = (LAC.parse().expect("an address"), LNS.parse().expect("an address"));
+            let row = first_row(Now::default(), settings(), (id(9), FRESH), &candidate, from, to)
+                .expect("acceptable");
+            let stored = row.unacknowledged[0].octets.clone();
+            assert_eq!(
+                [count(&sccrq), count(&stored)],
+                [usize::from(offers); 2],
+                "version 3: {is_v3}"
+            );
+        }
     }
 
     #[test]

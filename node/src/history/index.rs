@@ -17,9 +17,9 @@ use prost::bytes::Bytes;
 
 use super::Record;
 use super::disk::{self, HEAD, MARK};
-use crate::support::{Sieve, Term, TermSet};
+use crate::support::{BlockTerms, BlockTermsBuilder, Sieve};
 
-/// The terms take about 6 % of the size of the files. Beyond this, the oldest files have none, and are always read.
+/// The terms take about 12 % of the size of the files. Beyond this, the oldest files have none, and are always read.
 pub const TERMS_BYTES_MAX: usize = 128 << 20;
 /// A block ends with the record that takes it to this size.
 const BLOCK_BYTES: u64 = 32 * 1024;
@@ -30,7 +30,7 @@ pub struct Block {
     /// The lowest and the highest [`Record::over_ms`]. Records are not always in the order of their times.
     pub oldest_ms: u64,
     pub newest_ms: u64,
-    pub terms: TermSet<Box<[u64]>>,
+    pub terms: BlockTerms,
     /// Whether [`Record::is_lac_turned_away`] holds for a record.
     pub has_turned_away: bool,
     bytes: Range<u64>,
@@ -97,7 +97,7 @@ impl Index {
             for block in indexed.blocks.iter_mut().rev() {
                 terms_bytes += block.terms.bytes();
                 if terms_bytes > self.terms_bytes_max {
-                    block.terms = TermSet::default();
+                    block.terms = BlockTerms::default();
                 }
                 if is_wanted(block) {
                     buffer.resize((block.bytes.end - block.bytes.start) as usize, 0);
@@ -154,14 +154,15 @@ impl IndexedFile {
 
     /// Adds the records that begin at `start`, up to the first damaged one.
     fn append(&mut self, start: u64, tail: &Bytes) {
-        let (mut block, mut terms, mut record) = (Block::at(start), Vec::new(), Record::default());
+        let (mut block, mut terms, mut record) =
+            (Block::at(start), BlockTermsBuilder::default(), Record::default());
         for (frame, body) in disk::frames(tail).map_while(|frame| Some((frame, disk::body(frame)?))) {
             self.last = frame.first_chunk().map(|head| (block.bytes.end, *head));
             block.bytes.end += frame.len() as u64;
             record.clear();
             if record.merge(tail.slice_ref(body)).is_ok() {
                 block.add(&record);
-                terms.extend(record.identity().terms());
+                terms.add(&record.identity());
             }
             if block.bytes.end - block.bytes.start >= BLOCK_BYTES {
                 let next = Block::at(block.bytes.end);
@@ -180,7 +181,7 @@ impl Block {
         Self {
             oldest_ms: u64::MAX,
             newest_ms: 0,
-            terms: TermSet::default(),
+            terms: BlockTerms::default(),
             has_turned_away: false,
             bytes: start..start,
         }
@@ -192,8 +193,8 @@ impl Block {
         self.has_turned_away |= record.is_lac_turned_away();
     }
 
-    fn with(self, terms: Vec<Term>) -> Self {
-        let terms = TermSet::of(terms);
+    fn with(self, terms: BlockTermsBuilder) -> Self {
+        let terms = terms.build();
         Self { terms, ..self }
     }
 }
@@ -209,6 +210,7 @@ mod tests {
 
     use super::super::Disk;
     use super::*;
+    use crate::support::Term;
 
     fn calls(numbers: Range<u64>) -> Vec<Record> {
         let call = |number| Record {

@@ -35,13 +35,13 @@ pub struct Matches {
 
 impl Matches {
     /// Takes a record that is older than all before it.
-    fn add(&mut self, record: &Record, limit: usize) {
+    fn add(&mut self, record: &Record, limit: usize, subscribers_max: usize) {
         match self.records.len() < limit {
             true => self.records.push(record.clone()),
             false => self.more += 1,
         }
         let key = record.identity().key();
-        if self.subscribers.len() < SUBSCRIBERS_MAX {
+        if self.subscribers.len() < subscribers_max {
             self.subscribers.entry(key).or_insert_with(|| record.clone());
         } else {
             self.has_more_subscribers |= !self.subscribers.contains_key(&key);
@@ -66,7 +66,7 @@ impl Reader {
             (who.lookup(quality), self.kept_from_ms, Matches::default());
         let take = |record: &Record| {
             if record.over_ms >= kept_from_ms && who.matches(&record.identity()) == Some(quality) {
-                matches.add(record, limit);
+                matches.add(record, limit, who.enough().min(SUBSCRIBERS_MAX));
             }
             if matches.has_more_subscribers {
                 Break(())

@@ -88,6 +88,11 @@ pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
                 "LCP Echo-Requests answered directly by the packet thread.",
             ),
             (
+                "shard_ecn_marks_total",
+                totals.ecn_marks,
+                "Packets that a rate limit marked with ECN instead of dropping them.",
+            ),
+            (
                 "shard_probes_total",
                 totals.probes,
                 "LCP Echo-Requests sent to measure the loss and latency of lines.",

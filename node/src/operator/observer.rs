@@ -200,7 +200,7 @@ fn is_shaped(shared: &Shared, (tunnel, session): SessionIds) -> bool {
         let bucket = &facts.shared.buckets.down;
         bucket
             .limit()
-            .is_some_and(|limit| !bucket.wait(&limit, clock::since_boot()).is_zero())
+            .is_some_and(|limit| bucket.is_exhausted(&limit, clock::since_boot()))
     })
 }
 

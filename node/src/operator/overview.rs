@@ -19,6 +19,9 @@ use crate::names;
 use crate::service::ranking::Ranking;
 use crate::table::Common;
 
+/// The console's search reports more matches than this as "at least".
+const SEARCH_COUNTED: usize = 2_000;
+
 /// Something that happened to a call.
 #[derive(Debug)]
 pub enum CallChange {
@@ -100,6 +103,12 @@ impl NodeBackend {
     pub async fn why_exactly(&self, text: &str, line: Option<&str>) -> Result<WhyReport, ApiError> {
         let who = why::meant(text)?.exactly(line.map(names::bytes));
         self.update_counters().await;
+        why::tell(&self.shared, &self.process, text, who).await
+    }
+
+    /// As [`Backend::why`], but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered quickly too.
+    pub async fn search(&self, text: &str) -> Result<WhyReport, ApiError> {
+        let who = why::meant(text)?.stopping_at(SEARCH_COUNTED);
         why::tell(&self.shared, &self.process, text, who).await
     }
 

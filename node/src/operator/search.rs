@@ -49,7 +49,7 @@ pub(super) fn matching(shared: &Shared, who: &Who, names: &Names, quality: Match
         return Vec::new();
     }
     let tunnels = tunnels(shared, who, quality);
-    shared.directory.select(usize::MAX, |ids, facts| {
+    shared.directory.select(who.enough(), |ids, facts| {
         let is_candidate = facts.is_connecting || lookup.includes(&facts.terms);
         let is_match = || who.matches(&identity(ids, &facts.row, names)) == Some(quality);
         (tunnels.contains(&ids.0) || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()

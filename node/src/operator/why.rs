@@ -174,7 +174,7 @@ fn look(
         now_unix_s: clock::unix().as_secs(),
         subscribers,
         subscribers_total,
-        subscribers_more: past.has_more_subscribers || there.len() == COUNTED,
+        subscribers_more: past.has_more_subscribers || there.len() == COUNTED.min(who.enough()),
         site,
         pseudowire,
         unnamed_session: unnamed.as_ref().map(tell_of(shared, process)),

@@ -151,6 +151,11 @@ impl Channel {
         self.sender.push(octets);
     }
 
+    /// Changes the message with Ns 0, unless it has been released.
+    pub(crate) fn amend_first(&mut self, amend: impl FnOnce(&mut Vec<u8>)) {
+        self.sender.amend_first(amend);
+    }
+
     pub(crate) fn messages_from(&self, ns: u16) -> impl Iterator<Item = (u16, &[u8])> {
         self.sender.messages_from(ns)
     }

@@ -94,6 +94,18 @@ impl Sender {
         self.queue.push_back(message.into_boxed_slice());
     }
 
+    pub(super) fn amend_first(&mut self, amend: impl FnOnce(&mut Vec<u8>)) {
+        if let Some(first) = self
+            .queue
+            .front_mut()
+            .filter(|_| (self.oldest, self.released) == (0, 0))
+        {
+            let mut message = std::mem::take(first).into_vec();
+            amend(&mut message);
+            *first = message.into_boxed_slice();
+        }
+    }
+
     /// Messages with this Ns or a later one.
     pub(super) fn messages_from(&self, ns: u16) -> impl Iterator<Item = (u16, &[u8])> {
         let offset = usize::from(distance(ns, self.oldest));

@@ -12,6 +12,7 @@
 //! never sees a socket, nor the peer's address: the owner knows where its datagrams come from and go to.
 
 mod calls;
+mod ecn;
 mod event;
 mod messages;
 mod outgoing;

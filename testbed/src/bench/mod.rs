@@ -65,6 +65,11 @@ pub struct Options {
     /// Measure the frame rates of an Ethernet pseudowire, beside QEMU's, in this many rounds (needs root)
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     ethernet: Option<u8>,
+    /// Measure the delay and loss of calls beside TCP transfers at a rate limit, and the same with CAKE (needs root)
+    ///
+    /// Runs the cases whose name contains one of the comma-separated patterns, such as "10M-down" or "cake/". All cases take 15 minutes.
+    #[arg(long, value_name = "PATTERNS", num_args = 0..=1, default_missing_value = "")]
+    shaping: Option<String>,
     /// Connect N sessions and their tunnels at once, as after an outage
     ///
     /// The benchmark runs first with a tenth of the sessions, then with all sessions on a fresh node.
@@ -112,7 +117,8 @@ impl Options {
         // What is measured is what users install.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
         let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
-        if !self.setup && self.anchored.or(self.ethernet).is_none() && counts == [None; 5] {
+        let has_own_bed = self.anchored.or(self.ethernet).is_some() || self.shaping.is_some();
+        if !self.setup && !has_own_bed && counts == [None; 5] {
             return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
         }
         // The cluster sees to its namespaces itself.
@@ -173,6 +179,11 @@ impl Options {
         if let Some(rounds) = self.ethernet {
             crate::chaos::prepare()?;
             self.print(&path::ethernet(&setting.program, usize::from(rounds))?)?;
+        }
+        if let Some(patterns) = &self.shaping {
+            crate::chaos::prepare()?;
+            crate::lab::apt::install_missing(&[("iperf3", "iperf3"), ("ethtool", "ethtool")])?;
+            self.print(&path::shaping(&setting.program, patterns).map_err(|error| error.to_string())?)?;
         }
         Ok(if passed {
             ExitCode::SUCCESS

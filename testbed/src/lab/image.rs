@@ -61,6 +61,7 @@ const IPSEC_PACKAGES: &[&str] = &[
     "libgmp10",
     "libmd0",
     "libmnl0",
+    "libxtables12",
     "netbase",
     "zlib1g",
 ];

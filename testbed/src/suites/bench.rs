@@ -45,6 +45,10 @@ fn measure(node: &Path) -> Outcome {
         succeeds(node, &["bench", "--outage", OUTAGE_SESSIONS]),
     );
     outcome.add("bench --anchored", succeeds(node, &["bench", "--anchored", "1"]));
+    outcome.add(
+        "bench --shaping",
+        succeeds(node, &["bench", "--shaping", "10M-up-8-cubic"]),
+    );
     outcome
 }
 

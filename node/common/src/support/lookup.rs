@@ -1,7 +1,8 @@
 //! Rules out the calls that cannot match a search text, without decoding them or comparing their texts.
 //!
-//! An index keeps the [`Term`]s of a session, or of a block of past calls, in a [`TermSet`]. A part of a text has no term, so a
-//! [`Sieve`] looks for it in the stored bytes. Both may let too much through, and [`Who::matches`] decides. Neither loses a match.
+//! An index keeps the [`Term`]s of a session, or of a block of past calls, in a [`TermSet`]. The same set has all fragments of four
+//! bytes of their texts, for searches by a part. A [`Sieve`] then looks for the text in the stored bytes. Both may let too much
+//! through, and [`Who::matches`] decides. Neither loses a match.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -73,54 +74,130 @@ impl Term {
     }
 }
 
-/// A Bloom filter. With [`TERMS_PER_WORD`] terms per word, it claims about 1 % of the terms that it does not have.
+/// The hash of [`FRAGMENT_BYTES`] consecutive bytes of a text, without regard to the case of ASCII letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fragment(u32);
+
+const FRAGMENT_BYTES: usize = 4;
+
+impl Fragment {
+    fn all(text: &[u8]) -> impl Iterator<Item = Self> {
+        let hash = |bytes: &[u8; FRAGMENT_BYTES]| {
+            let hash =
+                u32::from_le_bytes(bytes.map(|byte| byte.to_ascii_lowercase())).wrapping_mul(0x9e37_79b1);
+            Self((hash ^ hash >> 15).wrapping_mul(0x85eb_ca6b))
+        };
+        text.array_windows().map(hash)
+    }
+
+    /// Its word in a set of so many, and its bit in that word.
+    fn place(self, words: usize) -> (usize, u64) {
+        let bit = ((u64::from(self.0) * 64 * words as u64) >> 32) as usize;
+        (bit / 64, 1 << (bit % 64))
+    }
+}
+
+/// Two Bloom filters. The first claims about 1 % of the terms that it does not have, and the second up to a third of the
+/// fragments. A set without words may contain anything.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct TermSet<Words>(Words);
+pub struct TermSet<Terms, Fragments> {
+    terms: Terms,
+    fragments: Fragments,
+}
+
+/// The terms of one call.
+pub type CallTerms = TermSet<[u64; 2], [u64; 4]>;
+/// The terms of a few hundred calls.
+pub type BlockTerms = TermSet<Box<[u64]>, Box<[u64]>>;
 
 const TERMS_PER_WORD: usize = 5;
+const BLOCK_FRAGMENT_WORDS: usize = 256;
 
-impl<Words: AsRef<[u64]> + AsMut<[u64]>> TermSet<Words> {
-    /// `false` if none of these terms was added. A set without words may contain anything.
+impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> TermSet<Terms, Fragments> {
+    /// `false` if none of these terms was added.
     pub fn may_contain(&self, terms: &[Term]) -> bool {
-        let words = self.0.as_ref();
-        let mut places = terms.iter().map(|term| term.place(words.len()));
-        places.any(|(at, bits)| words.get(at).is_none_or(|word| word & bits == bits))
+        let words = self.terms.as_ref();
+        terms.iter().any(|term| is_set(words, term.place(words.len())))
+    }
+
+    /// `false` if one of these fragments was not added.
+    fn may_contain_all(&self, fragments: &[Fragment]) -> bool {
+        let words = self.fragments.as_ref();
+        fragments
+            .iter()
+            .all(|fragment| is_set(words, fragment.place(words.len())))
     }
 
     /// The memory that it takes.
     pub fn bytes(&self) -> usize {
-        size_of_val(self.0.as_ref())
-    }
-
-    fn add(&mut self, term: Term) {
-        let (at, bits) = term.place(self.0.as_ref().len());
-        self.0.as_mut()[at] |= bits;
+        size_of_val(self.terms.as_ref()) + size_of_val(self.fragments.as_ref())
     }
 }
 
-impl TermSet<[u64; 2]> {
-    /// The terms of one call.
+fn is_set(words: &[u64], (at, bits): (usize, u64)) -> bool {
+    words.get(at).is_none_or(|word| word & bits == bits)
+}
+
+fn add_terms(words: &mut [u64], terms: impl IntoIterator<Item = Term>) {
+    for term in terms {
+        let (at, bits) = term.place(words.len());
+        words[at] |= bits;
+    }
+}
+
+fn add_fragments(words: &mut [u64], call: &Identity<'_>) {
+    let mut add = |text: &[u8]| {
+        for fragment in Fragment::all(text) {
+            let (at, bit) = fragment.place(words.len());
+            words[at] |= bit;
+        }
+    };
+    call.texts().into_iter().for_each(&mut add);
+    call.numbers()
+        .into_iter()
+        .filter_map(number)
+        .for_each(|digits| add(&digits));
+}
+
+impl CallTerms {
     pub fn of_call(call: &Identity<'_>) -> Self {
         let mut set = Self::default();
-        call.terms().for_each(|term| set.add(term));
+        add_terms(&mut set.terms, call.terms());
+        add_fragments(&mut set.fragments, call);
         set
     }
 }
 
-impl TermSet<Box<[u64]>> {
-    /// A set of the size that these terms need.
-    pub fn of(mut terms: Vec<Term>) -> Self {
-        terms.sort_unstable();
-        terms.dedup();
-        let mut set = Self(vec![0; terms.len() / TERMS_PER_WORD + 1].into());
-        terms.into_iter().for_each(|term| set.add(term));
-        set
+/// Collects the calls for [`BlockTerms`].
+#[derive(Debug, Default)]
+pub struct BlockTermsBuilder {
+    terms: Vec<Term>,
+    fragments: Vec<u64>,
+}
+
+impl BlockTermsBuilder {
+    pub fn add(&mut self, call: &Identity<'_>) {
+        self.terms.extend(call.terms());
+        self.fragments.resize(BLOCK_FRAGMENT_WORDS, 0);
+        add_fragments(&mut self.fragments, call);
+    }
+
+    /// A set of the size that the terms need.
+    pub fn build(mut self) -> BlockTerms {
+        self.terms.sort_unstable();
+        self.terms.dedup();
+        let mut terms = vec![0; self.terms.len() / TERMS_PER_WORD + 1];
+        add_terms(&mut terms, self.terms);
+        TermSet {
+            terms: terms.into(),
+            fragments: self.fragments.into(),
+        }
     }
 }
 
 impl Identity<'_> {
     /// All terms by which the call can be looked up.
-    pub fn terms(&self) -> impl Iterator<Item = Term> {
+    fn terms(&self) -> impl Iterator<Item = Term> {
         let is_set = |text: &&[u8]| !text.is_empty();
         let names = [self.user, self.site.as_bytes()].into_iter().filter(is_set);
         let texts = self.texts().into_iter().chain([login(self.user)]).filter(is_set);
@@ -140,6 +217,8 @@ impl Identity<'_> {
 pub enum Lookup {
     /// Those that have one of these terms.
     AnyOf(Vec<Term>),
+    /// Those that have all fragments of one of these texts.
+    Parts(Vec<Vec<Fragment>>),
     All,
 }
 
@@ -150,9 +229,10 @@ impl Lookup {
     }
 
     /// Whether calls with these terms must be compared.
-    pub fn includes(&self, set: &TermSet<impl AsRef<[u64]> + AsMut<[u64]>>) -> bool {
+    pub fn includes(&self, set: &TermSet<impl AsRef<[u64]>, impl AsRef<[u64]>>) -> bool {
         match self {
             Self::AnyOf(terms) => set.may_contain(terms),
+            Self::Parts(parts) => parts.iter().any(|part| set.may_contain_all(part)),
             Self::All => true,
         }
     }
@@ -174,7 +254,12 @@ impl Who {
                 None => return Lookup::All,
             },
             (Match::Number, ..) => Vec::from_iter(self.number.as_deref().map(Term::number)),
-            (Match::Part, ..) => return Lookup::All,
+            // Other letters than ASCII may change their bytes with their case.
+            (Match::Part, ..) if !self.folded.is_ascii() => return Lookup::All,
+            (Match::Part, ..) => {
+                let parts = [&self.folded].into_iter().chain(&self.number);
+                return Lookup::Parts(parts.map(|part| Fragment::all(part).collect()).collect());
+            }
         };
         Lookup::AnyOf(terms)
     }
@@ -255,7 +340,8 @@ mod tests {
     use super::*;
 
     /// Few letters, so that many texts match. The Kelvin sign and the final sigma have irregular lower cases.
-    const TEXT: &str = "[aAkK\u{212a}äÄΣσς@\\\\ ]{0,4}|[+0]{0,2}[12 -]{4,9}(@a)?|10\\.0\\.0\\.[12](/3[12])?";
+    const TEXT: &str =
+        "[aAkK\u{212a}äÄΣσς@\\\\ ]{0,4}|[aAb@ ]{4,8}|[+0]{0,2}[12 -]{4,9}(@a)?|10\\.0\\.0\\.[12](/3[12])?";
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(4_000))]
@@ -285,7 +371,7 @@ mod tests {
                 who = who.exactly(line.map(|at| texts[at].clone().into_bytes()));
             }
             if let Some(quality) = who.matches(&call) {
-                prop_assert!(who.lookup(quality).includes(&TermSet::of_call(&call)), "{quality:?}");
+                prop_assert!(who.lookup(quality).includes(&CallTerms::of_call(&call)), "{quality:?}");
                 prop_assert!(who.sieve().passes(texts.join("\x12").as_bytes()), "{quality:?}");
             }
         }
@@ -293,11 +379,29 @@ mod tests {
 
     #[test]
     fn nearly_all_other_calls_are_ruled_out() {
-        let name = |number: usize| Term::name(format!("user{number}@isp.example").as_bytes());
-        let set = TermSet::of((0..2_000).map(name).collect());
-        let claimed = (2_000..102_000).filter(|number| set.may_contain(&[name(*number)]));
-        assert!(claimed.count() < 1_500);
-        assert!((0..2_000).all(|number| set.may_contain(&[name(number)])));
+        let name = |number: usize| format!("user{}@isp.example", number * 7_919 % 1_000_000);
+        let mut block = BlockTermsBuilder::default();
+        for user in (0..250).map(name) {
+            let user = user.as_bytes();
+            block.add(&Identity {
+                user,
+                ..Identity::default()
+            });
+        }
+        let set = block.build();
+        let claimed = |numbers: std::ops::Range<usize>, quality, skipped: usize| {
+            let lookup = |number| {
+                name(number)[skipped..]
+                    .parse::<Who>()
+                    .expect("a text")
+                    .lookup(quality)
+            };
+            numbers.filter(|number| lookup(*number).includes(&set)).count()
+        };
+        for (quality, skipped) in [(Match::Name, 0), (Match::Part, 2)] {
+            assert_eq!(claimed(0..250, quality, skipped), 250);
+            assert!(claimed(250..10_250, quality, skipped) < 200, "{quality:?}");
+        }
 
         let passes = |text: &str, stored: &[u8]| text.parse::<Who>().expect("a text").sieve().passes(stored);
         assert!(passes("ann", b"\x12JOANNA") && !passes("ann", b"\x12an n"));

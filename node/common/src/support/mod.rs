@@ -13,7 +13,7 @@ pub mod words;
 
 pub use drop_times::DropTimes;
 pub use l2tp::{Call, data_message};
-pub use lookup::{Lookup, Sieve, Term, TermSet};
+pub use lookup::{BlockTerms, BlockTermsBuilder, CallTerms, Lookup, Sieve, Term};
 pub use ppp::{without_secrets as frame_without_secrets, words as frame_in_words};
 pub use trace_event::TraceEvent;
 pub use tracer::{Subject, Tracer, WATCHES_MAX};

@@ -33,6 +33,8 @@ pub struct Who {
     pub(super) is_exact: bool,
     /// If set, only calls on the line with this ID match.
     pub(super) line: Option<Vec<u8>>,
+    /// See [`Self::stopping_at`].
+    enough: usize,
 }
 
 /// How well a search text matches, from worst to best. A search shows only its best matches.
@@ -172,6 +174,7 @@ impl str::FromStr for Who {
             name,
             is_exact: false,
             line: None,
+            enough: usize::MAX,
         })
     }
 }
@@ -185,6 +188,16 @@ impl Who {
             line,
             ..self
         }
+    }
+
+    /// The same search for a reader who needs no exact count: it may end when it has found this many.
+    pub fn stopping_at(self, enough: usize) -> Self {
+        Self { enough, ..self }
+    }
+
+    /// See [`Self::stopping_at`].
+    pub fn enough(&self) -> usize {
+        self.enough
     }
 
     /// How well a call matches; `None`: not at all. Letter case is ignored.

@@ -24,6 +24,7 @@ use errors::Errors;
 use ethernet::Ethernet;
 use passing::Members;
 use probing::Probing;
+use shaping::Shapers;
 use tapping::Tapping;
 use tokio::sync::mpsc;
 
@@ -46,7 +47,6 @@ use super::tun::{TunQueue, WriteRing};
 use super::{MAX_DATAGRAM, clock};
 use crate::dataplane::ipsec::Mode;
 use crate::dataplane::offload::Coalescer;
-use crate::dataplane::rate::Shaper;
 use crate::dataplane::uplink::Policy;
 use crate::dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 
@@ -178,8 +178,7 @@ struct Worker {
     stall: StallDetector,
     /// Set while the backlog of a stall is cleared.
     clearing: Option<Keep>,
-    /// Packets for subscribers that wait for their session's rate.
-    shaper: Shaper,
+    shapers: Shapers,
     paths: PathProbe,
     /// The thread has slept, so what comes first may come alone: it is sent on before more is looked for.
     slept: bool,
@@ -231,7 +230,7 @@ impl Worker {
             tapping: Tapping::new(Arc::clone(&shard.tap)),
             stall: StallDetector::new(now),
             clearing: None,
-            shaper: Shaper::default(),
+            shapers: Shapers::default(),
             paths: PathProbe::default(),
             slept: false,
             shard,
@@ -294,7 +293,7 @@ impl Worker {
                 .announcements
                 .wait(now)
                 .min(self.probing.schedule.wait(now));
-            self.shaper_wait(now).min(timers)
+            self.shapers.wait(now).min(timers)
         } else {
             Duration::ZERO
         };
@@ -317,10 +316,8 @@ impl Worker {
             let Ok(update) = self.shard.mailbox.updates.try_recv() else {
                 return;
             };
-            if let TableUpdate::Session(entry) = &update
-                && (entry.limits.down.is_some() || entry.mppe.is_some())
-            {
-                self.shaper.prepare();
+            if let TableUpdate::Session(entry) = &update {
+                self.shapers.prepare(entry);
             }
             if matches!(&update, TableUpdate::IpsecRules(rules) if rules.demand(Mode::Transport)) {
                 // Without marks, all datagrams count as clear text. The IPsec monitor reports the cause.

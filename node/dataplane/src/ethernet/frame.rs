@@ -69,12 +69,7 @@ impl<'a> Received<'a> {
             finish_checksum(offload, bytes).map_err(|_| DropReason::TrunkOffload)?;
             return Ok(Self { bytes, split: None });
         }
-        let is_tag = |at: &usize| {
-            bytes
-                .get(*at..at + 2)
-                .is_some_and(|kind| kind == CUSTOMER_TAG || kind == SERVICE_TAG)
-        };
-        let network = HEADER + TAG * (ADDRESSES..).step_by(TAG).take_while(is_tag).count();
+        let network = payload_start(bytes);
         let split = usize::from(offload.checksum_start)
             .checked_sub(network)
             .and_then(|start| {
@@ -109,6 +104,16 @@ impl<'a> Received<'a> {
         out[split.headers()..][..payload.len()].copy_from_slice(payload);
         Some(at + split.headers() + payload.len())
     }
+}
+
+/// Where the payload of a frame begins, behind all tags and the type. It may be beyond the end of a short frame.
+pub fn payload_start(frame: &[u8]) -> usize {
+    let is_tag = |at: &usize| {
+        frame
+            .get(*at..at + 2)
+            .is_some_and(|kind| kind == CUSTOMER_TAG || kind == SERVICE_TAG)
+    };
+    HEADER + TAG * (ADDRESSES..).step_by(TAG).take_while(is_tag).count()
 }
 
 /// The source address of a frame that has a header.

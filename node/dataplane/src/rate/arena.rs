@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::slab::NONE;
 
 /// Bytes of a slot. A longer packet does not wait: it is dropped if it may not pass.
-pub(super) const PLACE: usize = 2_048;
+pub const SLOT_BYTES: usize = 2_048;
 
 /// A list of packets, oldest first.
 #[derive(Clone, Copy, Debug)]
@@ -43,28 +43,24 @@ impl Arena {
     /// Takes the room of `slots` packets. The kernel gives the memory as far as it is used.
     pub(super) fn new(slots: u32) -> Self {
         Self {
-            octets: vec![0; slots as usize * PLACE],
+            octets: vec![0; slots as usize * SLOT_BYTES],
             slots: vec![PacketSlot::default(); slots as usize],
             free: (0..slots).rev().collect(),
         }
     }
 
-    pub(super) fn is_half_full(&self) -> bool {
-        self.free.len() <= self.slots.len() / 2
-    }
-
-    /// Whether nothing more can wait.
-    pub(super) fn is_full(&self) -> bool {
-        self.free.is_empty()
+    /// How many more packets fit.
+    pub(super) fn free(&self) -> u32 {
+        self.free.len() as u32
     }
 
     /// Puts a packet at the end of a list; whether there was room.
     pub(super) fn push(&mut self, list: &mut List, packet: &[u8], since: Duration) -> bool {
         let length = packet.len();
-        let Some(at) = (length <= PLACE).then(|| self.free.pop()).flatten() else {
+        let Some(at) = (length <= SLOT_BYTES).then(|| self.free.pop()).flatten() else {
             return false;
         };
-        let start = at as usize * PLACE;
+        let start = at as usize * SLOT_BYTES;
         self.octets[start..start + length].copy_from_slice(packet);
         self.slots[at as usize] = PacketSlot {
             next: NONE,
@@ -87,16 +83,10 @@ impl Arena {
         if list.head == NONE {
             list.tail = NONE;
         }
-        let (start, length) = (at as usize * PLACE, usize::from(place.length));
+        let (start, length) = (at as usize * SLOT_BYTES, usize::from(place.length));
         to(&self.octets[start..start + length]);
         self.free.push(at);
         Some((length, place.since))
-    }
-
-    /// Octets and age of the oldest packet.
-    pub(super) fn oldest(&self, list: &List) -> Option<(usize, Duration)> {
-        let place = self.slots.get(list.head as usize)?;
-        Some((usize::from(place.length), place.since))
     }
 }
 
@@ -112,7 +102,7 @@ mod tests {
         assert!(arena.push(&mut lists[0], b"a", now));
         assert!(arena.push(&mut lists[1], b"bb", now));
         assert!(arena.push(&mut lists[0], b"ccc", now));
-        assert!(arena.is_full() && !arena.push(&mut lists[1], b"d", now));
+        assert!(arena.free() == 0 && !arena.push(&mut lists[1], b"d", now));
         let mut pop = |list: usize| {
             let mut octets = Vec::new();
             arena.pop(&mut lists[list], |packet| octets.extend_from_slice(packet))?;
@@ -123,10 +113,9 @@ mod tests {
         assert_eq!(pop(0), None);
         assert_eq!(pop(1), Some(b"bb".to_vec()));
         assert!(lists.iter().all(|list| list.head == NONE && list.tail == NONE));
-        assert!(arena.push(&mut lists[0], &[0; PLACE], now));
-        assert_eq!(arena.oldest(&lists[0]), Some((PLACE, now)));
+        assert!(arena.push(&mut lists[0], &[0; SLOT_BYTES], now));
         assert!(
-            !arena.push(&mut lists[0], &[0; PLACE + 1], now),
+            !arena.push(&mut lists[0], &[0; SLOT_BYTES + 1], now),
             "too long to wait"
         );
     }

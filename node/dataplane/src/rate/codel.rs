@@ -1,4 +1,4 @@
-//! Controlled delay (RFC 8289): drops from a queue in which packets wait too long for too long.
+//! Controlled delay (RFC 8289): decides when a flow has a standing queue, and must be told to slow down.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) struct Codel {
 }
 
 impl Codel {
-    /// Whether to drop the packet that comes out of the queue after it has waited for `sojourn`; `left` octets wait behind it.
+    /// Whether to drop or mark the packet that comes out of the queue after it has waited for `sojourn`; `left` octets wait behind it.
     pub(super) fn drops(&mut self, now: Duration, sojourn: Duration, left: usize, target: Duration) -> bool {
         let interval = INTERVAL.max(target);
         let late = self.is_late_for_long(now, sojourn, left, target, interval);

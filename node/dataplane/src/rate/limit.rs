@@ -6,23 +6,32 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 
+use super::flow::Priority;
+
 /// The highest rate there is, bit/s; above it nothing is limited.
 pub const RATE_MAX: u64 = 400_000_000_000;
 /// Steps of the virtual clock in one nanosecond: at 10 Gbit/s the smallest packet takes 500 of them.
 const STEPS: u64 = 16;
 const STEPS_A_SECOND: u64 = STEPS * 1_000_000_000;
-/// A burst unless it is set: so long at the rate.
-const BURST: Duration = Duration::from_millis(125);
+/// The default burst. A line that is barely faster than the rate needs many times this long to work off a burst, in a queue
+/// that does not isolate flows.
+const BURST: Duration = Duration::from_millis(10);
+/// The default burst where nothing is queued. It takes the place of the queue, without which TCP stays far below the rate.
+const POLICED_BURST: Duration = Duration::from_millis(125);
 /// And not shorter than this, octets: the packet that goes beyond it comes on top.
 const BURST_MIN: u64 = 800;
 /// Shards look at the clock once a batch, and wait in steps of a millisecond: a shorter burst would cost them rate.
 const BURST_TIME_MIN: Duration = Duration::from_millis(4);
 /// A year, in steps: beyond it a burst is none.
 const BURST_STEPS_MAX: u64 = 365 * 86_400 * STEPS_A_SECOND;
-/// A packet of at most so many octets is a small one: voice, acknowledgements, questions to name servers.
-const SMALL: usize = 200;
-/// The part of a burst that is left to small packets.
+/// A policer reserves the last part of the burst for frames of at most this many bytes.
+const POLICED_SMALL: usize = 200;
+/// That part is the burst divided by this.
 const FOR_SMALL: u64 = 8;
+/// Packets that bypass the queue get at most the rate divided by this.
+const PRIORITY_SHARE: u64 = 4;
+/// The burst of those packets, at their share of the rate. Voice has twice as much, so other small packets cannot crowd it out.
+const PRIORITY_BURST: Duration = Duration::from_millis(20);
 
 /// One direction of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,11 +63,19 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Rates in bit/s, 0: unlimited; bursts in octets, 0: 125 ms of the rate.
+    /// Rates in bit/s, 0: unlimited; bursts in bytes, 0: the default.
     pub fn new(up: (u64, u32), down: (u64, u32)) -> Self {
         Self {
             up: Limit::new(up.0, up.1),
             down: Limit::new(down.0, down.1),
+        }
+    }
+
+    /// The same for a session whose excess is dropped instead of queued.
+    pub fn policed(up: (u64, u32), down: (u64, u32)) -> Self {
+        Self {
+            up: Limit::with_default(up.0, up.1, POLICED_BURST),
+            down: Limit::with_default(down.0, down.1, POLICED_BURST),
         }
     }
 
@@ -69,8 +86,12 @@ impl Limits {
 }
 
 impl Limit {
-    /// `None` if the rate, bit/s, limits nothing. A burst, octets, of 0 is 125 ms of the rate.
+    /// `None` if the rate, bit/s, limits nothing. The burst is in bytes, and 0 selects the default.
     pub fn new(rate: u64, burst: u32) -> Option<Self> {
+        Self::with_default(rate, burst, BURST)
+    }
+
+    fn with_default(rate: u64, burst: u32, default: Duration) -> Option<Self> {
         if rate == 0 || rate > RATE_MAX {
             return None;
         }
@@ -79,7 +100,7 @@ impl Limit {
             u64::try_from(steps).unwrap_or(u64::MAX).min(BURST_STEPS_MAX)
         };
         let burst = match burst {
-            0 => steps(BURST).max(cost(BURST_MIN)),
+            0 => steps(default).max(cost(BURST_MIN)),
             octets => cost(u64::from(octets)),
         };
         Some(Self {
@@ -91,6 +112,11 @@ impl Limit {
     /// How long so many octets take.
     pub fn time_of(&self, octets: usize) -> Duration {
         Duration::from_nanos(self.cost(octets) / STEPS)
+    }
+
+    /// How many bytes pass in this time.
+    pub(super) fn bytes_in(&self, time: Duration) -> usize {
+        (self.rate / 8 * time.as_millis() as u64 / 1_000) as usize
     }
 
     /// `None`: it is slower than 30 bit/s, or has a burst of more than some hours.
@@ -120,6 +146,8 @@ pub struct Bucket {
     until: AtomicU64,
     /// The same while the fast path has packets pay too: the clock that it looks at.
     elsewhere: ArcSwapOption<&'static AtomicU64>,
+    /// The same as `until`, for the packets that bypass the queue.
+    priority_until: AtomicU64,
     /// Of the limit; 0: none.
     rate: AtomicU64,
     burst: AtomicU64,
@@ -149,6 +177,7 @@ impl Bucket {
         // Each shard sets the same ones.
         if before != (rate, burst) {
             self.until().store(0, Relaxed);
+            self.priority_until.store(0, Relaxed);
         }
     }
 
@@ -180,20 +209,37 @@ impl Bucket {
         (rate > 0).then_some(Limit { rate, burst })
     }
 
-    /// Lets a packet of `octets` pass at `now`, since boot, or does not. The last of a burst is for small packets alone.
-    pub fn take(&self, limit: &Limit, now: Duration, octets: usize) -> bool {
-        let burst = if octets <= SMALL {
-            limit.burst
+    /// Charges a packet if the limit lets it pass at `now`, since boot.
+    pub fn take(&self, limit: &Limit, now: Duration, bytes: usize) -> bool {
+        advance(self.until(), now, limit.burst, limit.cost(bytes))
+    }
+
+    /// The same where nothing is queued, which reserves the last part of the burst for small frames.
+    pub fn police(&self, limit: &Limit, now: Duration, bytes: usize) -> bool {
+        let reserved = if bytes <= POLICED_SMALL {
+            0
         } else {
-            limit.burst - limit.burst / FOR_SMALL
+            limit.burst / FOR_SMALL
         };
-        let (now, cost) = (steps(now), limit.cost(octets));
-        self.until()
-            .fetch_update(Relaxed, Relaxed, |until| {
-                let until = until.max(now);
-                (until - now <= burst).then_some(until + cost)
-            })
-            .is_ok()
+        advance(self.until(), now, limit.burst - reserved, limit.cost(bytes))
+    }
+
+    /// Charges a packet if it may bypass the queue. The queued packets then wait longer, so the rate holds.
+    pub fn take_ahead(&self, limit: &Limit, now: Duration, bytes: usize, priority: Priority) -> bool {
+        let burst = match priority {
+            Priority::Small => steps(PRIORITY_BURST),
+            Priority::Voice => 2 * steps(PRIORITY_BURST),
+        };
+        let passes = advance(
+            &self.priority_until,
+            now,
+            burst,
+            PRIORITY_SHARE * limit.cost(bytes),
+        );
+        if passes {
+            self.charge(limit, now, bytes);
+        }
+        passes
     }
 
     /// Lets packets of so many octets in all pass, if the burst has room for them whole.
@@ -207,20 +253,28 @@ impl Bucket {
             .is_ok()
     }
 
-    /// Lets a packet pass in any case.
-    pub fn charge(&self, limit: &Limit, now: Duration, octets: usize) {
-        let (now, cost) = (steps(now), limit.cost(octets));
-        let _ = self
-            .until()
-            .fetch_update(Relaxed, Relaxed, |until| Some(until.max(now) + cost));
+    /// Charges a packet that passes in any case.
+    pub(super) fn charge(&self, limit: &Limit, now: Duration, bytes: usize) {
+        advance(self.until(), now, u64::MAX, limit.cost(bytes));
     }
 
-    /// How long until a packet may pass that is not small; zero: now.
-    pub fn wait(&self, limit: &Limit, now: Duration) -> Duration {
-        let burst = limit.burst - limit.burst / FOR_SMALL;
-        let ahead = self.until().load(Relaxed).saturating_sub(steps(now));
-        Duration::from_nanos(ahead.saturating_sub(burst).div_ceil(STEPS))
+    /// Whether packets have to wait. The margin covers the time between two turns of a packet thread.
+    pub fn is_exhausted(&self, limit: &Limit, now: Duration) -> bool {
+        !self.wait(limit, now.saturating_sub(BURST_TIME_MIN / 2)).is_zero()
     }
+
+    /// How long until a packet may pass; zero: now.
+    pub fn wait(&self, limit: &Limit, now: Duration) -> Duration {
+        let ahead = self.until().load(Relaxed).saturating_sub(steps(now));
+        Duration::from_nanos(ahead.saturating_sub(limit.burst).div_ceil(STEPS))
+    }
+}
+
+/// Advances a virtual clock by `cost`, unless it is more than `burst` ahead of `now`.
+fn advance(clock: &AtomicU64, now: Duration, burst: u64, cost: u64) -> bool {
+    let now = steps(now);
+    let later = |until: u64| (until.saturating_sub(now) <= burst).then(|| until.max(now) + cost);
+    clock.fetch_update(Relaxed, Relaxed, later).is_ok()
 }
 
 fn steps(time: Duration) -> u64 {
@@ -276,11 +330,11 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_a_burst_is_for_small_packets() {
+    fn a_policer_reserves_the_last_part_of_a_burst_for_small_frames() {
         let limit = Limit::new(8_000_000, 80_000).expect("a rate");
         let (bucket, now) = (Bucket::default(), Duration::from_secs(1));
         let mut large = 0;
-        while bucket.take(&limit, now, 1000) {
+        while bucket.police(&limit, now, 1000) {
             large += 1;
         }
         assert_eq!(
@@ -288,12 +342,12 @@ mod tests {
             "seven eighths of the burst, and the one that goes beyond"
         );
         let mut small = 0;
-        while bucket.take(&limit, now, 100) {
+        while bucket.police(&limit, now, 100) {
             small += 1;
         }
         assert_eq!(small, 91);
         let wait = bucket.wait(&limit, now);
-        assert_eq!(wait, limit.time_of(10_100));
+        assert_eq!(wait, limit.time_of(100));
         assert!(!bucket.take(&limit, now + wait - Duration::from_micros(1), 1000));
         assert!(bucket.take(&limit, now + wait, 1000));
     }
@@ -363,8 +417,8 @@ mod tests {
                 .map(|thread| thread.join().expect("no panic"))
                 .sum()
         });
-        // 125 ms of 100 Mbit/s are 1,562,500 octets, seven eighths of them for packets like these.
-        assert_eq!(passed, 1_367 + 1);
+        // 10 ms of 100 Mbit/s are 125,000 bytes.
+        assert_eq!(passed, 125 + 1);
     }
 
     #[test]

@@ -1,169 +1,223 @@
-//! What waits for one session: its flows in turns, new ones first (RFC 8290 §4).
+//! The queue of one session in one direction: flows take turns, and new flows go first (RFC 8290 §4).
 
 use std::time::Duration;
 
 use super::arena::{Arena, List};
 use super::codel::{Codel, TARGET};
+use super::flow::FlowId;
 use super::limit::Limit;
+use crate::ecn;
 
-/// Flows that are told apart, by addresses and ports; those that fall together share their turns.
-pub(super) const FLOWS: usize = 8;
-/// Octets that a flow may send in its turn: a packet of full size.
+/// How many flows can wait at once in a queue of their own. Further flows share those queues.
+pub(super) const FLOWS: usize = u64::BITS as usize;
+/// Bytes that a flow may send in its turn: one full-size packet.
 const QUANTUM: i32 = 1_514;
-/// Packets of full size that CoDel's target is worth at least.
+/// CoDel's target is at least the time of this many full-size packets.
 const TARGET_PACKETS: usize = 2;
+
+/// The result of taking the next packet from a queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Popped {
+    /// Of the packet, if there is one.
+    pub length: Option<usize>,
+    /// Whether it was marked with ECN instead of being dropped.
+    pub is_marked: bool,
+    /// Packets that were dropped before it.
+    pub dropped: u32,
+}
 
 #[derive(Debug, Default)]
 struct Flow {
+    id: FlowId,
     list: List,
-    octets: usize,
+    bytes: u32,
     deficit: i32,
     codel: Codel,
-    /// It is in one of the two lists.
-    listed: bool,
 }
 
-/// Numbers of flows in the order of their turns, each once.
-#[derive(Debug, Default)]
+/// The numbers of flows, in the order of their turns.
+#[derive(Debug)]
 struct Turns {
     numbers: [u8; FLOWS],
-    first: u8,
-    len: u8,
+    first: usize,
+    len: usize,
 }
 
 impl Turns {
-    fn is_empty(&self) -> bool {
-        self.len == 0
+    const EMPTY: Self = Self {
+        numbers: [0; FLOWS],
+        first: 0,
+        len: 0,
+    };
+
+    fn front(&self) -> Option<usize> {
+        (self.len > 0).then(|| self.numbers[self.first].into())
     }
 
-    fn push_back(&mut self, number: u8) {
-        self.numbers[(self.first + self.len) as usize % FLOWS] = number;
+    fn push_back(&mut self, number: usize) {
+        self.numbers[(self.first + self.len) % FLOWS] = number as u8;
         self.len += 1;
     }
 
-    fn push_front(&mut self, number: u8) {
-        self.first = (self.first + FLOWS as u8 - 1) % FLOWS as u8;
-        self.numbers[usize::from(self.first)] = number;
-        self.len += 1;
-    }
-
-    fn pop_front(&mut self) -> Option<u8> {
-        let number = *self
-            .numbers
-            .get(usize::from(self.first))
-            .filter(|_| self.len > 0)?;
-        self.first = (self.first + 1) % FLOWS as u8;
+    fn remove_front(&mut self) {
+        self.first = (self.first + 1) % FLOWS;
         self.len -= 1;
-        Some(number)
     }
 }
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Queue {
     flows: [Flow; FLOWS],
+    /// One bit for each flow that is in `new` or in `old`.
+    in_use: u64,
     new: Turns,
     old: Turns,
     packets: u32,
+    bytes: usize,
+}
+
+impl Default for Queue {
+    fn default() -> Self {
+        Self {
+            flows: std::array::from_fn(|_| Flow::default()),
+            in_use: 0,
+            new: Turns::EMPTY,
+            old: Turns::EMPTY,
+            packets: 0,
+            bytes: 0,
+        }
+    }
 }
 
 impl Queue {
-    /// How many packets wait.
     pub(super) fn packets(&self) -> u32 {
         self.packets
     }
 
-    /// Lets a packet of the flow wait; whether there was room.
-    pub(super) fn push(&mut self, arena: &mut Arena, flow: usize, packet: &[u8], now: Duration) -> bool {
-        let number = flow as u8;
-        let flow = &mut self.flows[flow];
-        if !arena.push(&mut flow.list, packet, now) {
-            return false;
-        }
-        flow.octets += packet.len();
-        self.packets += 1;
-        if !flow.listed {
-            (flow.listed, flow.deficit) = (true, QUANTUM);
-            self.new.push_back(number);
-        }
-        true
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
-    /// Drops the oldest packet of the flow with most octets; whether there was one.
+    /// Whether packets of this flow wait. A flow that shares the queue of another one is not recognized.
+    pub(super) fn has(&self, id: FlowId) -> bool {
+        self.find(id).is_some_and(|number| self.flows[number].bytes > 0)
+    }
+
+    /// Appends a packet, and returns whether the arena had room for it.
+    pub(super) fn push(&mut self, arena: &mut Arena, id: FlowId, packet: &[u8], now: Duration) -> bool {
+        let number = self.find(id).unwrap_or_else(|| self.assign(id));
+        let flow = &mut self.flows[number];
+        let has_room = arena.push(&mut flow.list, packet, now);
+        if has_room {
+            flow.bytes += packet.len() as u32;
+            self.bytes += packet.len();
+            self.packets += 1;
+        }
+        has_room
+    }
+
+    /// Drops the oldest packet of the flow with the most bytes, and returns whether there was one.
     pub(super) fn drop_fattest(&mut self, arena: &mut Arena) -> bool {
-        let fattest = self.flows.iter_mut().max_by_key(|flow| flow.octets);
-        let Some(flow) = fattest else { return false };
-        let Some((length, _)) = arena.pop(&mut flow.list, |_| {}) else {
-            return false;
-        };
-        flow.octets -= length;
-        self.packets -= 1;
-        true
+        let fattest = self
+            .numbers_in_use()
+            .max_by_key(|number| self.flows[*number].bytes);
+        fattest.is_some_and(|number| self.remove(arena, number, |_| {}).is_some())
     }
 
-    /// Takes the next packet out to the start of `out`; its length, and how many were dropped before it.
+    /// Copies the next packet to the start of `out`.
     pub(super) fn pop(
         &mut self,
         arena: &mut Arena,
         now: Duration,
         limit: Option<&Limit>,
         out: &mut [u8],
-    ) -> (Option<usize>, u32) {
+    ) -> Popped {
         let target = limit.map_or(TARGET, |limit| {
             limit.time_of(TARGET_PACKETS * QUANTUM as usize).max(TARGET)
         });
-        let mut dropped = 0;
+        let mut popped = Popped::default();
+        while let Some(number) = self.next_flow() {
+            let copy = |packet: &[u8]| out[..packet.len()].copy_from_slice(packet);
+            let (length, since) = self.remove(arena, number, copy).expect("the flow has a packet");
+            let flow = &mut self.flows[number];
+            let is_late = flow
+                .codel
+                .drops(now, now.saturating_sub(since), flow.bytes as usize, target);
+            if !is_late || ecn::mark(&mut out[..length]) {
+                flow.deficit -= length as i32;
+                (popped.length, popped.is_marked) = (Some(length), is_late);
+                break;
+            }
+            popped.dropped += 1;
+        }
+        popped
+    }
+
+    /// The flow whose turn it is. It has a packet.
+    fn next_flow(&mut self) -> Option<usize> {
         loop {
-            let is_new = !self.new.is_empty();
-            let list = if is_new { &mut self.new } else { &mut self.old };
-            let Some(number) = list.pop_front() else {
-                return (None, dropped);
-            };
-            let flow = &mut self.flows[usize::from(number)];
+            let is_new = self.new.len > 0;
+            let turns = if is_new { &mut self.new } else { &mut self.old };
+            let number = turns.front()?;
+            let flow = &mut self.flows[number];
+            if flow.deficit > 0 && flow.bytes > 0 {
+                return Some(number);
+            }
+            turns.remove_front();
             if flow.deficit <= 0 {
                 flow.deficit += QUANTUM;
                 self.old.push_back(number);
-                continue;
-            }
-            let (length, lost) = flow.pop(arena, now, target, out);
-            dropped += lost;
-            self.packets -= lost + u32::from(length.is_some());
-            match length {
-                Some(length) => {
-                    flow.deficit -= length as i32;
-                    let list = if is_new { &mut self.new } else { &mut self.old };
-                    list.push_front(number);
-                    return (Some(length), dropped);
-                }
-                // One that has emptied may not be new again before the others had their turn.
-                None if is_new && !self.old.is_empty() => self.old.push_back(number),
-                None => flow.listed = false,
+            } else if is_new && self.old.len > 0 {
+                // An empty flow must not become new again before the others have had their turn.
+                self.old.push_back(number);
+            } else {
+                self.in_use &= !(1 << number);
             }
         }
     }
-}
 
-impl Flow {
-    fn pop(
+    fn remove(
         &mut self,
         arena: &mut Arena,
-        now: Duration,
-        target: Duration,
-        out: &mut [u8],
-    ) -> (Option<usize>, u32) {
-        let mut dropped = 0;
-        while let Some((length, since)) = arena.oldest(&self.list) {
-            self.octets -= length;
-            let waited = now.saturating_sub(since);
-            if self.codel.drops(now, waited, self.octets, target) {
-                arena.pop(&mut self.list, |_| {});
-                dropped += 1;
-                continue;
-            }
-            arena.pop(&mut self.list, |packet| out[..length].copy_from_slice(packet));
-            return (Some(length), dropped);
+        number: usize,
+        to: impl FnOnce(&[u8]),
+    ) -> Option<(usize, Duration)> {
+        let flow = &mut self.flows[number];
+        let (length, since) = arena.pop(&mut flow.list, to)?;
+        flow.bytes -= length as u32;
+        self.bytes -= length;
+        self.packets -= 1;
+        Some((length, since))
+    }
+
+    fn find(&self, id: FlowId) -> Option<usize> {
+        self.numbers_in_use().find(|number| self.flows[*number].id == id)
+    }
+
+    /// Gives a flow its own queue if one is free, and otherwise always the same shared one.
+    fn assign(&mut self, id: FlowId) -> usize {
+        let number = self.in_use.trailing_ones() as usize;
+        let Some(flow) = self.flows.get_mut(number) else {
+            return id.0 as usize % FLOWS;
+        };
+        // CoDel remembers how hard it had to push a flow that returns soon.
+        if flow.id != id {
+            *flow = Flow {
+                id,
+                ..Flow::default()
+            };
         }
-        (None, dropped)
+        flow.deficit = QUANTUM;
+        self.in_use |= 1 << number;
+        self.new.push_back(number);
+        number
+    }
+
+    fn numbers_in_use(&self) -> impl Iterator<Item = usize> + use<> {
+        let rest = std::iter::successors(Some(self.in_use), |bits| Some(bits & bits.wrapping_sub(1)));
+        rest.take_while(|bits| *bits != 0)
+            .map(|bits| bits.trailing_zeros() as usize)
     }
 }
 
@@ -173,72 +227,58 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(3);
 
+    fn push(queue: &mut Queue, arena: &mut Arena, flow: u8, bytes: usize) {
+        assert!(queue.push(arena, FlowId(flow.into()), &vec![flow; bytes], NOW));
+    }
+
+    /// The flows of the next packets.
     fn drain(queue: &mut Queue, arena: &mut Arena, count: usize) -> Vec<u8> {
         let mut out = [0; 2048];
-        let mut first = Vec::new();
-        for _ in 0..count {
-            let (length, _) = queue.pop(arena, NOW, None, &mut out);
-            first.extend(length.map(|_| out[0]));
-        }
-        first
+        let next = |_| queue.pop(arena, NOW, None, &mut out).length.map(|_| out[0]);
+        (0..count).filter_map(next).collect()
     }
 
     #[test]
     fn a_sparse_flow_goes_before_one_that_fills_the_line() {
         let (mut queue, mut arena) = (Queue::default(), Arena::new(64));
-        for _ in 0..20 {
-            assert!(queue.push(&mut arena, 1, &[1; 1500], NOW));
-        }
+        (0..20).for_each(|_| push(&mut queue, &mut arena, 1, 1500));
         assert_eq!(drain(&mut queue, &mut arena, 3), [1, 1, 1]);
-        assert!(queue.push(&mut arena, 2, &[2; 100], NOW));
-        assert_eq!(drain(&mut queue, &mut arena, 3), [2, 1, 1], "at once");
-        assert_eq!(queue.packets(), 15);
+        push(&mut queue, &mut arena, 2, 100);
+        assert_eq!(drain(&mut queue, &mut arena, 3), [2, 1, 1]);
+        assert_eq!((queue.packets(), queue.bytes()), (15, 22_500));
     }
 
     #[test]
-    fn full_flows_have_equal_shares() {
+    fn flows_have_equal_shares_of_bytes_whatever_their_hashes() {
         let (mut queue, mut arena) = (Queue::default(), Arena::new(256));
         for _ in 0..60 {
-            assert!(queue.push(&mut arena, 1, &[1; 1500], NOW));
-            assert!(queue.push(&mut arena, 2, &[2; 750], NOW));
-            assert!(queue.push(&mut arena, 2, &[2; 750], NOW));
+            for (flow, bytes) in [(1, 1500), (65, 750), (65, 750)] {
+                push(&mut queue, &mut arena, flow, bytes);
+            }
         }
         let sent = drain(&mut queue, &mut arena, 90);
-        let octets = |flow: u8, size: usize| sent.iter().filter(|sent| **sent == flow).count() * size;
-        let (one, other) = (octets(1, 1500), octets(2, 750));
-        assert!(one.abs_diff(other) <= 3_000, "{one} and {other} octets");
+        let bytes = |flow: u8, size: usize| sent.iter().filter(|sent| **sent == flow).count() * size;
+        assert!(bytes(1, 1500).abs_diff(bytes(65, 750)) <= 3_000, "{sent:?}");
     }
 
     #[test]
-    fn at_the_bound_the_fattest_flow_pays() {
+    fn flows_beyond_the_limit_share_queues_and_lose_nothing() {
+        let (mut queue, mut arena) = (Queue::default(), Arena::new(256));
+        (0..200).for_each(|flow| push(&mut queue, &mut arena, flow, 1000));
+        let mut sent = drain(&mut queue, &mut arena, 201);
+        sent.sort_unstable();
+        assert_eq!(sent, Vec::from_iter(0..200));
+        assert_eq!((queue.in_use, queue.bytes(), arena.free()), (0, 0, 256));
+    }
+
+    #[test]
+    fn an_overflow_hits_the_flow_with_the_most_bytes() {
         let (mut queue, mut arena) = (Queue::default(), Arena::new(64));
         assert!(!queue.drop_fattest(&mut arena));
-        assert!(queue.push(&mut arena, 3, &[3; 100], NOW));
-        for _ in 0..3 {
-            assert!(queue.push(&mut arena, 1, &[1; 1500], NOW));
+        for (flow, bytes) in [(3, 100), (1, 1500), (1, 1500), (1, 1500)] {
+            push(&mut queue, &mut arena, flow, bytes);
         }
-        for _ in 0..3 {
-            assert!(queue.drop_fattest(&mut arena));
-        }
+        assert!((0..3).all(|_| queue.drop_fattest(&mut arena)));
         assert_eq!(drain(&mut queue, &mut arena, 3), [3]);
-    }
-
-    #[test]
-    fn what_has_waited_too_long_for_too_long_is_dropped() {
-        let (mut queue, mut arena) = (Queue::default(), Arena::new(512));
-        let mut out = [0; 2048];
-        let (mut dropped, mut sent) = (0, 0);
-        for millisecond in 0..400 {
-            let now = NOW + Duration::from_millis(millisecond);
-            for _ in 0..2 {
-                queue.push(&mut arena, 1, &[1; 1000], now);
-            }
-            let (length, lost) = queue.pop(&mut arena, now, None, &mut out);
-            sent += u32::from(length.is_some());
-            dropped += lost;
-        }
-        assert_eq!(sent, 400);
-        assert!(dropped > 2, "{dropped}");
-        assert_eq!(queue.packets() + sent + dropped, 800);
     }
 }

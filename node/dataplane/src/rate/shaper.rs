@@ -1,45 +1,55 @@
-//! What waits for its rate on one shard, session by session.
+//! The queues of one shard in one direction, one for each session that is above its rate limit.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use super::arena::{Arena, PLACE};
+use super::arena::Arena;
+use super::flow::{FlowId, Priority};
 use super::limit::{Bucket, Limit};
-use super::queue::{FLOWS, Queue};
+use super::queue::{Popped, Queue};
 use crate::ip::View;
 use crate::routes::AssignedMap;
 use crate::slab::Slab;
 
-/// Packets that wait on one shard, of all sessions. Beyond it packets are dropped and counted as `rate_full`.
+/// Packets of all sessions in one shaper. Beyond it, packets are dropped and counted as `rate_full`.
 pub const PACKETS_MAX: u32 = 16_384;
-/// Packets that wait for one session. Beyond it the flow with most octets loses its oldest.
-pub const PACKETS_PER_SESSION_MAX: u32 = 512;
+/// A session may queue the free slots divided by this, so that a few flooded sessions cannot take the room of all others.
+const FREE_SLOTS_PER_PACKET: u32 = 4;
+/// Packets of one session. Beyond this or [`QUEUE_TIME_MAX`], the flow with the most bytes loses its oldest packet.
+pub const PACKETS_PER_SESSION_MAX: u32 = 1_024;
+/// The length of a session's queue at its rate. It matters only for flows that ignore CoDel's signals.
+const QUEUE_TIME_MAX: Duration = Duration::from_millis(125);
+/// A queue may hold this much at any rate, which is one GSO packet.
+const QUEUE_BYTES_MIN: usize = 64 * 1024;
 
-/// Our ids of a tunnel and of a session, as headers carry them.
+/// Our IDs of a tunnel and of a session, as headers carry them.
 pub type SessionIds = (u16, u16);
+
+/// The limit of one direction of a session, and its bucket.
+pub type Rate<'a> = (Limit, &'a Bucket);
 
 /// What becomes of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offered {
-    /// It may pass now.
+    /// It may pass now, and has been charged.
     Send,
-    /// It waits; so many others of the session were dropped for it.
+    /// It is queued.
     Waits {
-        /// Packets.
+        /// Packets of the session that were dropped because its queue was too long.
         dropped: u32,
     },
-    /// There is no room for it.
+    /// The shaper is short of room, so this packet or an older one of the session was dropped.
     Full,
 }
 
-/// See the module. All memory is taken by [`Self::prepare`]; the kernel gives pages for as much of it as is ever used.
+/// See the module. [`Self::prepare`] reserves all memory, and the kernel provides the pages that are used.
 #[derive(Debug, Default)]
 pub struct Shaper {
     arena: Option<Box<Arena>>,
     waiting: Slab<Waiting>,
     index: AssignedMap<u32, u32>,
-    /// Each session that waits stands here once, but for the one that is being drained.
+    /// Has each waiting session once, except the one that is being drained.
     due: BinaryHeap<Reverse<(Duration, u32)>>,
 }
 
@@ -50,7 +60,7 @@ struct Waiting {
 }
 
 impl Shaper {
-    /// Makes room for all packets that may wait, before one has to: a session with a rate is on its way.
+    /// Reserves the memory, so that no packet causes an allocation.
     pub fn prepare(&mut self) {
         if self.arena.is_none() {
             let sessions = PACKETS_MAX as usize;
@@ -61,27 +71,42 @@ impl Shaper {
         }
     }
 
-    /// A packet for a session: `packet` may pass if the bucket lets it and none waits before it.
+    /// Lets a packet pass, or queues it.
     pub fn offer(
         &mut self,
         ids: SessionIds,
         packet: &[u8],
         view: &View,
         now: Duration,
-        limit: &Limit,
-        bucket: &Bucket,
+        (limit, bucket): Rate<'_>,
     ) -> Offered {
-        if !self.has_waiting(ids) && bucket.take(limit, now, packet.len()) {
+        let queue = self.queue(ids);
+        if queue.is_none() && bucket.take(&limit, now, packet.len()) {
             return Offered::Send;
         }
-        self.enqueue(ids, packet, view, now, now + bucket.wait(limit, now))
+        let flow = FlowId::of(packet, view);
+        // A packet never overtakes its own flow, so a flow that builds a queue loses its priority.
+        let priority = Priority::of(view).filter(|_| !queue.is_some_and(|queue| queue.has(flow)));
+        if priority.is_some_and(|priority| bucket.take_ahead(&limit, now, packet.len(), priority)) {
+            return Offered::Send;
+        }
+        let bytes_max = limit.bytes_in(QUEUE_TIME_MAX).max(QUEUE_BYTES_MIN);
+        match self.open(ids, || now + bucket.wait(&limit, now)) {
+            Some((queue, arena)) => enqueue(queue, arena, (flow, packet), now, bytes_max),
+            None => Offered::Full,
+        }
     }
 
     /// Queues a packet that waits for something other than a rate. Such packets leave half of the room to the rate limits.
     pub fn hold(&mut self, ids: SessionIds, packet: &[u8], view: &View, now: Duration) -> Offered {
-        match self.arena.as_ref().is_some_and(|arena| arena.is_half_full()) {
-            true => Offered::Full,
-            false => self.enqueue(ids, packet, view, now, now),
+        match self
+            .open(ids, || now)
+            .filter(|(_, arena)| arena.free() > PACKETS_MAX / 2)
+        {
+            Some((queue, arena)) => {
+                enqueue(queue, arena, (FlowId::of(packet, view), packet), now, usize::MAX)
+            }
+            None => Offered::Full,
         }
     }
 
@@ -90,57 +115,9 @@ impl Shaper {
         self.index.contains_key(&key(ids))
     }
 
-    /// `due` applies if no other packet of the session waits.
-    fn enqueue(
-        &mut self,
-        ids: SessionIds,
-        packet: &[u8],
-        view: &View,
-        now: Duration,
-        due: Duration,
-    ) -> Offered {
-        if packet.len() > PLACE {
-            return Offered::Full;
-        }
-        self.prepare();
-        let arena = self.arena.as_mut().expect("just prepared");
-        let at = match self.index.get(&key(ids)).copied() {
-            Some(at) => at,
-            None if arena.is_full() => return Offered::Full,
-            None => {
-                let queue = Queue::default();
-                let at = self.waiting.insert(Waiting { ids, queue });
-                self.index.insert(key(ids), at);
-                self.due.push(Reverse((due, at)));
-                at
-            }
-        };
-        let queue = &mut self
-            .waiting
-            .get_mut(at)
-            .expect("the index names what waits")
-            .queue;
-        let mut dropped = 0;
-        if (arena.is_full() || queue.packets() >= PACKETS_PER_SESSION_MAX) && queue.drop_fattest(arena) {
-            dropped += 1;
-        }
-        match queue.push(arena, flow(packet, view), packet, now) {
-            true => Offered::Waits { dropped },
-            false => Offered::Full,
-        }
-    }
-
-    /// Whether packets for a session, `octets` in all, pass at once: the rate has room for them and none wait before them. Then they
-    /// need not be offered one by one.
-    pub fn passes(
-        &self,
-        ids: SessionIds,
-        octets: usize,
-        now: Duration,
-        limit: &Limit,
-        bucket: &Bucket,
-    ) -> bool {
-        !self.has_waiting(ids) && bucket.take_all(limit, now, octets)
+    /// Charges several packets of `bytes` in all if they can all pass at once. Otherwise they must be offered one by one.
+    pub fn passes(&self, ids: SessionIds, bytes: usize, now: Duration, (limit, bucket): Rate<'_>) -> bool {
+        !self.has_waiting(ids) && bucket.take_all(&limit, now, bytes)
     }
 
     /// When the next session may send again.
@@ -148,41 +125,42 @@ impl Shaper {
         self.due.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// A session that may send again, to be drained: until [`Self::pop`] has nothing more or [`Self::wait`] is called.
+    /// A session that may send again, with its number. The caller must call [`Self::pop`] until it returns no packet, or else
+    /// [`Self::wait`] or [`Self::discard`].
     pub fn take_due(&mut self, now: Duration) -> Option<(u32, SessionIds)> {
-        let Reverse((at, _)) = self.due.peek()?;
-        if *at > now {
-            return None;
-        }
+        self.next_due().filter(|at| *at <= now)?;
         let Reverse((_, number)) = self.due.pop()?;
         Some((number, self.waiting.get(number)?.ids))
     }
 
-    /// The session that is being drained has to wait again.
+    /// Lets the session that is being drained wait again.
     pub fn wait(&mut self, number: u32, until: Duration) {
         self.due.push(Reverse((until, number)));
     }
 
-    /// The next packet of the session that is being drained, to the start of `out`: its length, and how many were dropped before it.
-    /// Without one the session waits no more.
-    pub fn pop(
-        &mut self,
-        number: u32,
-        now: Duration,
-        limit: Option<&Limit>,
-        out: &mut [u8],
-    ) -> (Option<usize>, u32) {
-        let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {
-            return (None, 0);
-        };
-        let (length, dropped) = waiting.queue.pop(arena, now, limit, out);
-        if length.is_none() {
-            self.retire(number);
+    /// Charges the next packet of the session that is being drained, and copies it to the start of `out`. Returns no packet if
+    /// the queue is empty or the rate is used up.
+    pub fn pop(&mut self, number: u32, now: Duration, rate: Option<Rate<'_>>, out: &mut [u8]) -> Popped {
+        let wait = rate.map_or(Duration::ZERO, |(limit, bucket)| bucket.wait(&limit, now));
+        if !wait.is_zero() {
+            self.wait(number, now + wait);
+            return Popped::default();
         }
-        (length, dropped)
+        let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {
+            return Popped::default();
+        };
+        let popped = waiting
+            .queue
+            .pop(arena, now, rate.as_ref().map(|(limit, _)| limit), out);
+        match (popped.length, rate) {
+            (Some(length), Some((limit, bucket))) => bucket.charge(&limit, now, length),
+            (Some(_), None) => {}
+            (None, _) => self.retire(number),
+        }
+        popped
     }
 
-    /// Drops all that waits for the session that is being drained; how many packets.
+    /// Drops all packets of the session that is being drained, and returns their number.
     pub fn discard(&mut self, number: u32) -> u32 {
         let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {
             return 0;
@@ -193,6 +171,30 @@ impl Shaper {
         packets
     }
 
+    fn queue(&self, ids: SessionIds) -> Option<&Queue> {
+        Some(&self.waiting.get(*self.index.get(&key(ids))?)?.queue)
+    }
+
+    /// The queue of a session. A new one is due at the given time.
+    fn open(&mut self, ids: SessionIds, due: impl FnOnce() -> Duration) -> Option<(&mut Queue, &mut Arena)> {
+        self.prepare();
+        let number = match self.index.get(&key(ids)) {
+            Some(number) => *number,
+            None if self.index.len() >= PACKETS_MAX as usize => return None,
+            None => {
+                let queue = Queue::default();
+                let number = self.waiting.insert(Waiting { ids, queue });
+                self.index.insert(key(ids), number);
+                self.wait(number, due());
+                number
+            }
+        };
+        Some((
+            &mut self.waiting.get_mut(number)?.queue,
+            self.arena.as_deref_mut()?,
+        ))
+    }
+
     fn retire(&mut self, number: u32) {
         if let Some(Waiting { ids, .. }) = self.waiting.remove(number) {
             self.index.remove(&key(ids));
@@ -200,145 +202,29 @@ impl Shaper {
     }
 }
 
+fn enqueue(
+    queue: &mut Queue,
+    arena: &mut Arena,
+    (flow, packet): (FlowId, &[u8]),
+    now: Duration,
+    bytes_max: usize,
+) -> Offered {
+    if !queue.push(arena, flow, packet, now) {
+        return Offered::Full;
+    }
+    let mut dropped = 0;
+    while (queue.packets() > PACKETS_PER_SESSION_MAX || queue.bytes() > bytes_max)
+        && queue.drop_fattest(arena)
+    {
+        dropped += 1;
+    }
+    if dropped == 0 && queue.packets() > (arena.free() / FREE_SLOTS_PER_PACKET).max(1) {
+        queue.drop_fattest(arena);
+        return Offered::Full;
+    }
+    Offered::Waits { dropped }
+}
+
 fn key((tunnel, session): SessionIds) -> u32 {
     u32::from(tunnel) << 16 | u32::from(session)
-}
-
-/// The flow of a packet: addresses, protocol and, in TCP and UDP but for later fragments, the ports.
-fn flow(packet: &[u8], view: &View) -> usize {
-    let addresses = match view.source.is_ipv4() {
-        true => 12..20,
-        false => 8..40,
-    };
-    let ports = match view.protocol {
-        6 | 17 if !view.later_fragment => view.header..view.header + 4,
-        _ => 0..0,
-    };
-    let octets = [addresses, ports]
-        .into_iter()
-        .filter_map(|range| packet.get(range));
-    // FNV-1a: quick on so few octets, and a subscriber who makes his own flows collide harms himself alone.
-    let hash = octets.flatten().fold(0xcbf2_9ce4_8422_2325_u64, |hash, octet| {
-        (hash ^ u64::from(*octet)).wrapping_mul(0x0100_0000_01b3)
-    });
-    (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize % FLOWS
-}
-
-#[cfg(test)]
-mod tests {
-    use etherparse::PacketBuilder;
-
-    use super::*;
-
-    fn packet(port: u16, payload: usize) -> (Vec<u8>, View) {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64)
-            .udp(port, 53)
-            .write(&mut packet, &vec![0; payload])
-            .expect("a vector takes it");
-        let view = View::parse(&packet).expect("it is whole");
-        (packet, view)
-    }
-
-    /// Octets that leave in 10 s while twice the rate is offered in packets of 1,000 octets, a look a millisecond.
-    fn shaped(rate: u64) -> u64 {
-        let limit = Limit::new(rate, 0).expect("a rate");
-        let (mut shaper, bucket, ids) = (Shaper::default(), Bucket::default(), (4, 10));
-        let (packet, view) = packet(7, 972);
-        let (mut sent, mut offered) = (0, 0);
-        let mut out = [0; PLACE];
-        for millisecond in 0..10_000_u64 {
-            let now = Duration::from_millis(millisecond);
-            while offered * 8_000 * 1_000 < 2 * rate * millisecond {
-                offered += 1;
-                if shaper.offer(ids, &packet, &view, now, &limit, &bucket) == Offered::Send {
-                    sent += 1;
-                }
-            }
-            while let Some((number, _)) = shaper.take_due(now) {
-                loop {
-                    let wait = bucket.wait(&limit, now);
-                    if wait > Duration::ZERO {
-                        shaper.wait(number, now + wait);
-                        break;
-                    }
-                    let (Some(length), _) = shaper.pop(number, now, Some(&limit), &mut out) else {
-                        break;
-                    };
-                    bucket.charge(&limit, now, length);
-                    sent += 1;
-                }
-            }
-        }
-        sent * 1_000
-    }
-
-    #[test]
-    fn ten_seconds_are_within_three_percent_at_any_rate() {
-        for rate in [64_000, 1_000_000, 50_000_000, 1_000_000_000] {
-            let ratio = shaped(rate) as f64 * 8.0 / (rate as f64 * 10.0);
-            assert!((0.97..1.03).contains(&ratio), "{rate} bit/s: {ratio}");
-        }
-    }
-
-    #[test]
-    fn what_waits_is_bounded_and_leaves_when_its_time_comes() {
-        let limit = Limit::new(8_000, 1_000).expect("a rate");
-        let (mut shaper, bucket, now) = (Shaper::default(), Bucket::default(), Duration::from_secs(1));
-        let (packet, view) = packet(7, 972);
-        let mut outcomes = [0; 3];
-        for _ in 0..PACKETS_PER_SESSION_MAX + 10 {
-            match shaper.offer((4, 10), &packet, &view, now, &limit, &bucket) {
-                Offered::Send => outcomes[0] += 1,
-                Offered::Waits { dropped: 0 } => outcomes[1] += 1,
-                Offered::Waits { .. } => outcomes[2] += 1,
-                Offered::Full => panic!("there is room"),
-            }
-        }
-        assert_eq!(outcomes, [1, PACKETS_PER_SESSION_MAX, 9]);
-        assert_eq!(shaper.take_due(now), None);
-        let due = shaper.next_due().expect("a session waits");
-        let (number, ids) = shaper.take_due(due).expect("it is due");
-        assert_eq!(ids, (4, 10));
-        assert_eq!(shaper.discard(number), PACKETS_PER_SESSION_MAX);
-        assert_eq!(shaper.next_due(), None);
-        let long = vec![0; PLACE + 1];
-        assert_eq!(
-            shaper.offer((4, 10), &long, &view, now, &limit, &bucket),
-            Offered::Full
-        );
-    }
-
-    #[test]
-    fn all_sessions_together_are_bounded() {
-        let limit = Limit::new(8_000, 1_000).expect("a rate");
-        let (mut shaper, now) = (Shaper::default(), Duration::from_secs(1));
-        let (packet, view) = packet(7, 972);
-        let buckets: Vec<Bucket> = (0..80).map(|_| Bucket::default()).collect();
-        let mut full = 0;
-        for (session, bucket) in buckets.iter().enumerate() {
-            for _ in 0..PACKETS_PER_SESSION_MAX {
-                let ids = (4, session as u16 + 1);
-                full += u32::from(shaper.offer(ids, &packet, &view, now, &limit, bucket) == Offered::Full);
-            }
-        }
-        assert!(full > 0);
-        let mut left = 0;
-        while let Some(due) = shaper.next_due() {
-            let (number, _) = shaper.take_due(due).expect("it is due");
-            left += shaper.discard(number);
-        }
-        assert_eq!(left, PACKETS_MAX);
-    }
-
-    #[test]
-    fn flows_are_told_apart_by_their_ports() {
-        let flows: std::collections::BTreeSet<usize> = (1000..1100)
-            .map(|port| {
-                let (packet, view) = packet(port, 10);
-                flow(&packet, &view)
-            })
-            .collect();
-        assert_eq!(flows.len(), FLOWS);
-    }
 }

@@ -107,10 +107,11 @@ pub fn first_row(
     (from, to): (Option<SocketAddr>, SocketAddr),
     v3: Option<(Local, Offer)>,
 ) -> TunnelRow {
-    let connection = match v3 {
+    let mut connection = match v3 {
         Some((fresh, offer)) => Connection::initiate_v3(settings, now.monotonic, (local, fresh), offer),
         None => Connection::initiate(settings, now.monotonic, local),
     };
+    connection.offer_ecn();
     TunnelRow {
         local: from.map(Into::into),
         peer: Some(to.into()),

@@ -24,7 +24,7 @@ use crate::lns::repeats::{Known, PeerKey, Repeat};
 use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::lns::{ipsec, onward, rows};
 use crate::names;
-use crate::support::TermSet;
+use crate::support::CallTerms;
 use crate::table::circuits::CircuitIndex;
 use crate::table::ended::EndedSessions;
 use crate::table::lines::SiteStatuses;
@@ -89,7 +89,7 @@ pub struct SessionFacts {
     /// The address that its row holds.
     pub address: Option<Ipv4Addr>,
     /// Lets a search pass over the session without reading its row, which would cost several cache misses.
-    pub terms: TermSet<[u64; 2]>,
+    pub terms: CallTerms,
     /// [`crate::lns::kind::is_connecting`] of the row, for the same reason.
     pub is_connecting: bool,
     /// Its row as the table has it; the session's actor shares it.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_cluster::records::{PppRow, Reason, SessionRow, TunnelRow, TunnelState};
+use holdfast_cluster::records::{Reason, SessionRow, TunnelRow, TunnelState};
 use holdfast_cluster::{Effect, Initiator, Table};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Ncp;
@@ -38,14 +38,21 @@ use crate::lns::repeats::PeerKey;
 use crate::lns::{ipv6, mppe, reason, rows, v3};
 use crate::metrics::{Counter, Metrics};
 use crate::names;
-use crate::support::TermSet;
+use crate::support::CallTerms;
 
 /// The rates of a session; most have none.
-fn limits(ppp: &PppRow) -> Limits {
-    ppp.service.as_ref().map_or_else(Limits::default, |service| {
-        let up = (service.rate_up, service.burst_up);
-        Limits::new(up, (service.rate_down, service.burst_down))
-    })
+fn limits(row: &SessionRow) -> Limits {
+    let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
+        return Limits::default();
+    };
+    let (up, down) = (
+        (service.rate_up, service.burst_up),
+        (service.rate_down, service.burst_down),
+    );
+    match SessionKind::of(row) {
+        SessionKind::Ethernet => Limits::policed(up, down),
+        _ => Limits::new(up, down),
+    }
 }
 
 /// What addresses and prefixes are picked from.
@@ -375,7 +382,7 @@ impl Forwarding {
             encapsulation,
             shared: shared.clone(),
             address: address(row),
-            terms: TermSet::of_call(&super::identity::of_session(row)),
+            terms: CallTerms::of_call(&super::identity::of_session(row)),
             is_connecting: crate::lns::kind::is_connecting(row),
             row: row.clone(),
         };
@@ -550,7 +557,7 @@ impl Forwarding {
             mppe: ppp.and_then(mppe::checkpoint).map(Box::new),
             name_servers: Arc::default(),
             filters: NO_FILTERS,
-            limits: ppp.map_or_else(Limits::default, limits),
+            limits: limits(row),
             magics: ppp.map_or_else(Magics::default, |ppp| Magics {
                 local: ppp.local_magic,
                 peer: ppp.peer_magic,

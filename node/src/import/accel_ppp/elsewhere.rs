@@ -27,7 +27,7 @@ const INTERFACE_ID: &str =
 const NO_AUTHENTICATION: &str = "accel-ppp accepted logins without checking a password. Holdfast \
                                  authenticates every login; to accept all logins, configure the RADIUS \
                                  server to accept any password";
-const BURST: &str = "the default burst size is 125 ms of traffic at the rate limit; to change it, set \
+const BURST: &str = "the default burst size is 10 ms of traffic at the rate limit; to change it, set \
                      burst_down and burst_up in a [[policy]]";
 const POOL_ATTRIBUTE: &str = "Holdfast takes the pool's name from Framed-Pool, Cisco's ip:addr-pool or ERX-Address-Pool-Name. \
                               A subscriber whose pool is named in another attribute gets the default pool";

@@ -33,13 +33,15 @@ pub async fn page(
     if searched.is_empty() {
         return go("/".to_owned());
     }
-    let (report, mut lacs) = tokio::try_join!(web.backend().why(searched, false), web.backend().lacs())?;
+    let (report, mut lacs) = tokio::try_join!(web.backend().search(searched), web.backend().lacs())?;
     lacs.retain(|lac| lacs::matches(lac, searched));
     match (&report.subscribers[..], &lacs[..]) {
         _ if report.site.is_some() || report.pseudowire.is_some() => {
             return go(url("/line", &[("who", searched)]));
         }
-        ([only], []) if !name(only).is_empty() => return go(url_of(only, searched)),
+        ([only], []) if !name(only).is_empty() && !report.subscribers_more => {
+            return go(url_of(only, searched));
+        }
         _ => {}
     }
     // A circuit ID may look like the IDs of a session, and then it goes first.

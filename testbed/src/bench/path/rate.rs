@@ -6,7 +6,7 @@ use super::cpu::Used;
 use super::udp::Path;
 use crate::lab::error::{LabError, Result};
 
-/// Load begins before anything is measured: a burst of 125 ms goes first.
+/// The load begins before the measurement, so that the burst has passed and the queue is full.
 const BEFORE: Duration = Duration::from_secs(1);
 /// So long is measured.
 const TIME: Duration = Duration::from_secs(10);

@@ -103,8 +103,7 @@ impl<'a> Endpoint<'a> {
         let server_busy = cpu::Cores::now(&self.cores.server)?.busy_since(before.0);
         let others_busy = cpu::Cores::now(&self.cores.others)?.busy_since(before.1);
         self.pump.check()?;
-        let report: Report = serde_json::from_str(&text)
-            .map_err(|error| LabError::unmet(format!("iperf3: {error}: {text}")))?;
+        let report = Report::parse(&text)?;
         Ok(Transfer {
             bits_per_second: report.end.sum_received.bits_per_second,
             server_busy,
@@ -123,18 +122,27 @@ impl<'a> Endpoint<'a> {
 
 /// What iperf3 says, as far as it matters here.
 #[derive(Debug, Deserialize)]
-struct Report {
-    end: End,
+pub struct Report {
+    pub end: End,
 }
 
 #[derive(Debug, Deserialize)]
-struct End {
-    sum_received: Sum,
+pub struct End {
+    pub sum_sent: Sum,
+    pub sum_received: Sum,
 }
 
 #[derive(Debug, Deserialize)]
-struct Sum {
-    bits_per_second: f64,
+pub struct Sum {
+    pub bits_per_second: f64,
+    #[serde(default)]
+    pub retransmits: u64,
+}
+
+impl Report {
+    pub fn parse(text: &str) -> Result<Self> {
+        serde_json::from_str(text).map_err(|error| LabError::unmet(format!("iperf3: {error}: {text}")))
+    }
 }
 
 /// One transfer through a server that runs.

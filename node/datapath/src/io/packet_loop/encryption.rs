@@ -58,11 +58,11 @@ impl Worker {
         let session = self.table.session(index);
         let ids = (self.table.tunnel_of(session).id.get(), session.id.get());
         // With a rate limit, the shaper itself keeps the order.
-        if has_key && (session.down_limit().is_some() || !self.shaper.has_waiting(ids)) {
+        if has_key && (session.down_limit().is_some() || !self.shapers.down.has_waiting(ids)) {
             return false;
         }
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
-        let dropped = match self.shaper.hold(ids, packet, view, self.now) {
+        let dropped = match self.shapers.down.hold(ids, packet, view, self.now) {
             Offered::Waits { dropped } => dropped,
             Offered::Send | Offered::Full => 1,
         };
@@ -182,7 +182,7 @@ mod tests {
             }));
             worker.table.apply(TableUpdate::Session(entry.clone()));
         }
-        worker.shaper.prepare();
+        worker.shapers.down.prepare();
         let mut packet = Vec::new();
         PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64)
             .udp(53, 53)

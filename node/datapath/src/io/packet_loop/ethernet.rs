@@ -165,7 +165,10 @@ impl Worker {
         let (_, session, circuit) = self.table.circuit_mut(index).ok_or(DropReason::PassAstray)?;
         let writer = &mut self.ethernet.queues[trunk].writer;
         let length = circuit.to_trunk(self.now, frame, writer.slot())?;
-        if !session.admits(self.now, frame.len()) {
+        if session
+            .up_rate()
+            .is_some_and(|(limit, bucket)| !bucket.police(&limit, self.now, frame.len()))
+        {
             return Err(DropReason::RateUp);
         }
         if !circuit.entry.stations.learn(frame::source(frame), self.now) {
@@ -278,8 +281,8 @@ impl Worker {
         let tunnel = self.table.tunnel_of(session);
         destination.exceeds_path = path::outer_headers(&tunnel.peer) + head + length > path_mtu.into();
         if session
-            .down_limit()
-            .is_some_and(|limit| !session.shared.buckets.down.take(&limit, self.now, length))
+            .down_rate()
+            .is_some_and(|(limit, bucket)| !bucket.police(&limit, self.now, length))
         {
             return Err(DropReason::RateDown);
         }

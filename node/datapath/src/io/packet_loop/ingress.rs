@@ -225,21 +225,20 @@ impl Worker {
             {
                 self.count_drops_of(session, DropReason::Isolated, 1);
             }
-            Uplink::Packet { session, packet }
-                if tos & ECN != 0 && !ecn::carry(&mut octets[packet.clone()], tos) =>
+            Uplink::Packet { session, .. }
+            | Uplink::Onward { session, .. }
+            | Uplink::Ethernet { session, .. }
+                if tos & ECN != 0 && !propagate_ecn(&judged, tos, octets) =>
             {
                 self.count_drops_of(session, DropReason::Congestion, 1);
             }
             Uplink::Packet { session, packet } => {
-                if !self.lets_leave(session, &octets[packet.clone()]) {
-                    return None;
-                }
-                let (entry, policy) = (self.table.session(session), &self.shard.policy);
-                if entry.admits(self.now, packet.len()) {
-                    entry.shared.count_received(policy.shard, packet.len());
+                let bytes = &octets[packet.clone()];
+                if self.lets_leave(session, bytes) && self.shape_upstream(session, bytes) {
+                    let shared = &self.table.session(session).shared;
+                    shared.count_received(self.shard.policy.shard, bytes.len());
                     return Some(packet);
                 }
-                self.count_drops_of(session, DropReason::RateUp, 1);
             }
             Uplink::Anchored { session, frame } => self.pass_upstream(session, &octets[frame], tos),
             Uplink::Ethernet { session, frame } => self.take_frame(session, &octets[frame]),
@@ -266,7 +265,7 @@ impl Worker {
                 frame,
             } => self.tell_early(tunnel, session, &octets[frame]),
             Uplink::Echo { session, packet } => {
-                if self.table.session(session).admits(self.now, packet.len()) {
+                if self.admits_echo(session, packet.len()) {
                     self.answer_echo(session, &octets[packet]);
                 } else {
                     self.count_drops_of(session, DropReason::RateUp, 1);
@@ -281,7 +280,7 @@ impl Worker {
             Uplink::LcpEcho { session, packet } => self.answer_lcp_echo(session, &octets[packet]),
             Uplink::Onward { session, to, frame } => {
                 self.tell_hang_up(session, &octets[frame.clone()]);
-                self.pass_onward(session, to, &octets[frame], tos);
+                self.pass_onward(session, to, &octets[frame], tos & !ECN);
             }
             Uplink::Control { .. } | Uplink::Foreign { .. } => unreachable!("the caller handles these"),
             Uplink::Drop(reason) => self.shard.counters.count_drop(reason),
@@ -355,6 +354,17 @@ impl Worker {
             .tun
             .as_ref()
             .is_some_and(|tun| tun.write(packet).is_ok())
+    }
+}
+
+/// Propagates the ECN field of the outer header to the inner packet. `false`: the packet must be dropped.
+fn propagate_ecn(judged: &Uplink, tos: u8, datagram: &mut [u8]) -> bool {
+    let is_marked = tos & ECN == ecn::CE;
+    match judged {
+        Uplink::Packet { packet, .. } => ecn::carry(&mut datagram[packet.clone()], tos),
+        Uplink::Onward { frame, .. } if is_marked => ecn::mark_ppp(&mut datagram[frame.clone()]),
+        Uplink::Ethernet { frame, .. } if is_marked => ecn::mark_ethernet(&mut datagram[frame.clone()]),
+        _ => true,
     }
 }
 

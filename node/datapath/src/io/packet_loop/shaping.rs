@@ -1,55 +1,45 @@
-//! Downstream traffic shaping: queues packets until the session's rate limit lets them leave
+//! Traffic shaping: queues packets in both directions until the session's rate limit lets them leave
 //! ([`crate::dataplane::rate`]).
 
 use std::time::Duration;
 
 use super::Worker;
 use super::encryption::KeyWait;
-use crate::dataplane::DropReason;
 use crate::dataplane::downlink::HEADROOM;
 use crate::dataplane::ip::View;
-use crate::dataplane::rate::{Limit, Offered};
+use crate::dataplane::rate::{Offered, Popped, Priority, SLOT_BYTES, SessionIds, Shaper};
+use crate::dataplane::{DropReason, SessionEntry};
 use crate::io::stall::LONGEST_WAIT;
 
-/// poll(2) counts these.
+/// The resolution of poll(2).
 const MILLISECOND: Duration = Duration::from_millis(1);
+/// Upstream packets are written to the TUN in batches of this size.
+const RELEASED_BYTES: usize = 64 * 1024;
 
-impl Worker {
-    /// Whether the packet in the free slot may leave for the session now; otherwise it waits, or is dropped and counted.
-    pub(super) fn shape(&mut self, index: u32, view: &View) -> bool {
-        let session = self.table.session(index);
-        if session.encrypted && session.open && self.hold_for_key(index, view) {
-            return false;
+/// The queues of a packet thread.
+#[derive(Debug, Default)]
+pub(super) struct Shapers {
+    pub(super) down: Shaper,
+    up: Shaper,
+    /// Upstream packets that have left their queue.
+    released: Vec<u8>,
+}
+
+impl Shapers {
+    /// Reserves the memory that this session may need.
+    pub(super) fn prepare(&mut self, entry: &SessionEntry) {
+        if entry.limits.down.is_some() || entry.mppe.is_some() {
+            self.down.prepare();
         }
-        let session = self.table.session(index);
-        let Some(limit) = session.down_limit().filter(|_| session.open) else {
-            return true;
-        };
-        let ids = (self.table.tunnel_of(session).id.get(), session.id.get());
-        let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
-        let bucket = &session.shared.buckets.down;
-        match self.shaper.offer(ids, packet, view, self.now, &limit, bucket) {
-            Offered::Send => return true,
-            Offered::Waits { dropped } => self.count_drops_of(index, DropReason::RateDown, dropped),
-            Offered::Full => self.count_drops_of(index, DropReason::RateFull, 1),
+        if entry.limits.up.is_some() {
+            self.up.prepare();
+            self.released.resize(RELEASED_BYTES, 0);
         }
-        false
     }
 
-    /// Whether packets for the session, `octets` in all, leave at once.
-    pub(super) fn passes(&self, session: u32, octets: usize) -> bool {
-        let session = self.table.session(session);
-        let Some(limit) = session.down_limit() else {
-            return true;
-        };
-        let ids = (self.table.tunnel_of(session).id.get(), session.id.get());
-        let bucket = &session.shared.buckets.down;
-        self.shaper.passes(ids, octets, self.now, &limit, bucket)
-    }
-
-    /// How long the thread may sleep for what waits here.
-    pub(super) fn shaper_wait(&self, now: Duration) -> Duration {
-        let due = self.shaper.next_due();
+    /// How long the thread may sleep.
+    pub(super) fn wait(&self, now: Duration) -> Duration {
+        let due = self.down.next_due().into_iter().chain(self.up.next_due()).min();
         due.map_or(LONGEST_WAIT, |due| {
             let wait = due.saturating_sub(now);
             // Rounded up: poll(2) would return at once in the last millisecond.
@@ -57,69 +47,163 @@ impl Worker {
             round.min(LONGEST_WAIT)
         })
     }
+}
 
-    /// Sends what may leave now.
+impl Worker {
+    /// Whether the packet in the free slot may leave for the session now. Otherwise it is queued, or dropped and counted.
+    pub(super) fn shape(&mut self, index: u32, view: &View) -> bool {
+        let session = self.table.session(index);
+        if session.encrypted && session.open && self.hold_for_key(index, view) {
+            return false;
+        }
+        let session = self.table.session(index);
+        let Some(rate) = session.down_rate().filter(|_| session.open) else {
+            return true;
+        };
+        let ids = self.queue_ids(index);
+        let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
+        let offered = self.shapers.down.offer(ids, packet, view, self.now, rate);
+        self.count_offered(index, offered, DropReason::RateDown)
+    }
+
+    /// The same for a packet from the subscriber.
+    pub(super) fn shape_upstream(&mut self, index: u32, packet: &[u8]) -> bool {
+        let Some(rate) = self.table.session(index).up_rate() else {
+            return true;
+        };
+        let view = View::parse(packet).expect("the packet has been classified");
+        let ids = self.queue_ids(index);
+        let offered = self.shapers.up.offer(ids, packet, &view, self.now, rate);
+        self.count_offered(index, offered, DropReason::RateUp)
+    }
+
+    /// Whether the upstream rate limit lets a ping to the LNS itself pass. Such a ping is never queued.
+    pub(super) fn admits_echo(&self, index: u32, bytes: usize) -> bool {
+        self.table.session(index).up_rate().is_none_or(|(limit, bucket)| {
+            bucket.take(&limit, self.now, bytes)
+                || bucket.take_ahead(&limit, self.now, bytes, Priority::Small)
+        })
+    }
+
+    /// Whether packets for the session, `bytes` in all, leave at once.
+    pub(super) fn passes(&self, index: u32, bytes: usize) -> bool {
+        let rate = self.table.session(index).down_rate();
+        rate.is_none_or(|rate| {
+            self.shapers
+                .down
+                .passes(self.queue_ids(index), bytes, self.now, rate)
+        })
+    }
+
+    /// Sends the queued packets that may leave now.
     pub(super) fn send_shaped(&mut self) {
-        while let Some((number, (tunnel, session))) = self.shaper.take_due(self.now) {
-            match self.table.find_session(tunnel, session) {
-                Some(_) if !self.forwards => self.discard(number, DropReason::Isolated),
-                Some(session) => self.drain(number, session),
-                None => self.discard(number, DropReason::NoRoute),
+        while let Some((number, ids)) = self.shapers.down.take_due(self.now) {
+            match self.session_of_queue(ids) {
+                Ok(index) => self.drain(number, index),
+                Err(reason) => self
+                    .shard
+                    .counters
+                    .count_drops(reason, self.shapers.down.discard(number).into()),
             }
         }
+        let (mut released, mut end) = (std::mem::take(&mut self.shapers.released), 0);
+        while let Some((number, ids)) = self.shapers.up.take_due(self.now) {
+            match self.session_of_queue(ids) {
+                Ok(index) => end = self.drain_upstream(number, index, &mut released, end),
+                Err(reason) => self
+                    .shard
+                    .counters
+                    .count_drops(reason, self.shapers.up.discard(number).into()),
+            }
+        }
+        if end > 0 {
+            self.write_coalesced(&mut released);
+        }
+        self.shapers.released = released;
     }
 
-    fn discard(&mut self, number: u32, reason: DropReason) {
-        let packets = self.shaper.discard(number);
-        self.shard.counters.count_drops(reason, packets.into());
+    fn queue_ids(&self, index: u32) -> SessionIds {
+        let session = self.table.session(index);
+        (self.table.tunnel_of(session).id.get(), session.id.get())
     }
 
-    fn drain(&mut self, number: u32, session: u32) {
+    fn session_of_queue(&self, (tunnel, session): SessionIds) -> Result<u32, DropReason> {
+        let index = self
+            .table
+            .find_session(tunnel, session)
+            .ok_or(DropReason::NoRoute)?;
+        self.forwards.then_some(index).ok_or(DropReason::Isolated)
+    }
+
+    fn drain(&mut self, number: u32, index: u32) {
         loop {
-            if self.table.session(session).encrypted {
-                match self.wait_for_key(session) {
-                    KeyWait::Ready => {}
-                    KeyWait::For(wait) => return self.shaper.wait(number, self.now + wait),
-                    KeyWait::Expired => {
-                        let packets = self.shaper.discard(number);
-                        return self.count_drops_of(session, DropReason::NoKey, packets);
-                    }
+            let is_encrypted = self.table.session(index).encrypted;
+            match is_encrypted.then(|| self.wait_for_key(index)) {
+                None | Some(KeyWait::Ready) => {}
+                Some(KeyWait::For(wait)) => return self.shapers.down.wait(number, self.now + wait),
+                Some(KeyWait::Expired) => {
+                    let packets = self.shapers.down.discard(number);
+                    return self.count_drops_of(index, DropReason::NoKey, packets);
                 }
             }
-            let entry = self.table.session(session);
-            let limit = entry.down_limit();
-            let wait = limit.map_or(Duration::ZERO, |limit| {
-                entry.shared.buckets.down.wait(&limit, self.now)
-            });
-            if !wait.is_zero() {
-                return self.shaper.wait(number, self.now + wait);
-            }
-            if !self.send_next(number, session, limit.as_ref()) {
+            self.free_slot();
+            let rate = self.table.session(index).down_rate();
+            let reason = if rate.is_none() && is_encrypted {
+                DropReason::NoKey
+            } else {
+                DropReason::RateDown
+            };
+            let popped = self
+                .shapers
+                .down
+                .pop(number, self.now, rate, &mut self.send.slot()[HEADROOM..]);
+            let Some(length) = self.count_popped(index, popped, reason) else {
                 return;
+            };
+            match View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
+                Ok(view) => self.send_judged(index, view),
+                Err(reason) => self.shard.counters.count_drop(reason),
             }
         }
     }
 
-    /// Whether there was one.
-    fn send_next(&mut self, number: u32, session: u32, limit: Option<&Limit>) -> bool {
-        self.free_slot();
-        let free = &mut self.send.slot()[HEADROOM..];
-        let (length, dropped) = self.shaper.pop(number, self.now, limit, free);
-        let reason = match limit.is_none() && self.table.session(session).encrypted {
-            true => DropReason::NoKey,
-            false => DropReason::RateDown,
-        };
-        self.count_drops_of(session, reason, dropped);
-        let Some(length) = length else { return false };
-        if let Some(limit) = limit {
-            let buckets = &self.table.session(session).shared.buckets;
-            buckets.down.charge(limit, self.now, length);
+    /// Appends the session's packets to `released`, which is used up to `end`, and returns the new end.
+    fn drain_upstream(&mut self, number: u32, index: u32, released: &mut [u8], mut end: usize) -> usize {
+        loop {
+            if end + SLOT_BYTES > released.len() {
+                self.write_coalesced(released);
+                end = 0;
+            }
+            let session = self.table.session(index);
+            let popped = self
+                .shapers
+                .up
+                .pop(number, self.now, session.up_rate(), &mut released[end..]);
+            let Some(length) = self.count_popped(index, popped, DropReason::RateUp) else {
+                return end;
+            };
+            session.shared.count_received(self.shard.policy.shard, length);
+            self.coalesce(released, end..end + length);
+            end += length;
         }
-        match View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
-            Ok(view) => self.send_judged(session, view),
-            Err(reason) => self.shard.counters.count_drop(reason),
+    }
+
+    /// Returns whether the packet may pass.
+    fn count_offered(&self, index: u32, offered: Offered, reason: DropReason) -> bool {
+        match offered {
+            Offered::Send => {}
+            Offered::Waits { dropped } => self.count_drops_of(index, reason, dropped),
+            Offered::Full => self.count_drops_of(index, DropReason::RateFull, 1),
         }
-        true
+        offered == Offered::Send
+    }
+
+    fn count_popped(&self, index: u32, popped: Popped, reason: DropReason) -> Option<usize> {
+        self.count_drops_of(index, reason, popped.dropped);
+        if popped.is_marked {
+            self.shard.counters.count_ecn_mark();
+        }
+        popped.length
     }
 }
 
@@ -138,6 +222,13 @@ mod tests {
         Limits::new((10_000, 700), (10_000, 700))
     }
 
+    /// The sample packets are small, so one of them would bypass the queue.
+    fn use_up_priority(entry: &SessionEntry, now: Duration) {
+        let (bucket, limit) = (&entry.shared.buckets.down, entry.limits.down.expect("a limit"));
+        entry.shared.buckets.set(&entry.limits);
+        assert!(bucket.take_ahead(&limit, now, 50, Priority::Small));
+    }
+
     #[test]
     fn what_is_too_much_waits_and_leaves_later_whole_and_in_order() {
         let (mut worker, core) = worker_with_offload();
@@ -148,9 +239,10 @@ mod tests {
         worker.table.apply(TableUpdate::Tunnel(tunnel));
         let mut entry = session(4, 11, [10, 0, 0, 1]);
         entry.limits = slow();
+        worker.now = Duration::from_secs(100);
+        use_up_priority(&entry, worker.now);
         worker.table.apply(TableUpdate::Session(entry));
 
-        worker.now = Duration::from_secs(100);
         let (header, packet) = large(1);
         nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
         worker.read_tun();
@@ -167,10 +259,10 @@ mod tests {
         assert_eq!(
             receive(),
             6,
-            "128 octets each: small packets have the whole burst"
+            "five packets of 128 bytes fit into the burst, and one goes beyond"
         );
-        assert!(worker.shaper_wait(worker.now) > Duration::ZERO);
-        while let Some(due) = worker.shaper.next_due() {
+        assert!(worker.shapers.wait(worker.now) > Duration::ZERO);
+        while let Some(due) = worker.shapers.down.next_due() {
             assert!(due > worker.now);
             worker.now = due;
             worker.send_shaped();
@@ -178,7 +270,7 @@ mod tests {
         }
         assert_eq!(receive(), 7);
         assert!(received[..6].iter().all(|length| *length == received[0]) && received[6] < received[0]);
-        assert_eq!(worker.shaper_wait(worker.now), LONGEST_WAIT);
+        assert_eq!(worker.shapers.wait(worker.now), LONGEST_WAIT);
         assert_eq!(worker.shard.counters.totals().downlink, 7);
     }
 
@@ -187,8 +279,9 @@ mod tests {
         let (mut worker, core) = worker_with_offload();
         let mut entry = session(4, 11, [10, 0, 0, 1]);
         entry.limits = slow();
-        worker.table.apply(TableUpdate::Session(entry));
         worker.now = Duration::from_secs(100);
+        use_up_priority(&entry, worker.now);
+        worker.table.apply(TableUpdate::Session(entry));
         let (header, packet) = large(1);
         nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
         worker.read_tun();
@@ -199,29 +292,42 @@ mod tests {
         worker.now += Duration::from_secs(10);
         worker.send_shaped();
         assert_eq!(worker.shard.counters.totals().dropped(DropReason::NoRoute), 1);
-        assert_eq!(worker.shaper.next_due(), None);
+        assert_eq!(worker.shapers.down.next_due(), None);
     }
 
     #[test]
-    fn a_subscriber_who_sends_too_much_loses_it() {
+    fn an_upload_is_queued_and_counted_when_it_leaves_and_a_call_overtakes_it() {
         let (mut worker, _core) = worker_with_offload();
         let mut entry = session(4, 11, [10, 0, 0, 1]);
-        entry.limits = slow();
+        entry.limits = Limits::new((4_000_000, 0), (0, 0));
         let shared = entry.shared.clone();
+        worker.shapers.prepare(&entry);
         worker.table.apply(TableUpdate::Session(entry));
         worker.now = Duration::from_secs(100);
-        let mut packet = Vec::new();
-        etherparse::PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
-            .udp(53, 53)
-            .write(&mut packet, &[0; 272])
-            .expect("a vector takes it");
-        let mut datagram = vec![0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x21];
-        datagram.extend_from_slice(&packet);
-        let to = worker.shard.sockets[0].address;
-        for _ in 0..10 {
-            worker.handle_datagram(&mut datagram.clone(), peer(), to);
+        let mut send = |port, bytes: usize, count| {
+            let mut datagram = vec![0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x21];
+            etherparse::PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
+                .udp(port, 53)
+                .write(&mut datagram, &vec![0; bytes - 28])
+                .expect("a vector has room");
+            let to = worker.shard.sockets[0].address;
+            (0..count).for_each(|_| worker.handle_datagram(&mut datagram.clone(), peer(), to));
+            shared.totals().received_packets
+        };
+        assert_eq!(send(1, 1_000, 80), 6, "the burst of 10 ms");
+        assert_eq!(send(2, 280, 1), 7);
+        assert_eq!(
+            shared.totals().dropped(DropReason::RateUp),
+            9,
+            "the queue holds 64 KiB"
+        );
+
+        while let Some(due) = worker.shapers.up.next_due() {
+            worker.now = due;
+            worker.send_shaped();
         }
-        assert_eq!(shared.totals().received_packets, 3);
-        assert_eq!(worker.shard.counters.totals().dropped(DropReason::RateUp), 7);
+        let (totals, written) = (shared.totals(), worker.shard.counters.totals().uplink);
+        assert_eq!(totals.received_packets + totals.dropped(DropReason::RateUp), 81);
+        assert!(written == totals.received_packets && written > 66, "{written}");
     }
 }

@@ -106,19 +106,23 @@ fn rates_are_held_by_both_paths_together() {
     let shared = owner.shared.clone();
     let mut bed = Bed::new(&[tunnel(4)], &[owner]);
     let mut verdicts = |interface, frame: &[u8]| -> Vec<u32> {
-        (0..15).map(|_| bed.kernel.try_out(interface, frame).0).collect()
+        (0..20).map(|_| bed.kernel.try_out(interface, frame).0).collect()
     };
 
     let up = verdicts("access", &from_lac(&tunnel(4), 0, &message(&packet)));
-    assert_eq!(up, [vec![REDIRECT; 11], vec![DROP; 4]].concat());
-    assert_eq!(shared.totals().dropped(DropReason::RateUp), 4);
+    assert_eq!(
+        up,
+        [vec![REDIRECT; 6], vec![PASS; 11], vec![DROP; 3]].concat(),
+        "the last ones are a flood"
+    );
+    assert_eq!(shared.totals().dropped(DropReason::RateUp), 3);
     let mut back = packet.clone();
     let (from, to) = back[12..20].split_at_mut(4);
     from.swap_with_slice(to);
     let down = verdicts("core", &ethernet(&back));
     assert_eq!(
         down,
-        [vec![REDIRECT; 6], vec![PASS; 9]].concat(),
+        [vec![REDIRECT; 6], vec![PASS; 14]].concat(),
         "half of the burst is for the slow path"
     );
     let now = clock::since_boot();
@@ -126,7 +130,7 @@ fn rates_are_held_by_both_paths_together() {
         let limit = bucket.limit().expect("a rate");
         (0..15).filter(|_| bucket.take(&limit, now, packet.len())).count()
     };
-    assert_eq!((rest(&shared.buckets.up), rest(&shared.buckets.down)), (0, 5));
+    assert_eq!((rest(&shared.buckets.up), rest(&shared.buckets.down)), (5, 5));
     assert!(
         shared
             .buckets

@@ -40,7 +40,8 @@ fn frames_go_from_tunnel_to_tunnel_as_they_are() {
             let start = header::write_data(&mut expected, DATA_LEAD, 0x7000 | to.tunnel.get(), session, None);
             let mut back = to.clone();
             (back.peer, back.local) = (to.local.expect("an address"), Some(to.peer));
-            let mut expected = from_lac(&back, 0x49, &expected[start..]);
+            // The DSCP is kept. The ECN field is not, because the next peer may not propagate marks.
+            let mut expected = from_lac(&back, 0x48, &expected[start..]);
             expected.resize(expected.len().max(LEAST_FRAME), 0);
             // Identification, DF and the checksums are its own.
             let same = |frame: &[u8]| [&frame[14..18], &frame[22..24], &frame[26..40], &frame[42..]].concat();

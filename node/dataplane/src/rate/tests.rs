@@ -1,0 +1,338 @@
+//! The shaper in virtual time, with senders that do not react to loss.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use etherparse::PacketBuilder;
+use proptest::prelude::*;
+
+use super::flow::FlowId;
+use super::shaper::PACKETS_MAX;
+use super::{Bucket, Limit, Offered, SLOT_BYTES, Shaper};
+use crate::ip::{self, View};
+use crate::{checksum, ecn};
+
+const IDS: (u16, u16) = (4, 10);
+const EF: u8 = 46 << 2;
+const ECT: u8 = 2;
+const MBIT: u64 = 1_000_000;
+
+const fn ms(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
+
+/// A UDP flow with a constant rate.
+#[derive(Clone, Copy, Debug)]
+struct Sender {
+    port: u16,
+    bytes: usize,
+    tos: u8,
+    rate: u64,
+}
+
+impl Sender {
+    /// The payload begins with the time.
+    fn packet(&self, now: Duration) -> (Vec<u8>, View) {
+        let (mut packet, mut payload) = (Vec::new(), vec![0; self.bytes - 28]);
+        payload[..8].copy_from_slice(&(now.as_micros() as u64).to_be_bytes());
+        let builder = PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64).udp(self.port, 53);
+        builder.write(&mut packet, &payload).expect("a vector has room");
+        packet[1] = self.tos;
+        ip::set_checksum(&mut packet[..20]);
+        let view = View::parse(&packet).expect("a whole packet");
+        (packet, view)
+    }
+}
+
+fn sender(port: u16, bytes: usize, tos: u8, rate: u64) -> Sender {
+    Sender {
+        port,
+        bytes,
+        tos,
+        rate,
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct FlowTotals {
+    offered: u64,
+    passed: u64,
+    marked: u64,
+    longest_wait: Duration,
+    last_sent: Duration,
+}
+
+/// One direction of a session.
+struct Line {
+    shaper: Shaper,
+    limit: Limit,
+    bucket: Bucket,
+    flows: BTreeMap<u16, FlowTotals>,
+    passed: Vec<(Duration, usize)>,
+    dropped: u64,
+}
+
+impl Line {
+    fn new(rate: u64, burst: u32) -> Self {
+        Self {
+            shaper: Shaper::default(),
+            limit: Limit::new(rate, burst).expect("a rate"),
+            bucket: Bucket::default(),
+            flows: BTreeMap::new(),
+            passed: Vec::new(),
+            dropped: 0,
+        }
+    }
+
+    /// Runs for three seconds in steps of a millisecond, as a packet thread waits, and then empties the queue.
+    fn run(rate: u64, senders: &[Sender]) -> Self {
+        let mut line = Self::new(rate, 0);
+        for step in 1..=3_000 {
+            for sender in senders {
+                let due =
+                    |step| (sender.rate * step / 8_000 + u64::from(sender.port) * 37) / sender.bytes as u64;
+                (due(step - 1)..due(step)).for_each(|_| line.offer(sender, ms(step)));
+            }
+            line.drain(ms(step));
+        }
+        line.finish(ms(3_000));
+        line
+    }
+
+    fn offer(&mut self, sender: &Sender, now: Duration) {
+        let (packet, view) = sender.packet(now);
+        self.flows.entry(sender.port).or_default().offered += 1;
+        match self
+            .shaper
+            .offer(IDS, &packet, &view, now, (self.limit, &self.bucket))
+        {
+            Offered::Send => self.note(&packet, now),
+            Offered::Waits { dropped } => self.dropped += u64::from(dropped),
+            Offered::Full => panic!("one session cannot fill the shaper"),
+        }
+    }
+
+    fn drain(&mut self, now: Duration) {
+        let mut out = [0; SLOT_BYTES];
+        while let Some((number, _)) = self.shaper.take_due(now) {
+            loop {
+                let popped = self
+                    .shaper
+                    .pop(number, now, Some((self.limit, &self.bucket)), &mut out);
+                self.dropped += u64::from(popped.dropped);
+                let Some(length) = popped.length else { break };
+                assert_eq!(popped.is_marked, out[1] & ecn::ECN == ecn::CE);
+                self.note(&out[..length], now);
+            }
+        }
+    }
+
+    fn finish(&mut self, now: Duration) {
+        while let Some(due) = self.shaper.next_due() {
+            self.drain(due.max(now));
+        }
+        let offered: u64 = self.flows.values().map(|flow| flow.offered).sum();
+        assert_eq!(
+            self.passed.len() as u64 + self.dropped,
+            offered,
+            "each packet leaves or is counted"
+        );
+    }
+
+    fn note(&mut self, packet: &[u8], now: Duration) {
+        assert_eq!(checksum::of(&packet[..20]), 0);
+        let sent = Duration::from_micros(u64::from_be_bytes(*packet[28..].first_chunk().expect("a time")));
+        let flow = self
+            .flows
+            .entry(u16::from_be_bytes([packet[20], packet[21]]))
+            .or_default();
+        assert!(sent >= flow.last_sent, "a flow stays in order");
+        flow.last_sent = sent;
+        flow.passed += 1;
+        flow.marked += u64::from(packet[1] & ecn::ECN == ecn::CE);
+        flow.longest_wait = flow.longest_wait.max(now - sent);
+        self.passed.push((now, packet.len()));
+    }
+
+    /// What these senders got, as a part of all bytes.
+    fn share(&self, senders: &[Sender]) -> f64 {
+        let theirs = senders
+            .iter()
+            .map(|sender| self.flows[&sender.port].passed * sender.bytes as u64);
+        theirs.sum::<u64>() as f64 / self.passed.iter().map(|(_, bytes)| *bytes).sum::<usize>() as f64
+    }
+}
+
+/// Flows of full-size packets that together offer twice the rate.
+fn bulk(flows: u16, rate: u64) -> Vec<Sender> {
+    Vec::from_iter((0..flows).map(|port| sender(port, 1_492, 0, 2 * rate / u64::from(flows))))
+}
+
+/// Sixteen flows of 50 packets per second.
+fn calls(bytes: usize, tos: u8) -> Vec<Sender> {
+    Vec::from_iter((5_000..5_016).map(|port| sender(port, bytes, tos, bytes as u64 * 8 * 50)))
+}
+
+#[test]
+fn the_rate_holds_within_two_percent_for_any_packet_size() {
+    for (rate, bytes) in [(MBIT, 1_000), (MBIT, 64), (50 * MBIT, 1_492), (200 * MBIT, 1_492)] {
+        let line = Line::run(rate, &[sender(1, bytes, 0, 2 * rate)]);
+        let in_time = line.passed.iter().filter(|(at, _)| *at <= ms(3_000));
+        let ratio = (in_time.count() * bytes * 8) as f64 / (3 * rate) as f64;
+        assert!(
+            (0.98..1.02).contains(&ratio),
+            "{rate} bit/s, {bytes} bytes: {ratio}"
+        );
+    }
+}
+
+#[test]
+fn calls_neither_wait_nor_lose_packets_beside_bulk_flows() {
+    for (flows, calls) in [(1, calls(200, EF)), (32, calls(200, EF)), (32, calls(280, 0))] {
+        let line = Line::run(10 * MBIT, &[bulk(flows, 10 * MBIT), calls.clone()].concat());
+        assert!(line.dropped > 1_000);
+        for flow in calls.iter().map(|call| line.flows[&call.port]) {
+            assert_eq!(
+                (flow.passed, flow.longest_wait),
+                (150, Duration::ZERO),
+                "beside {flows} flows"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_thin_flow_of_large_packets_waits_for_no_bulk_flow() {
+    let video = sender(5_000, 1_200, 0, 200_000);
+    let flow = Line::run(50 * MBIT, &[bulk(32, 50 * MBIT), vec![video]].concat()).flows[&video.port];
+    assert!(
+        flow.passed == flow.offered && flow.longest_wait < ms(10),
+        "{flow:?}"
+    );
+}
+
+#[test]
+fn a_bulk_flow_gains_nothing_from_ef_or_from_small_packets() {
+    for (bytes, tos) in [(1_492, EF), (200, EF), (200, 0)] {
+        let greedy = sender(5_000, bytes, tos, 10 * MBIT);
+        let share = Line::run(10 * MBIT, &[bulk(9, 10 * MBIT), vec![greedy]].concat()).share(&[greedy]);
+        assert!((0.08..0.13).contains(&share), "{bytes} bytes, TOS {tos}: {share}");
+    }
+}
+
+#[test]
+fn priority_is_limited_to_a_quarter_of_the_rate_and_voice_comes_first() {
+    let (limit, bucket) = (Limit::new(8 * MBIT, 0).expect("a rate"), Bucket::default());
+    let (mut small, mut voice) = (0, 0);
+    for now in (0..1_000).map(ms) {
+        small += (0..10)
+            .filter(|_| bucket.take_ahead(&limit, now, 100, super::Priority::Small))
+            .count();
+        voice += usize::from(bucket.take_ahead(&limit, now, 100, super::Priority::Voice));
+    }
+    assert_eq!(voice, 1_000);
+    assert!((2_500..2_600).contains(&(small + voice)), "{small}");
+}
+
+#[test]
+fn a_standing_queue_marks_a_flow_with_ecn_and_drops_from_one_without() {
+    let [with, without] = [ECT, 0].map(|tos| Line::run(10 * MBIT, &[sender(1, 1_000, tos, 10_300_000)]));
+    assert!(
+        with.dropped == 0 && with.flows[&1].marked > 10,
+        "{:?}",
+        with.flows
+    );
+    assert!(
+        without.dropped > 10 && without.flows[&1].marked == 0,
+        "{:?}",
+        without.flows
+    );
+}
+
+#[test]
+fn a_flow_that_ignores_marks_waits_no_longer_than_the_limit() {
+    let flow = Line::run(10 * MBIT, &[sender(1, 1_000, ECT, 11 * MBIT)]).flows[&1];
+    assert!(
+        flow.passed < flow.offered && flow.longest_wait <= ms(126),
+        "{flow:?}"
+    );
+}
+
+#[test]
+fn flooded_sessions_leave_room_for_another_one() {
+    let (limit, mut shaper) = (
+        Limit::new(1_000 * MBIT, 1_600).expect("a rate"),
+        Shaper::default(),
+    );
+    let (packet, view) = sender(1, 1_000, 0, 0).packet(ms(0));
+    let buckets = Vec::from_iter((0..=100).map(|_| Bucket::default()));
+    buckets
+        .iter()
+        .for_each(|bucket| bucket.charge(&limit, ms(0), 1_000_000));
+    let mut offer = |session: u16| {
+        shaper.offer(
+            (4, session),
+            &packet,
+            &view,
+            ms(0),
+            (limit, &buckets[usize::from(session)]),
+        )
+    };
+    assert!(
+        (0..30_000)
+            .filter(|at| offer(1 + at % 100) == Offered::Full)
+            .count()
+            > 10_000
+    );
+    assert!((0..50).all(|_| offer(0) == Offered::Waits { dropped: 0 }));
+
+    let long = [&packet[..], &[0; SLOT_BYTES]].concat();
+    assert_eq!(
+        shaper.offer((4, 0), &long, &view, ms(0), (limit, &buckets[0])),
+        Offered::Full
+    );
+    let mut queued = 0;
+    while let Some((number, _)) = shaper.take_due(ms(1_000)) {
+        queued += shaper.discard(number);
+    }
+    assert!((PACKETS_MAX * 9 / 10..PACKETS_MAX).contains(&queued), "{queued}");
+    assert!(!shaper.has_waiting((4, 0)));
+}
+
+#[test]
+fn ports_tell_flows_apart_except_in_fragments() {
+    let id = |port, fragment: Option<(bool, u16)>| {
+        let (mut packet, _) = sender(port, 100, 0, 0).packet(ms(0));
+        fragment.inspect(|(more, offset)| ip::set_fragment_word(&mut packet, *more, *offset));
+        FlowId::of(&packet, &View::parse(&packet).expect("a whole packet")).0
+    };
+    let ids = std::collections::BTreeSet::from_iter((0..1_000).map(|port| id(port, None)));
+    assert_eq!(ids.len(), 1_000);
+    assert_eq!(id(1, Some((true, 0))), id(2, Some((false, 185))));
+}
+
+proptest! {
+    #[test]
+    fn no_interval_has_more_than_the_rate_and_the_bursts(
+        rate in 500_000_u64..100_000_000,
+        arrivals in prop::collection::vec((0_u64..2_000, 0_u16..8, 40_usize..1_500, prop::sample::select(&[0, EF, ECT])), 50..400),
+    ) {
+        let (mut line, mut now) = (Line::new(rate, 1_600), ms(1_000));
+        for (gap, port, bytes, tos) in arrivals {
+            now += Duration::from_micros(gap);
+            line.drain(now);
+            line.offer(&sender(port, bytes, tos, 0), now);
+        }
+        line.finish(now);
+        // The burst is at least 4 ms and that of priority 10 ms, and one packet may go beyond each.
+        let bursts = line.limit.bytes_in(ms(4)).max(1_600) + line.limit.bytes_in(ms(10)) + 2 * 1_500;
+        for (from, (begin, _)) in line.passed.iter().enumerate() {
+            let mut bytes = 0;
+            for (end, length) in &line.passed[from..] {
+                bytes += length;
+                let allowed = (*end - *begin).as_secs_f64() * rate as f64 / 8.0 + bursts as f64;
+                prop_assert!(bytes as f64 <= allowed, "{bytes} bytes in {:?}", *end - *begin);
+            }
+        }
+    }
+}
