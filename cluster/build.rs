@@ -9,7 +9,7 @@ const NEXT_FIELD: &str =
 
 /// Public messages and `oneof`s that may gain fields or variants. The names have no leading dot, because a fully
 /// qualified name would also match the types nested in it.
-const EXTENSIBLE: [&str; 9] = [
+const EXTENSIBLE: [&str; 11] = [
     "commands.ExtendedBatch",
     "commands.ExtendedCommand",
     "commands.ExtendedCommand.kind",
@@ -17,6 +17,8 @@ const EXTENSIBLE: [&str; 9] = [
     "records.ControlRow",
     "records.EthernetRow",
     "records.FormatRow",
+    "records.LineRateRow",
+    "records.LineRatesRow",
     "records.PseudowireRow",
     "records.TimersRow",
 ];

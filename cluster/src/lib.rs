@@ -23,7 +23,6 @@
 //! [`legacy`] keeps items of earlier versions.
 
 pub mod hold;
-mod l2tpv3;
 pub mod legacy;
 pub mod limits;
 pub mod liveness;
@@ -34,6 +33,7 @@ pub mod ways;
 
 mod extended;
 mod ids;
+mod row_extensions;
 #[cfg(test)]
 mod testing;
 mod timers;

@@ -5,7 +5,7 @@
 /// `Raise`; from version 3 on it matters who proposes; version 4 knows `Finalize`, and may replace another user's session; version 5
 /// knows a session's orders; version 6 knows for how long nobody led; version 7 drops accounting records of whoever owes most; version 8
 /// adds outbound tunnels and switched sessions; version 9 adds site-to-site tunnels; version 10 stores the timers of
-/// failure detection, outgoing calls, the IPsec mode of a tunnel, MPPE keys and L2TPv3.
+/// failure detection, outgoing calls, the IPsec mode of a tunnel, MPPE keys, L2TPv3 and rates from the line.
 ///
 /// A build with `--cfg holdfast_next` stands for a later release: one version more, and rows with one field more, which is
 /// written from that version on (`replica::next`). It exists to test upgrades, and no release is built so.

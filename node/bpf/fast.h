@@ -30,8 +30,9 @@ struct way {
 	__u16 filters;		/* the number of its filters; 0: none */
 	__u32 session;		/* whose: the same in both of its ways */
 	__u8 traits;
-	__u8 shift;		/* see `price` */
-	__u16 words;		/* in L2TPv3: how many words of `extras` follow the Session ID */
+	__u8 shift:6;		/* see `price` */
+	__u8 words:2;		/* in L2TPv3: how many words of `extras` follow the Session ID */
+	__u8 overhead, weight;	/* what a packet costs on the subscriber's line (node/dataplane/src/rate/line.rs) */
 	__u64 packets, octets;	/* written here alone; later releases read them at this place */
 	__u64 until;		/* until when what has passed is paid for, in steps since boot; the slow path has it pay too */
 	__u32 price;		/* of 1 << shift octets, in steps; 0: no rate */

@@ -13,9 +13,23 @@
 /* beyond a burst of this many steps at that rate. */
 #define FLOOD_BURST (100000000ULL * STEPS)
 
+/* The bit of `overhead` that rounds a packet up to whole ATM cells. */
+#define IN_CELLS 128
+#define CELL_PAYLOAD 48
+
 static __always_inline __u64 cost_of(const struct way *way, __u32 octets)
 {
-	return (__u64)octets * way->price >> (way->shift & 63);
+	__u64 charged = octets;
+
+	if (way->overhead) {
+		__u64 on_line = octets + (way->overhead & ~IN_CELLS);
+		if (way->overhead & IN_CELLS)
+			on_line = (on_line + CELL_PAYLOAD - 1) / CELL_PAYLOAD * CELL_PAYLOAD;
+		on_line = on_line * (way->weight + 1) >> 8;
+		if (on_line > charged)
+			charged = on_line;
+	}
+	return charged * way->price >> way->shift;
 }
 
 /* Advances a virtual clock by `cost`, unless it is more than `room` steps ahead. */

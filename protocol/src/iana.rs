@@ -12,6 +12,9 @@ pub const VENDOR_ADSL_FORUM: u16 = 3561;
 /// Vendor id under which PPP Disconnect Cause was sent before RFC 3145.
 pub const VENDOR_DISCONNECT_PRESTANDARD: u16 = 43;
 
+/// The message type Connect-Speed-Update-Notification (RFC 5515 §4.1). [`MessageType`] is exhaustive, and cannot gain it.
+pub const CSUN: u16 = 28;
+
 /// The value of the Message Type attribute (RFC 2661 §3.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u16)]
@@ -140,6 +143,10 @@ pub mod attribute {
     pub const RX_CONNECT_SPEED: u16 = 38;
     pub const SEQUENCING_REQUIRED: u16 = 39;
     pub const PPP_DISCONNECT_CAUSE: u16 = 46;
+    /// RFC 5515 §6.1.
+    pub const CONNECT_SPEED_UPDATE: u16 = 97;
+    /// RFC 5515 §6.2.
+    pub const CONNECT_SPEED_UPDATE_ENABLE: u16 = 98;
     /// RFC 9601.
     pub const ECN_CAPABILITY: u16 = 103;
 }

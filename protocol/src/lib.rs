@@ -30,7 +30,7 @@ pub use call::{CallRole, CallSnapshot, CallState, Dial};
 pub use channel::{DropReason, Progress, QueueFull};
 pub use connection::{
     CallEnd, CallError, CloseReason, Connection, Event, ExtendedEvent, NOT_IN_TIME, Peer, RETENTION, Refusal,
-    Settings, Snapshot, State, Tie, resolve_tie,
+    Settings, Snapshot, Speeds, State, Tie, resolve_tie,
 };
 pub use ids::{Group, SessionId, SessionIds, TunnelId};
 pub use secret::Secret;

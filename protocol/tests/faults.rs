@@ -392,3 +392,63 @@ fn hidden_avps_of_an_sccrq_are_read_in_two_passes() {
     assert_eq!(Message::decode(octets, &context), Ok(Message::Sccrq(sccrq)));
     assert!(Message::decode(octets, &Context::default()).is_err());
 }
+
+/// The speeds that a CSUN with these AVPs reports, and its faults. The message must only be acknowledged.
+fn csun(lns: &mut Scripted, avps: &[u8]) -> (Vec<(u16, u64, u64)>, Vec<FaultKind>) {
+    let sent = lns.send_body(None, &[&body(28, &[]), avps].concat());
+    assert!(only_acknowledged(&sent, lns.connection.progress().received));
+    let (mut updates, mut faults) = (Vec::new(), Vec::new());
+    while let Some(event) = lns.connection.poll_extended_event() {
+        match event {
+            ExtendedEvent::SpeedsChanged { local, speeds } => {
+                updates.push((local.get(), speeds.tx, speeds.rx))
+            }
+            ExtendedEvent::Basic(Event::Fault(fault)) => faults.push(fault.kind),
+            other => panic!("{other:?}"),
+        }
+    }
+    (updates, faults)
+}
+
+const SPEED_UPDATE: [u8; 18] = [0, 18, 0, 0, 0, 97, 0, 0, 0x40, 0x04, 0, 0, 1, 0, 0, 0, 0, 9];
+
+#[test]
+fn a_faulty_speed_update_costs_neither_the_others_nor_a_call() {
+    let mut stranger = SPEED_UPDATE;
+    stranger[9] = 5;
+    let (short, unknown, cut) = (
+        [0x80, 8, 0, 0, 0, 97, 0, 0],
+        [0x80, 6, 0, 0, 3, 231],
+        [0, 18, 0, 0, 0, 97],
+    );
+    let avps = [&stranger[..], &short, &unknown, &SPEED_UPDATE, &cut].concat();
+    let faults = vec![FaultKind::Length { attribute: 97 }, FaultKind::Truncated];
+    assert_eq!(
+        csun(&mut Scripted::with_call(true), &avps),
+        (vec![(0x4004, 256, 9)], faults)
+    );
+    assert_eq!(
+        csun(&mut Scripted::with_call(false), &SPEED_UPDATE),
+        (vec![], vec![])
+    );
+}
+
+#[test]
+fn a_speed_update_may_be_hidden() {
+    let mut lns = Scripted::open_with(Settings {
+        secret: Some(secret()),
+        ..plain()
+    });
+    lns.offer(0x3003, 0x4004);
+    lns.send(Some(0x4004), &iccn());
+    lns.events();
+    let value = hide(97, &SPEED_UPDATE[6..], 0, &secret(), &[7; 4]);
+    let hidden = [&[0x40, 6 + value.len() as u8, 0, 0, 0, 97][..], &value].concat();
+    let random_vector = [0x80, 10, 0, 0, 0, 36, 7, 7, 7, 7];
+    let (updates, faults) = csun(&mut lns, &[&hidden[..], &random_vector, &hidden].concat());
+    assert_eq!(updates, [(0x4004, 256, 9)]);
+    assert!(
+        matches!(faults[..], [FaultKind::Hidden { attribute: 97, .. }]),
+        "{faults:?}"
+    );
+}

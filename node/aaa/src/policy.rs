@@ -170,12 +170,11 @@ impl Policies {
             policy: change.policy.clone().unwrap_or_default(),
             policy_down: change.policy_down.take().unwrap_or_default(),
             filters: change.filters.clone().unwrap_or_default(),
-            rules: Vec::new(),
             rate_up: change.rate_up.unwrap_or(0),
             rate_down: change.rate_down.unwrap_or(0),
             burst_up: change.burst_up.unwrap_or(0),
             burst_down: change.burst_down.unwrap_or(0),
-            mtu: 0,
+            ..Service::default()
         };
         let mut profile = Profile {
             service,
@@ -196,9 +195,11 @@ impl Policies {
         change.policy = Some(service.policy);
         if up {
             (change.rate_up, change.burst_up) = (Some(service.rate_up), Some(service.burst_up));
+            change.line_up = Some(service.line_up);
         }
         if down {
             (change.rate_down, change.burst_down) = (Some(service.rate_down), Some(service.burst_down));
+            change.line_down = Some(service.line_down);
         }
         let set = |seconds: u32| Some(seconds).filter(|seconds| *seconds > 0);
         change.session_timeout_s = change.session_timeout_s.or(set(profile.session_timeout_s));
@@ -222,6 +223,13 @@ fn fill(profile: &mut Profile, policy: &PolicyConfig, direction: Option<Directio
     }
     if direction != Some(Direction::Up) && service.rate_down == 0 {
         (service.rate_down, service.burst_down) = (policy.rate_down, policy.burst_down);
+    }
+    let [line_up, line_down] = policy.line_rates();
+    if direction != Some(Direction::Down) && !service.line_up.is_set() {
+        service.line_up = line_up;
+    }
+    if direction != Some(Direction::Up) && !service.line_down.is_set() {
+        service.line_down = line_down;
     }
     if profile.session_timeout_s == 0 {
         profile.session_timeout_s = seconds(policy.session_timeout);
@@ -247,6 +255,10 @@ mod tests {
             filters: vec!["no-mail".to_owned()],
             session_timeout: Duration::ZERO,
             idle_timeout: Duration::from_secs(idle),
+            line_percent_up: 0,
+            line_percent_down: 0,
+            line_type: Default::default(),
+            line_overhead: None,
         };
         let filter = |name: &str| FilterConfig {
             name: name.to_owned(),

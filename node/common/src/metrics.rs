@@ -78,6 +78,7 @@ counters! {
     CallsHeld => "calls_held_total",
         "Calls delayed by up to one second because their tunnel group was being handed over.";
     CallsAbandoned => "calls_abandoned_total", "Calls that ended before their ICCN or OCCN.";
+    SpeedUpdates => "speed_updates_total", "Line speed updates (RFC 5515) that LACs sent for connected calls.";
     SessionsOpened => "sessions_opened_total", "Sessions that completed PPP negotiation.";
     SessionsClosed => "sessions_closed_total",
         "Sessions closed, including those that never completed PPP negotiation.";

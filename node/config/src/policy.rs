@@ -4,10 +4,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use super::filter::FILTERS_MAX;
-use super::keys::{Kind, converted, duration, list, name, number, section};
+use super::keys::{Kind, choices, converted, duration, list, name, number, section, value};
 use super::model::Config;
 use super::read::{Raw, Reader, Scalar, Section};
-use crate::dataplane::rate::RATE_MAX;
+use crate::dataplane::rate::{OVERHEAD_MAX, RATE_MAX};
+use crate::lns::line_rate::{LineRate, LineType};
 
 /// The longest timeout.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -38,6 +39,40 @@ section! {
         session_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s"),
         /// A session ends after this long without user traffic. `"0s"` means no limit.
         idle_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s"),
+        /// Also limits uploads to this percentage of the line's upstream speed, as the LAC reports it. Requires `rate_up`.
+        line_percent_up: u8 = number(1..=100).example("95").unset("the line's speed is not used", 0),
+        /// Also limits downloads to this percentage of the line's downstream speed. Requires `rate_down`.
+        line_percent_down: u8 = number(1..=100).example("95").unset("the line's speed is not used", 0),
+        /// How the line carries packets, which decides their overhead. `"auto"` means ATM if the LAC says so, and otherwise PTM.
+        line_type: LineType = value().default("auto"),
+        /// Bytes that the line adds to each IP packet, without ATM's cell headers and PTM's 64/65 encoding.
+        line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies"),
+    }
+}
+
+choices!(LineType {
+    LineType::Auto => "auto",
+    LineType::Ethernet => "ethernet",
+    LineType::Ptm => "ptm",
+    LineType::Atm => "atm"
+});
+
+impl PolicyConfig {
+    /// The limits by the speed of the line, upstream and downstream.
+    pub fn line_rates(&self) -> [LineRate; 2] {
+        [self.line_percent_up, self.line_percent_down].map(|percent| match percent {
+            0 => LineRate::default(),
+            percent => LineRate {
+                percent,
+                line_type: self.line_type,
+                overhead: self.line_overhead,
+            },
+        })
+    }
+
+    /// Whether a rate limit follows the speed of the line.
+    pub fn follows_line(&self) -> bool {
+        self.line_rates().iter().any(LineRate::is_set)
     }
 }
 
@@ -90,6 +125,7 @@ pub(super) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
             s.mistake(key, "has no effect without a rate limit in the same direction");
         }
     }
+    line_rules(policy, s);
     for (timeout, key) in [
         (policy.session_timeout, "session_timeout"),
         (policy.idle_timeout, "idle_timeout"),
@@ -104,6 +140,38 @@ pub(super) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
             "filters",
             format!("has {count} names; the limit is {FILTERS_MAX}"),
         );
+    }
+}
+
+fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
+    for (percent, key, rate, rate_key) in [
+        (
+            policy.line_percent_up,
+            "line_percent_up",
+            policy.rate_up,
+            "rate_up",
+        ),
+        (
+            policy.line_percent_down,
+            "line_percent_down",
+            policy.rate_down,
+            "rate_down",
+        ),
+    ] {
+        if percent > 0 && rate == 0 {
+            s.mistake(
+                key,
+                format!("would leave a session unlimited if its LAC reports no speed; also set {rate_key}"),
+            );
+        }
+    }
+    for (is_set, key) in [
+        (policy.line_type != LineType::Auto, "line_type"),
+        (policy.line_overhead.is_some(), "line_overhead"),
+    ] {
+        if is_set && !policy.follows_line() {
+            s.mistake(key, "has no effect without line_percent_up or line_percent_down");
+        }
     }
 }
 

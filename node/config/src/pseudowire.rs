@@ -353,6 +353,12 @@ fn references(config: &Config, wire: &PseudowireConfig, mistake: impl Fn(&str, S
     if let Some(name) = &wire.policy {
         match config.policies.iter().find(|policy| policy.name == *name) {
             None => mistake("policy", format!("there is no [[policy]] named \"{name}\"")),
+            Some(policy) if policy.follows_line() => mistake(
+                "policy",
+                format!(
+                    "\"{name}\" follows the speed of the line, which does not apply to Ethernet; use a policy with fixed rates"
+                ),
+            ),
             Some(policy)
                 if policy.filters.is_empty()
                     && policy.session_timeout.is_zero()

@@ -169,6 +169,17 @@ pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
         if let Some(name) = policy.filter(|name| !policies.contains(name)) {
             mistake("policy", format!("there is no [[policy]] named \"{name}\""));
         }
+        if config
+            .policies
+            .iter()
+            .any(|it| Some(&it.name) == policy && it.follows_line())
+        {
+            mistake(
+                "policy",
+                "follows the speed of the line, which a site does not have; use a policy with fixed rates"
+                    .to_owned(),
+            );
+        }
         if site.routes.len() > ROUTES_MAX {
             mistake("routes", format!("has more than {ROUTES_MAX} routes"));
         }

@@ -304,6 +304,17 @@ fn the_fast_path_finds_its_interfaces_has_them_named_or_is_off() {
 }
 
 #[test]
+fn a_rate_from_the_line_needs_a_fixed_one() {
+    expect(
+        "[[policy]]\nname = 'a'\nrate_up = '1M'\nline_percent_down = 90\n[[policy]]\nname = 'b'\nline_overhead = 0\n",
+        &[
+            "h.toml:12: policy[0].line_percent_down: would leave a session unlimited if its LAC reports no speed; also set rate_down",
+            "h.toml:15: policy[1].line_overhead: has no effect without line_percent_up",
+        ],
+    );
+}
+
+#[test]
 fn users() {
     let user = |name: &str, more: &str| format!("[[user]]\nname = \"{name}\"\npassword = \"x\"\n{more}\n");
     let file = [

@@ -2,9 +2,70 @@
 
 use std::ops::RangeInclusive;
 
-use holdfast_cluster::records::LineAttribute;
+use holdfast_cluster::records::{LineAttribute, SessionRow};
+use holdfast_protocol::Speeds;
 use holdfast_protocol::iana::VENDOR_ADSL_FORUM;
 use holdfast_protocol::message::Icrq;
+
+/// Actual Data Rate Upstream and Downstream, and Access Loop Encapsulation (RFC 5515 §5.3, §5.4 and §5.17).
+const ACTUAL_RATE_UP: u32 = 129;
+const ACTUAL_RATE_DOWN: u32 = 130;
+const ENCAPSULATION: u32 = 144;
+
+/// The actual data rates of the line; 0 where the LAC has sent none.
+pub fn actual_rates(row: &SessionRow) -> Speeds {
+    let rate = |number| value(row, number).map_or(0, u64::from_be_bytes);
+    Speeds {
+        tx: rate(ACTUAL_RATE_DOWN),
+        rx: rate(ACTUAL_RATE_UP),
+    }
+}
+
+/// The lower of the connect speed and the actual data rate, in each direction; 0 where the LAC has sent neither.
+///
+/// Some LACs send the speed of their own port as the connect speed, and others a profile that is below the line's rate.
+pub fn speeds(row: &SessionRow) -> Speeds {
+    let lower = |connect: u64, actual| {
+        // The largest value of the 32-bit AVP only says that the line is faster.
+        let connect = Some(connect).filter(|speed| *speed != u64::from(u32::MAX));
+        connect
+            .into_iter()
+            .chain([actual])
+            .filter(|speed| *speed > 0)
+            .min()
+            .unwrap_or(0)
+    };
+    let actual = actual_rates(row);
+    Speeds {
+        tx: lower(row.tx_speed, actual.tx),
+        rx: lower(row.rx_speed, actual.rx),
+    }
+}
+
+/// Writes the known speeds of a CSUN into the row. They also replace the actual data rates, which a LAC cannot update.
+pub(crate) fn update(row: &mut SessionRow, speeds: Speeds) {
+    let directions = [
+        (&mut row.tx_speed, ACTUAL_RATE_DOWN, speeds.tx),
+        (&mut row.rx_speed, ACTUAL_RATE_UP, speeds.rx),
+    ];
+    for (connect, number, speed) in directions.into_iter().filter(|(_, _, speed)| *speed > 0) {
+        *connect = speed;
+        let actual = row.line.iter_mut().find(|attribute| attribute.number == number);
+        if let Some(actual) = actual.filter(|_| speed != u64::from(u32::MAX)) {
+            actual.value = speed.to_be_bytes().to_vec();
+        }
+    }
+}
+
+/// The data link, and the two encapsulations.
+pub(crate) fn encapsulation(row: &SessionRow) -> Option<[u8; 3]> {
+    value(row, ENCAPSULATION)
+}
+
+fn value<const BYTES: usize>(row: &SessionRow, number: u32) -> Option<[u8; BYTES]> {
+    let attribute = row.line.iter().find(|attribute| attribute.number == number)?;
+    attribute.value.first_chunk().copied()
+}
 
 /// Octets of the value of each attribute that is kept (RFC 5515 §5).
 fn octets(attribute: u16) -> Option<RangeInclusive<usize>> {

@@ -4,6 +4,7 @@ use holdfast_cluster::records::{PppRow, SessionRow};
 use serde::{Deserialize, Serialize};
 
 use super::granted;
+use super::line_rate::LineRate;
 use super::ordered::{self, Mark, Standing};
 
 /// New values; what is absent stays. All of it is accepted with one row, or nothing.
@@ -28,6 +29,12 @@ pub struct Change {
     /// Octets; 0: as the rate implies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst_down: Option<u32>,
+    /// The further limit by the speed of the line, upstream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub line_up: Option<LineRate>,
+    /// The same downstream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub line_down: Option<LineRate>,
     /// All names of filters, in the order in which they apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub filters: Option<Vec<String>>,
@@ -65,7 +72,7 @@ impl Change {
         row.ppp.as_ref().is_some_and(|ppp| {
             let mut changed = ppp.clone();
             self.replace(&mut changed);
-            changed == *ppp
+            changed == *ppp && self.line_rates(row) == LineRate::of(row)
         })
     }
 
@@ -84,7 +91,23 @@ impl Change {
             ordered::note(&mut row, order);
         }
         self.replace(row.ppp.as_mut().filter(|ppp| ppp.is_open())?);
+        let line_rates = self.line_rates(&row);
+        LineRate::store(&mut row, line_rates);
         Some(row)
+    }
+
+    /// Leaves out the removal of line rates that none of these sessions has. A member of an earlier release refuses a change
+    /// that mentions them.
+    pub fn omit_needless<'a>(&mut self, mut rows: impl Iterator<Item = &'a SessionRow>) {
+        if !rows.any(|row| LineRate::of(row).iter().any(LineRate::is_set)) {
+            self.line_up = self.line_up.filter(LineRate::is_set);
+            self.line_down = self.line_down.filter(LineRate::is_set);
+        }
+    }
+
+    fn line_rates(&self, row: &SessionRow) -> [LineRate; 2] {
+        let [up, down] = LineRate::of(row);
+        [self.line_up.unwrap_or(up), self.line_down.unwrap_or(down)]
     }
 
     fn replace(&self, ppp: &mut PppRow) {
@@ -128,6 +151,31 @@ mod tests {
             ppp: Some(ppp),
             ..SessionRow::default()
         }
+    }
+
+    #[test]
+    fn a_new_rate_keeps_the_line_rate_and_a_new_policy_replaces_it() {
+        let half = LineRate {
+            percent: 50,
+            ..LineRate::default()
+        };
+        let line_up = |rate| Change {
+            line_up: Some(rate),
+            ..rate_up(5)
+        };
+        let plain = rate_up(5).applied(open(PppRow::default())).expect("it is open");
+        assert!(!line_up(half).is_in(&plain));
+        let limited = line_up(half).applied(plain.clone()).expect("it is open");
+        assert_eq!(
+            LineRate::of(&rate_up(6).applied(limited.clone()).expect("it is open"))[0],
+            half
+        );
+
+        let mut removal = line_up(LineRate::default());
+        removal.omit_needless([&plain, &limited].into_iter());
+        assert_eq!(removal.applied(limited).as_ref(), Some(&plain));
+        removal.omit_needless([&plain].into_iter());
+        assert_eq!(removal, rate_up(5));
     }
 
     fn rate_up(rate: u64) -> Change {

@@ -85,11 +85,10 @@ pub fn service_row(service: &Service) -> Option<ServiceRow> {
     })
 }
 
-/// What a row says that the session is held to.
+/// What a row says that the session is held to, except [`crate::line_rate::LineRate::of`].
 pub fn service(row: Option<&ServiceRow>) -> Service {
     row.map_or_else(Service::default, |row| Service {
         policy: row.policy.clone(),
-        policy_down: String::new(),
         rate_up: row.rate_up,
         rate_down: row.rate_down,
         burst_up: row.burst_up,
@@ -97,6 +96,7 @@ pub fn service(row: Option<&ServiceRow>) -> Service {
         filters: row.filters.clone(),
         rules: row.rules.clone(),
         mtu: u16::try_from(row.mtu).unwrap_or(u16::MAX),
+        ..Service::default()
     })
 }
 

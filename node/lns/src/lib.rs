@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 pub mod acceptor;
-mod access_line;
+pub mod access_line;
 pub mod admission;
 pub mod change;
 pub mod early_frames;
@@ -23,6 +23,7 @@ pub mod inherited;
 pub mod ipsec;
 pub mod ipv6;
 pub mod kind;
+pub mod line_rate;
 pub mod mppe;
 pub mod names;
 pub mod onward;

@@ -130,6 +130,10 @@ pub struct Service {
     pub burst_up: u32,
     /// Octets; 0: as the rate implies.
     pub burst_down: u32,
+    /// The further limit by the speed of the line, upstream.
+    pub line_up: crate::line_rate::LineRate,
+    /// The same downstream.
+    pub line_down: crate::line_rate::LineRate,
     /// Names of filters of the configuration, in the order in which they apply.
     pub filters: Vec<String>,
     /// Rules of the subscriber's own, as a filter's are written ([`holdfast_dataplane::filter`]); they come after the filters.

@@ -123,6 +123,11 @@ impl<C, A> Proposals<C, A> {
         self.in_flight.iter().take(if due { usize::MAX } else { 0 })
     }
 
+    /// All unanswered changes, in order.
+    pub fn changes(&self) -> impl DoubleEndedIterator<Item = &C> {
+        self.in_flight.iter().map(|in_flight| &in_flight.change)
+    }
+
     /// How many changes the table has not answered.
     pub fn len(&self) -> usize {
         self.in_flight.len()

@@ -26,6 +26,7 @@ use super::entropy::Entropy;
 use super::inherited::Inherited;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Delegation, Services};
+use super::line_rate::LineRate;
 use super::mppe::{self, Complaints};
 use super::pace::Pace;
 use super::reason::{self, End};
@@ -658,6 +659,8 @@ impl Session {
                 self.write_mppe(&mut ppp, row.ppp.as_ref());
                 row.ppp = Some(ppp);
                 if let Some(grant) = &mut self.grant {
+                    let service = &grant.profile.service;
+                    LineRate::store(&mut row, [service.line_up, service.line_down]);
                     replaces = grant.replaces;
                     // With the first protocol that opens: the next one finds them in the row.
                     inherits = std::mem::take(&mut grant.inherits);

@@ -318,6 +318,7 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
         &granted::service(current),
         &shared.engine.subscribers.policies.load(),
     )?;
+    change.omit_needless(found.iter().map(|(_, row)| &**row));
     have_done(shared, &found, &change, end).await
 }
 

@@ -9,18 +9,16 @@ use holdfast_protocol::SessionIds;
 use crate::aaa::prefixes::{Pair, of_row};
 use crate::accounting::Checkpoint;
 use crate::actors::context::Shared;
-use crate::api::SessionInfo;
+use crate::api::{LineLimit, SessionInfo};
 use crate::config;
+use crate::dataplane::rate::{Limit, Medium};
 use crate::lns::kind::{Leg, SessionKind};
-use crate::lns::{granted, mppe, rows};
+use crate::lns::line_rate::LineRate;
+use crate::lns::{access_line, granted, mppe, rows};
 use crate::names;
 use crate::support::LineIds;
 use crate::table::forwarding;
 use crate::watchers::path_mtu;
-
-/// Actual Data Rate Upstream and Downstream (RFC 5515 §5.3 and §5.4).
-const LINE_RATE_UP: u32 = 129;
-const LINE_RATE_DOWN: u32 = 130;
 
 /// Of a session that is there. `now`: table time and elapsed time of the table, in milliseconds.
 pub fn tell(
@@ -43,6 +41,13 @@ pub fn tell(
         .map(config_method);
     let service = granted::service(ppp.and_then(|ppp| ppp.service.as_ref()));
     let line = LineIds::of(row);
+    let (speeds, actual) = (access_line::speeds(row), access_line::actual_rates(row));
+    let ([line_up, line_down], limits) = (LineRate::of(row), forwarding::limits(row));
+    let ip_rate = |limit: Option<Limit>, fixed| {
+        limit
+            .filter(|_| ppp.is_some())
+            .map_or(fixed, |limit| limit.ip_rate())
+    };
     let dns_servers = rows::name_servers(row).into_iter().filter(|server| match server {
         IpAddr::V4(_) => rows::has_open(row, Ncp::Ipcp),
         IpAddr::V6(_) => ipv6,
@@ -50,14 +55,16 @@ pub fn tell(
     SessionInfo {
         circuit_id: names::text(line.circuit_id),
         remote_id: names::text(line.remote_id),
-        line_down_bits_per_second: line_rate(row, LINE_RATE_DOWN),
-        line_up_bits_per_second: line_rate(row, LINE_RATE_UP),
+        line_down_bits_per_second: actual.tx,
+        line_up_bits_per_second: actual.rx,
         dns_servers: dns_servers.map(|server| server.to_string()).collect(),
         site: SessionKind::of(row).site_name().to_owned(),
         diagnosis: None,
         policy: service.policy,
-        rate_up_bits_per_second: service.rate_up,
-        rate_down_bits_per_second: service.rate_down,
+        rate_up_bits_per_second: ip_rate(limits.up, service.rate_up),
+        rate_down_bits_per_second: ip_rate(limits.down, service.rate_down),
+        line_limit_up: line_limit(row, line_up, speeds.rx, service.rate_up),
+        line_limit_down: line_limit(row, line_down, speeds.tx, service.rate_down),
         filters: service.filters,
         filter_rules: service.rules,
         tunnel_id: tunnel.get(),
@@ -99,11 +106,20 @@ pub fn tell(
     }
 }
 
-/// In bit/s; 0 if the LAC did not send it.
-fn line_rate(row: &SessionRow, number: u32) -> u64 {
-    let attribute = row.line.iter().find(|attribute| attribute.number == number);
-    let value = attribute.and_then(|attribute| attribute.value.first_chunk());
-    value.map_or(0, |value| u64::from_be_bytes(*value))
+fn line_limit(row: &SessionRow, terms: LineRate, speed: u64, fixed: u64) -> Option<LineLimit> {
+    let line = terms.line(row, speed);
+    let line_type = line.map_or("", |line| match line.medium {
+        Medium::Ethernet => "ethernet",
+        Medium::Ptm => "ptm",
+        Medium::Atm => "atm",
+    });
+    (terms.is_set() && row.is_open()).then(|| LineLimit {
+        percent: terms.percent,
+        speed_bits_per_second: speed,
+        line_type: line_type.to_owned(),
+        overhead_bytes: line.map_or(0, |line| line.overhead),
+        fixed_bits_per_second: fixed,
+    })
 }
 
 const fn config_method(method: holdfast_ppp::AuthMethod) -> config::AuthMethod {

@@ -2,7 +2,7 @@
 
 use super::human::{self, bit_rate};
 use super::story::{drops, findings, quality};
-use crate::api::{Diagnosis, ReportedKind, SessionInfo};
+use crate::api::{Diagnosis, LineLimit, ReportedKind, SessionInfo};
 
 type Lines = Vec<(&'static str, String)>;
 
@@ -100,6 +100,7 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
             "rate limit",
             both([info.rate_down_bits_per_second, info.rate_up_bits_per_second].map(limit)),
         ),
+        ("line limit", line_limits(info)),
         (
             "current rate",
             now.map_or_else(String::new, |(down, up)| both([down, up].map(bit_rate))),
@@ -124,6 +125,25 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
     lines.extend(diagnosis.dropped.iter().map(|count| ("", drops::text(count))));
     lines.extend(findings::missing_nodes(diagnosis).map(|missing| ("", missing.text)));
     lines
+}
+
+/// Such as `95 % of 80 Mbit/s down (ptm, 34 bytes of overhead)`.
+fn line_limits(info: &SessionInfo) -> String {
+    let text = |(limit, direction): (&Option<LineLimit>, &str)| {
+        let limit = limit.as_ref()?;
+        Some(match limit.speed_bits_per_second {
+            0 => format!("{} % of an unknown speed {direction}", limit.percent),
+            speed => format!(
+                "{} % of {} {direction} ({}, {} bytes of overhead)",
+                limit.percent,
+                bit_rate(speed),
+                limit.line_type,
+                limit.overhead_bytes
+            ),
+        })
+    };
+    let both = [(&info.line_limit_down, "down"), (&info.line_limit_up, "up")];
+    both.into_iter().filter_map(text).collect::<Vec<_>>().join(", ")
 }
 
 fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {

@@ -21,6 +21,7 @@ mod load_generator {
     mod packet;
     pub use packet::split as split_frame;
 }
+mod line_rate;
 mod login;
 mod mistakes;
 mod mppe;

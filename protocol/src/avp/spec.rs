@@ -104,6 +104,7 @@ const TABLE: &[Spec] = &[
     row(RX_CONNECT_SPEED, 0, 'y', Exactly(4)),
     row(SEQUENCING_REQUIRED, 1, 'n', Exactly(0)),
     row(PPP_DISCONNECT_CAUSE, 0, 'y', AtLeast(5)),
+    row(CONNECT_SPEED_UPDATE_ENABLE, 0, 'y', AtLeast(0)),
 ];
 
 /// What version 3 adds or changes (RFC 3931 §5.4). `mandatory` is not used.

@@ -98,6 +98,13 @@ pub enum ExtendedEvent {
         /// Our session id.
         local: SessionId,
     },
+    /// LNS: the LAC has reported new speeds for a connected call (RFC 5515 §4.1).
+    SpeedsChanged {
+        /// Our session id.
+        local: SessionId,
+        /// They replace those of the ICCN.
+        speeds: super::Speeds,
+    },
 }
 
 /// Why a tunnel ended.

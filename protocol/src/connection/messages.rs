@@ -9,9 +9,9 @@ use super::no_secret;
 use super::settings::Peer;
 use super::state::{Input, State};
 use super::{Connection, Event};
-use crate::avp::{Fault, Reaction, ResultCode};
+use crate::avp::{Fault, Reaction, ResultCode, message_type};
 use crate::challenge::{Response, verify};
-use crate::iana::{MessageType, error_code, stop_result};
+use crate::iana::{CSUN, MessageType, error_code, stop_result};
 use crate::ids::SessionId;
 use crate::message::{Message, Scccn, Sccrp};
 
@@ -24,6 +24,7 @@ impl Connection {
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {}
         }
         match self.v3 {
+            _ if matches!(message_type(body), Ok((CSUN, _))) => self.on_csun(body),
             Some(_) => self.deliver_v3(now, body),
             None => self.handle_decoded(now, session, Message::decode(body, &self.settings.context())),
         }

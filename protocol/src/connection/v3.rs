@@ -31,7 +31,7 @@ pub(super) struct V3 {
     pub(super) control: Control,
     secrets: Secrets,
     /// The key for hidden AVPs, from the secret that has signed the last message.
-    hiding: Option<Secret>,
+    pub(super) hiding: Option<Secret>,
     pub(super) wires: Wires,
 }
 

@@ -86,6 +86,40 @@ fn a_dialling_side_follows_the_format_of_the_icrp() {
 }
 
 #[test]
+fn a_speed_update_has_64_bits_in_both_directions() {
+    let mut peer = Peer::called(&[]);
+    peer.say(12, &ids(OUR_SESSION, &[]));
+    peer.events.clear();
+    let speeds = holdfast_protocol::Speeds { tx: 1 << 33, rx: 7 };
+    let value = |id: u32| {
+        [
+            &id.to_be_bytes()[..],
+            &speeds.tx.to_be_bytes(),
+            &speeds.rx.to_be_bytes(),
+        ]
+        .concat()
+    };
+    let of_another_tunnel = OUR_SESSION + (1 << 16);
+    peer.say(28, &[of_another_tunnel, OUR_SESSION].map(|id| avp(97, value(id))));
+    assert_eq!(
+        peer.events,
+        [ExtendedEvent::SpeedsChanged {
+            local: SESSION,
+            speeds
+        }]
+    );
+
+    peer.connection
+        .report_speeds(SESSION, speeds)
+        .expect("it is connected");
+    let sent = peer.take().remove(0);
+    assert_eq!(
+        (sent.kind(), sent.get(0, 97)),
+        (28, Some(&value(THEIR_SESSION)[..]))
+    );
+}
+
+#[test]
 fn v_08_v_51_speeds_come_in_either_form() {
     let wide = avp_with(0, 0, 74, 5_000_u64.to_be_bytes());
     for (given, speed) in [

@@ -9,6 +9,7 @@ mod load;
 mod neighbours;
 mod outgoing;
 mod setup;
+mod speeds;
 mod world;
 
 use std::time::Duration;

@@ -110,7 +110,7 @@ impl<'c> Draft<'c> {
             burst_down: down_limit.burst,
             filters,
             rules,
-            mtu: 0,
+            ..Service::default()
         };
         Wanted {
             service,

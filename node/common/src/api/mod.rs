@@ -32,8 +32,8 @@ pub use quality::{EchoQuirk, LacInfo, LineQuality, Measurement, SeriesReport, Su
 pub use server::{Backend, serve};
 pub use site::SiteInfo;
 pub use types::{
-    ApiError, Envelope, ErrorCode, FastPathStatus, Fault, IpsecStatus, Page, PoolStatus, PrefixPoolStatus,
-    RadiusStatus, ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus, StateCount,
-    StatusReport, TableStatus, Target, TunStatus, TunnelInfo, TunnelIpsec, VERSION,
+    ApiError, Envelope, ErrorCode, FastPathStatus, Fault, IpsecStatus, LineLimit, Page, PoolStatus,
+    PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus,
+    StateCount, StatusReport, TableStatus, Target, TunStatus, TunnelInfo, TunnelIpsec, VERSION,
 };
 pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, WhyReport};

@@ -89,6 +89,22 @@ pub struct PseudowireInfo {
     pub circuit_active: bool,
 }
 
+/// How one direction's rate limit follows the speed of the line.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct LineLimit {
+    /// The percentage of the line's speed that the policy allows.
+    pub percent: u8,
+    /// The line's speed in bit/s; 0 if the LAC has not reported it, and only the fixed rate limit applies.
+    pub speed_bits_per_second: u64,
+    /// `ethernet`, `ptm` or `atm`; empty if the speed is not known.
+    pub line_type: String,
+    /// Bytes that the line adds to each IP packet.
+    pub overhead_bytes: u8,
+    /// The rate limit from the policy or from RADIUS, in bit/s; 0 means unlimited.
+    pub fixed_bits_per_second: u64,
+}
+
 /// An L2TP session, as listed by `holdfast sessions`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
@@ -131,6 +147,12 @@ pub struct SessionInfo {
     pub rate_up_bits_per_second: u64,
     /// Rate limit for traffic to the subscriber (downstream), in bit/s; 0 means unlimited.
     pub rate_down_bits_per_second: u64,
+    /// Present if the upstream rate limit follows the line. `rate_up_bits_per_second` is then the result for full-size packets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub line_limit_up: Option<LineLimit>,
+    /// The same downstream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub line_limit_down: Option<LineLimit>,
     /// Names of the session's filters, in order of evaluation.
     pub filters: Vec<String>,
     /// Per-session filter rules received from RADIUS.

@@ -16,7 +16,7 @@ use super::cluster::{ClusterOrder, ClusterStatus};
 use super::holder::HolderReport;
 use super::pseudowire::EthernetInfo;
 use super::quality::{LacInfo, SeriesReport, Subject};
-pub use super::sessions::{PseudowireInfo, ReportedKind, SessionInfo, TunnelInfo, TunnelIpsec};
+pub use super::sessions::{LineLimit, PseudowireInfo, ReportedKind, SessionInfo, TunnelInfo, TunnelIpsec};
 use super::site::SiteInfo;
 pub use super::status::{
     FastPathStatus, IpsecStatus, PoolStatus, PrefixPoolStatus, RadiusStatus, ShardStatus, StateCount,

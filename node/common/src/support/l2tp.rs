@@ -56,8 +56,11 @@ impl Call {
             } else if is_ietf && number == attribute::MESSAGE_TYPE {
                 let wire = value.try_into().map(u16::from_be_bytes).ok();
                 let kind = wire.and_then(MessageType::from_wire);
-                name = (wire != Some(v3::ACK))
-                    .then(|| kind.map_or("unknown message type".to_owned(), |kind| kind.to_string()));
+                name = match wire {
+                    Some(v3::ACK) => None,
+                    Some(holdfast_protocol::iana::CSUN) => Some("CSUN".to_owned()),
+                    _ => Some(kind.map_or("unknown message type".to_owned(), |kind| kind.to_string())),
+                };
             } else if is_ietf {
                 match number {
                     attribute::CALLING_NUMBER => call.calling_number = value.to_vec(),
@@ -111,6 +114,22 @@ fn avp(number: u16, value: &[u8]) -> Option<String> {
         attribute::ASSIGNED_TUNNEL_ID => format!("tunnel {}", words.first()?),
         attribute::ASSIGNED_SESSION_ID => format!("session {}", words.first()?),
         attribute::PROXY_AUTHEN_NAME => format!("user {}", shown(value)),
+        attribute::CONNECT_SPEED_UPDATE => {
+            // The speeds have 32 bits in version 2, and 64 in version 3.
+            let speeds = words.get(2..).filter(|speeds| matches!(speeds.len(), 4 | 8))?;
+            let (down, up) = speeds.split_at(speeds.len() / 2);
+            let number = |words: &[u16]| {
+                words
+                    .iter()
+                    .fold(0, |number, word| number << 16 | u64::from(*word))
+            };
+            format!(
+                "session {} has {} bit/s down and {} up",
+                words[1],
+                number(down),
+                number(up)
+            )
+        }
         v3::attribute::ASSIGNED_CONNECTION_ID => {
             format!("L2TPv3 connection {}", u32::from_be_bytes(value.try_into().ok()?))
         }

@@ -135,6 +135,7 @@ password_file = "bob"
 name = "fibre"
 rate_up = "10M"
 rate_down = "10M"
+line_percent_down = 90
 [[filter]]
 name = "no-mail"
 rules = []

@@ -52,10 +52,11 @@ pub struct FlowEntry {
     pub session: u32,
     /// See [`IPV6`] and those after it.
     pub traits: u8,
+    /// The `shift` of the [`Tariff`] in the lower six bits. Above them, in L2TPv3, how many words of [`Extras`] follow the
+    /// Session ID in this direction.
+    pub shift_and_words: u8,
     /// See [`Tariff`].
-    pub shift: u8,
-    /// In L2TPv3: how many words of [`Extras`] follow the Session ID in this direction.
-    pub words: u16,
+    pub overhead: [u8; 2],
     /// Written by the fast path alone: packets and octets.
     pub counted: [u64; 2],
     /// See [`crate::counters::FastSlot::until`].
@@ -90,7 +91,7 @@ pub struct Ways {
     pub both: [FlowEntry; 2],
     /// With [`OUTER6`] alone.
     pub ends: Option<Ends6>,
-    /// Only if a direction has `words`.
+    /// Only if a direction has words.
     pub extras: Option<Extras>,
     /// The local ID of the session's tunnel.
     pub tunnel: u16,
@@ -134,9 +135,9 @@ impl Ways {
                 (up, key((tunnel.id, session.id)), words[0]),
                 (down, theirs, words[1]),
             ];
-            let both = both.map(|(entry, ids, words): (FlowEntry, u32, u16)| FlowEntry {
+            let both = both.map(|(entry, ids, words): (FlowEntry, u32, u8)| FlowEntry {
                 ids: ids.to_be_bytes(),
-                words,
+                shift_and_words: entry.shift_and_words | words << 6,
                 traits: entry.traits | version,
                 ..entry
             });
@@ -189,20 +190,26 @@ impl Ways {
 /// `None`: it is a rate that the fast path cannot reckon with.
 fn held_to(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
     let Some(limit) = limit else { return Some(entry) };
-    let Tariff { price, shift, burst } = limit.tariff()?;
-    Some(FlowEntry {
+    let Tariff {
         price,
         shift,
+        burst,
+        overhead,
+    } = limit.tariff()?;
+    Some(FlowEntry {
+        price,
+        shift_and_words: shift,
+        overhead,
         burst,
         ..entry
     })
 }
 
 /// The cookie, and a sublayer without a number. A packet whose sublayer has any bit set takes the slow path.
-fn extra_words(format: Format) -> (u16, [u8; 12]) {
+fn extra_words(format: Format) -> (u8, [u8; 12]) {
     let (cookie, mut bytes) = (format.cookie.as_bytes(), [0; 12]);
     bytes[..cookie.len()].copy_from_slice(cookie);
-    (cookie.len() as u16 / 4 + u16::from(format.sublayer), bytes)
+    (cookie.len() as u8 / 4 + u8::from(format.sublayer), bytes)
 }
 
 fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ends6>)> {

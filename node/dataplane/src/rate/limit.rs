@@ -7,6 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 
 use super::flow::Priority;
+use super::line::{Line, Overhead};
 
 /// The highest rate there is, bit/s; above it nothing is limited.
 pub const RATE_MAX: u64 = 400_000_000_000;
@@ -32,6 +33,8 @@ const FOR_SMALL: u64 = 8;
 const PRIORITY_SHARE: u64 = 4;
 /// The burst of those packets, at their share of the rate. Voice has twice as much, so other small packets cannot crowd it out.
 const PRIORITY_BURST: Duration = Duration::from_millis(20);
+/// The size of a full IP packet over PPPoE.
+const FULL_PACKET: usize = 1_492;
 
 /// One direction of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +43,7 @@ pub struct Limit {
     rate: u64,
     /// How far the virtual clock may be ahead, in steps.
     burst: u64,
+    overhead: Overhead,
 }
 
 /// A limit as the fast path reckons with it, which has neither floating point nor wide products.
@@ -51,6 +55,8 @@ pub struct Tariff {
     pub shift: u8,
     /// The burst in units of 65,536 steps, some microseconds.
     pub burst: u32,
+    /// `overhead` and `weight` of `struct way`.
+    pub overhead: [u8; 2],
 }
 
 /// Both directions; absent: unlimited.
@@ -91,6 +97,17 @@ impl Limit {
         Self::with_default(rate, burst, BURST)
     }
 
+    /// The same for a session that must also stay within its line, if there is one.
+    pub fn on_line(rate: u64, burst: u32, line: Option<Line>) -> Option<Self> {
+        let (rate, overhead) = line.map_or((rate, Overhead::default()), |line| line.with_fixed(rate));
+        Self::new(rate, burst).map(|limit| Self { overhead, ..limit })
+    }
+
+    /// The rate of full-size IP packets, in bit/s.
+    pub fn ip_rate(&self) -> u64 {
+        self.rate * FULL_PACKET as u64 / self.overhead.charged(FULL_PACKET) as u64
+    }
+
     fn with_default(rate: u64, burst: u32, default: Duration) -> Option<Self> {
         if rate == 0 || rate > RATE_MAX {
             return None;
@@ -106,6 +123,7 @@ impl Limit {
         Some(Self {
             rate,
             burst: burst.max(steps(BURST_TIME_MIN)),
+            overhead: Overhead::default(),
         })
     }
 
@@ -130,12 +148,23 @@ impl Limit {
             price: (exact >> excess) as u32,
             shift: SHIFT_MAX.checked_sub(excess)? as u8,
             burst: u32::try_from(self.burst >> BURST_SHIFT).ok()?,
+            overhead: [self.overhead.bytes, self.overhead.weight],
         })
     }
 
-    /// Of a large packet's parts 100,000 octets at the most: the product has 54 bits.
-    fn cost(&self, octets: usize) -> u64 {
-        (octets as u64 * 8 * STEPS_A_SECOND / self.rate).max(1)
+    /// The rate and the overhead in one word, which is never 0.
+    fn packed(&self) -> u64 {
+        self.rate << 16 | u64::from(u16::from_be_bytes([self.overhead.bytes, self.overhead.weight]))
+    }
+
+    /// The cost of one packet, in steps.
+    fn cost(&self, bytes: usize) -> u64 {
+        self.cost_of_charged(self.overhead.charged(bytes))
+    }
+
+    /// The product overflows only beyond 100 MB.
+    fn cost_of_charged(&self, bytes: usize) -> u64 {
+        (bytes as u64 * 8 * STEPS_A_SECOND / self.rate).max(1)
     }
 }
 
@@ -148,7 +177,7 @@ pub struct Bucket {
     elsewhere: ArcSwapOption<&'static AtomicU64>,
     /// The same as `until`, for the packets that bypass the queue.
     priority_until: AtomicU64,
-    /// Of the limit; 0: none.
+    /// [`Limit::packed`]; 0: no limit.
     rate: AtomicU64,
     burst: AtomicU64,
 }
@@ -172,7 +201,7 @@ impl Buckets {
 
 impl Bucket {
     fn set(&self, limit: Option<Limit>) {
-        let (rate, burst) = limit.map_or((0, 0), |limit| (limit.rate, limit.burst));
+        let (rate, burst) = limit.map_or((0, 0), |limit| (limit.packed(), limit.burst));
         let before = (self.rate.swap(rate, Relaxed), self.burst.swap(burst, Relaxed));
         // Each shard sets the same ones.
         if before != (rate, burst) {
@@ -204,9 +233,14 @@ impl Bucket {
 
     /// As last set. While it is being set the burst may be that of the other one, for a packet or two.
     pub fn limit(&self) -> Option<Limit> {
-        let rate = self.rate.load(Relaxed);
-        let burst = self.burst.load(Relaxed);
-        (rate > 0).then_some(Limit { rate, burst })
+        let (packed, burst) = (self.rate.load(Relaxed), self.burst.load(Relaxed));
+        let [.., bytes, weight] = packed.to_be_bytes();
+        let (rate, overhead) = (packed >> 16, Overhead { bytes, weight });
+        (rate > 0).then_some(Limit {
+            rate,
+            burst,
+            overhead,
+        })
     }
 
     /// Charges a packet if the limit lets it pass at `now`, since boot.
@@ -242,9 +276,17 @@ impl Bucket {
         passes
     }
 
-    /// Lets packets of so many octets in all pass, if the burst has room for them whole.
-    pub fn take_all(&self, limit: &Limit, now: Duration, octets: usize) -> bool {
-        let (now, cost) = (steps(now), limit.cost(octets));
+    /// Charges `bytes` in packets of `largest` and a rest, if the burst has room for all of them.
+    pub fn take_all(&self, limit: &Limit, now: Duration, bytes: usize, largest: usize) -> bool {
+        let charged = |bytes| {
+            if bytes == 0 {
+                0
+            } else {
+                limit.overhead.charged(bytes)
+            }
+        };
+        let cost = limit.cost_of_charged(bytes / largest * charged(largest) + charged(bytes % largest));
+        let now = steps(now);
         self.until()
             .fetch_update(Relaxed, Relaxed, |until| {
                 let after = until.max(now) + cost;
@@ -356,11 +398,14 @@ mod tests {
     fn a_large_packet_passes_whole_or_packet_by_packet() {
         let limit = Limit::new(8_000_000, 80_000).expect("a rate");
         let (bucket, now) = (Bucket::default(), Duration::from_secs(1));
-        assert!(bucket.take_all(&limit, now, 50_000));
-        assert!(!bucket.take_all(&limit, now, 50_000), "nothing of it is taken");
-        assert!(bucket.take_all(&limit, now, 30_000));
-        assert!(!bucket.take_all(&limit, now, 1));
-        assert!(bucket.take_all(&limit, now + limit.time_of(1_000), 1_000));
+        assert!(bucket.take_all(&limit, now, 50_000, 1_000));
+        assert!(
+            !bucket.take_all(&limit, now, 50_000, 1_000),
+            "nothing of it is taken"
+        );
+        assert!(bucket.take_all(&limit, now, 30_000, 1_000));
+        assert!(!bucket.take_all(&limit, now, 1, 1_000));
+        assert!(bucket.take_all(&limit, now + limit.time_of(1_000), 1_000, 1_000));
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod arena;
 mod codel;
 mod flow;
 mod limit;
+mod line;
 mod queue;
 mod shaper;
 #[cfg(test)]
@@ -16,5 +17,6 @@ mod tests;
 pub use arena::SLOT_BYTES;
 pub use flow::Priority;
 pub use limit::{Bucket, Buckets, Limit, Limits, RATE_MAX, Tariff};
+pub use line::{Line, Medium, OVERHEAD_MAX};
 pub use queue::Popped;
 pub use shaper::{Offered, Rate, SessionIds, Shaper};

@@ -115,9 +115,16 @@ impl Shaper {
         self.index.contains_key(&key(ids))
     }
 
-    /// Charges several packets of `bytes` in all if they can all pass at once. Otherwise they must be offered one by one.
-    pub fn passes(&self, ids: SessionIds, bytes: usize, now: Duration, (limit, bucket): Rate<'_>) -> bool {
-        !self.has_waiting(ids) && bucket.take_all(&limit, now, bytes)
+    /// Charges several packets if they can all pass at once, as [`Bucket::take_all`] does. Otherwise they must be offered one by one.
+    pub fn passes(
+        &self,
+        ids: SessionIds,
+        bytes: usize,
+        largest: usize,
+        now: Duration,
+        (limit, bucket): Rate<'_>,
+    ) -> bool {
+        !self.has_waiting(ids) && bucket.take_all(&limit, now, bytes, largest)
     }
 
     /// When the next session may send again.

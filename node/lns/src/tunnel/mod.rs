@@ -24,7 +24,7 @@ use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::v3::iana::ACK;
 use holdfast_protocol::{
-    CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Settings, TunnelId,
+    CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Settings, Speeds, TunnelId,
 };
 
 use super::entropy::Entropy;
@@ -39,6 +39,7 @@ mod dialled;
 mod outgoing;
 mod pseudowires;
 mod refused;
+mod speeds;
 #[cfg(test)]
 mod tests;
 mod under_way;
@@ -51,6 +52,7 @@ pub use outgoing::NumberPolicy;
 use pseudowires::Pseudowires;
 pub use pseudowires::V3Settings;
 use refused::Interruption;
+pub use speeds::StoredRows;
 use under_way::UnderWay;
 pub use vocabulary::{CallRefusal, Command, Occurrence, RefusedSession, SessionRequest};
 
@@ -141,6 +143,9 @@ pub struct Tunnel {
     dialling: Option<Dialling>,
     numbers: Option<Box<dyn NumberPolicy>>,
     circuits: Option<Box<dyn CircuitPolicy>>,
+    stored_rows: Option<Box<dyn StoredRows>>,
+    /// The speeds that the LAC has updated since the sessions' cores were started.
+    speeds: BTreeMap<SessionId, Speeds>,
     /// The latest session of each `[[pseudowire]]`.
     circuit_names: BTreeMap<String, SessionId>,
     /// The sessions that belong to a `[[site]]`, with its name.
@@ -207,6 +212,8 @@ impl Tunnel {
             dialling,
             numbers: None,
             circuits: None,
+            stored_rows: None,
+            speeds: BTreeMap::new(),
             circuit_names: BTreeMap::new(),
             site_calls: BTreeMap::new(),
             idle_until: None,
@@ -512,6 +519,7 @@ impl Tunnel {
                     self.on_outgoing_call_connected(now, local, peer, &occn)
                 }
                 ExtendedEvent::CircuitStatus { local } => self.on_circuit_status(local),
+                ExtendedEvent::SpeedsChanged { local, speeds } => self.on_speeds_changed(local, speeds),
                 ExtendedEvent::DigestRefused(error) => self.count(Occurrence::DigestRefused(error)),
                 ExtendedEvent::PseudowireRefused(result) => {
                     self.count(Occurrence::CallReceived);
@@ -568,6 +576,7 @@ impl Tunnel {
         }
         self.waiting.clear();
         self.site_calls.clear();
+        self.speeds.clear();
         self.circuit_names.clear();
         self.beginning_anew.clear();
         self.ending.clear();
@@ -607,6 +616,7 @@ impl Tunnel {
         self.ending.remove(&session);
         self.refusals.remove(&session);
         self.site_calls.remove(&session);
+        self.speeds.remove(&session);
         self.forget_circuit(session);
         if self.sessions.remove(&session) {
             self.resting.insert(session, now.monotonic + SESSION_ID_REST);

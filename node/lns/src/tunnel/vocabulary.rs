@@ -108,6 +108,8 @@ pub enum Occurrence {
     CallHeld,
     /// A call ended before its ICCN.
     CallAbandoned,
+    /// The LAC has reported new speeds for a call.
+    SpeedUpdate,
     /// A message was at fault; what the RFC asks for has been done.
     Fault,
 }

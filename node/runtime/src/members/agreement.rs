@@ -15,7 +15,8 @@ use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use ring::digest::{Context, SHA256};
 
 use crate::config::{
-    Config, DefaultPools, LacConfig, LoginConfig, Mppe, PoolConfig, UserConfig, UserPrefixes, Version,
+    Config, DefaultPools, LacConfig, LoginConfig, Mppe, PolicyConfig, PoolConfig, UserConfig, UserPrefixes,
+    Version,
 };
 use crate::peers::{Hello, Past};
 
@@ -128,7 +129,7 @@ impl Agreement {
             subscribers.add(&format!("{:?}", (&pool.name, pool.default, &pool.next)));
         }
         for policy in &config.policies {
-            subscribers.add(&format!("{policy:?}"));
+            subscribers.add(&policy_text(policy));
         }
         for filter in &config.filters {
             subscribers.add(&format!("{filter:?}"));
@@ -180,6 +181,15 @@ fn pool_text(pool: &PoolConfig) -> String {
     match ipv6.is_empty() {
         true => ipv4,
         false => format!("{ipv4} {ipv6:?}"),
+    }
+}
+
+/// The keys about the line count only where they are set, so that a node of a version without them agrees.
+fn policy_text(policy: &PolicyConfig) -> String {
+    let text = format!("{policy:?}");
+    match text.rsplit_once(", line_percent_up: ") {
+        Some((earlier_keys, _)) if !policy.follows_line() => format!("{earlier_keys} }}"),
+        _ => text,
     }
 }
 
@@ -667,6 +677,19 @@ mod tests {
         );
         let said_before = said_before.replace(&format!(", pools: {:?}", DefaultPools::default()), "");
         assert_eq!(lac_text(&plain.lacs[0]), said_before);
+    }
+
+    #[test]
+    fn a_policy_without_line_rates_has_the_digest_of_earlier_releases() {
+        let text = |more: &str| {
+            let config =
+                crate::config::least::with(&format!("[[policy]]\nname = 'p'\nrate_up = '1k'\n{more}"));
+            policy_text(&config.policies[0])
+        };
+        let earlier = "PolicyConfig { name: \"p\", rate_up: 1000, rate_down: 0, burst_up: 0, burst_down: 0, filters: [], \
+                       session_timeout: 0ns, idle_timeout: 0ns }";
+        assert_eq!(text(""), earlier);
+        assert_ne!(text("line_percent_up = 90"), text("line_percent_up = 91"));
     }
 
     #[test]

@@ -35,23 +35,19 @@ use crate::dataplane::{Encapsulation, Magics, SessionEntry, SessionShared, Table
 use crate::lns::admission::Admission;
 use crate::lns::kind::SessionKind;
 use crate::lns::repeats::PeerKey;
-use crate::lns::{ipv6, mppe, reason, rows, v3};
+use crate::lns::{ipv6, line_rate, mppe, reason, rows, v3};
 use crate::metrics::{Counter, Metrics};
 use crate::names;
 use crate::support::CallTerms;
 
-/// The rates of a session; most have none.
-fn limits(row: &SessionRow) -> Limits {
-    let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
-        return Limits::default();
-    };
-    let (up, down) = (
-        (service.rate_up, service.burst_up),
-        (service.rate_down, service.burst_down),
-    );
-    match SessionKind::of(row) {
-        SessionKind::Ethernet => Limits::policed(up, down),
-        _ => Limits::new(up, down),
+/// The rate limits of a session.
+pub fn limits(row: &SessionRow) -> Limits {
+    match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
+        Some(service) if row.is_ethernet() => Limits::policed(
+            (service.rate_up, service.burst_up),
+            (service.rate_down, service.burst_down),
+        ),
+        _ => line_rate::limits(row),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Diagnoses the problems of a session that is online or connecting. This module does no I/O.
 
 use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
-use crate::api::{Diagnosis, DropCount, ReportedKind, SessionInfo, TunnelIpsec};
+use crate::api::{Diagnosis, DropCount, LineLimit, ReportedKind, SessionInfo, TunnelIpsec};
 use crate::service::human;
 use crate::service::human::bit_rate;
 
@@ -211,19 +211,47 @@ fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     let down = (session.rate_down_bits_per_second, session.tx_rate_bits_per_second);
     let up = (session.rate_up_bits_per_second, session.rx_rate_bits_per_second);
     let directions = [
-        ("downstream", down, diagnosis.is_shaped || has_drops("rate_down")),
-        ("upstream", up, has_drops("rate_up")),
+        (
+            "downstream",
+            down,
+            &session.line_limit_down,
+            diagnosis.is_shaped || has_drops("rate_down"),
+        ),
+        ("upstream", up, &session.line_limit_up, has_drops("rate_up")),
     ];
-    let finding = |(direction, (limit, now), is_held): (&str, (u64, Option<u64>), bool)| {
+    let mut findings = Vec::new();
+    for (direction, (limit, now), line, is_held) in directions {
         let is_near =
             now.is_some_and(|now| now.saturating_mul(100) >= limit.saturating_mul(AT_LIMIT_PERCENT));
-        let text = format!(
-            "The session has reached its {direction} rate limit of {}.",
-            bit_rate(limit)
-        );
-        (limit > 0 && (is_held || is_near)).then(|| Finding::fault(text, RATE_LIMIT, AT_RATE_LIMIT))
-    };
-    directions.into_iter().filter_map(finding).collect()
+        if limit > 0 && (is_held || is_near) {
+            findings.push(limit_reached(direction, limit, line.as_ref()));
+        }
+        if line.as_ref().is_some_and(|line| line.speed_bits_per_second == 0) {
+            findings.push(Finding::caveat(format!(
+                "The LAC has not reported the line's {direction} speed, so the rate limit cannot follow it."
+            )));
+        }
+    }
+    findings
+}
+
+fn limit_reached(direction: &str, limit: u64, line: Option<&LineLimit>) -> Finding {
+    let text = format!(
+        "The session has reached its {direction} rate limit of {}",
+        bit_rate(limit)
+    );
+    match line.filter(|line| line.speed_bits_per_second > 0 && line.fixed_bits_per_second != limit) {
+        Some(line) => Finding::fault(
+            format!(
+                "{text}, which is {} % of the line's speed of {}, less the overhead.",
+                line.percent,
+                bit_rate(line.speed_bits_per_second)
+            ),
+            "the speed of the access line",
+            "Check what is using the bandwidth. If the line should be faster, ask the carrier about its sync rate.",
+        ),
+        None => Finding::fault(text + ".", RATE_LIMIT, AT_RATE_LIMIT),
+    }
 }
 
 fn is_current(count: &DropCount) -> bool {

@@ -139,6 +139,7 @@ impl TunnelEngine {
             Occurrence::CallRefused(_) => Counter::CallsRefused,
             Occurrence::CallHeld => Counter::CallsHeld,
             Occurrence::CallAbandoned => Counter::CallsAbandoned,
+            Occurrence::SpeedUpdate => Counter::SpeedUpdates,
             Occurrence::Fault => Counter::ControlMalformed,
         });
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_protocol::Settings;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
+use holdfast_protocol::{SessionId, Settings, TunnelId};
 
 use super::{TunnelEngine, stop_sessions};
 use crate::engine::numbers::ConfiguredNumbers;
@@ -19,12 +19,27 @@ use crate::engine::supervision::contain;
 use crate::engine::{TimerKey, accept, dialler, sites};
 use crate::lns::kind::{self, SessionKind};
 use crate::lns::terminate_cause;
+use crate::lns::tunnel::StoredRows;
 use crate::lns::tunnel::{Birth, Tunnel, tie_breaker};
 use crate::messages::Image;
 use crate::metrics::Counter;
+use crate::table::directory::Directory;
 
 /// A tunnel without a core asks for a new life again after this long.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// The table's thread updates the directory before it sends a change's verdict.
+#[derive(Debug)]
+struct DirectoryRows {
+    directory: Arc<Directory>,
+    tunnel: TunnelId,
+}
+
+impl StoredRows for DirectoryRows {
+    fn row(&self, session: SessionId) -> Option<Arc<SessionRow>> {
+        Some(self.directory.session(self.tunnel, session)?.row)
+    }
+}
 
 impl TunnelEngine {
     /// Drops the core and asks the table for a new life. The answer brings the rows.
@@ -122,6 +137,10 @@ impl TunnelEngine {
                     let shared = shared.clone();
                     core.set_circuit_policy(Box::new(ConfiguredCircuits { shared, tunnel }));
                 }
+                core.set_stored_rows(Box::new(DirectoryRows {
+                    directory: shared.directory.clone(),
+                    tunnel,
+                }));
                 core.set_number_policy(Box::new(ConfiguredNumbers { shared, tunnel }));
                 self.core = Some(core);
             }

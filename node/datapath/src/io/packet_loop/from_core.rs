@@ -120,7 +120,7 @@ impl Worker {
         }
         if self.leaves_as_it_is(session, view.length)
             && self.fits_in_place(session)
-            && self.passes(session, view.length)
+            && self.passes(session, view.length, view.length)
         {
             let packet = &mut self.send.read_room()[octets];
             downlink::clamp_mss(self.table.session(session), packet, &view);
@@ -134,7 +134,9 @@ impl Worker {
     /// All packets of a large one have one destination, one session and, but for the last, one size: they are judged once.
     fn take_large(&mut self, split: &Split, session: u32, view: View) {
         let at = self.send.hold(view.length);
-        if self.leaves_as_it_is(session, split.largest()) && self.passes(session, split.octets()) {
+        if self.leaves_as_it_is(session, split.largest())
+            && self.passes(session, split.octets(), split.largest())
+        {
             self.depart_parts(split, session, &view, at);
         } else {
             self.deliver_parts(split, session, at);

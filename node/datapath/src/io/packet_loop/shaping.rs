@@ -85,13 +85,13 @@ impl Worker {
         })
     }
 
-    /// Whether packets for the session, `bytes` in all, leave at once.
-    pub(super) fn passes(&self, index: u32, bytes: usize) -> bool {
+    /// Whether packets for the session, `bytes` in all and all but the last of the size `largest`, leave at once.
+    pub(super) fn passes(&self, index: u32, bytes: usize, largest: usize) -> bool {
         let rate = self.table.session(index).down_rate();
         rate.is_none_or(|rate| {
             self.shapers
                 .down
-                .passes(self.queue_ids(index), bytes, self.now, rate)
+                .passes(self.queue_ids(index), bytes, largest, self.now, rate)
         })
     }
 

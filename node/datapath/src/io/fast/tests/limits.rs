@@ -139,3 +139,43 @@ fn rates_are_held_by_both_paths_together() {
             > Duration::from_secs(1)
     );
 }
+
+#[test]
+fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
+    use crate::dataplane::rate::{Bucket, Limit, Line, Medium};
+
+    let packet = udp(false, 4000, 7, 29);
+    let frame = from_lac(&tunnel(4), 0, &message(&packet));
+    let mut bed = Bed::new(&[tunnel(4)], &[]);
+    // The rates are so low that the time that this test takes changes nothing.
+    for (medium, fixed, expected) in [
+        (Medium::Ethernet, 0, 21),
+        (Medium::Atm, 0, 14),
+        (Medium::Atm, 48, 28),
+        (Medium::Ptm, 32, 36),
+    ] {
+        let line = Line {
+            rate: 130,
+            medium,
+            overhead: 40,
+        };
+        let limit = Limit::on_line(fixed, 4_000, Some(line)).expect("a limit");
+        let mut owner = session(4, 11, [10, 0, 0, 1]);
+        owner.limits.up = Some(limit);
+        let ids = (owner.tunnel, owner.session);
+        bed.apply(TableUpdate::Session(owner));
+        let fast = (0..100).take_while(|_| bed.kernel.try_out("access", &frame).0 == REDIRECT);
+        // The fast path uses half of the burst.
+        let (half, bucket) = (
+            Limit::on_line(fixed, 2_000, Some(line)).expect("a limit"),
+            Bucket::default(),
+        );
+        let slow = (0..100).take_while(|_| bucket.take(&half, Duration::ZERO, packet.len()));
+        assert_eq!(
+            (fast.count(), slow.count()),
+            (expected, expected),
+            "{line:?} and {fixed} bit/s"
+        );
+        bed.apply(TableUpdate::RemoveSession(ids.0, ids.1));
+    }
+}

@@ -1,15 +1,19 @@
-//! Where rows and commands keep the state of L2TPv3. Their types are public and cannot gain fields, so that state is encoded
-//! into fields that they already have.
+//! Where rows and commands keep the state of L2TPv3 and of rates from the line. Their types are public and cannot gain fields,
+//! so that state is encoded into fields that they already have.
 
 use prost::Message;
 
 use crate::commands::{TunnelAnswer, TunnelUpdate};
-use crate::records::{ControlRow, EthernetRow, LineAttribute, PseudowireRow, SessionRow, TunnelRow};
+use crate::records::{
+    ControlRow, EthernetRow, LineAttribute, LineRatesRow, PseudowireRow, SessionRow, TunnelRow,
+};
 
 /// The number of the entry of `line` that holds a [`PseudowireRow`]. Attribute types have 16 bits.
 const PSEUDOWIRE: u32 = 1 << 16;
 /// The same for an [`EthernetRow`].
 const ETHERNET: u32 = PSEUDOWIRE + 1;
+/// The same for a [`LineRatesRow`].
+const LINE_RATES: u32 = PSEUDOWIRE + 2;
 
 impl TunnelRow {
     /// Whether the tunnel uses L2TPv3, or has offered it and has no answer yet.
@@ -79,6 +83,19 @@ impl SessionRow {
     /// Adds or replaces it.
     pub fn set_ethernet(&mut self, ethernet: &EthernetRow) {
         self.set_extension(ETHERNET, ethernet);
+    }
+
+    /// The rate limits that follow the speed of the line.
+    pub fn line_rates(&self) -> LineRatesRow {
+        self.extension(LINE_RATES).unwrap_or_default()
+    }
+
+    /// Replaces them. A row without any has no entry.
+    pub fn set_line_rates(&mut self, rates: &LineRatesRow) {
+        match *rates == LineRatesRow::default() {
+            true => self.line.retain(|entry| entry.number != LINE_RATES),
+            false => self.set_extension(LINE_RATES, rates),
+        }
     }
 
     fn extension<M: Message + Default>(&self, number: u32) -> Option<M> {

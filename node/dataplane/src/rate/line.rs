@@ -1,0 +1,151 @@
+//! What a packet costs on an access line, where it has more headers than at the LNS.
+
+/// The largest overhead per packet, in bytes.
+pub const OVERHEAD_MAX: u8 = 127;
+/// The bit of [`Overhead`] that rounds a packet up to whole ATM cells.
+const IN_CELLS: u8 = OVERHEAD_MAX + 1;
+/// The payload of an ATM cell, in bytes.
+const CELL_PAYLOAD: usize = 48;
+/// The denominator of [`Overhead::weight`].
+const WEIGHTS: u64 = 256;
+
+/// How a line carries frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Medium {
+    /// As they are.
+    Ethernet,
+    /// With one more byte for each 64 (VDSL2 and G.fast).
+    Ptm,
+    /// In cells of 53 bytes, of which the last one is padded (ADSL).
+    Atm,
+}
+
+/// The part of a line that one direction of a session may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Line {
+    /// In bit/s on the medium.
+    pub rate: u64,
+    /// See there.
+    pub medium: Medium,
+    /// Bytes that the line adds to each IP packet, at most [`OVERHEAD_MAX`].
+    pub overhead: u8,
+}
+
+impl Line {
+    /// The rate and the overhead of one bucket that holds both this line and `fixed`, a rate of IP packets (0: none).
+    pub(super) fn with_fixed(&self, fixed: u64) -> (u64, Overhead) {
+        let (payload, of, in_cells) = match self.medium {
+            Medium::Ethernet => (1, 1, 0),
+            Medium::Ptm => (64, 65, 0),
+            Medium::Atm => (CELL_PAYLOAD as u64, 53, IN_CELLS),
+        };
+        let line = (self.rate / of * payload).max(1);
+        let rate = if fixed == 0 { line } else { line.min(fixed) };
+        let overhead = Overhead {
+            bytes: self.overhead.min(OVERHEAD_MAX) | in_cells,
+            weight: (rate.saturating_mul(WEIGHTS).div_ceil(line) - 1) as u8,
+        };
+        (rate, overhead)
+    }
+}
+
+/// Lets a bucket charge each packet what it costs at the fixed rate or on the line, whichever is more. It has two bytes, because
+/// the XDP program's entry has no more room. `cost_of` in `node/bpf/limits.h` does the same calculation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Overhead {
+    /// Per packet, perhaps with [`IN_CELLS`].
+    pub(super) bytes: u8,
+    /// The bucket's rate is `weight + 1` 256ths of the line's, rounded up.
+    pub(super) weight: u8,
+}
+
+impl Overhead {
+    /// The bytes that the bucket charges for a packet.
+    pub(super) fn charged(self, bytes: usize) -> usize {
+        let mut on_line = bytes + usize::from(self.bytes & OVERHEAD_MAX);
+        if self.bytes & IN_CELLS != 0 {
+            on_line = on_line.next_multiple_of(CELL_PAYLOAD);
+        }
+        bytes.max(on_line * (usize::from(self.weight) + 1) / WEIGHTS as usize)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::rate::{Bucket, Limit};
+
+    /// Packets per second that a limit lets pass.
+    fn packet_rate(limit: Limit, bytes: usize) -> f64 {
+        let bucket = Bucket::default();
+        let in_millisecond = |at| {
+            (0..)
+                .take_while(|_| bucket.take(&limit, Duration::from_millis(at), bytes))
+                .count()
+        };
+        in_millisecond(0);
+        (1..=10_000).map(in_millisecond).sum::<usize>() as f64 / 10.0
+    }
+
+    #[test]
+    fn packets_of_any_size_fill_the_lower_of_the_line_and_the_fixed_rate() {
+        const SPEED: u64 = 8_000_000;
+        let cases = [
+            (Medium::Ethernet, 50, 60, 110.0),
+            (Medium::Ethernet, 50, 1492, 1542.0),
+            (Medium::Ptm, 30, 98, 130.0),
+            (Medium::Ptm, 30, 1442, 1495.0),
+            (Medium::Atm, 40, 56, 2.0 * 53.0),
+            (Medium::Atm, 40, 57, 3.0 * 53.0),
+            (Medium::Atm, 10, 1500, 32.0 * 53.0),
+        ];
+        for (medium, overhead, bytes, on_line) in cases {
+            for fixed in [0, 2_000_000, 6_000_000, 7_900_000, 50_000_000] {
+                let line = Line {
+                    rate: SPEED,
+                    medium,
+                    overhead,
+                };
+                let limit = Limit::on_line(fixed, 0, Some(line)).expect("a limit");
+                let by_fixed = if fixed == 0 {
+                    f64::MAX
+                } else {
+                    fixed as f64 / 8.0 / bytes as f64
+                };
+                let ratio = packet_rate(limit, bytes) / by_fixed.min(SPEED as f64 / 8.0 / on_line);
+                assert!(
+                    (0.985..1.012).contains(&ratio),
+                    "{line:?}, {fixed} bit/s, {bytes} bytes: {ratio}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn each_segment_of_a_large_packet_has_the_overhead() {
+        let line = Line {
+            rate: 8_000_000,
+            medium: Medium::Ethernet,
+            overhead: 50,
+        };
+        let limit = Limit::on_line(0, 1_600, Some(line)).expect("a limit");
+        // The shortest burst is 4 ms, which is 4,000 bytes here.
+        let passes = |bytes| Bucket::default().take_all(&limit, Duration::ZERO, bytes, 1_000);
+        assert!(passes(3_800) && !passes(3_801));
+    }
+
+    #[test]
+    fn no_speed_removes_the_fixed_rate() {
+        for rate in [0, 1, 64, u64::MAX] {
+            let line = Line {
+                rate,
+                medium: Medium::Atm,
+                overhead: u8::MAX,
+            };
+            let limit = Limit::on_line(1_000_000, 0, Some(line)).expect("a limit");
+            assert!(limit.ip_rate() <= 1_000_000);
+        }
+    }
+}

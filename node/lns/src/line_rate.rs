@@ -1,0 +1,205 @@
+//! Rate limits that follow the speed of the subscriber's line.
+//!
+//! The row stores the policy's terms and the LAC's speeds separately, and every node derives the limits from both. A new speed
+//! and a new policy are therefore independent changes.
+
+use holdfast_cluster::records::{LineRateRow, LineRatesRow, SessionRow};
+use holdfast_dataplane::rate::{Limit, Limits, Line, Medium};
+use serde::{Deserialize, Serialize};
+
+use crate::access_line;
+
+/// PPP (2), PPPoE (6), and Ethernet with its FCS (18), in bytes.
+const PPPOE: u8 = 26;
+const VLAN_TAG: u8 = 4;
+/// Ethernet's preamble and inter-frame gap.
+const ETHERNET_GAP: u8 = 20;
+/// PTM's start and end of frame, and its CRC.
+const PTM_FRAME: u8 = 4;
+/// The values of the Access Loop Encapsulation AVP (RFC 5515 §5.17).
+const DATA_LINK_ATM: u8 = 0;
+const UNTAGGED: u8 = 1;
+const TAGGED: u8 = 2;
+
+/// How the line carries packets. The numbers are those of `LineRateRow`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LineType {
+    /// ATM if the LAC says so, and otherwise PTM.
+    #[default]
+    Auto = 0,
+    /// PPPoE on Ethernet.
+    Ethernet = 1,
+    /// PPPoE on VDSL2 or G.fast.
+    Ptm = 2,
+    /// PPPoE or PPPoA on ADSL.
+    Atm = 3,
+}
+
+/// A policy's terms for one direction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LineRate {
+    /// Of the line's speed; 0: the rate limit does not follow the line.
+    pub percent: u8,
+    /// See there.
+    pub line_type: LineType,
+    /// Bytes per packet; `None`: as the line type implies.
+    pub overhead: Option<u8>,
+}
+
+impl LineRate {
+    /// Whether the rate limit follows the line.
+    pub fn is_set(&self) -> bool {
+        self.percent > 0
+    }
+
+    /// The terms of a session, upstream and downstream.
+    pub fn of(row: &SessionRow) -> [Self; 2] {
+        let rates = row.line_rates();
+        [rates.up, rates.down].map(|rate| rate.map_or_else(Self::default, Self::from_row))
+    }
+
+    /// Replaces them.
+    pub fn store(row: &mut SessionRow, rates: [Self; 2]) {
+        let mut stored = LineRatesRow::default();
+        [stored.up, stored.down] = rates.map(|rate| rate.is_set().then(|| rate.to_row()));
+        row.set_line_rates(&stored);
+    }
+
+    /// The part of the session's line that these terms allow, if they are set and `speed` is known.
+    pub fn line(&self, row: &SessionRow, speed: u64) -> Option<Line> {
+        if !self.is_set() || speed == 0 {
+            return None;
+        }
+        let reported = access_line::encapsulation(row);
+        let medium = match (self.line_type, reported) {
+            (LineType::Ethernet, _) => Medium::Ethernet,
+            (LineType::Atm, _) | (LineType::Auto, Some([DATA_LINK_ATM, ..])) => Medium::Atm,
+            (LineType::Ptm | LineType::Auto, _) => Medium::Ptm,
+        };
+        Some(Line {
+            rate: speed.saturating_mul(self.percent.into()) / 100,
+            medium,
+            overhead: self
+                .overhead
+                .unwrap_or_else(|| overhead(medium, reported.unwrap_or_default())),
+        })
+    }
+
+    fn from_row(row: LineRateRow) -> Self {
+        let types = [LineType::Auto, LineType::Ethernet, LineType::Ptm, LineType::Atm];
+        let byte = |number: u32| u8::try_from(number).unwrap_or(u8::MAX);
+        Self {
+            percent: byte(row.percent),
+            line_type: types.get(row.line_type as usize).copied().unwrap_or_default(),
+            overhead: row.overhead.map(byte),
+        }
+    }
+
+    fn to_row(self) -> LineRateRow {
+        let mut row = LineRateRow::default();
+        row.percent = self.percent.into();
+        row.line_type = self.line_type as u32;
+        row.overhead = self.overhead.map(u32::from);
+        row
+    }
+}
+
+/// The rate limits of a PPP session.
+pub fn limits(row: &SessionRow) -> Limits {
+    let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
+        return Limits::default();
+    };
+    let ([up, down], speeds) = (LineRate::of(row), access_line::speeds(row));
+    Limits {
+        up: Limit::on_line(service.rate_up, service.burst_up, up.line(row, speeds.rx)),
+        down: Limit::on_line(service.rate_down, service.burst_down, down.line(row, speeds.tx)),
+    }
+}
+
+/// Bytes per packet. Where the LAC does not say, this assumes the common encapsulation: a VLAN tag, except on ATM.
+fn overhead(medium: Medium, [_, tagging, aal5]: [u8; 3]) -> u8 {
+    let tag = |is_tagged: bool| if is_tagged { VLAN_TAG } else { 0 };
+    match (medium, aal5) {
+        (Medium::Ethernet, _) => PPPOE + ETHERNET_GAP + tag(tagging != UNTAGGED),
+        (Medium::Ptm, _) => PPPOE + PTM_FRAME + tag(tagging != UNTAGGED),
+        // PPPoA with and without LLC (RFC 2364). All figures include the AAL5 trailer.
+        (Medium::Atm, 1) => 14,
+        (Medium::Atm, 2) => 10,
+        // Bridged Ethernet (RFC 2684): LLC with FCS, no LLC with and without FCS, and LLC without FCS.
+        (Medium::Atm, 5) => 44 + tag(tagging == TAGGED),
+        (Medium::Atm, 7) => 36 + tag(tagging == TAGGED),
+        (Medium::Atm, 8) => 32 + tag(tagging == TAGGED),
+        (Medium::Atm, _) => 40 + tag(tagging == TAGGED),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::records::LineAttribute;
+    use holdfast_protocol::Speeds;
+
+    use super::*;
+
+    fn row(connect: u64, line: &[(u32, &[u8])]) -> SessionRow {
+        let attribute = |(number, value): &(u32, &[u8])| LineAttribute {
+            number: *number,
+            value: value.to_vec(),
+        };
+        SessionRow {
+            tx_speed: connect,
+            line: line.iter().map(attribute).collect(),
+            ..SessionRow::default()
+        }
+    }
+
+    #[test]
+    fn the_line_type_and_the_lac_decide_the_overhead() {
+        for (line_type, overhead, reported, expected) in [
+            (LineType::Auto, None, &[][..], (Medium::Ptm, 34)),
+            (LineType::Auto, None, &[1, 1, 0], (Medium::Ptm, 30)),
+            (LineType::Auto, None, &[0, 0, 2], (Medium::Atm, 10)),
+            (LineType::Auto, None, &[0, 2, 6], (Medium::Atm, 44)),
+            (LineType::Auto, Some(0), &[0, 2, 6], (Medium::Atm, 0)),
+            (LineType::Atm, None, &[], (Medium::Atm, 40)),
+            (LineType::Ethernet, None, &[0, 0, 2], (Medium::Ethernet, 50)),
+        ] {
+            let mut row = row(0, &[(144, reported)]);
+            LineRate::store(
+                &mut row,
+                [
+                    LineRate::default(),
+                    LineRate {
+                        percent: 90,
+                        line_type,
+                        overhead,
+                    },
+                ],
+            );
+            let [up, down] = LineRate::of(&row);
+            let line = down.line(&row, 1_000).expect("it is set");
+            assert_eq!((line.rate, (line.medium, line.overhead)), (900, expected));
+            assert_eq!((up.line(&row, 1_000), down.line(&row, 0)), (None, None));
+        }
+    }
+
+    #[test]
+    fn the_lower_known_speed_counts_until_an_update_replaces_it() {
+        const SATURATED: u64 = u32::MAX as u64;
+        for (connect, actual, expected) in [
+            (9, 0, 9),
+            (0, 7, 7),
+            (9, 7, 7),
+            (5, 7, 5),
+            (SATURATED, 1 << 33, 1 << 33),
+            (SATURATED, 0, 0),
+        ] {
+            let mut row = row(connect, &[(130, &u64::to_be_bytes(actual))]);
+            assert_eq!(access_line::speeds(&row).tx, expected);
+            access_line::update(&mut row, Speeds { tx: 0, rx: 3 });
+            assert_eq!(access_line::speeds(&row), Speeds { tx: expected, rx: 3 });
+            access_line::update(&mut row, Speeds { tx: 20, rx: 0 });
+            assert_eq!(access_line::speeds(&row), Speeds { tx: 20, rx: 3 });
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Follows a LAC's speed updates (RFC 5515 §4.1).
+//!
+//! A LAC does not repeat an update once it is acknowledged, so the row must change together with that acknowledgement. The tunnel
+//! therefore writes the speeds itself, and adds them to the rows that the session proposes later.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use holdfast_cluster::commands::session_change::Change;
+use holdfast_cluster::records::SessionRow;
+use holdfast_protocol::{SessionId, Speeds};
+
+use super::{Occurrence, Tunnel, put};
+use crate::access_line;
+
+/// Reads the rows of a tunnel's sessions, of which the tunnel keeps no copy.
+pub trait StoredRows: Debug {
+    /// The row with every change whose verdict the tunnel has got.
+    fn row(&self, session: SessionId) -> Option<Arc<SessionRow>>;
+}
+
+impl Tunnel {
+    /// Without these rows, the tunnel ignores speed updates.
+    pub fn set_stored_rows(&mut self, rows: Box<dyn StoredRows>) {
+        self.stored_rows = Some(rows);
+    }
+
+    pub(super) fn on_speeds_changed(&mut self, session: SessionId, reported: Speeds) {
+        self.count(Occurrence::SpeedUpdate);
+        let Some(before) = self.latest_row(session) else {
+            return;
+        };
+        let speeds = self.speeds.entry(session).or_default();
+        for (known, reported) in [(&mut speeds.tx, reported.tx), (&mut speeds.rx, reported.rx)] {
+            // A line that is retraining reports 0, which must not remove its limit.
+            if reported > 0 {
+                *known = reported;
+            }
+        }
+        let mut row = before.clone();
+        self.complete(session, &mut row);
+        if row != before {
+            self.changes.push_back(put(row, None));
+        }
+    }
+
+    /// Adds the updated speeds to a row that is about to be proposed.
+    pub(super) fn add_speeds(&self, session: SessionId, row: &mut SessionRow) {
+        if let Some(speeds) = self.speeds.get(&session) {
+            access_line::update(row, *speeds);
+        }
+    }
+
+    /// The row that the table has or is about to have.
+    fn latest_row(&self, session: SessionId) -> Option<SessionRow> {
+        let proposed = self.proposals.changes().flat_map(|change| &change.sessions);
+        let last = proposed
+            .chain(&self.changes)
+            .rfind(|change| change.id() == Some(session));
+        match last.map(|change| &change.change) {
+            Some(Some(Change::Put(put))) => put.row.clone(),
+            Some(_) => None,
+            None => self.stored_rows.as_ref()?.row(session).map(Arc::unwrap_or_clone),
+        }
+    }
+}

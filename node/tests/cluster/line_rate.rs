@@ -1,0 +1,108 @@
+//! A rate limit that follows the speed of the line, in a cluster.
+
+use holdfast::api::SessionInfo;
+use holdfast::call::echo_request;
+use holdfast_protocol::Speeds;
+use nix::sys::signal::Signal;
+
+use crate::caller::Caller;
+use crate::site::{Site, text};
+
+const POLICY: &str = "[[policy]]\nname = 'dsl'\nrate_down = '80M'\nrate_up = '200M'\nline_percent_down = 90\n\
+    line_percent_up = 50\nline_type = 'ethernet'\n";
+
+fn session(site: &Site, node: u8) -> SessionInfo {
+    let output = site.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
+    let sessions: Vec<SessionInfo> = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    sessions.into_iter().next().unwrap_or_default()
+}
+
+/// Full-size packets have 50 bytes of overhead.
+fn until_rates(caller: &mut Caller, site: &Site, node: u8, on_line: Speeds) {
+    let expected = [on_line.tx, on_line.rx].map(|rate| rate * 1_492 / 1_542);
+    caller.until("the rate limits follow the line", |_| {
+        let session = session(site, node);
+        [session.rate_down_bits_per_second, session.rate_up_bits_per_second]
+            == [expected[0].min(80_000_000), expected[1]]
+    });
+}
+
+#[test]
+fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
+    let site = Site::new();
+    let daemons = site.start_three();
+    for node in 1..=3 {
+        site.edit(node, |file| {
+            file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'dsl'\n") + POLICY
+        });
+    }
+    let mut caller = Caller::new(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let call = caller.place_call(1);
+    caller.until("the call is online", |caller| caller.lac.first().client.is_up());
+    // The LAC's ICCN says 100 Mbit/s.
+    until_rates(
+        &mut caller,
+        &site,
+        1,
+        Speeds {
+            tx: 90_000_000,
+            rx: 50_000_000,
+        },
+    );
+
+    let report = |caller: &mut Caller, tx, rx| {
+        let connection = &mut caller.lac.line.connection;
+        connection
+            .report_speeds(call, Speeds { tx, rx })
+            .expect("the call is connected");
+    };
+    report(&mut caller, 10_000_000, 2_000_000);
+    until_rates(
+        &mut caller,
+        &site,
+        1,
+        Speeds {
+            tx: 9_000_000,
+            rx: 1_000_000,
+        },
+    );
+
+    let owner = session(&site, 1).owner.get() as u8;
+    let other = owner % 3 + 1;
+    daemons[usize::from(owner) - 1].signal(Signal::SIGKILL);
+    caller.send_to(&site.address(other));
+    // An unknown speed changes nothing.
+    report(&mut caller, 0, 20_000);
+    until_rates(
+        &mut caller,
+        &site,
+        other,
+        Speeds {
+            tx: 9_000_000,
+            rx: 10_000,
+        },
+    );
+
+    let config = format!("{other}.toml");
+    let shown = |command| text(&site.holdfast(&[command, "257", "--config", &config]).stdout);
+    caller.until("the packet path drops what exceeds the new limit", |caller| {
+        let client = &mut caller.lac.call(call).client;
+        for _ in 0..20 {
+            let frame = client.ipv4_frame(&echo_request(
+                client.address(),
+                [100, 64, 0, 1].into(),
+                1,
+                1,
+                1_200,
+            ));
+            client.out.push(frame);
+        }
+        session(&site, other).drops > 0 && shown("why").contains("which is 50 % of the line's speed of 20")
+    });
+    let details = shown("session");
+    assert!(
+        details.contains("down (ethernet, 50 bytes of overhead), 50 % of 20"),
+        "{details}"
+    );
+}

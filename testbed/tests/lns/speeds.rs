@@ -1,0 +1,72 @@
+//! A LAC's speed updates (RFC 5515).
+
+use std::time::Duration;
+
+use holdfast_protocol::{SessionId, Speeds};
+
+use crate::gate::online;
+use crate::seconds;
+use crate::world::{Crash, InFlight, Way, World};
+
+const CALL: SessionId = SessionId::new(1).expect("not zero");
+
+fn report(world: &mut World, tx: u64, rx: u64) {
+    world.at_lac(0, |lac, _| {
+        let connection = &mut lac.line.connection;
+        connection
+            .report_speeds(CALL, Speeds { tx, rx })
+            .expect("the call is connected");
+    });
+}
+
+/// The speeds in the table, and whether the session is open.
+fn stored(world: &World) -> (u64, u64, bool) {
+    let tunnel = world.table().tunnel(world.tunnel()).expect("a tunnel");
+    let (_, row) = tunnel.sessions().next().expect("a session");
+    (row.tx_speed, row.rx_speed, row.is_open())
+}
+
+#[test]
+fn an_update_survives_a_crash_after_any_input() {
+    for after in 0..8 {
+        for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
+            let mut world = online();
+            world.crash = Some(Crash {
+                after: world.steps + after,
+                says_it: true,
+                in_flight,
+            });
+            report(&mut world, 8_000, 1_000);
+            world.run_for(seconds(20));
+            assert_eq!(stored(&world), (8_000, 1_000, true), "{after} {in_flight:?}");
+        }
+    }
+}
+
+#[test]
+fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
+    let mut world = World::new(1);
+    world.way = Way::Held;
+    world.add_lac(0x1001, 1);
+    let mut speed = 0;
+    // One update before each verdict, so that one is behind every change of the login.
+    while !world.lacs[0].line.calls.values().any(|call| call.client.is_up()) {
+        world.run_for(Duration::from_millis(20));
+        world.at_lac(0, |lac, _| {
+            let speeds = Speeds { tx: speed + 1, rx: 0 };
+            speed += u64::from(lac.line.connection.report_speeds(CALL, speeds).is_ok());
+        });
+        world.run_for(Duration::from_millis(20));
+        world.release(usize::MAX);
+        assert!(speed < 100, "the login does not complete");
+    }
+    world.way = Way::Open;
+    world.run_for(seconds(5));
+    assert_eq!(stored(&world), (speed, 100_000_000, true));
+
+    world.at_lac(0, |lac, now| lac.call(CALL).client.renegotiate(now));
+    world.run_for(seconds(10));
+    assert_eq!(world.authentications, 2);
+    assert_eq!(stored(&world), (speed, 100_000_000, true));
+    assert_eq!(world.rebirths(), 0);
+}
