@@ -25,9 +25,9 @@ fn found_by(bug: Bug, seeds: u64) -> &'static str {
 
 #[test]
 fn a_seed_repeats_itself_to_the_last_octet() {
-    let [first, second] = [1, 1].map(|seed| run_seed(seed, None));
+    let [first, second, other] = [1, 1, 2].map(|seed| run(&Setup::of_seed(seed, None, 1, None)));
     assert_eq!((first.steps, first.digest), (second.steps, second.digest));
-    assert_ne!(first.digest, run_seed(2, None).digest);
+    assert_ne!(first.digest, other.digest);
 }
 
 #[test]
@@ -89,18 +89,6 @@ fn who_has_never_known_a_core_does_not_miss_it() {
 fn a_line_that_its_far_end_gives_up_is_dialled_anew() {
     let run = run_seed(420_038_323_557, None);
     assert!(run.failure.is_none(), "{:?}", run.failure);
-}
-
-#[test]
-fn sick_nodes_and_changing_timers_break_no_invariant() {
-    for seed in 1..=4 {
-        let run = run(&Setup {
-            sick: true,
-            wayward: false,
-            ..Setup::of_seed(seed, None, MINUTES, None)
-        });
-        assert!(run.failure.is_none(), "seed {seed}: {:?}", run.failure);
-    }
 }
 
 /// With so short a log, a node that falls behind gets a snapshot before it loses its groups.
@@ -196,19 +184,6 @@ fn all_nodes_stay_announced_while_their_disks_stall() {
     assert_eq!((world.announcing(), has_calls), (vec![1, 2, 3], false));
 }
 
-#[test]
-fn members_come_and_go() {
-    let setup = |seed| Setup {
-        reconfigured: true,
-        ..Setup::of_seed(seed, None, MINUTES, None)
-    };
-    let runs: Vec<Run> = (1..=5).map(|seed| run(&setup(seed))).collect();
-    let failed = runs.iter().find_map(|run| run.failure.as_ref());
-    assert!(failed.is_none(), "{failed:?}");
-    let orders: u64 = runs.iter().map(|run| run.orders).sum();
-    assert!(orders > 10, "{orders} members were added or removed");
-}
-
 /// All nodes pick addresses from the same slice, and everybody dials at once: the table refuses many an address. Who is refused begins
 /// anew, and nobody else begins LCP once more than he would without him.
 #[test]
@@ -280,11 +255,6 @@ fn forgetting_what_was_not_acknowledged_is_found_in_two_seeds() {
 }
 
 #[test]
-fn a_former_owner_that_encrypts_is_found_in_ten_seeds() {
-    found_by(Bug::FormerOwnerEncrypts, 10);
-}
-
-#[test]
 fn a_shared_trunk_is_found_in_ten_seeds() {
     assert_eq!(found_by(Bug::TrunkShared, 10), "trunk");
 }
@@ -311,22 +281,6 @@ fn an_unchecked_epoch_is_found_in_ten_seeds() {
 }
 
 #[test]
-fn a_stale_owner_that_speaks_is_found_in_twenty_seeds() {
-    found_by(Bug::StaleOwnerSpeaks, 20);
-}
-
-/// It matters only where a process is back before the others have noticed that it was gone.
-#[test]
-fn an_incarnation_that_is_kept_is_found_in_ten_hasty_seeds() {
-    let hasty = |seed| Setup {
-        hasty: true,
-        ..Setup::of_seed(seed, None, MINUTES, Some(Bug::IncarnationKept))
-    };
-    let found = (1..=10).any(|seed| run(&hasty(seed)).failure.is_some());
-    assert!(found);
-}
-
-#[test]
 fn a_block_that_is_leased_twice_is_found_in_three_seeds() {
     // A restarted node replays its log without this bug, so its table differs and another invariant may fail first.
     let mut failures = (1..=3).filter_map(|seed| run_seed(seed, Some(Bug::BlockLeasedTwice)).failure);
@@ -349,11 +303,6 @@ fn an_accept_that_is_used_again_is_found_in_five_seeds() {
 }
 
 #[test]
-fn a_reject_that_is_ignored_is_found_in_five_seeds() {
-    assert_eq!(found_by(Bug::RejectIgnored, 5), "judged");
-}
-
-#[test]
 fn counters_that_a_process_does_not_read_are_found_in_one_seed() {
     assert_eq!(found_by(Bug::CountersForgotten, 1), "counters");
 }
@@ -368,29 +317,90 @@ fn a_doubt_that_a_node_conceals_is_found_in_five_seeds() {
     assert_eq!(found_by(Bug::DoubtUnsaid, 5), "ways");
 }
 
-#[test]
-fn a_half_dead_node_that_announces_itself_is_found_in_five_seeds() {
-    assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "ways");
-}
-
-/// The subscriber's address is refused together with the prefix, so the subscriber never comes online.
-#[test]
-fn a_prefix_of_another_subscriber_is_found_in_three_seeds() {
-    assert_eq!(found_by(Bug::PrefixConflictUnchecked, 3), "service");
-}
-
-#[test]
-fn a_session_that_stays_dead_after_a_panic_is_found_in_five_seeds() {
-    assert_eq!(found_by(Bug::PanicNotRecovered, 5), "engines");
-}
-
-#[test]
-fn an_order_that_never_reaches_the_owner_is_found_in_one_seed() {
-    assert_eq!(found_by(Bug::OrderNotForwarded, 1), "orders");
-}
-
 mod long {
     use super::*;
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn members_come_and_go() {
+        let setup = |seed| Setup {
+            reconfigured: true,
+            ..Setup::of_seed(seed, None, MINUTES, None)
+        };
+        let runs: Vec<Run> = (1..=5).map(|seed| run(&setup(seed))).collect();
+        let failed = runs.iter().find_map(|run| run.failure.as_ref());
+        assert!(failed.is_none(), "{failed:?}");
+        let orders: u64 = runs.iter().map(|run| run.orders).sum();
+        assert!(orders > 10, "{orders} members were added or removed");
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_former_owner_that_encrypts_is_found_in_ten_seeds() {
+        found_by(Bug::FormerOwnerEncrypts, 10);
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_stale_owner_that_speaks_is_found_in_twenty_seeds() {
+        found_by(Bug::StaleOwnerSpeaks, 20);
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_half_dead_node_that_announces_itself_is_found_in_five_seeds() {
+        assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "ways");
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn sick_nodes_and_changing_timers_break_no_invariant() {
+        for seed in 1..=4 {
+            let run = run(&Setup {
+                sick: true,
+                wayward: false,
+                ..Setup::of_seed(seed, None, MINUTES, None)
+            });
+            assert!(run.failure.is_none(), "seed {seed}: {:?}", run.failure);
+        }
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_session_that_stays_dead_after_a_panic_is_found_in_five_seeds() {
+        assert_eq!(found_by(Bug::PanicNotRecovered, 5), "engines");
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn an_order_that_never_reaches_the_owner_is_found_in_one_seed() {
+        assert_eq!(found_by(Bug::OrderNotForwarded, 1), "orders");
+    }
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_reject_that_is_ignored_is_found_in_five_seeds() {
+        assert_eq!(found_by(Bug::RejectIgnored, 5), "judged");
+    }
+
+    /// It matters only where a process is back before the others have noticed that it was gone.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn an_incarnation_that_is_kept_is_found_in_ten_hasty_seeds() {
+        let hasty = |seed| Setup {
+            hasty: true,
+            ..Setup::of_seed(seed, None, MINUTES, Some(Bug::IncarnationKept))
+        };
+        let found = (1..=10).any(|seed| run(&hasty(seed)).failure.is_some());
+        assert!(found);
+    }
+
+    /// The subscriber's address is refused together with the prefix, so the subscriber never comes online.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_prefix_of_another_subscriber_is_found_in_three_seeds() {
+        assert_eq!(found_by(Bug::PrefixConflictUnchecked, 3), "service");
+    }
 
     #[test]
     #[ignore = "slow: run by test --long"]

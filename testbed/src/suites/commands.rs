@@ -75,8 +75,7 @@ pub fn restart(context: &Context) -> Outcome {
     })
 }
 
-/// One case each of a killed owner, a kill within a burst of calls, a power cut, a partition and a sick node, in one standing lab; a link to the core between
-/// routers that are not joined; RADIUS and IPv6 in another.
+/// By default: kills, a power cut, a partition, a lost link, and one scenario each for RADIUS, IPsec, MPPE and Ethernet.
 pub fn chaos(context: &Context) -> Outcome {
     if context.long {
         return context.with_node(|node| {
@@ -96,16 +95,10 @@ pub fn chaos(context: &Context) -> Outcome {
         "burst-kill",
         "power",
         "partition-owner",
-        "wrong-clock",
-        "stalled-disks",
         "core-link",
         "radius-kill",
-        "radius-orders",
-        "ipv6",
-        "forwarded",
         "ipsec",
         "mppe",
-        "l2tpv3",
         "ethernet",
         "--sessions",
         "200",

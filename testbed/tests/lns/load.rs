@@ -98,7 +98,10 @@ fn ten_thousand_sessions_come_and_go_over_a_rough_network() {
     ten_thousand_sessions(1);
 }
 
-#[test]
-fn ten_thousand_sessions_come_and_go_with_another_seed() {
-    ten_thousand_sessions(2);
+mod long {
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn ten_thousand_sessions_come_and_go_with_another_seed() {
+        super::ten_thousand_sessions(2);
+    }
 }

@@ -45,16 +45,6 @@ const TESTS: &[LabTest] = &[
         run: authentication::wrong_password,
     },
     LabTest {
-        name: "FreeRADIUS: PAP",
-        guests: 2,
-        run: radius::pap,
-    },
-    LabTest {
-        name: "FreeRADIUS: CHAP",
-        guests: 2,
-        run: radius::chap,
-    },
-    LabTest {
         name: "FreeRADIUS: MS-CHAPv2",
         guests: 2,
         run: radius::ms_chap_v2,
@@ -118,11 +108,6 @@ const TESTS: &[LabTest] = &[
         name: "the kernel forwards by itself: ping, and 10 MB over TCP each way",
         guests: 1,
         run: fast::path,
-    },
-    LabTest {
-        name: "passed on to l2tpns: ping, and 10 MB over TCP",
-        guests: 1,
-        run: forwarded::to_l2tpns,
     },
     LabTest {
         name: "brought by l2tpns, which is the LAC, from PPPoE",
@@ -216,11 +201,28 @@ const TESTS: &[LabTest] = &[
     },
 ];
 
-const LONG_TESTS: &[LabTest] = &[LabTest {
-    name: "50 MB over TCP each way",
-    guests: 1,
-    run: traffic::long_transfer_both_ways,
-}];
+const LONG_TESTS: &[LabTest] = &[
+    LabTest {
+        name: "FreeRADIUS: PAP",
+        guests: 2,
+        run: radius::pap,
+    },
+    LabTest {
+        name: "FreeRADIUS: CHAP",
+        guests: 2,
+        run: radius::chap,
+    },
+    LabTest {
+        name: "passed on to l2tpns: ping, and 10 MB over TCP",
+        guests: 1,
+        run: forwarded::to_l2tpns,
+    },
+    LabTest {
+        name: "50 MB over TCP each way",
+        guests: 1,
+        run: traffic::long_transfer_both_ways,
+    },
+];
 
 pub fn run(context: &Context) -> Outcome {
     let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
