@@ -14,6 +14,14 @@
 
 #define ARP_REPLY 2
 
+/* Not static, so that its key is not on the stack of the whole program. */
+__noinline int is_protected4(__be32 address)
+{
+	struct prefix6 mapped = { .length = 128, .address = { 0, 0, bpf_htonl(0xffff), address } };
+
+	return bpf_map_lookup_elem(&protected, &mapped) != 0;
+}
+
 /* A packet of a subscriber, of this PPP protocol. It has the octets of an IPv4 header. */
 static __always_inline enum outcome judge_inner(__u8 protocol, const void *packet, const void *end, struct found *found)
 {
@@ -30,7 +38,7 @@ static __always_inline enum outcome judge_inner(__u8 protocol, const void *packe
 			if (!owner || *owner / 2 != found->way->session)
 				return SOURCE;
 		}
-		return may_be_protected(bpf_ntohl(ip->daddr) >> 16) ? PROTECTED : FAST;
+		return may_be_protected(bpf_ntohl(ip->daddr) >> 16) && is_protected4(ip->daddr) ? PROTECTED : FAST;
 	}
 	if (protocol == PPP_IPV6) {
 		const struct ipv6hdr *ip = packet;
@@ -47,9 +55,10 @@ static __always_inline enum outcome judge_inner(__u8 protocol, const void *packe
 		owner = bpf_map_lookup_elem(&by_prefix6, &source);
 		if (!owner || *owner / 2 != found->way->session)
 			return SOURCE;
-		if (all_of_ipv6_may_be() || may_be_protected((bpf_ntohl(ip->daddr.s6_addr32[0]) * SPREAD) >> 16))
-			return PROTECTED;
-		return FAST;
+		if (!all_of_ipv6_may_be() && !may_be_protected((bpf_ntohl(ip->daddr.s6_addr32[0]) * SPREAD) >> 16))
+			return FAST;
+		__builtin_memcpy(source.address, &ip->daddr, 16);
+		return bpf_map_lookup_elem(&protected, &source) ? PROTECTED : FAST;
 	}
 	return PPP;
 }
@@ -106,10 +115,13 @@ static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct fra
 	why = find_peer(ctx, hop, way, front + octets, datagram->tos & DSCP, recent);
 	if (why != FAST)
 		return why;
+	/* Only the subscriber's leg can have a rate. */
+	if (!is_within_rate(datagram->way, UPSTREAM, octets) || !is_within_rate(way, DOWNSTREAM, octets))
+		return RATE;
 	if (!make_room(ctx, frame->ethernet + datagram->lead, hop->ethernet + front))
 		return ROOM;
-	count(datagram->way, octets);
-	count(way, octets);
+	count_ppp(datagram->way, UPSTREAM, octets);
+	count_ppp(way, DOWNSTREAM, octets);
 	ip = begin(ctx, hop, 0);
 	if (!ip || ip + front > (void *)(long)ctx->data_end)
 		return ROOM;
@@ -176,7 +188,7 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 		why = find_core(ctx, &hop, packet, frame->end, &found);
 	if (why != FAST)
 		goto slow;
-	if (!is_within_rate(found.way, found.octets)) {
+	if (!is_within_rate(found.way, UPSTREAM, found.octets)) {
 		why = RATE;
 		if (!is_flood(found.way, found.octets))
 			goto slow;
@@ -184,7 +196,7 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 		return XDP_DROP;
 	}
 	/* From here on the packet is ours. */
-	count(found.way, found.octets);
+	count_ppp(found.way, UPSTREAM, found.octets);
 	pass(packet, frame->end, &found);
 	if (!make_room(ctx, frame->ethernet + lead, hop.ethernet) || !begin(ctx, &hop, found.v6))
 		return XDP_ABORTED;
@@ -305,7 +317,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	if (why != FAST)
 		goto slow;
 	why = RATE;
-	if (!is_within_rate(found.way, found.octets))
+	if (!is_within_rate(found.way, DOWNSTREAM, found.octets))
 		goto slow;
 	unfinished = unfinished_at(packet, frame->end, &found);
 	why = ROOM;
@@ -314,7 +326,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	/* What filled a short frame up is no part of the datagram. */
 	if (padding > 0 && bpf_xdp_adjust_tail(ctx, -padding))
 		return XDP_ABORTED;
-	count(found.way, found.octets);
+	count_ppp(found.way, DOWNSTREAM, found.octets);
 	if (unfinished) {
 		__u32 inner = hop.ethernet + front;
 		finish_sum(ctx, inner + (found.v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), inner + unfinished);

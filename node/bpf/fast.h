@@ -36,7 +36,26 @@ struct way {
 	__u64 packets, octets;	/* written here alone; later releases read them at this place */
 	__u64 until;		/* until when what has passed is paid for, in steps since boot; the slow path has it pay too */
 	__u32 price;		/* of 1 << shift octets, in steps; 0: no rate */
-	__u32 burst;		/* how far `until` may be ahead, in 1 << BURST_SHIFT steps */
+	__u32 burst:31;		/* how far `until` may be ahead, in 1 << BURST_SHIFT steps */
+	__u32 is_member:1;	/* whether `memberships` has the session; then it has a `price` too */
+};
+
+enum direction { UPSTREAM, DOWNSTREAM };
+
+/* The aggregates of a session (node/dataplane/src/rate/aggregate.rs). The number 0 is none. */
+struct membership {
+	__u8 numbers[3], weight;
+};
+
+#define AGGREGATE_NUMBERS 256
+/* Further CPUs share the counters of these. */
+#define AGGREGATE_CPUS 64
+#define LEVEL_SHIFT 16
+
+struct level {
+	__u64 price[2];		/* by direction: of 1 << LEVEL_SHIFT bytes at the weight 1, in steps; 0: no limit */
+	__u64 overhead;		/* bytes that the aggregate counts in addition for each packet */
+	__u64 unused[5];
 };
 
 /* Steps of a rate's clock in a nanosecond. */

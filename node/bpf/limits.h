@@ -32,6 +32,46 @@ static __always_inline __u64 cost_of(const struct way *way, __u32 octets)
 	return charged * way->price >> way->shift;
 }
 
+/* What a packet costs at the session's lowest share. This function and the next are not static, so that verifiers check them once. */
+__noinline __u64 cost_of_share(__u32 session, __u32 direction, __u32 octets)
+{
+	const struct membership *member = bpf_map_lookup_elem(&memberships, &session);
+	__u64 price = 0;
+
+	if (!member)
+		return 0;
+	for (__u32 at = 0; at < sizeof(member->numbers); at++) {
+		__u32 number = member->numbers[at];
+		const struct level *level = number ? bpf_map_lookup_elem(&levels, &number) : 0;
+		if (level && level->price[direction & 1] > price)
+			price = level->price[direction & 1];
+	}
+	return octets * price / member->weight >> LEVEL_SHIFT;
+}
+
+__noinline int count_aggregates(__u32 session, __u32 direction, __u32 octets)
+{
+	const struct membership *member = bpf_map_lookup_elem(&memberships, &session);
+	__u32 first = bpf_get_smp_processor_id() % AGGREGATE_CPUS * AGGREGATE_NUMBERS;
+
+	for (__u32 at = 0; member && at < sizeof(member->numbers); at++) {
+		__u32 number = member->numbers[at], key = (first + number) * 2 + direction;
+		const struct level *level = number ? bpf_map_lookup_elem(&levels, &number) : 0;
+		__u64 *bytes = level ? bpf_map_lookup_elem(&aggregated, &key) : 0;
+		if (bytes)
+			__sync_fetch_and_add(bytes, octets + level->overhead);
+	}
+	return 0;
+}
+
+/* The higher of the costs at the session's own rate and at its share. */
+static __always_inline __u64 cost_now(const struct way *way, enum direction direction, __u32 octets)
+{
+	__u64 share = way->is_member ? cost_of_share(way->session, direction, octets) : 0, own = cost_of(way, octets);
+
+	return share > own ? share : own;
+}
+
 /* Advances a virtual clock by `cost`, unless it is more than `room` steps ahead. */
 static __always_inline int advance(__u64 *clock, __u64 cost, __u64 room)
 {
@@ -56,9 +96,9 @@ static __always_inline int police(struct way *way, __u32 octets)
 
 /* Whether an IP packet need not wait on the slow path. A packet thread sends from its queue until the whole burst is used, so the
  * queue is empty when half of the burst is free again, and this packet overtakes no other. */
-static __always_inline int is_within_rate(struct way *way, __u32 octets)
+static __always_inline int is_within_rate(struct way *way, enum direction direction, __u32 octets)
 {
-	return !way->price || advance(&way->until, cost_of(way, octets), (__u64)way->burst << BURST_SHIFT >> 1);
+	return !way->price || advance(&way->until, cost_now(way, direction, octets), (__u64)way->burst << BURST_SHIFT >> 1);
 }
 
 /* Whether an upstream packet that would have to wait is dropped here, which limits what one subscriber costs the packet threads.
@@ -69,7 +109,7 @@ static __always_inline int is_flood(const struct way *way, __u32 octets)
 	__u64 *clock = bpf_map_lookup_elem(&excess, &session);
 	__u64 burst = FLOOD_BURST + ((__u64)way->burst << BURST_SHIFT) / FLOOD_FACTOR;
 
-	return clock && !advance(clock, cost_of(way, octets) / FLOOD_FACTOR, octets <= SMALL_IP ? burst : burst - burst / 8);
+	return clock && !advance(clock, cost_now(way, UPSTREAM, octets) / FLOOD_FACTOR, octets <= SMALL_IP ? burst : burst - burst / 8);
 }
 
 /* Before the frame is written: an atomic addition waits for all writes before it, and those to a frame take long. */
@@ -77,6 +117,14 @@ static __always_inline void count(struct way *way, __u32 octets)
 {
 	__sync_fetch_and_add(&way->packets, 1);
 	__sync_fetch_and_add(&way->octets, octets);
+}
+
+/* The same for a PPP session, which can be in aggregates. */
+static __always_inline void count_ppp(struct way *way, enum direction direction, __u32 octets)
+{
+	count(way, octets);
+	if (way->is_member)
+		count_aggregates(way->session, direction, octets);
 }
 
 static __always_inline void count_policed(const struct way *way)

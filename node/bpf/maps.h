@@ -15,6 +15,8 @@
 #define REGIONS 65536
 /* Prefixes of all sessions, the slow ones too. */
 #define PREFIXES_MAX 4194304
+/* Twice the LACs of all tunnels and the protected networks, because the old ones are removed last. */
+#define PROTECTED_MAX 262144
 #define PORTS_MAX 64
 #define EXITS_MAX 4096
 #define NEIGHBOURS_MAX 8192
@@ -53,6 +55,32 @@ struct {
 	__type(key, __u32);
 	__type(value, __u64);
 } excess SEC(".maps");
+
+/* By `session`, where a way `is_member`. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, PAIRS_MAX);
+	__type(key, __u32);
+	__type(value, struct membership);
+} memberships SEC(".maps");
+
+/* By the number of an aggregate. The daemon adjusts it many times per second. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, AGGREGATE_NUMBERS);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, struct level);
+} levels SEC(".maps");
+
+/* Forwarded bytes by CPU, aggregate and direction. A per-CPU map could be read only by system calls. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, AGGREGATE_CPUS * AGGREGATE_NUMBERS * 2);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, __u64);
+} aggregated SEC(".maps");
 
 /* From our tunnel id and session id, as they stand in the header, to the way from the subscriber. */
 struct {
@@ -186,6 +214,15 @@ struct {
 	__type(key, __u32);
 	__type(value, __u64);
 } regions SEC(".maps");
+
+/* What is protected, with IPv4 mapped: ::ffff:a.b.c.d. It is asked only where `regions` has a bit. */
+struct {
+	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
+	__uint(max_entries, PROTECTED_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct prefix6);
+	__type(value, __u32);
+} protected SEC(".maps");
 
 /* Until when packets may be forwarded here, in nanoseconds since boot. The daemon renews it; the keeper reads it, and the next
  * daemon ends it. */

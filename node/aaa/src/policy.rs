@@ -259,6 +259,7 @@ mod tests {
             line_percent_down: 0,
             line_type: Default::default(),
             line_overhead: None,
+            weight: 1,
         };
         let filter = |name: &str| FilterConfig {
             name: name.to_owned(),

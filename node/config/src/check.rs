@@ -83,6 +83,12 @@ pub fn check(config: &Config, reader: &Reader) {
     ipsec::check(config, reader);
     super::mppe::check(config, reader);
     policy::check(config, reader);
+    unique(
+        "aggregate",
+        config.aggregates.iter().map(|aggregate| aggregate.name.as_str()),
+        reader,
+    );
+    super::aggregate::check(config, reader);
     filter::check(config, reader);
     users(config, reader);
 }

@@ -92,6 +92,9 @@ impl Report {
             named("coa_client", old_clients, new_clients, |client| &client.label),
             named("realm", &old.realms, &new.realms, |realm| &realm.name),
             named("policy", &old.policies, &new.policies, |policy| &policy.name),
+            named("aggregate", &old.aggregates, &new.aggregates, |aggregate| {
+                &aggregate.name
+            }),
             named("filter", &old.filters, &new.filters, |filter| &filter.name),
             named("user", &old.users, &new.users, |user| &user.name),
             named("account", &old.accounts, &new.accounts, |account| &account.name),

@@ -10,6 +10,7 @@
 
 pub mod accounting;
 mod addresses;
+mod aggregate;
 mod anycast;
 mod attribute_settings;
 pub mod attributes;
@@ -64,6 +65,7 @@ pub mod web;
 
 pub use crate::attributes::AttributeName;
 pub use accounting::AccountingConfig;
+pub use aggregate::{AggregateConfig, AggregateTerms};
 pub use anycast::AnycastConfig;
 pub use attribute_settings::{AttributeSettings, RateAttribute};
 pub use check::{Finding, JudgeFiles, is_host, odd_end};

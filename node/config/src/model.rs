@@ -56,6 +56,8 @@ pub struct Config {
     pub pseudowires: Vec<PseudowireConfig>,
     /// What products are held to, in the file's order; names are unique.
     pub policies: Vec<PolicyConfig>,
+    /// Limits on the sum of many sessions, in the file's order; names are unique.
+    pub aggregates: Vec<super::AggregateConfig>,
     /// What sessions may send and receive, in the file's order; names are unique.
     pub filters: Vec<FilterConfig>,
     /// Local users in the file's order; names are unique.

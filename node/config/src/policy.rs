@@ -47,6 +47,8 @@ section! {
         line_type: LineType = value().default("auto"),
         /// Bytes that the line adds to each IP packet, without ATM's cell headers and PTM's 64/65 encoding.
         line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies"),
+        /// The sessions' share of a full `[[aggregate]]`, relative to other sessions. A reload applies it to existing sessions.
+        weight: u8 = number(1..=u8::MAX).default(1),
     }
 }
 
@@ -78,7 +80,7 @@ impl PolicyConfig {
 
 /// bit/s, as `512k`, `10M`, `1G` or a plain number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Rate(u64);
+pub(super) struct Rate(pub(super) u64);
 
 impl Scalar for Rate {
     const KIND: Kind = Kind::Rate;

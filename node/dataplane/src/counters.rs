@@ -15,7 +15,7 @@ use super::drop_reason::DropReason;
 use super::ledger::{self, Account, CacheLine, Counts};
 use super::path::UNLIMITED;
 use super::probe::{Meter, Plan};
-use super::rate::Buckets;
+use super::rate::{Aggregates, Buckets, Direction};
 use super::sequence::SendSequence;
 
 /// How many drop reasons of a session, from the first, fit into a shard's cache line. All shards share one counter for
@@ -353,6 +353,8 @@ pub struct SessionShared {
     takes: AtomicU16,
     /// See [`SessionShared::set_line`].
     is_line: AtomicBool,
+    /// See [`SessionShared::join`]. It saves other sessions a look at `buckets`.
+    has_joined: AtomicBool,
     /// Ours in the first half, the far end's in the second; 0.0.0.0 is none.
     ends: AtomicU64,
     /// Ns of the data messages that we send, if the session is sequenced.
@@ -391,6 +393,7 @@ impl SessionShared {
             onward: AtomicU32::new(0),
             takes: AtomicU16::new(UNLIMITED),
             is_line: AtomicBool::new(false),
+            has_joined: AtomicBool::new(false),
             ends: AtomicU64::new(0),
             sequence,
             buckets: Buckets::default(),
@@ -512,12 +515,24 @@ impl SessionShared {
         self.shards.all().len()
     }
 
+    /// Must be called before the session gets limits with a membership.
+    pub fn join(&self, aggregates: &Arc<Aggregates>) {
+        self.buckets.join(aggregates);
+        self.has_joined.store(true, Relaxed);
+    }
+
     pub fn count_received(&self, shard: usize, octets: usize) {
         self.shards.count(shard, RECEIVED, octets);
+        if self.has_joined.load(Relaxed) {
+            self.buckets.count(shard, Direction::Up, octets);
+        }
     }
 
     pub fn count_sent(&self, shard: usize, octets: usize) {
         self.shards.count(shard, SENT, octets);
+        if self.has_joined.load(Relaxed) {
+            self.buckets.count(shard, Direction::Down, octets);
+        }
     }
 
     pub fn count_drop(&self, shard: usize, reason: DropReason) {

@@ -124,6 +124,17 @@ impl Protected {
         self.regions.iter().copied().chain([u64::from(all_of_ipv6)])
     }
 
+    /// All that is protected, for the fast path: the bits and the length of each prefix, with IPv4 mapped into IPv6.
+    pub fn prefixes(&self) -> BTreeSet<(u128, u8)> {
+        const MAPPED_BITS: u8 = 96;
+        let [v4, v6] = &self.networks;
+        let v4 = v4.iter().map(|net| (net.bits, MAPPED_BITS + net.length));
+        let singles = self.singles.keys().map(|bits| (*bits, u128::BITS as u8));
+        v4.chain(v6.iter().map(|net| (net.bits, net.length)))
+            .chain(singles)
+            .collect()
+    }
+
     /// All that is protected but the LACs, who may stand behind a subscriber.
     pub fn nets(&self) -> &BTreeSet<IpNet> {
         &self.nets

@@ -22,7 +22,7 @@ use super::lcp_echo::Magics;
 use super::mppe::{self, Cipher, Ciphers, Debt};
 use super::path;
 use super::protect::Protected;
-use super::rate::{Limit, Rate};
+use super::rate::{Direction, Limit, Rate};
 use super::routes::{AssignedMap, Routes};
 use super::sequence::ReceiveSequence;
 use super::slab::{NONE, Slab};
@@ -120,14 +120,11 @@ impl Session {
         self.limited.then(|| self.shared.buckets.up.limit()).flatten()
     }
 
-    /// The downstream limit with its bucket.
-    pub fn down_rate(&self) -> Option<Rate<'_>> {
-        Some((self.down_limit()?, &self.shared.buckets.down))
-    }
-
-    /// The upstream limit with its bucket.
-    pub fn up_rate(&self) -> Option<Rate<'_>> {
-        Some((self.up_limit()?, &self.shared.buckets.up))
+    /// The limit that applies now, with its bucket. An aggregate can make it lower than the session's own.
+    pub fn rate(&self, direction: Direction) -> Option<Rate<'_>> {
+        self.limited
+            .then(|| self.shared.buckets.rate(direction))
+            .flatten()
     }
 
     /// Our address on the session's IPv6 link.

@@ -114,6 +114,7 @@ pub fn limits(row: &SessionRow) -> Limits {
     Limits {
         up: Limit::on_line(service.rate_up, service.burst_up, up.line(row, speeds.rx)),
         down: Limit::on_line(service.rate_down, service.burst_down, down.line(row, speeds.tx)),
+        ..Limits::default()
     }
 }
 

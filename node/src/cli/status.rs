@@ -22,6 +22,7 @@ pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliErro
     radius(&report, &mut output)?;
     radius_attributes(&report, &mut output)?;
     prefix_pools(&report, &mut output)?;
+    aggregates(&report, &mut output)?;
     shards(&report, &mut output)?;
     limits(&report, counters, &mut output)?;
     if counters {
@@ -123,6 +124,31 @@ fn pools(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
         0 => Ok(()),
         outside => output.line(format_args!("Addresses in use outside all pools: {outside}")),
     }
+}
+
+fn aggregates(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+    if report.aggregates.is_empty() {
+        return Ok(());
+    }
+    output.line("")?;
+    let mut table = TextTable::new([
+        ("AGGREGATE", Left),
+        ("DIRECTION", Left),
+        ("LIMIT", Right),
+        ("IN USE", Right),
+        ("", Left),
+    ]);
+    for row in report
+        .aggregates
+        .iter()
+        .flat_map(crate::service::aggregates::rows)
+    {
+        table.row(
+            [row.name, row.direction.to_owned(), row.limit, row.used, row.state],
+            output,
+        )?;
+    }
+    table.finish(output)
 }
 
 /// `draining, 3 in use of prefixes that were removed`

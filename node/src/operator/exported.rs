@@ -51,6 +51,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     }
     pools(&mut out, shared);
     sites(&mut out, shared);
+    aggregates(&mut out, shared);
     super::quality::metrics(&mut out, shared, &process.quality);
     pseudowires(&mut out, shared, process);
     for server in shared.radius.servers() {
@@ -67,6 +68,32 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     rows.extend(shared.engine.subscribers.attribute_counts().counters());
     rows.iter().for_each(|row| out.row(row));
     out.text()
+}
+
+fn aggregates(out: &mut Exposition, shared: &Shared) {
+    for aggregate in shared.directory.aggregates().status.load().iter() {
+        for (direction, side) in [("down", aggregate.down), ("up", aggregate.up)] {
+            let labels = [("aggregate", aggregate.name.as_str()), ("direction", direction)];
+            out.counter(
+                "aggregate_bytes_total",
+                "Bytes that this node has counted for the aggregate.",
+                &labels,
+                side.node_bytes,
+            );
+            out.gauge(
+                "aggregate_limit_bytes_per_second",
+                "The aggregate's rate for the whole cluster, or this node's last share while it is cut off; 0 means unlimited.",
+                &labels,
+                side.limit_bits_per_second / 8,
+            );
+            out.gauge(
+                "aggregate_share_bytes_per_second",
+                "While the aggregate is the bottleneck, the rate that a session of weight 1 gets; otherwise 0.",
+                &labels,
+                side.share_bits_per_second.unwrap_or(0) / 8,
+            );
+        }
+    }
 }
 
 fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {

@@ -197,10 +197,8 @@ fn drops(shared: &Shared, (tunnel, session): SessionIds) -> Vec<Drops> {
 /// Whether a packet for the subscriber would have to wait for the rate limit now.
 fn is_shaped(shared: &Shared, (tunnel, session): SessionIds) -> bool {
     shared.directory.session(tunnel, session).is_some_and(|facts| {
-        let bucket = &facts.shared.buckets.down;
-        bucket
-            .limit()
-            .is_some_and(|limit| bucket.is_exhausted(&limit, clock::since_boot()))
+        let rate = facts.shared.buckets.rate(crate::dataplane::rate::Direction::Down);
+        rate.is_some_and(|(limit, bucket)| bucket.is_exhausted(&limit, clock::since_boot()))
     })
 }
 

@@ -9,7 +9,7 @@ use holdfast_protocol::SessionIds;
 use crate::aaa::prefixes::{Pair, of_row};
 use crate::accounting::Checkpoint;
 use crate::actors::context::Shared;
-use crate::api::{LineLimit, SessionInfo};
+use crate::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo};
 use crate::config;
 use crate::dataplane::rate::{Limit, Medium};
 use crate::lns::kind::{Leg, SessionKind};
@@ -65,6 +65,7 @@ pub fn tell(
         rate_down_bits_per_second: ip_rate(limits.down, service.rate_down),
         line_limit_up: line_limit(row, line_up, speeds.rx, service.rate_up),
         line_limit_down: line_limit(row, line_down, speeds.tx, service.rate_down),
+        aggregates: aggregates(shared, ids),
         filters: service.filters,
         filter_rules: service.rules,
         tunnel_id: tunnel.get(),
@@ -104,6 +105,24 @@ pub fn tell(
         lac_address: lac.map_or_else(String::new, |lac| lac.peer.to_string()),
         owner: shared.table.published().owner(tunnel.group()),
     }
+}
+
+fn aggregates(shared: &Shared, (tunnel, session): SessionIds) -> Vec<SessionAggregate> {
+    let status = shared.directory.aggregates().status.load();
+    let facts = (!status.is_empty()).then(|| shared.directory.session(tunnel, session));
+    let membership = facts.flatten().map(|facts| facts.membership).unwrap_or_default();
+    let share = |side: AggregateUse| Some(side.share_bits_per_second? * u64::from(membership.weight));
+    let known = membership
+        .numbers()
+        .filter_map(|number| status.get(usize::from(number) - 1));
+    known
+        .map(|aggregate| SessionAggregate {
+            name: aggregate.name.clone(),
+            weight: membership.weight,
+            share_down_bits_per_second: share(aggregate.down),
+            share_up_bits_per_second: share(aggregate.up),
+        })
+        .collect()
 }
 
 fn line_limit(row: &SessionRow, terms: LineRate, speed: u64, fixed: u64) -> Option<LineLimit> {

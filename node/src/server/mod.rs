@@ -115,12 +115,15 @@ pub fn run(
         let watched = Arc::new(Watched::new(shared.clone(), process.clone()));
         front.hand_over(watched.clone());
         let telling = tokio::spawn(service_manager::keep(watched));
+        // Not a watcher, because a stopping node still forwards packets.
+        let aggregates = tokio::spawn(crate::aggregates::keep(shared.common.clone()));
         io::service_manager::started();
         let why = wait(&backend, &mut signals, stops, &shared, (file, seen)).await;
         watchers.iter().for_each(JoinHandle::abort);
         drop(health);
         let code = node.stop(why).await;
         accounting.abort();
+        aggregates.abort();
         hand_overs.abort();
         serving.abort();
         telling.abort();

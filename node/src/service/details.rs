@@ -2,7 +2,7 @@
 
 use super::human::{self, bit_rate};
 use super::story::{drops, findings, quality};
-use crate::api::{Diagnosis, LineLimit, ReportedKind, SessionInfo};
+use crate::api::{Diagnosis, LineLimit, ReportedKind, SessionAggregate, SessionInfo};
 
 type Lines = Vec<(&'static str, String)>;
 
@@ -101,6 +101,7 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
             both([info.rate_down_bits_per_second, info.rate_up_bits_per_second].map(limit)),
         ),
         ("line limit", line_limits(info)),
+        ("aggregates", aggregates(info)),
         (
             "current rate",
             now.map_or_else(String::new, |(down, up)| both([down, up].map(bit_rate))),
@@ -144,6 +145,30 @@ fn line_limits(info: &SessionInfo) -> String {
     };
     let both = [(&info.line_limit_down, "down"), (&info.line_limit_up, "up")];
     both.into_iter().filter_map(text).collect::<Vec<_>>().join(", ")
+}
+
+/// Such as `carrier-a (full: 12 Mbit/s down), shop, weight 2`.
+fn aggregates(info: &SessionInfo) -> String {
+    let text = |aggregate: &SessionAggregate| {
+        let shares = [
+            (aggregate.share_down_bits_per_second, "down"),
+            (aggregate.share_up_bits_per_second, "up"),
+        ];
+        let shares = Vec::from_iter(
+            shares
+                .iter()
+                .filter_map(|(share, direction)| Some(format!("{} {direction}", bit_rate((*share)?)))),
+        );
+        match shares.is_empty() {
+            true => aggregate.name.clone(),
+            false => format!("{} (full: {})", aggregate.name, shares.join(", ")),
+        }
+    };
+    let weight = info
+        .aggregates
+        .first()
+        .map(|aggregate| format!("weight {}", aggregate.weight));
+    Vec::from_iter(info.aggregates.iter().map(text).chain(weight)).join(", ")
 }
 
 fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {

@@ -1,6 +1,7 @@
 //! What the command line, the HTTP API and the console have in common, above the node's [`Backend`]: the verdict of
 //! `why`, sorting, paced disconnects, and the wording of figures.
 
+pub mod aggregates;
 pub mod csv;
 pub mod details;
 pub mod disconnect;

@@ -4,6 +4,7 @@
 
 mod accounting;
 mod addresses;
+mod aggregate;
 mod automatic;
 mod caller;
 mod certificates;

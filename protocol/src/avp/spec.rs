@@ -157,7 +157,7 @@ mod tests {
         assert!(TABLE.is_sorted_by_key(|spec| spec.attribute));
         let known = (0..=39)
             .filter(|attribute| *attribute != 20)
-            .chain([PPP_DISCONNECT_CAUSE]);
+            .chain([PPP_DISCONNECT_CAUSE, CONNECT_SPEED_UPDATE_ENABLE]);
         assert!(known.eq(TABLE.iter().map(|spec| spec.attribute)));
     }
 

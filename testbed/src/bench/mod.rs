@@ -70,6 +70,9 @@ pub struct Options {
     /// Runs the cases whose name contains one of the comma-separated patterns, such as "10M-down" or "cake/". All cases take 15 minutes.
     #[arg(long, value_name = "PATTERNS", num_args = 0..=1, default_missing_value = "")]
     shaping: Option<String>,
+    /// Measure how well an aggregate rate holds in a cluster of three, also during failures (needs root)
+    #[arg(long)]
+    aggregate: bool,
     /// Connect N sessions and their tunnels at once, as after an outage
     ///
     /// The benchmark runs first with a tenth of the sessions, then with all sessions on a fresh node.
@@ -117,7 +120,8 @@ impl Options {
         // What is measured is what users install.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
         let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
-        let has_own_bed = self.anchored.or(self.ethernet).is_some() || self.shaping.is_some();
+        let has_own_bed =
+            self.anchored.or(self.ethernet).is_some() || self.shaping.is_some() || self.aggregate;
         if !self.setup && !has_own_bed && counts == [None; 5] {
             return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
         }
@@ -179,6 +183,11 @@ impl Options {
         if let Some(rounds) = self.ethernet {
             crate::chaos::prepare()?;
             self.print(&path::ethernet(&setting.program, usize::from(rounds))?)?;
+        }
+        if self.aggregate {
+            crate::chaos::prepare()?;
+            crate::lab::apt::install_missing(&[("ethtool", "ethtool")])?;
+            self.print(&path::aggregate(&setting.program)?)?;
         }
         if let Some(patterns) = &self.shaping {
             crate::chaos::prepare()?;

@@ -109,6 +109,7 @@ fn configure(program: &Path, folder: &Path, ports: &[Ports], accounts: &str) -> 
     let mut common = format!(
         "[tun]\nenabled = 'never'\n[ppp]\nauth = ['pap']\ndns = ['192.0.2.53']\n\
          [[pool]]\nname = 'residential'\nprefixes = ['100.64.0.0/24']\ngateway = '{}'\n\
+         [[aggregate]]\nname = 'backhaul'\nrate_down = '10G'\nrate_up = '2G'\n\
          [[policy]]\nname = 'fibre-100'\nrate_down = '100M'\nrate_up = '40M'\n\
          [[lac]]\nname = 'carrier'\naddresses = ['127.0.0.0/8']\n{accounts}",
         subscribers::GATEWAY

@@ -44,6 +44,7 @@ fn measure(node: &Path) -> Outcome {
         "bench --outage",
         succeeds(node, &["bench", "--outage", OUTAGE_SESSIONS]),
     );
+    outcome.add("bench --aggregate", succeeds(node, &["bench", "--aggregate"]));
     outcome.add("bench --anchored", succeeds(node, &["bench", "--anchored", "1"]));
     outcome.add(
         "bench --shaping",

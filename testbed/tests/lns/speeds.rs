@@ -64,9 +64,13 @@ fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
     world.run_for(seconds(5));
     assert_eq!(stored(&world), (speed, 100_000_000, true));
 
-    world.at_lac(0, |lac, now| lac.call(CALL).client.renegotiate(now));
+    let proposed = world.proposed;
+    world.at_client(0, CALL.get(), |client, now| client.renegotiate(now));
     world.run_for(seconds(10));
-    assert_eq!(world.authentications, 2);
+    assert!(
+        world.proposed >= proposed + 2,
+        "the session has closed and opened its row"
+    );
     assert_eq!(stored(&world), (speed, 100_000_000, true));
     assert_eq!(world.rebirths(), 0);
 }

@@ -3,6 +3,7 @@
 //! Both directions carry one JSON object per line. The server turns each request into a call to a [`Backend`], and the
 //! `holdfast` subcommands use the client.
 
+mod aggregate;
 mod attribute;
 mod audit;
 pub mod client;
@@ -21,6 +22,7 @@ mod tests;
 pub mod types;
 pub mod why;
 
+pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
 pub use attribute::AttributeCount;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOrder, ClusterStatus, NodeStatus, RevokedCertificate};

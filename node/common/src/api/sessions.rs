@@ -153,6 +153,9 @@ pub struct SessionInfo {
     /// The same downstream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_limit_down: Option<LineLimit>,
+    /// The aggregate rates that the session counts towards. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub aggregates: Vec<super::SessionAggregate>,
     /// Names of the session's filters, in order of evaluation.
     pub filters: Vec<String>,
     /// Per-session filter rules received from RADIUS.

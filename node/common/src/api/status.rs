@@ -54,6 +54,9 @@ pub struct StatusReport {
     pub radius_attributes: Vec<AttributeCount>,
     /// Usage of the IPv6 prefixes of each pool.
     pub prefix_pools: Vec<PrefixPoolStatus>,
+    /// Usage of each aggregate rate. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub aggregates: Vec<super::AggregateStatus>,
     /// All limits, with their current usage.
     pub limits: Vec<LimitRow>,
     /// All counters. Present only if requested.

@@ -132,10 +132,16 @@ password = "x"
 name = "bob"
 password_file = "bob"
 [[policy]]
-name = "fibre"
+name = "dsl"
 rate_up = "10M"
 rate_down = "10M"
 line_percent_down = 90
+[[policy]]
+name = "fibre"
+rate_up = "10M"
+rate_down = "10M"
+[[aggregate]]
+name = "all"
 [[filter]]
 name = "no-mail"
 rules = []

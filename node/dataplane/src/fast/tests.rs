@@ -211,6 +211,10 @@ fn both_ways_of_a_session_with_a_rate_and_of_one_that_is_passed_on() {
     let onward = TableUpdate::Onward((tunnel_id(4), session_id(10)), Some(to));
     let [up, down] = written(plan.apply(onward)).expect("it is taken");
     assert_eq!((up.ids, down.ids[2..].to_vec()), ([0, 4, 0, 10], vec![0x70, 10]));
-    assert_eq!(FlowEntry { ids: down.ids, ..up }, down);
+    assert_eq!(
+        (down.inner, down.price > 0),
+        (up.inner, true),
+        "a share of an aggregate needs the rate"
+    );
     assert_eq!((up.inner, up.price, up.mtu), ([0, 5, 0, 11], 0, u16::MAX));
 }

@@ -8,7 +8,7 @@ use holdfast_protocol::v3::{Format, Transport};
 
 use crate::ip::UDP;
 use crate::ipsec::Protection;
-use crate::rate::{Limit, Tariff};
+use crate::rate::{Limit, Membership, Tariff};
 use crate::table::{ForwardingTable, Session};
 use crate::{Encapsulation, header, path};
 
@@ -26,6 +26,9 @@ pub(super) const CARRIES_TAG: u8 = 128;
 
 /// Numbers of filters that have rules in the kernel; sessions with others go the slow way.
 pub const FILTERS_MAX: u16 = 1024;
+
+/// In [`FlowEntry::burst`]: the session has a [`Ways::membership`].
+const IS_MEMBER: u32 = 1 << 31;
 
 /// One direction of a session, upstream or downstream. Mirrors `struct way` of `node/bpf/fast.h`. Addresses, ports and
 /// IDs are in network byte order.
@@ -63,7 +66,7 @@ pub struct FlowEntry {
     pub until: u64,
     /// See [`Tariff`].
     pub price: u32,
-    /// See [`Tariff`].
+    /// See [`Tariff`]. The highest bit is [`IS_MEMBER`].
     pub burst: u32,
 }
 
@@ -93,6 +96,8 @@ pub struct Ways {
     pub ends: Option<Ends6>,
     /// Only if a direction has words.
     pub extras: Option<Extras>,
+    /// The session's aggregates.
+    pub membership: Membership,
     /// The local ID of the session's tunnel.
     pub tunnel: u16,
 }
@@ -130,7 +135,12 @@ impl Ways {
                 )
             }
         };
-        let ways = |up, down| {
+        let membership = session.shared.buckets.membership();
+        let ways = |entry| {
+            let (up, down) = (
+                held_to(entry, session.up_limit())?,
+                held_to(entry, session.down_limit())?,
+            );
             let both = [
                 (up, key((tunnel.id, session.id)), words[0]),
                 (down, theirs, words[1]),
@@ -139,12 +149,14 @@ impl Ways {
                 ids: ids.to_be_bytes(),
                 shift_and_words: entry.shift_and_words | words << 6,
                 traits: entry.traits | version,
+                burst: entry.burst | if membership.is_empty() { 0 } else { IS_MEMBER },
                 ..entry
             });
             Some(Self {
                 both,
                 ends,
                 extras,
+                membership,
                 tunnel: tunnel.id.get(),
             })
         };
@@ -156,7 +168,7 @@ impl Ways {
                 traits: entry.traits | ONWARD,
                 ..entry
             };
-            return ways(onward, onward);
+            return ways(onward);
         }
         let special = [(session.ipv6, IPV6), (session.mss_clamp, CLAMP)];
         let special = special.iter().filter(|(is_so, _)| *is_so);
@@ -167,10 +179,7 @@ impl Ways {
             traits: special.fold(entry.traits, |all, (_, one)| all | one),
             ..entry
         };
-        ways(
-            held_to(entry, session.up_limit())?,
-            held_to(entry, session.down_limit())?,
-        )
+        ways(entry)
     }
 
     /// The same in a pair of slots.

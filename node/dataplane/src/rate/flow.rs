@@ -18,6 +18,13 @@ pub enum Priority {
 }
 
 impl Priority {
+    /// Of a switched PPP frame. Control protocols rank as voice, so that a full aggregate does not end sessions.
+    pub fn of_frame(frame: &[u8]) -> Option<Self> {
+        let protocol = frame.strip_prefix(&[0xff, 3]).unwrap_or(frame).first();
+        let is_control = protocol.is_some_and(|first| *first >= 0x80 && first % 2 == 0);
+        (frame.len() <= SMALL_BYTES).then_some(if is_control { Self::Voice } else { Self::Small })
+    }
+
     /// The DSCP of TCP is ignored: TCP would grow until it has the whole priority allowance.
     pub(super) fn of(view: &View) -> Option<Self> {
         if VOICE.contains(&view.dscp_bits) && view.protocol != TCP {

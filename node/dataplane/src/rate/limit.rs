@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 
+use super::aggregate::Membership;
 use super::flow::Priority;
 use super::line::{Line, Overhead};
 
@@ -13,7 +14,7 @@ use super::line::{Line, Overhead};
 pub const RATE_MAX: u64 = 400_000_000_000;
 /// Steps of the virtual clock in one nanosecond: at 10 Gbit/s the smallest packet takes 500 of them.
 const STEPS: u64 = 16;
-const STEPS_A_SECOND: u64 = STEPS * 1_000_000_000;
+pub(super) const STEPS_A_SECOND: u64 = STEPS * 1_000_000_000;
 /// The default burst. A line that is barely faster than the rate needs many times this long to work off a burst, in a queue
 /// that does not isolate flows.
 const BURST: Duration = Duration::from_millis(10);
@@ -53,7 +54,7 @@ pub struct Tariff {
     pub price: u32,
     /// At most 63.
     pub shift: u8,
-    /// The burst in units of 65,536 steps, some microseconds.
+    /// The burst in units of 65,536 steps, some microseconds. It has 31 bits.
     pub burst: u32,
     /// `overhead` and `weight` of `struct way`.
     pub overhead: [u8; 2],
@@ -66,6 +67,8 @@ pub struct Limits {
     pub up: Option<Limit>,
     /// To the subscriber.
     pub down: Option<Limit>,
+    /// See [`Self::within`].
+    pub membership: Membership,
 }
 
 impl Limits {
@@ -74,6 +77,7 @@ impl Limits {
         Self {
             up: Limit::new(up.0, up.1),
             down: Limit::new(down.0, down.1),
+            ..Self::default()
         }
     }
 
@@ -82,6 +86,21 @@ impl Limits {
         Self {
             up: Limit::with_default(up.0, up.1, POLICED_BURST),
             down: Limit::with_default(down.0, down.1, POLICED_BURST),
+            ..Self::default()
+        }
+    }
+
+    /// Makes the session a member of aggregates. A share is enforced by the session's own bucket, so a direction without a
+    /// limit gets the highest one.
+    pub fn within(self, membership: Membership, is_policed: bool) -> Self {
+        if membership.is_empty() {
+            return self;
+        }
+        let highest = Limit::with_default(RATE_MAX, 0, if is_policed { POLICED_BURST } else { BURST });
+        Self {
+            up: self.up.or(highest),
+            down: self.down.or(highest),
+            membership,
         }
     }
 
@@ -101,6 +120,15 @@ impl Limit {
     pub fn on_line(rate: u64, burst: u32, line: Option<Line>) -> Option<Self> {
         let (rate, overhead) = line.map_or((rate, Overhead::default()), |line| line.with_fixed(rate));
         Self::new(rate, burst).map(|limit| Self { overhead, ..limit })
+    }
+
+    /// The same limit at a lower rate; `None` if `rate` is not lower. The burst keeps its length in time.
+    pub(super) fn lowered_to(&self, rate: u64) -> Option<Self> {
+        (rate < self.rate).then(|| Self {
+            rate,
+            burst: self.burst,
+            overhead: self.overhead.at_rate(rate, self.rate),
+        })
     }
 
     /// The rate of full-size IP packets, in bit/s.
@@ -147,7 +175,7 @@ impl Limit {
         Some(Tariff {
             price: (exact >> excess) as u32,
             shift: SHIFT_MAX.checked_sub(excess)? as u8,
-            burst: u32::try_from(self.burst >> BURST_SHIFT).ok()?,
+            burst: i32::try_from(self.burst >> BURST_SHIFT).ok()?.cast_unsigned(),
             overhead: [self.overhead.bytes, self.overhead.weight],
         })
     }
@@ -182,25 +210,8 @@ pub struct Bucket {
     burst: AtomicU64,
 }
 
-/// Of one session, shared by all shards.
-#[derive(Debug, Default)]
-pub struct Buckets {
-    /// From the subscriber.
-    pub up: Bucket,
-    /// To the subscriber.
-    pub down: Bucket,
-}
-
-impl Buckets {
-    /// New limits. A rate that changes begins with a whole burst: what was used of another may take it long to pay.
-    pub fn set(&self, limits: &Limits) {
-        self.up.set(limits.up);
-        self.down.set(limits.down);
-    }
-}
-
 impl Bucket {
-    fn set(&self, limit: Option<Limit>) {
+    pub(super) fn set(&self, limit: Option<Limit>) {
         let (rate, burst) = limit.map_or((0, 0), |limit| (limit.packed(), limit.burst));
         let before = (self.rate.swap(rate, Relaxed), self.burst.swap(burst, Relaxed));
         // Each shard sets the same ones.
@@ -305,6 +316,11 @@ impl Bucket {
         !self.wait(limit, now.saturating_sub(BURST_TIME_MIN / 2)).is_zero()
     }
 
+    /// Whether more than half of the burst is used, so that the fast path leaves the packets to the slow path.
+    pub fn is_low(&self, limit: &Limit, now: Duration) -> bool {
+        self.until().load(Relaxed).saturating_sub(steps(now)) > limit.burst / 2
+    }
+
     /// How long until a packet may pass; zero: now.
     pub fn wait(&self, limit: &Limit, now: Duration) -> Duration {
         let ahead = self.until().load(Relaxed).saturating_sub(steps(now));
@@ -326,6 +342,7 @@ fn steps(time: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rate::Buckets;
 
     /// Octets that pass in 10 s when more is offered, looked at once a millisecond.
     fn passed(bucket: &Bucket, limit: &Limit, from: Duration, octets: usize) -> u64 {
@@ -349,7 +366,13 @@ mod tests {
             1_000_000_000,
             10_000_000_000,
         ] {
-            for octets in [64, 576, 1500] {
+            // Otherwise the test would count more than a billion packets.
+            let sizes = if rate < 1_000_000_000 {
+                &[64, 576, 1500][..]
+            } else {
+                &[1500]
+            };
+            for &octets in sizes {
                 let limit = Limit::new(rate, 0).expect("a rate");
                 let passed = passed(&Bucket::default(), &limit, Duration::from_secs(5), octets);
                 let ratio = passed as f64 * 8.0 / (rate as f64 * 10.0);

@@ -60,6 +60,12 @@ pub(super) struct Overhead {
 }
 
 impl Overhead {
+    /// For a bucket whose rate is lowered from `before` to `rate`, which is at least 1.
+    pub(super) fn at_rate(self, rate: u64, before: u64) -> Self {
+        let weight = (((u64::from(self.weight) + 1) * rate).div_ceil(before) - 1) as u8;
+        Self { weight, ..self }
+    }
+
     /// The bytes that the bucket charges for a packet.
     pub(super) fn charged(self, bytes: usize) -> usize {
         let mut on_line = bytes + usize::from(self.bytes & OVERHEAD_MAX);

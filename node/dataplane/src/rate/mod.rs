@@ -4,7 +4,9 @@
 //! shards and the XDP program charge without a lock. Each shard has one [`Shaper`] per direction, which queues what the bucket
 //! does not let pass. The queue of a session is FQ-CoDel (RFC 8290), and voice and other small packets may bypass it.
 
+mod aggregate;
 mod arena;
+mod buckets;
 mod codel;
 mod flow;
 mod limit;
@@ -14,9 +16,11 @@ mod shaper;
 #[cfg(test)]
 mod tests;
 
+pub use aggregate::{AGGREGATES_MAX, Aggregates, Carried, Direction, FastAggregates, Membership};
 pub use arena::SLOT_BYTES;
+pub use buckets::Buckets;
 pub use flow::Priority;
-pub use limit::{Bucket, Buckets, Limit, Limits, RATE_MAX, Tariff};
+pub use limit::{Bucket, Limit, Limits, RATE_MAX, Tariff};
 pub use line::{Line, Medium, OVERHEAD_MAX};
 pub use queue::Popped;
 pub use shaper::{Offered, Rate, SessionIds, Shaper};

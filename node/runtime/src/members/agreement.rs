@@ -131,6 +131,9 @@ impl Agreement {
         for policy in &config.policies {
             subscribers.add(&policy_text(policy));
         }
+        for aggregate in &config.aggregates {
+            subscribers.add(&format!("{aggregate:?}"));
+        }
         for filter in &config.filters {
             subscribers.add(&format!("{filter:?}"));
         }
@@ -184,11 +187,13 @@ fn pool_text(pool: &PoolConfig) -> String {
     }
 }
 
-/// The keys about the line count only where they are set, so that a node of a version without them agrees.
+/// The keys from `line_percent_up` on count only where they are set, so that a node of a version without them agrees.
 fn policy_text(policy: &PolicyConfig) -> String {
     let text = format!("{policy:?}");
     match text.rsplit_once(", line_percent_up: ") {
-        Some((earlier_keys, _)) if !policy.follows_line() => format!("{earlier_keys} }}"),
+        Some((earlier_keys, _)) if !policy.follows_line() && policy.weight == 1 => {
+            format!("{earlier_keys} }}")
+        }
         _ => text,
     }
 }

@@ -16,6 +16,8 @@ pub enum Topic {
     Management,
     /// The keys that sign console logins and graph links.
     Keyring,
+    /// The traffic of aggregates.
+    Aggregates,
 }
 
 /// Takes the messages of a topic. It is called on the peers thread, and must not wait.
@@ -28,7 +30,7 @@ pub trait Listener: std::fmt::Debug + Send + Sync {
 pub struct Listeners([OnceLock<Arc<dyn Listener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 3] = [Self::Quality, Self::Management, Self::Keyring];
+    const ALL: [Self; 4] = [Self::Quality, Self::Management, Self::Keyring, Self::Aggregates];
 
     /// The order that carries a message.
     pub fn encode(self, message: &[u8]) -> Vec<u8> {
@@ -40,6 +42,7 @@ impl Topic {
             Self::Quality => 0xe3,
             Self::Management => 0xe4,
             Self::Keyring => 0xe5,
+            Self::Aggregates => 0xe6,
         }; TAG_BYTES]
     }
 }

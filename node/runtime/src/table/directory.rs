@@ -25,6 +25,7 @@ use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::lns::{ipsec, onward, rows};
 use crate::names;
 use crate::support::CallTerms;
+use crate::table::aggregates::AggregateState;
 use crate::table::circuits::CircuitIndex;
 use crate::table::ended::EndedSessions;
 use crate::table::lines::SiteStatuses;
@@ -92,6 +93,8 @@ pub struct SessionFacts {
     pub terms: CallTerms,
     /// [`crate::lns::kind::is_connecting`] of the row, for the same reason.
     pub is_connecting: bool,
+    /// Its aggregates, by the configuration at the time when the row was last followed.
+    pub membership: crate::dataplane::rate::Membership,
     /// Its row as the table has it; the session's actor shares it.
     pub row: Arc<SessionRow>,
 }
@@ -133,6 +136,7 @@ pub struct Directory {
     passes: Passes,
     lines: SiteStatuses,
     circuits: CircuitIndex,
+    aggregates: AggregateState,
     ended: EndedSessions,
     /// By accounting id: sessions that are gone and whose traffic is yet to be told.
     departed: DashMap<String, Departed>,
@@ -219,6 +223,7 @@ impl Directory {
             passes: Passes::default(),
             lines: SiteStatuses::default(),
             circuits: CircuitIndex::default(),
+            aggregates: AggregateState::new(shards),
             ended: EndedSessions::default(),
             departed: DashMap::new(),
         }
@@ -404,6 +409,11 @@ impl Directory {
     /// The status of the site-to-site tunnels.
     pub fn lines(&self) -> &SiteStatuses {
         &self.lines
+    }
+
+    /// The levels, counters and status of the aggregates.
+    pub fn aggregates(&self) -> &AggregateState {
+        &self.aggregates
     }
 
     /// The Ethernet pseudowires.

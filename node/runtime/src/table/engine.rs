@@ -138,6 +138,7 @@ impl TableEngine {
             Request::Propose(reply, command) => self.propose(reply, (*command).into()),
             Request::Steer(steer) => steer(&mut self.replica),
             Request::Filters(filters) => self.forwarding.set_filters(filters),
+            Request::Regroup(sessions) => self.forwarding.regroup(&sessions),
             Request::Pools(pools) => self.forwarding.set_pools(pools),
         }
     }

@@ -15,6 +15,7 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
+use super::aggregates;
 use super::directory::{Directory, SessionFacts};
 use super::filter_sets::{Combination, Combinations};
 use super::holders::Holders;
@@ -159,6 +160,15 @@ impl Forwarding {
     pub fn set_filters(&mut self, filters: Arc<Filters>) {
         for update in self.combinations.replace(filters) {
             self.packets.update(update);
+        }
+    }
+
+    /// Follows the rows of these sessions again, because the configuration has changed their aggregates.
+    pub fn regroup(&mut self, sessions: &[SessionIds]) {
+        for (tunnel, session) in sessions {
+            if let Some(facts) = self.directory.session(*tunnel, *session) {
+                self.put_session(*tunnel, *session, &facts.row);
+            }
         }
     }
 
@@ -355,10 +365,10 @@ impl Forwarding {
         if let Some(site) = SessionKind::of(row).site() {
             self.directory.lines().put(&site.name, ids);
         }
-        let facts = self.directory.tunnel(tunnel);
-        let Some(encapsulation) =
-            facts.and_then(|facts| v3::encapsulation(&facts.peer, facts.peer_tunnel, row))
-        else {
+        let Some(lac) = self.directory.tunnel(tunnel) else {
+            return;
+        };
+        let Some(encapsulation) = v3::encapsulation(&lac.peer, lac.peer_tunnel, row) else {
             return;
         };
         let known = self.directory.session(tunnel, session);
@@ -374,8 +384,13 @@ impl Forwarding {
             shared.sequence.begin_here();
         }
         shared.sequence.grant(row.sequence_reserved);
+        let membership = aggregates::membership(&self.config.load(), &lac.profile, row);
+        if !membership.is_empty() {
+            shared.join(&self.directory.aggregates().packets);
+        }
         let facts = SessionFacts {
             encapsulation,
+            membership,
             shared: shared.clone(),
             address: address(row),
             terms: CallTerms::of_call(&super::identity::of_session(row)),
@@ -407,6 +422,9 @@ impl Forwarding {
         self.packets.update(TableUpdate::Session(SessionEntry {
             filters,
             name_servers,
+            limits: entry
+                .limits
+                .within(membership, SessionKind::of(row).next_lns().is_some()),
             ..entry
         }));
         self.join(ids, row);

@@ -75,6 +75,8 @@ pub enum Request {
     Pools(PoolNetworks),
     /// See [`TableHandle::set_filters`].
     Filters(Arc<Filters>),
+    /// See [`TableHandle::regroup`].
+    Regroup(Vec<holdfast_protocol::SessionIds>),
     /// See [`TableHandle::stop`].
     Stop,
 }
@@ -97,6 +99,7 @@ impl std::fmt::Debug for Request {
             Self::Steer(_) => f.write_str("Steer"),
             Self::Filters(filters) => f.debug_tuple("Filters").field(filters).finish(),
             Self::Pools(pools) => f.debug_tuple("Pools").field(pools).finish(),
+            Self::Regroup(sessions) => f.debug_tuple("Regroup").field(&sessions.len()).finish(),
             Self::Stop => f.write_str("Stop"),
         }
     }
@@ -168,6 +171,11 @@ impl TableHandle {
     /// Replaces the filters that apply to packets. Returns `false` if the request cannot be queued.
     pub fn set_filters(&self, filters: Arc<Filters>) -> bool {
         self.request(Request::Filters(filters))
+    }
+
+    /// Puts these sessions into the aggregates of the current configuration. Returns `false` if the request cannot be queued.
+    pub fn regroup(&self, sessions: Vec<holdfast_protocol::SessionIds>) -> bool {
+        self.request(Request::Regroup(sessions))
     }
 
     /// Stops the thread once all earlier proposals are on disk.

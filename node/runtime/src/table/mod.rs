@@ -11,6 +11,7 @@
 //! [`Common`] bundles the handles to all of this.
 
 pub mod accounting_notes;
+pub mod aggregates;
 pub mod circuits;
 mod common;
 pub mod detector;

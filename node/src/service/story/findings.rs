@@ -1,7 +1,7 @@
 //! Diagnoses the problems of a session that is online or connecting. This module does no I/O.
 
 use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
-use crate::api::{Diagnosis, DropCount, LineLimit, ReportedKind, SessionInfo, TunnelIpsec};
+use crate::api::{Diagnosis, DropCount, LineLimit, ReportedKind, SessionAggregate, SessionInfo, TunnelIpsec};
 use crate::service::human;
 use crate::service::human::bit_rate;
 
@@ -221,10 +221,24 @@ fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     ];
     let mut findings = Vec::new();
     for (direction, (limit, now), line, is_held) in directions {
+        let share_of = |aggregate: &SessionAggregate| match direction {
+            "upstream" => aggregate.share_up_bits_per_second,
+            _ => aggregate.share_down_bits_per_second,
+        };
+        let shares = session
+            .aggregates
+            .iter()
+            .filter_map(|aggregate| Some((share_of(aggregate)?, &aggregate.name)));
+        let share = shares.min().filter(|(share, _)| limit == 0 || *share < limit);
+        let lowest = share.map_or(limit, |(share, _)| share);
         let is_near =
-            now.is_some_and(|now| now.saturating_mul(100) >= limit.saturating_mul(AT_LIMIT_PERCENT));
-        if limit > 0 && (is_held || is_near) {
-            findings.push(limit_reached(direction, limit, line.as_ref()));
+            now.is_some_and(|now| now.saturating_mul(100) >= lowest.saturating_mul(AT_LIMIT_PERCENT));
+        match share {
+            Some((share, name)) => findings.push(aggregate_full(direction, name, share, is_held || is_near)),
+            None if limit > 0 && (is_held || is_near) => {
+                findings.push(limit_reached(direction, limit, line.as_ref()))
+            }
+            None => {}
         }
         if line.as_ref().is_some_and(|line| line.speed_bits_per_second == 0) {
             findings.push(Finding::caveat(format!(
@@ -233,6 +247,23 @@ fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
         }
     }
     findings
+}
+
+fn aggregate_full(direction: &str, name: &str, share: u64, is_held: bool) -> Finding {
+    let (full, share) = (
+        format!("The aggregate {name} is full {direction}"),
+        bit_rate(share),
+    );
+    match is_held {
+        true => Finding::fault(
+            format!("{full}, and limits the session to {share}."),
+            "the aggregate rate",
+            "Raise the rate of the [[aggregate]], or the weight of the session's policy.",
+        ),
+        false => Finding::caveat(format!(
+            "{full}. The session is using less than its share of {share}."
+        )),
+    }
 }
 
 fn limit_reached(direction: &str, limit: u64, line: Option<&LineLimit>) -> Finding {

@@ -112,6 +112,38 @@ fn nothing_is_wrong_only_with_a_healthy_session() {
 }
 
 #[test]
+fn the_lowest_of_the_rate_limit_and_the_shares_is_blamed() {
+    let story = |limit, is_shaped| {
+        of_changed(|session, found| {
+            let aggregate = |(name, share): (&str, _)| crate::api::SessionAggregate {
+                name: name.to_owned(),
+                share_down_bits_per_second: share,
+                ..Default::default()
+            };
+            session.aggregates = [
+                ("all", None),
+                ("carrier", Some(9_000_000)),
+                ("shop", Some(5_000_000)),
+            ]
+            .map(aggregate)
+            .into();
+            (session.rate_down_bits_per_second, found.is_shaped) = (limit, is_shaped);
+        })
+    };
+    assert_says(
+        &story(0, true),
+        "aggregate rate",
+        "shop is full downstream, and limits the session to 5 Mbit/s",
+    );
+    assert_says(
+        &story(8_000_000, false),
+        "no current fault",
+        "less than its share of 5 Mbit/s",
+    );
+    assert_says(&story(1_000_000, true), "rate limit", "rate limit of 1 Mbit/s");
+}
+
+#[test]
 fn what_is_old_harmless_or_unknown_is_mentioned_but_not_blamed() {
     let story = of_changed(|_, found| found.dropped = dropped("too_big", 7_200));
     assert_says(&story, "no current fault", "most recently about 2h 00m ago");

@@ -10,8 +10,8 @@ use crate::api::{
     Backend, ClusterOrder, ClusterStatus, Condition, ConditionCode, LacInfo, NodeStatus, StateCount,
     StatusReport,
 };
-use crate::service::human;
 use crate::service::story::Clock;
+use crate::service::{aggregates, human};
 use crate::web::error::Result;
 use crate::web::{graph, monitor};
 
@@ -43,6 +43,7 @@ pub async fn page(web: State, frame: Frame) -> Result<Page> {
             (lacs::table_of(&lacs[..lacs.len().min(LACS_SHOWN)]))
             @if lacs.len() > LACS_SHOWN { p { a href="/lacs" { "All " (human::number(lacs.len() as u64)) " LACs" } } }
         }))
+        @if !status.aggregates.is_empty() { (card("aggregates", "Aggregate rates", aggregates(&status))) }
         div.pair { (card("pools", "Pools", pools(&status))) (card("radius", "RADIUS servers", radius(&status))) }
     };
     Ok(frame.within("/").page("Overview", content))
@@ -201,6 +202,27 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
         ]
     };
     table(columns, cluster.nodes.iter().map(row))
+}
+
+fn aggregates(status: &StatusReport) -> Markup {
+    let rows = status.aggregates.iter().flat_map(aggregates::rows).map(|row| {
+        let meter = html! {
+            @if let Some(percent) = row.percent {
+                meter max="100" low="80" high="95" optimum="0" value=(format!("{percent:.1}")) aria-label="Percent in use" {}
+            }
+        };
+        [text(&format!("{}, {}", row.name, row.direction)), meter, text(&row.used), text(&row.limit), text(&row.state)]
+    });
+    table(
+        [
+            Text("Aggregate"),
+            MoreText("Use"),
+            Number("In use"),
+            MoreNumber("Limit"),
+            Text("State"),
+        ],
+        rows,
+    )
 }
 
 fn pools(status: &StatusReport) -> Markup {

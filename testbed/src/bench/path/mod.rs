@@ -1,5 +1,6 @@
 //! The data path beside l2tpns's: both servers in turn on the same cores, in namespaces of one machine.
 
+mod aggregate;
 mod anchored;
 pub(crate) mod bed;
 mod calls;
@@ -33,6 +34,7 @@ mod tcp;
 mod udp;
 mod wheel;
 
+pub use aggregate::aggregate;
 pub use anchored::anchored;
 pub use cell::quick_cells;
 pub use ethernet::ethernet;

@@ -1,5 +1,6 @@
 //! Loads the fast path's XDP program (`node/bpf`) into the kernel, and reads and writes its BPF maps.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -19,6 +20,8 @@ use crate::dataplane::fast::{
     Change, CircuitKey, Ends6, Extras, FlowEntry, List, OUTER6, PAIRS_MAX, VERSION_3, Ways,
 };
 use crate::dataplane::ledger::CacheLine;
+use crate::dataplane::protect::Protected;
+use crate::dataplane::rate::FastAggregates;
 use crate::io::memory::Mapping;
 
 /// Compiled by `node/bpf/build.sh`.
@@ -160,6 +163,8 @@ pub struct Kernel {
     slots: &'static [Slot],
     /// One word for each pair of slots: see [`FastSlots::policed`].
     policed: &'static [CacheLine],
+    pub(super) aggregates: FastAggregates,
+    memberships: Array<MapData, u32>,
     ways: Array<MapData, Raw<FlowEntry>>,
     ends6: HashMap<MapData, u32, Raw<Ends6>>,
     extras: HashMap<MapData, u32, Raw<Extras>>,
@@ -172,6 +177,9 @@ pub struct Kernel {
     by_prefix4: LpmTrie<MapData, [u8; 4], u32>,
     by_prefix6: LpmTrie<MapData, [u8; 16], u32>,
     regions: Array<MapData, u64>,
+    protected: LpmTrie<MapData, [u8; 16], u32>,
+    /// The keys of `protected`.
+    protected_now: BTreeSet<(u128, u8)>,
     lease: Array<MapData, u64>,
     outcomes: PerCpuArray<MapData, u64>,
 }
@@ -195,6 +203,7 @@ impl Kernel {
         let (by_vlan, by_peer) = (take("by_vlan"), take("by_peer"));
         let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
         let (lease, outcomes, extras) = (take("lease"), take("outcomes"), take("extras"));
+        let protected = take("protected");
         let maps = Maps {
             lease: descriptor(&lease)?,
             slots: descriptor(&ways)?,
@@ -204,6 +213,16 @@ impl Kernel {
         let policed_map = take("policed");
         let policed =
             Mapping::of(&*descriptor(&policed_map)?, PAIRS_MAX as usize / LINE_WORDS).map_err(refused)?;
+        let (levels, aggregated, memberships) = (take("levels"), take("aggregated"), take("memberships"));
+        let mapped = |map, lines| {
+            Ok(Mapping::of(&*descriptor(map)?, lines)
+                .map_err(refused)?
+                .for_good())
+        };
+        let aggregates = FastAggregates {
+            settings: mapped(&levels, FastAggregates::SETTINGS_LINES)?,
+            counters: mapped(&aggregated, FastAggregates::COUNTERS_LINES)?,
+        };
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("the object has it");
             let loaded: &mut Xdp = loaded.try_into().map_err(refused)?;
@@ -213,6 +232,8 @@ impl Kernel {
             maps,
             slots,
             policed: policed.for_good(),
+            aggregates,
+            memberships: memberships.try_into().map_err(refused)?,
             ways: ways.try_into().map_err(refused)?,
             ends6: ends6.try_into().map_err(refused)?,
             extras: extras.try_into().map_err(refused)?,
@@ -225,6 +246,8 @@ impl Kernel {
             by_prefix4: by_prefix4.try_into().map_err(refused)?,
             by_prefix6: by_prefix6.try_into().map_err(refused)?,
             regions: regions.try_into().map_err(refused)?,
+            protected: protected.try_into().map_err(refused)?,
+            protected_now: BTreeSet::new(),
             lease: lease.try_into().map_err(refused)?,
             outcomes: outcomes.try_into().map_err(refused)?,
             program: Some(program),
@@ -301,12 +324,24 @@ impl Kernel {
             Change::Circuit(CircuitKey::Peer(key), slot) => name(&mut self.by_peer, *key, *slot),
             Change::List(at, list) => self.lists.set(*at, Raw(**list), 0),
             Change::Filters(filters, list) => self.list_of.set(*filters, list, 0),
-            Change::Protected(protected) => {
-                let mut words = protected.regions().enumerate();
-                words.try_for_each(|(at, word)| self.regions.set(at as u32, word, 0))
-            }
+            Change::Protected(protected) => self.protect(protected),
             Change::Retire(..) | Change::RetireList(_) => Ok(()),
         }
+    }
+
+    /// Adds before it removes, so that an address that stays protected is never open in between.
+    fn protect(&mut self, protected: &Protected) -> Result<(), MapError> {
+        let key = |(bits, length): &(u128, u8)| Key::new((*length).into(), bits.to_be_bytes());
+        let prefixes = protected.prefixes();
+        for added in prefixes.difference(&self.protected_now) {
+            self.protected.insert(&key(added), 1, 0)?;
+        }
+        for (at, word) in (0..).zip(protected.regions()) {
+            self.regions.set(at, word, 0)?;
+        }
+        let before = std::mem::replace(&mut self.protected_now, prefixes);
+        let mut removed = before.difference(&self.protected_now);
+        removed.try_for_each(|removed| self.protected.remove(&key(removed)))
     }
 
     fn write(&mut self, ways: &Ways) -> Result<(), MapError> {
@@ -315,6 +350,9 @@ impl Kernel {
         }
         if let Some(extras) = ways.extras {
             self.extras.insert(ways.pair(), Raw(extras), 0)?;
+        }
+        if !ways.membership.is_empty() {
+            self.memberships.set(ways.pair(), ways.membership.packed(), 0)?;
         }
         self.policed(ways.pair()).store(0, Relaxed);
         let at = ways.pair() * 2;

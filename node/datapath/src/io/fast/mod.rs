@@ -351,6 +351,11 @@ impl FastPath {
         self.shared.state().map(|state| state.kernel.maps.clone())
     }
 
+    /// `None` until the kernel has taken the program.
+    pub fn aggregates(&self) -> Option<crate::dataplane::rate::FastAggregates> {
+        self.shared.state().map(|state| state.kernel.aggregates)
+    }
+
     /// Which NICs the fast path uses, and why it does not use others.
     pub fn standing(&self) -> Standing {
         let standing = lock(&self.shared.standing).clone();

@@ -13,6 +13,7 @@ use super::announcing::Announcements;
 use crate::dataplane::DropReason;
 use crate::dataplane::ethernet::frame::{self, Received, Tag};
 use crate::dataplane::path;
+use crate::dataplane::rate::Direction;
 use crate::dataplane::sequence::ETHERNET_BLOCK;
 use crate::io::clock;
 use crate::io::poller::Poller;
@@ -166,7 +167,7 @@ impl Worker {
         let writer = &mut self.ethernet.queues[trunk].writer;
         let length = circuit.to_trunk(self.now, frame, writer.slot())?;
         if session
-            .up_rate()
+            .rate(Direction::Up)
             .is_some_and(|(limit, bucket)| !bucket.police(&limit, self.now, frame.len()))
         {
             return Err(DropReason::RateUp);
@@ -281,7 +282,7 @@ impl Worker {
         let tunnel = self.table.tunnel_of(session);
         destination.exceeds_path = path::outer_headers(&tunnel.peer) + head + length > path_mtu.into();
         if session
-            .down_rate()
+            .rate(Direction::Down)
             .is_some_and(|(limit, bucket)| !bucket.police(&limit, self.now, length))
         {
             return Err(DropReason::RateDown);

@@ -10,6 +10,7 @@ use super::Worker;
 use super::cross_shard::Origin;
 use crate::dataplane::ecn::{self, ECN};
 use crate::dataplane::ipsec::{self, Via};
+use crate::dataplane::rate::{Direction, Priority};
 use crate::dataplane::uplink::{self, Uplink};
 use crate::dataplane::{DropReason, header};
 use crate::io::MAX_DATAGRAM;
@@ -265,7 +266,7 @@ impl Worker {
                 frame,
             } => self.tell_early(tunnel, session, &octets[frame]),
             Uplink::Echo { session, packet } => {
-                if self.admits_echo(session, packet.len()) {
+                if self.admits(session, Direction::Up, packet.len(), Some(Priority::Small)) {
                     self.answer_echo(session, &octets[packet]);
                 } else {
                     self.count_drops_of(session, DropReason::RateUp, 1);

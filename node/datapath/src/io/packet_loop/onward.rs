@@ -10,17 +10,23 @@ use super::Worker;
 use super::egress::NUMBERED_TOS;
 use crate::dataplane::downlink::{self, HEADROOM};
 use crate::dataplane::header::{self, DATA_HEADER, Header};
+use crate::dataplane::rate::{Direction, Priority};
 use crate::dataplane::{DropReason, Encapsulation, path};
 
 impl Worker {
     /// Sends a frame of the session at index `from` out by session `to`. `tos` is that of the datagram in which it came.
     pub(super) fn pass_onward(&mut self, from: u32, to: SessionIds, frame: &[u8], tos: u8) {
         let shard = self.shard.policy.shard;
+        if !self.admits(from, Direction::Up, frame.len(), Priority::of_frame(frame)) {
+            return self.count_drops_of(from, DropReason::RateUp, 1);
+        }
         match self.send_onward(to, frame, tos) {
             Ok(()) => {
                 self.table.session(from).shared.count_received(shard, frame.len());
                 self.shard.counters.count_uplink(1);
             }
+            // It has been counted for the other session, which is the subscriber's.
+            Err(DropReason::RateDown) => {}
             Err(reason) => {
                 self.table.session(from).shared.count_drop(shard, reason);
                 self.shard.counters.count_drop(reason);
@@ -76,11 +82,18 @@ impl Worker {
         if downlink::is_anchored_elsewhere(&self.table, self.table.session(to)) {
             return Err(DropReason::PassAstray);
         }
-        self.send_frame(to, &message[frame], NUMBERED_TOS)
+        match self.send_frame(to, &message[frame], NUMBERED_TOS) {
+            Err(DropReason::RateDown) => Ok(()),
+            sent => sent,
+        }
     }
 
     /// Sends a frame out by the session at index `to`, with a number if its peer wants one.
     fn send_frame(&mut self, to: u32, frame: &[u8], tos: u8) -> Result<(), DropReason> {
+        if !self.admits(to, Direction::Down, frame.len(), Priority::of_frame(frame)) {
+            self.count_drops_of(to, DropReason::RateDown, 1);
+            return Err(DropReason::RateDown);
+        }
         let shard = self.shard.policy.shard;
         let entry = self.table.session(to);
         let way = self.table.tunnel_of(entry);
@@ -127,14 +140,17 @@ impl Worker {
 mod tests {
     use std::net::UdpSocket;
     use std::sync::Arc;
+    use std::time::Duration;
 
     use super::*;
+    use crate::dataplane::rate::{Aggregates, Limits, Membership};
     use crate::dataplane::sequence::SendSequence;
     use crate::dataplane::{SessionShared, TableUpdate};
     use crate::io::packet_loop::backlog::tests::worker;
     use crate::io::packet_loop::egress::tests::join;
+    use crate::io::packet_loop::from_core::tests::worker_with_offload;
     use crate::io::passage::tests::Looped;
-    use crate::samples::entries::{session, tunnel};
+    use crate::samples::entries::{peer, session, tunnel};
 
     const FRAME: [u8; 6] = [0xff, 3, 0, 0x21, 0x45, 0];
 
@@ -169,5 +185,58 @@ mod tests {
         assert_eq!(datagram[6..8], [0, 7]);
         assert_eq!(datagram[10..length], FRAME);
         assert!(cluster.by_stream.lock().expect("one thread").is_empty());
+    }
+
+    #[test]
+    fn a_switched_session_is_held_to_its_share_and_its_lcp_passes() {
+        let (mut worker, _core) = worker_with_offload();
+        let aggregates = Arc::new(Aggregates::new(worker.shard.policy.shard + 1));
+        let [mut inbound, outbound] = [11, 12].map(|id| session(4, id, [10, 0, 0, id as u8]));
+        let (ids, shared) = (
+            [&inbound, &outbound].map(|leg| (leg.tunnel, leg.session)),
+            inbound.shared.clone(),
+        );
+        shared.join(&aggregates);
+        inbound.limits = Limits::default().within(
+            Membership {
+                numbers: [0, 7, 0],
+                weight: 1,
+            },
+            true,
+        );
+        [inbound, outbound]
+            .into_iter()
+            .for_each(|leg| worker.table.apply(TableUpdate::Session(leg)));
+        worker.table.apply(TableUpdate::Onward(ids[0], Some(ids[1])));
+        worker.table.apply(TableUpdate::Onward(ids[1], Some(ids[0])));
+        worker.now = Duration::from_secs(100);
+        for (direction, from, reason) in [
+            (Direction::Up, 11, DropReason::RateUp),
+            (Direction::Down, 12, DropReason::RateDown),
+        ] {
+            // The burst of 125 ms is then 12,500 bytes.
+            aggregates.set(7, direction, 800_000, 0);
+            let mut send = |protocol: [u8; 2], bytes: usize| {
+                let mut datagram = [
+                    &[0, 2, 0, 4, 0, from, 0xff, 3][..],
+                    &protocol,
+                    &vec![0; bytes - 4],
+                ]
+                .concat();
+                let to = worker.shard.sockets[0].address;
+                worker.handle_datagram(&mut datagram, peer(), to);
+            };
+            (0..20).for_each(|_| send([0, 0x21], 1_000));
+            send([0xc0, 0x21], 12);
+            let carried = aggregates.carried(7, direction);
+            assert_eq!((carried.all, carried.held), (13_012, 7_000));
+            assert_eq!(
+                (
+                    shared.totals().dropped(reason),
+                    worker.shard.counters.totals().dropped(reason)
+                ),
+                (7, 7)
+            );
+        }
     }
 }

@@ -7,7 +7,7 @@ use super::Worker;
 use super::encryption::KeyWait;
 use crate::dataplane::downlink::HEADROOM;
 use crate::dataplane::ip::View;
-use crate::dataplane::rate::{Offered, Popped, Priority, SLOT_BYTES, SessionIds, Shaper};
+use crate::dataplane::rate::{Direction, Offered, Popped, Priority, SLOT_BYTES, SessionIds, Shaper};
 use crate::dataplane::{DropReason, SessionEntry};
 use crate::io::stall::LONGEST_WAIT;
 
@@ -57,7 +57,7 @@ impl Worker {
             return false;
         }
         let session = self.table.session(index);
-        let Some(rate) = session.down_rate().filter(|_| session.open) else {
+        let Some(rate) = session.rate(Direction::Down).filter(|_| session.open) else {
             return true;
         };
         let ids = self.queue_ids(index);
@@ -68,7 +68,7 @@ impl Worker {
 
     /// The same for a packet from the subscriber.
     pub(super) fn shape_upstream(&mut self, index: u32, packet: &[u8]) -> bool {
-        let Some(rate) = self.table.session(index).up_rate() else {
+        let Some(rate) = self.table.session(index).rate(Direction::Up) else {
             return true;
         };
         let view = View::parse(packet).expect("the packet has been classified");
@@ -77,17 +77,33 @@ impl Worker {
         self.count_offered(index, offered, DropReason::RateUp)
     }
 
-    /// Whether the upstream rate limit lets a ping to the LNS itself pass. Such a ping is never queued.
-    pub(super) fn admits_echo(&self, index: u32, bytes: usize) -> bool {
-        self.table.session(index).up_rate().is_none_or(|(limit, bucket)| {
-            bucket.take(&limit, self.now, bytes)
-                || bucket.take_ahead(&limit, self.now, bytes, Priority::Small)
-        })
+    /// Whether the rate limit lets a packet pass that cannot be queued: a ping to the LNS itself, or a switched frame.
+    pub(super) fn admits(
+        &self,
+        index: u32,
+        direction: Direction,
+        bytes: usize,
+        priority: Option<Priority>,
+    ) -> bool {
+        let session = self.table.session(index);
+        let Some((limit, bucket)) = session.rate(direction) else {
+            return true;
+        };
+        if !bucket.take(&limit, self.now, bytes) {
+            return priority.is_some_and(|priority| bucket.take_ahead(&limit, self.now, bytes, priority));
+        }
+        if bucket.is_low(&limit, self.now) {
+            session
+                .shared
+                .buckets
+                .count_held(self.shard.policy.shard, direction, bytes);
+        }
+        true
     }
 
     /// Whether packets for the session, `bytes` in all and all but the last of the size `largest`, leave at once.
     pub(super) fn passes(&self, index: u32, bytes: usize, largest: usize) -> bool {
-        let rate = self.table.session(index).down_rate();
+        let rate = self.table.session(index).rate(Direction::Down);
         rate.is_none_or(|rate| {
             self.shapers
                 .down
@@ -147,7 +163,7 @@ impl Worker {
                 }
             }
             self.free_slot();
-            let rate = self.table.session(index).down_rate();
+            let rate = self.table.session(index).rate(Direction::Down);
             let reason = if rate.is_none() && is_encrypted {
                 DropReason::NoKey
             } else {
@@ -160,6 +176,8 @@ impl Worker {
             let Some(length) = self.count_popped(index, popped, reason) else {
                 return;
             };
+            let buckets = &self.table.session(index).shared.buckets;
+            buckets.count_held(self.shard.policy.shard, Direction::Down, length);
             match View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
                 Ok(view) => self.send_judged(index, view),
                 Err(reason) => self.shard.counters.count_drop(reason),
@@ -175,14 +193,20 @@ impl Worker {
                 end = 0;
             }
             let session = self.table.session(index);
-            let popped = self
-                .shapers
-                .up
-                .pop(number, self.now, session.up_rate(), &mut released[end..]);
+            let popped = self.shapers.up.pop(
+                number,
+                self.now,
+                session.rate(Direction::Up),
+                &mut released[end..],
+            );
             let Some(length) = self.count_popped(index, popped, DropReason::RateUp) else {
                 return end;
             };
             session.shared.count_received(self.shard.policy.shard, length);
+            session
+                .shared
+                .buckets
+                .count_held(self.shard.policy.shard, Direction::Up, length);
             self.coalesce(released, end..end + length);
             end += length;
         }

@@ -1,10 +1,12 @@
-//! Two members, and one namespace that is both the LACs and the core.
+//! Two or three members, and one namespace that is both the LACs and the core.
 //!
 //! ```text
 //!   "outside" --- 10.72.1.0/24 --- member 1 --+
 //!       |                                     | 10.72.9.0/24, MTU 1500
 //!       +-------- 10.72.2.0/24 --- member 2 --+
 //! ```
+//!
+//! Three members reach each other through the outside instead, and use the fast path.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
@@ -14,7 +16,7 @@ use std::time::Duration;
 
 use holdfast::api::TunnelInfo;
 
-use super::super::bed::{POOL, SINK, sysctl};
+use super::super::bed::{POOL, SINK, offload, sysctl};
 use super::super::cores::Cores;
 use super::super::counter::Counter;
 use super::super::cpu;
@@ -37,41 +39,68 @@ const L2TP_LINES: &str = "hello_interval = \"0s\"";
 #[derive(Debug)]
 pub struct Member {
     id: u8,
-    node: NodeUnderTest,
+    pub node: NodeUnderTest,
     /// What it has sent to the outside.
     arrivals: Counter,
-    _namespace: Namespace,
+    pub namespace: Namespace,
 }
 
 #[derive(Debug)]
 pub struct Bed {
-    members: Vec<Member>,
-    outside: Namespace,
+    pub members: Vec<Member>,
+    pub outside: Namespace,
     program: PathBuf,
     _certificates: tempfile::TempDir,
 }
 
 impl Bed {
+    /// Two members without the fast path.
     pub fn build(program: &Path, cores: &Cores) -> Result<Self> {
-        let [outside, first, second] = ["out", "m1", "m2"].map(Namespace::create);
-        let (outside, first, second) = (outside?, first?, second?);
-        for namespace in [&outside, &first, &second] {
+        Self::of(2, program, cores, lac::users())
+    }
+
+    /// `users` has the `[[user]]` sections and any further ones.
+    pub fn of(count: u8, program: &Path, cores: &Cores, users: String) -> Result<Self> {
+        let create = |name: &str| -> Result<Namespace> {
+            let namespace = Namespace::create(name)?;
             namespace.enter(sysctl)??;
+            Ok(namespace)
+        };
+        let (outside, has_mesh) = (create("out")?, count == 2);
+        let namespaces = (1..=count)
+            .map(|id| create(&format!("m{id}")))
+            .collect::<Result<Vec<_>>>()?;
+        if let [first, second] = &namespaces[..] {
+            first.ip(&format!(
+                "link add mesh type veth peer name mesh netns {}",
+                second.name()
+            ))?;
         }
-        first.ip(&format!(
-            "link add mesh type veth peer name mesh netns {}",
-            second.name()
-        ))?;
         for address in [LAC, CORE] {
             outside.ip(&format!("addr add {address}/32 dev lo"))?;
         }
         outside.ip(&format!("route add blackhole {}", SINK.ip()))?;
         let certificates = cleanup::temporary_folder("holdfast-testbed-")?;
-        let addresses = BTreeMap::from([1, 2].map(|id| (id, Ipv4Addr::new(10, 72, 9, id))));
+        let address = |id| {
+            if has_mesh {
+                Ipv4Addr::new(10, 72, 9, id)
+            } else {
+                Ipv4Addr::new(10, 72, id, 1)
+            }
+        };
+        let addresses: BTreeMap<_, _> = (1..=count).map(|id| (id, address(id))).collect();
         let sections = membership::sections(program, &certificates.path().join("tls"), &addresses, &[])?;
         let mut members = Vec::new();
-        for (id, namespace) in [(1, first), (2, second)] {
+        for (id, namespace) in (1..).zip(namespaces) {
             connect(id, &namespace, &outside)?;
+            if has_mesh {
+                namespace.ip(&format!("addr add {}/24 dev mesh", address(id)))?;
+                namespace.ip("link set mesh up")?;
+            } else {
+                // A veth hands only single frames to an XDP program, and takes frames from one only with GRO.
+                offload(&outside, &format!("m{id}"), "tx off tso off gso off gro on")?;
+                outside.enter(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1"))??;
+            }
             let launcher = [
                 "ip",
                 "netns",
@@ -85,11 +114,16 @@ impl Bed {
                 id: u64::from(id),
                 shards: 1,
                 tun: "always",
-                tun_lines: "fast_path = []\n".into(),
+                tun_lines: if has_mesh {
+                    "fast_path = []\n"
+                } else {
+                    "fast_path = [\"access\"]\n"
+                }
+                .into(),
                 l2tp_lines: L2TP_LINES,
                 listen: Some(LNS.into()),
                 lac: lac::PROFILES,
-                sections: lac::users() + SECTIONS + &sections[&id],
+                sections: users.clone() + SECTIONS + &sections[&id],
                 launcher: launcher.map(String::from).to_vec(),
                 ..Settings::default()
             };
@@ -100,7 +134,7 @@ impl Bed {
                 id,
                 node,
                 arrivals,
-                _namespace: namespace,
+                namespace,
             });
         }
         for member in &mut members {
@@ -183,9 +217,7 @@ fn connect(id: u8, member: &Namespace, outside: &Namespace) -> Result<()> {
         ),
         format!("addr add {}/32 dev lo", LNS.ip()),
         format!("addr add 10.72.{id}.1/24 dev access"),
-        format!("addr add 10.72.9.{id}/24 dev mesh"),
         "link set access up".into(),
-        "link set mesh up".into(),
         format!("route add default via 10.72.{id}.2"),
     ] {
         member.ip(&settings)?;

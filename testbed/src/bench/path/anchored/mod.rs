@@ -3,8 +3,8 @@
 //! MPPE cannot be measured by overloading the node, because a session does not survive the loss of thousands of packets in a
 //! row. The generator therefore keeps a fixed number of packets in flight.
 
-mod bed;
-mod lac;
+pub(super) mod bed;
+pub(super) mod lac;
 
 use std::fmt;
 use std::net::{SocketAddrV4, UdpSocket};
@@ -41,7 +41,7 @@ const LOSS_MAX: f64 = 0.05;
 /// What kind of session a case uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Kind {
+pub(super) enum Kind {
     Plain,
     Sequenced,
     Mppe,

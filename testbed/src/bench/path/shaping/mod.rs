@@ -46,6 +46,8 @@ enum Shaper {
     Fast,
     Slow,
     Cake,
+    /// An aggregate with this one session, on the fast path. The session has a high weight, so that the level must be found.
+    Aggregate,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -109,6 +111,7 @@ fn cases() -> Vec<Case> {
         (Shaper::Fast, 10),
         (Shaper::Fast, 50),
         (Shaper::Fast, 200),
+        (Shaper::Aggregate, 50),
     ] {
         for direction in [Direction::Down, Direction::Up] {
             let case = |flows, congestion_control| Case {
@@ -149,14 +152,18 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
     }
     let settings = Settings {
         shards: 1,
-        sections: if shaper == Shaper::Cake {
-            String::new()
-        } else {
-            server::policy(rate)
+        sections: match shaper {
+            Shaper::Cake => String::new(),
+            Shaper::Fast | Shaper::Slow => server::policy(rate),
+            Shaper::Aggregate => {
+                format!(
+                    "policy = 'heavy'\n[[policy]]\nname = 'heavy'\nweight = 8\n[[aggregate]]\nname = 'all'\nrate_up = '{rate}M'\nrate_down = '{rate}M'\n"
+                )
+            }
         },
         ..Settings::default()
     };
-    let kind = if shaper == Shaper::Fast {
+    let kind = if matches!(shaper, Shaper::Fast | Shaper::Aggregate) {
         Kind::Fast
     } else {
         Kind::Holdfast
@@ -177,7 +184,7 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
         .transpose()?;
     let rows = measure_on_line(&bed, &sessions, cases)?;
     // It fails if the fast path is configured but not running.
-    if shaper == Shaper::Fast {
+    if kind == Kind::Fast {
         super::fast::by_kernel(&server)?;
     }
     Ok(rows)

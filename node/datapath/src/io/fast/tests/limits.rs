@@ -179,3 +179,68 @@ fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
         bed.apply(TableUpdate::RemoveSession(ids.0, ids.1));
     }
 }
+
+#[test]
+fn an_aggregate_counts_what_is_forwarded_and_holds_a_session_to_its_lowest_share() {
+    use crate::dataplane::rate::{Direction, Membership};
+
+    let frame = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
+    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    // The burst lasts 100 s, so the time that this test takes changes nothing.
+    let membership = Membership {
+        numbers: [1, 0, 255],
+        weight: 2,
+    };
+    owner.limits = Limits::new((8_000, 100_000), (0, 0)).within(membership, false);
+    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let aggregates = bed.kernel.aggregates;
+    aggregates.set(1, Direction::Up, 400, 0);
+    aggregates.set(1, Direction::Down, 1, 0);
+    aggregates.set(255, Direction::Up, 50, 20);
+    let passed = (0..100).take_while(|_| bed.kernel.try_out("access", &frame).0 == REDIRECT);
+    assert_eq!(passed.count(), 7, "half of the burst, at 8 s per packet");
+    let carried =
+        [1, 255, 2].map(|number| Direction::BOTH.map(|direction| aggregates.carried(number, direction)));
+    assert_eq!(carried, [[700, 0], [840, 0], [0, 0]]);
+}
+
+#[test]
+fn only_a_protected_destination_leaves_the_fast_path_and_not_its_neighbours() {
+    use crate::dataplane::Protected;
+
+    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    owner.ipv6 = true;
+    owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
+    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    for is_v6 in [false, true] {
+        let packet = udp(is_v6, 4000, 7, 72);
+        let to = View::parse(&packet).expect("a packet").destination;
+        let around = |address, unused: u8| {
+            ipnet::IpNet::new(address, if is_v6 { 128_u8 } else { 32 } - unused).expect("a prefix")
+        };
+        let neighbour = around(to, 1)
+            .hosts()
+            .find(|other| *other != to)
+            .expect("two addresses");
+        for (nets, lacs, expected) in [
+            (vec![around(neighbour, 0)], vec![], REDIRECT),
+            (vec![around(neighbour, 0), around(to, 0)], vec![], PASS),
+            (vec![around(neighbour, 1)], vec![], PASS),
+            (vec![], vec![neighbour], REDIRECT),
+            (vec![around(to, if is_v6 { 112 } else { 24 })], vec![], PASS),
+            (vec![], vec![to], PASS),
+            (vec![], vec![], REDIRECT),
+        ] {
+            let case = format!("{to} with {nets:?} and {lacs:?}");
+            bed.apply(TableUpdate::Protected(Arc::new(Protected::new(
+                nets,
+                lacs,
+                Vec::new(),
+            ))));
+            let (verdict, _) = bed
+                .kernel
+                .try_out("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+            assert_eq!(verdict, expected, "{case}");
+        }
+    }
+}

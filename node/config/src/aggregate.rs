@@ -1,0 +1,246 @@
+//! `[[aggregate]]`: a limit on the sum of many sessions, and which sessions those are.
+
+use std::collections::HashSet;
+
+use super::keys::{converted, list, name, number, section};
+use super::policy::Rate;
+use super::read::{Reader, Section};
+use super::{Config, Pattern};
+use crate::dataplane::rate::{AGGREGATES_MAX, Membership};
+
+section! {
+    /// `[[aggregate]]`. A rate that is not set is 0.
+    pub struct AggregateConfig {
+        /// Unique name of the aggregate.
+        name: String = name::<64>().example("carrier-a").required(),
+        /// Limit on the sum of the uploads in the whole cluster, 1k to 400G bit/s.
+        rate_up: u64 = converted(|rate: Rate| rate.0).example("2G").unset("unlimited", 0),
+        /// Limit on the sum of the downloads in the whole cluster, 1k to 400G bit/s.
+        rate_down: u64 = converted(|rate: Rate| rate.0).example("10G").unset("unlimited", 0),
+        /// Bytes to count in addition to each IP packet, if the carrier charges for its headers.
+        overhead: u8 = number(0..=u8::MAX).default(0),
+        /// Only sessions from these `[[lac]]` profiles. `[]` matches all profiles.
+        lacs: Vec<String> = list().example("far").default(""),
+        /// Only users whose name ends in `@` and one of these realms. `[]` matches all users.
+        realms: Vec<String> = list().example("shop.example").default(""),
+        /// Only sessions with one of these `[[policy]]` sections. `[]` matches all sessions.
+        policies: Vec<String> = list().example("fibre").default(""),
+        /// Only sessions for which RADIUS has sent a Class that matches one of these patterns. `*` and `?` are wildcards, and
+        /// letter case is ignored. `[]` matches all sessions.
+        classes: Vec<Pattern> = list().example("reseller-7*").default(""),
+    }
+}
+
+/// What decides the aggregates of a session.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AggregateTerms<'a> {
+    /// The name of the `[[lac]]`.
+    pub lac: &'a str,
+    /// As the subscriber has given it.
+    pub user: &'a [u8],
+    /// The name of the policy, or those of the two directions with a `/` between them.
+    pub policy: &'a str,
+    /// The Class attributes.
+    pub classes: &'a [Vec<u8>],
+}
+
+impl AggregateTerms<'_> {
+    fn has_policy(&self, name: &str) -> bool {
+        self.policy == name
+            || self
+                .policy
+                .split_once('/')
+                .is_some_and(|(up, down)| up == name || down == name)
+    }
+}
+
+/// How an aggregate selects its sessions. A session is in one aggregate of each kind at most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    All,
+    ByLac,
+    BySubscriber,
+}
+
+impl AggregateConfig {
+    fn kind(&self) -> Kind {
+        match self.realms.is_empty() && self.policies.is_empty() && self.classes.is_empty() {
+            true if self.lacs.is_empty() => Kind::All,
+            true => Kind::ByLac,
+            false => Kind::BySubscriber,
+        }
+    }
+
+    fn selects(&self, session: &AggregateTerms<'_>) -> bool {
+        fn allows<T>(list: &[T], matches: impl Fn(&T) -> bool) -> bool {
+            list.is_empty() || list.iter().any(matches)
+        }
+        let realm = || {
+            session
+                .user
+                .iter()
+                .rposition(|byte| *byte == b'@')
+                .map(|at| &session.user[at + 1..])
+        };
+        allows(&self.lacs, |lac| lac == session.lac)
+            && allows(&self.realms, |known| {
+                realm().is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()))
+            })
+            && allows(&self.policies, |name| session.has_policy(name))
+            && allows(&self.classes, |pattern| {
+                session.classes.iter().any(|class| pattern.matches(class))
+            })
+    }
+}
+
+impl Config {
+    /// The aggregates with their numbers, which begin at 1.
+    pub fn numbered_aggregates(&self) -> impl Iterator<Item = (u8, &AggregateConfig)> {
+        (1..=u8::MAX).zip(&self.aggregates)
+    }
+
+    /// The first aggregate of each kind that selects the session, and the session's weight.
+    pub fn membership(&self, session: &AggregateTerms<'_>) -> Membership {
+        let mut membership = Membership::default();
+        for (number, aggregate) in self.numbered_aggregates() {
+            let place = &mut membership.numbers[aggregate.kind() as usize];
+            if *place == 0 && aggregate.selects(session) {
+                *place = number;
+            }
+        }
+        if !membership.is_empty() {
+            let policies = self
+                .policies
+                .iter()
+                .filter(|policy| session.has_policy(&policy.name));
+            membership.weight = policies.map(|policy| policy.weight).max().unwrap_or(1);
+        }
+        membership
+    }
+}
+
+pub(super) fn aggregate_rules(aggregate: &mut AggregateConfig, s: &Section<'_>) {
+    if aggregate
+        .realms
+        .iter()
+        .any(|realm| realm.contains('@') || realm.is_empty())
+    {
+        s.mistake(
+            "realms",
+            "each realm must be the part of a user name after the @, without the @",
+        );
+    }
+}
+
+/// Refuses unknown names, and an aggregate that an earlier one would hide.
+pub(super) fn check(config: &Config, reader: &Reader) {
+    let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
+    let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
+    for (index, aggregate) in config.aggregates.iter().enumerate() {
+        let mistake = |key: &str, text: String| reader.mistake(&format!("aggregate[{index}].{key}"), text);
+        if index == AGGREGATES_MAX {
+            return mistake(
+                "name",
+                format!("there are more than {AGGREGATES_MAX} [[aggregate]] sections"),
+            );
+        }
+        for name in aggregate.lacs.iter().filter(|name| !lacs.contains(name)) {
+            mistake("lacs", format!("there is no [[lac]] named \"{name}\""));
+        }
+        for name in aggregate.policies.iter().filter(|name| !policies.contains(name)) {
+            mistake("policies", format!("there is no [[policy]] named \"{name}\""));
+        }
+        if let Some(earlier) = config.aggregates[..index]
+            .iter()
+            .find(|earlier| overlap(earlier, aggregate))
+        {
+            let text = format!(
+                "selects sessions that the aggregate \"{}\" already has; merge the two, or select different sessions",
+                earlier.name
+            );
+            mistake("name", text);
+        }
+    }
+}
+
+/// Whether `one` takes sessions that `other` names explicitly. Other overlaps depend on what RADIUS sends.
+fn overlap(one: &AggregateConfig, other: &AggregateConfig) -> bool {
+    fn share<T>(one: &[T], other: &[T], same: impl Fn(&T, &T) -> bool) -> bool {
+        one.is_empty() || one.iter().any(|one| other.iter().any(|other| same(one, other)))
+    }
+    one.kind() == other.kind()
+        && share(&one.lacs, &other.lacs, PartialEq::eq)
+        && share(&one.realms, &other.realms, |one, other| {
+            one.eq_ignore_ascii_case(other)
+        })
+        && share(&one.policies, &other.policies, PartialEq::eq)
+        && share(&one.classes, &other.classes, PartialEq::eq)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::least;
+
+    const POLICY: &str = "[[policy]]\nname = 'gold'\nweight = 4\n";
+
+    fn file(selectors: &[&str]) -> String {
+        let section = |(at, keys)| format!("[[aggregate]]\nname = 'n{at}'\n{keys}\n");
+        POLICY.to_owned() + &selectors.iter().enumerate().map(section).collect::<String>()
+    }
+
+    #[test]
+    fn a_session_is_in_the_first_aggregate_of_each_kind() {
+        let config = least::with(&file(&[
+            "realms = ['Shop.example']\nlacs = ['any']",
+            "classes = ['r7*']",
+            "policies = ['gold']",
+            "lacs = ['any']",
+            "",
+        ]));
+        let classes = [b"x".to_vec(), b"r7:1".to_vec()];
+        let of = |lac, user: &str, policy, classes| {
+            let membership = config.membership(&AggregateTerms {
+                lac,
+                user: user.as_bytes(),
+                policy,
+                classes,
+            });
+            (membership.numbers, membership.weight)
+        };
+        assert_eq!(of("b", "shop.example", "", &[]), ([5, 0, 0], 1));
+        assert_eq!(of("any", "x@y@SHOP.example", "gold", &classes), ([5, 4, 1], 4));
+        assert_eq!(of("b", "x@shop.example", "", &classes), ([5, 0, 2], 1));
+        assert_eq!(of("b", "", "basic/gold", &[]), ([5, 0, 3], 4));
+        assert!(
+            least::with(POLICY)
+                .membership(&AggregateTerms::default())
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn an_aggregate_that_would_be_ignored_is_refused() {
+        let realms: Vec<_> = (0..=AGGREGATES_MAX)
+            .map(|at| format!("realms = ['r{at}']"))
+            .collect();
+        let realms: Vec<_> = realms.iter().map(String::as_str).collect();
+        for (selectors, expected) in [
+            (&["", ""][..], "\"n0\" already has"),
+            (&["lacs = ['any']", "lacs = ['any']"], "\"n0\" already has"),
+            (
+                &["realms = ['x']", "realms = ['X']\nlacs = ['any']"],
+                "\"n0\" already has",
+            ),
+            (&["lacs = ['b']"], "there is no [[lac]] named"),
+            (&["policies = ['b']"], "there is no [[policy]] named"),
+            (&["realms = ['@x']"], "without the @"),
+            (&realms, "more than 255"),
+        ] {
+            let found =
+                format!("{:?}", least::parse(&file(selectors)).expect_err("a mistake")).replace('\\', "");
+            assert!(found.contains(expected), "{found}");
+        }
+        least::with(&file(&realms[1..]));
+    }
+}

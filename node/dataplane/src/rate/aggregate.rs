@@ -1,0 +1,228 @@
+//! What the packet path does for aggregate rates: it counts their bytes, and holds each session to its share.
+//!
+//! An aggregate has no queue and no bucket. It has a *level*, which is the rate that a session may have per unit of its weight.
+//! A thread of the daemon adjusts the level until the sum fits. `docs/design/shaping.md` explains why.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use super::limit::STEPS_A_SECOND;
+use crate::ledger::CacheLine;
+
+/// Aggregates have the numbers from 1 to this one.
+pub const AGGREGATES_MAX: usize = u8::MAX as usize;
+const NUMBERS: usize = AGGREGATES_MAX + 1;
+/// In an aggregate's settings, the word behind those of the two directions.
+const OVERHEAD: usize = 2;
+/// In an aggregate's counters, the first of the two words for [`Carried::held`].
+const HELD: usize = 2;
+const WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
+
+/// Of a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// From the subscriber.
+    Up,
+    /// To the subscriber.
+    Down,
+}
+
+impl Direction {
+    /// In the order of their indexes.
+    pub const BOTH: [Self; 2] = [Self::Up, Self::Down];
+}
+
+/// The aggregates of a session. Mirrors `struct membership` of `node/bpf/fast.h`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Membership {
+    /// 0 is none.
+    pub numbers: [u8; 3],
+    /// At least 1 if there is a number.
+    pub weight: u8,
+}
+
+impl Membership {
+    /// Whether the session is in no aggregate.
+    pub fn is_empty(self) -> bool {
+        self.numbers == [0; 3]
+    }
+
+    /// The numbers that are in use.
+    pub fn numbers(self) -> impl Iterator<Item = u8> {
+        self.numbers.into_iter().filter(|number| *number != 0)
+    }
+
+    /// As the XDP program reads it.
+    pub fn packed(self) -> u32 {
+        let [first, second, third] = self.numbers;
+        u32::from_ne_bytes([first, second, third, self.weight])
+    }
+
+    pub(super) fn unpacked(word: u32) -> Self {
+        let [numbers @ .., weight] = word.to_ne_bytes();
+        Self { numbers, weight }
+    }
+}
+
+/// The bytes of one aggregate in one direction, since the start of the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Carried {
+    /// With the aggregate's overhead for each packet.
+    pub all: u64,
+    /// The part of sessions that this aggregate was holding back.
+    pub held: u64,
+}
+
+/// The levels and the counters of a node's packet threads.
+#[derive(Debug)]
+pub struct Aggregates {
+    /// By number: the level of each direction in bit/s, where 0 limits nothing, and the overhead.
+    settings: Box<[CacheLine]>,
+    /// By shard and number. Each line has one writer.
+    counters: Box<[CacheLine]>,
+}
+
+impl Aggregates {
+    /// With no level set.
+    pub fn new(shards: usize) -> Self {
+        let lines = |count| (0..count).map(|_| CacheLine::default()).collect();
+        Self {
+            settings: lines(NUMBERS),
+            counters: lines(shards * NUMBERS),
+        }
+    }
+
+    /// Sets a level, and the bytes that the aggregate adds to each packet.
+    pub fn set(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
+        let CacheLine(words) = &self.settings[usize::from(number)];
+        words[direction as usize].store(level, Relaxed);
+        words[OVERHEAD].store(overhead.into(), Relaxed);
+    }
+
+    /// Of all shards.
+    pub fn carried(&self, number: u8, direction: Direction) -> Carried {
+        let lines = || self.counters.iter().skip(number.into()).step_by(NUMBERS);
+        let sum = |first: usize| {
+            lines().fold(0, |sum: u64, line| {
+                sum.wrapping_add(line.0[first + direction as usize].load(Relaxed))
+            })
+        };
+        Carried {
+            all: sum(0),
+            held: sum(HELD),
+        }
+    }
+
+    /// The session's lowest share in bit/s, and the aggregate that it is from.
+    pub(super) fn share(&self, member: Membership, direction: Direction) -> Option<(u64, u8)> {
+        let level = |number: u8| {
+            (
+                self.settings[usize::from(number)].0[direction as usize].load(Relaxed),
+                number,
+            )
+        };
+        let (level, number) = member
+            .numbers()
+            .map(level)
+            .filter(|(level, _)| *level > 0)
+            .min()?;
+        Some((level * u64::from(member.weight), number))
+    }
+
+    pub(super) fn count(&self, shard: usize, member: Membership, direction: Direction, bytes: usize) {
+        for number in member.numbers() {
+            self.add(shard, number, direction as usize, bytes);
+        }
+    }
+
+    pub(super) fn count_held(&self, shard: usize, number: u8, direction: Direction, bytes: usize) {
+        self.add(shard, number, HELD + direction as usize, bytes);
+    }
+
+    fn add(&self, shard: usize, number: u8, word: usize, bytes: usize) {
+        let bytes = bytes as u64 + self.settings[usize::from(number)].0[OVERHEAD].load(Relaxed);
+        let counter = &self.counters[shard * NUMBERS + usize::from(number)].0[word];
+        counter.store(counter.load(Relaxed).wrapping_add(bytes), Relaxed);
+    }
+}
+
+/// The same for the XDP program: its maps `levels` and `aggregated`. It holds no packet back, so it counts only all bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct FastAggregates {
+    /// [`Self::SETTINGS_LINES`] lines.
+    pub settings: &'static [CacheLine],
+    /// [`Self::COUNTERS_LINES`] lines.
+    pub counters: &'static [CacheLine],
+}
+
+impl FastAggregates {
+    /// One for each number.
+    pub const SETTINGS_LINES: usize = NUMBERS;
+    /// A word for each CPU, number and direction.
+    pub const COUNTERS_LINES: usize = Self::CPUS * NUMBERS * 2 / WORDS;
+    /// Further CPUs share these counters.
+    const CPUS: usize = 64;
+    /// A price is for 2 to the power of this many bytes.
+    const PRICE_SHIFT: u32 = 16;
+
+    /// As [`Aggregates::set`].
+    pub fn set(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
+        let CacheLine(words) = &self.settings[usize::from(number)];
+        let price = ((8 * STEPS_A_SECOND) << Self::PRICE_SHIFT).checked_div(level);
+        words[direction as usize].store(price.unwrap_or(0), Relaxed);
+        words[OVERHEAD].store(overhead.into(), Relaxed);
+    }
+
+    /// As [`Carried::all`].
+    pub fn carried(&self, number: u8, direction: Direction) -> u64 {
+        let words = (0..Self::CPUS)
+            .map(|cpu| self.counter((cpu * NUMBERS + usize::from(number)) * 2 + direction as usize));
+        words.fold(0, |sum, word| sum.wrapping_add(word.load(Relaxed)))
+    }
+
+    fn counter(&self, at: usize) -> &AtomicU64 {
+        &self.counters[at / WORDS].0[at % WORDS]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::rate::{Buckets, Limits};
+
+    #[test]
+    fn the_lowest_of_the_rate_and_the_shares_applies_and_is_blamed() {
+        let (aggregates, buckets) = (Arc::new(Aggregates::new(2)), Buckets::default());
+        buckets.join(&aggregates);
+        let membership = Membership {
+            numbers: [1, 0, 255],
+            weight: 2,
+        };
+        buckets.set(&Limits::new((0, 0), (10_000, 0)).within(membership, false));
+        let send = |levels: [u64; 2]| {
+            aggregates.set(1, Direction::Down, levels[0], 0);
+            aggregates.set(255, Direction::Down, levels[1], 20);
+            buckets.count(1, Direction::Down, 100);
+            buckets.count_held(1, Direction::Down, 100);
+            buckets.rate(Direction::Down).expect("a limit").0.ip_rate()
+        };
+        assert_eq!(
+            [[0, 0], [6_000, 0], [4_000, 3_000], [1_000, 3_000]].map(send),
+            [10_000, 10_000, 6_000, 2_000]
+        );
+        assert_eq!(
+            aggregates.carried(1, Direction::Down),
+            Carried { all: 400, held: 100 }
+        );
+        assert_eq!(
+            aggregates.carried(255, Direction::Down),
+            Carried { all: 480, held: 120 }
+        );
+        assert_eq!(aggregates.carried(1, Direction::Up), Carried::default());
+
+        aggregates.set(1, Direction::Up, 7_000, 0);
+        let without_own_rate = buckets.rate(Direction::Up).expect("a limit").0;
+        assert_eq!(without_own_rate.ip_rate(), 14_000);
+    }
+}

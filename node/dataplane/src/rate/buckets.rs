@@ -1,0 +1,76 @@
+//! The two buckets of a session, and its part in aggregates.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+use super::aggregate::{Aggregates, Direction, Membership};
+use super::limit::{Bucket, Limit, Limits};
+use super::shaper::Rate;
+
+/// Of one session, shared by all shards.
+#[derive(Debug, Default)]
+pub struct Buckets {
+    /// From the subscriber.
+    pub up: Bucket,
+    /// To the subscriber.
+    pub down: Bucket,
+    membership: AtomicU32,
+    aggregates: OnceLock<Arc<Aggregates>>,
+}
+
+impl Buckets {
+    /// New limits. A rate that changes begins with a whole burst, because the debt from a low rate could take long to pay.
+    pub fn set(&self, limits: &Limits) {
+        self.up.set(limits.up);
+        self.down.set(limits.down);
+        self.membership.store(limits.membership.packed(), Relaxed);
+    }
+
+    /// As last set.
+    pub fn membership(&self) -> Membership {
+        Membership::unpacked(self.membership.load(Relaxed))
+    }
+
+    /// The limit that applies now, which is the lowest of the session's own and its shares, with its bucket.
+    pub fn rate(&self, direction: Direction) -> Option<Rate<'_>> {
+        let bucket = self.bucket(direction);
+        let own = bucket.limit()?;
+        Some((
+            self.lowered(&own, direction).map_or(own, |(limit, _)| limit),
+            bucket,
+        ))
+    }
+
+    /// Notes a packet that the limit has delayed. It must also be counted as sent or received.
+    pub fn count_held(&self, shard: usize, direction: Direction, bytes: usize) {
+        if let Some(aggregates) = self.aggregates.get()
+            && let Some(own) = self.bucket(direction).limit()
+            && let Some((_, number)) = self.lowered(&own, direction)
+        {
+            aggregates.count_held(shard, number, direction, bytes);
+        }
+    }
+
+    pub(crate) fn join(&self, aggregates: &Arc<Aggregates>) {
+        self.aggregates.get_or_init(|| aggregates.clone());
+    }
+
+    pub(crate) fn count(&self, shard: usize, direction: Direction, bytes: usize) {
+        if let Some(aggregates) = self.aggregates.get() {
+            aggregates.count(shard, self.membership(), direction, bytes);
+        }
+    }
+
+    /// The limit and the number of the aggregate, if a share is lower than the session's own limit.
+    fn lowered(&self, own: &Limit, direction: Direction) -> Option<(Limit, u8)> {
+        let (share, number) = self.aggregates.get()?.share(self.membership(), direction)?;
+        Some((own.lowered_to(share)?, number))
+    }
+
+    fn bucket(&self, direction: Direction) -> &Bucket {
+        match direction {
+            Direction::Up => &self.up,
+            Direction::Down => &self.down,
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! The thread that measures the aggregates, exchanges the measurements with the other members, and sets the levels.
+//!
+//! It is a thread of its own because a level that is late lets traffic exceed the rate.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::NodeId;
+
+use super::governor::{Governor, Load, Others};
+use crate::api::{AggregateStatus, AggregateUse};
+use crate::config::AggregateConfig;
+use crate::dataplane::rate::{AGGREGATES_MAX, Carried, Direction, FastAggregates};
+use crate::members::topics::{Listener, Topic};
+use crate::table::Common;
+
+/// The time between two adjustments.
+const STEP: Duration = Duration::from_millis(25);
+/// The same while there is no aggregate.
+const IDLE_STEP: Duration = Duration::from_millis(100);
+/// The report of a member that is alive counts for this long.
+const REPORT_LIFE: Duration = Duration::from_secs(1);
+
+/// A member's traffic by the name of the aggregate, upstream and downstream. Idle aggregates are left out.
+type Report = HashMap<String, [Load; 2]>;
+
+/// When a report arrived, and its bytes.
+type Arrived = (Instant, Arc<[u8]>);
+
+/// The last report of each member.
+#[derive(Debug, Default)]
+struct Heard(Mutex<BTreeMap<NodeId, Arrived>>);
+
+impl Listener for Heard {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        let mut heard = self.0.lock().expect("nothing panics with the reports locked");
+        heard.insert(from, (Instant::now(), message.into()));
+    }
+}
+
+/// One direction of an aggregate.
+#[derive(Debug)]
+struct Side {
+    governor: Governor,
+    bytes: u64,
+}
+
+struct Control {
+    common: Common,
+    heard: Arc<Heard>,
+    fast: Option<FastAggregates>,
+    /// By name, so that a reload keeps the level of an aggregate whose number changes.
+    sides: HashMap<String, [Side; 2]>,
+    /// By number: the counters at the last step.
+    carried: Vec<[Carried; 2]>,
+}
+
+/// Starts the thread, which ends when the result is dropped.
+pub(super) fn start(common: Common) -> mpsc::Sender<()> {
+    let (keep, kept) = mpsc::channel();
+    let heard = Arc::<Heard>::default();
+    if let Some(members) = &common.members {
+        members.topics().listen(Topic::Aggregates, heard.clone());
+    }
+    let mut control = Control {
+        common,
+        heard,
+        fast: None,
+        sides: HashMap::new(),
+        carried: vec![Default::default(); AGGREGATES_MAX + 1],
+    };
+    let run = move || {
+        let mut last = Instant::now();
+        loop {
+            let pause = if control.sides.is_empty() { IDLE_STEP } else { STEP };
+            if kept.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+            control.step(std::mem::replace(&mut last, Instant::now()).elapsed());
+        }
+    };
+    let spawned = std::thread::Builder::new()
+        .name("aggregates".to_owned())
+        .spawn(run);
+    spawned.expect("a starting node can create threads");
+    keep
+}
+
+impl Control {
+    fn step(&mut self, elapsed: Duration) {
+        let config = self.common.config.load_full();
+        if config.aggregates.is_empty() && self.sides.is_empty() {
+            return;
+        }
+        self.fast = self.fast.or_else(|| self.common.dataplane.fast()?.aggregates());
+        let (others, mut before) = (self.others(), std::mem::take(&mut self.sides));
+        let (mut report, mut status) = (Report::new(), Vec::new());
+        for (number, aggregate) in config.numbered_aggregates() {
+            let mut sides = before.remove(&aggregate.name).unwrap_or_else(|| {
+                // Earlier bytes under this number were those of another aggregate.
+                Direction::BOTH.map(|direction| {
+                    self.take_carried(number, direction);
+                    Side {
+                        governor: Governor::new(config.members.len()),
+                        bytes: 0,
+                    }
+                })
+            });
+            let loads = Direction::BOTH.map(|direction| {
+                let others = others.as_ref().map_or(Others::CutOff, |reports| {
+                    let loads = reports.iter().filter_map(|report| report.get(&aggregate.name));
+                    Others::Heard(
+                        loads.map(|loads| loads[direction as usize]).sum(),
+                        reports.len() + 1,
+                    )
+                });
+                self.adjust(
+                    (number, aggregate),
+                    direction,
+                    &mut sides[direction as usize],
+                    elapsed,
+                    others,
+                )
+            });
+            if loads.iter().any(|load| load.used > 0.0) {
+                report.insert(aggregate.name.clone(), loads);
+            }
+            status.push(status_of(aggregate, &sides, others.is_none()));
+            self.sides.insert(aggregate.name.clone(), sides);
+        }
+        let state = &self.common.directory.aggregates().status;
+        // Sessions keep the number of a removed aggregate until they are regrouped.
+        for number in status.len() + 1..=state.load().len() {
+            Direction::BOTH
+                .into_iter()
+                .for_each(|direction| self.set(number as u8, direction, 0, 0));
+        }
+        state.store(Arc::new(status));
+        if let Some(members) = &self.common.members {
+            let report = serde_json::to_vec(&report).expect("a report is plain data");
+            members.peers().order_all(&Topic::Aggregates.encode(&report));
+        }
+    }
+
+    /// Returns this node's load.
+    fn adjust(
+        &mut self,
+        (number, aggregate): (u8, &AggregateConfig),
+        direction: Direction,
+        side: &mut Side,
+        elapsed: Duration,
+        others: Others,
+    ) -> Load {
+        let Carried { all, held } = self.take_carried(number, direction);
+        side.bytes += all;
+        let (own, rate) = (
+            side.governor.load(elapsed, all, held),
+            [aggregate.rate_up, aggregate.rate_down][direction as usize],
+        );
+        self.set(
+            number,
+            direction,
+            side.governor.step(elapsed, rate, own, others),
+            aggregate.overhead,
+        );
+        own
+    }
+
+    /// The bytes of both paths since the last call.
+    fn take_carried(&mut self, number: u8, direction: Direction) -> Carried {
+        let mut now = self
+            .common
+            .directory
+            .aggregates()
+            .packets
+            .carried(number, direction);
+        now.all = now
+            .all
+            .wrapping_add(self.fast.map_or(0, |fast| fast.carried(number, direction)));
+        let before = std::mem::replace(&mut self.carried[usize::from(number)][direction as usize], now);
+        Carried {
+            all: now.all.wrapping_sub(before.all),
+            held: now.held.wrapping_sub(before.held),
+        }
+    }
+
+    fn set(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
+        self.common
+            .directory
+            .aggregates()
+            .packets
+            .set(number, direction, level, overhead);
+        if let Some(fast) = self.fast {
+            fast.set(number, direction, level, overhead);
+        }
+    }
+
+    /// The reports of the other members that are alive; `None` if this node is cut off from the majority.
+    fn others(&self) -> Option<Vec<Report>> {
+        let Some(members) = &self.common.members else {
+            return Some(Vec::new());
+        };
+        let voters = &members.group().voters;
+        if 2 * voters.iter().filter(|node| members.is_alive(**node)).count() <= voters.len() {
+            return None;
+        }
+        let heard = self
+            .heard
+            .0
+            .lock()
+            .expect("nothing panics with the reports locked")
+            .clone();
+        let current = heard
+            .iter()
+            .filter(|(node, (at, _))| members.is_alive(**node) && at.elapsed() < REPORT_LIFE);
+        Some(
+            current
+                .filter_map(|(_, (_, report))| serde_json::from_slice(report).ok())
+                .collect(),
+        )
+    }
+}
+
+fn status_of(aggregate: &AggregateConfig, sides: &[Side; 2], is_cut_off: bool) -> AggregateStatus {
+    let [up, down] = sides.each_ref().map(|side| AggregateUse {
+        limit_bits_per_second: side.governor.limit(),
+        used_bits_per_second: side.governor.used(),
+        share_bits_per_second: side.governor.share(),
+        node_bytes: side.bytes,
+    });
+    AggregateStatus {
+        name: aggregate.name.clone(),
+        down,
+        up,
+        is_cut_off,
+    }
+}

@@ -1,0 +1,316 @@
+//! Adjusts the level of one direction of one aggregate, so that the sum of its sessions fits its rate. This module does no I/O.
+//!
+//! Sessions below their share do not react to the level, and the others send `level * weight`. Every node knows both sums for the
+//! whole cluster, and solves for the level. Neither sum depends on the level that a node had, so late reports do not make it swing.
+
+use std::iter::Sum;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// The lowest level, in bit/s.
+const LEVEL_MIN: f64 = 1_000.0;
+/// The part of the way to the calculated level that one step goes, because a step's measurement is noisy.
+const DAMPING: f64 = 0.4;
+/// An excess is paid back in about this many seconds, so that the average fits even if the level is biased.
+const REPAYMENT_S: f64 = 0.5;
+/// An excess that cannot be paid back is forgotten in about this many seconds.
+const FORGETTING_S: f64 = 5.0;
+/// The nodes' figures for the excess approach their mean in about this many seconds. They differ when traffic has moved, because
+/// a node then counts it twice or not at all until the next reports arrive.
+const AGREEMENT_S: f64 = 0.25;
+/// The largest excess and the largest credit, in seconds at the rate. The target stays between 50 % and 105 % of the rate.
+const DEBT_MAX_S: f64 = 0.25;
+const CREDIT_MAX_S: f64 = 0.025;
+/// Reported figures are averages over about this many seconds.
+const AVERAGE_S: f64 = 1.0;
+/// The aggregate is the bottleneck if it holds sessions back while it carries at least this part of its rate.
+const FULL: f64 = 0.8;
+
+/// The traffic of one step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Load {
+    /// Of all sessions, in bit/s.
+    pub used: f64,
+    /// Of the sessions that are below their share, in bit/s.
+    pub free: f64,
+    /// The sum of the weights of the other sessions.
+    pub weight: f64,
+    /// The excess in bits, summed over `nodes`.
+    pub debt: f64,
+    /// The number of nodes whose loads this is the sum of.
+    pub nodes: f64,
+}
+
+impl Sum for Load {
+    fn sum<I: Iterator<Item = Self>>(loads: I) -> Self {
+        loads.fold(Self::default(), |sum, load| Self {
+            used: sum.used + load.used,
+            free: sum.free + load.free,
+            weight: sum.weight + load.weight,
+            debt: sum.debt + load.debt,
+            nodes: sum.nodes + load.nodes,
+        })
+    }
+}
+
+/// What a node knows of the other members.
+#[derive(Clone, Copy, Debug)]
+pub enum Others {
+    /// Their traffic, and the number of nodes including this one.
+    Heard(Load, usize),
+    /// The node cannot reach a majority.
+    CutOff,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Governor {
+    /// In bit/s per unit of weight.
+    level: f64,
+    /// The bits that have passed beyond the rate.
+    debt: f64,
+    /// The part of the rate that this node keeps if it is cut off: its traffic, and an equal part of what was unused.
+    last_share: f64,
+    own_average: f64,
+    average: f64,
+    held_average: f64,
+    limit: f64,
+}
+
+impl Governor {
+    /// For one of so many nodes.
+    pub fn new(nodes: usize) -> Self {
+        Self {
+            level: f64::MAX,
+            debt: 0.0,
+            last_share: 1.0 / nodes.max(1) as f64,
+            own_average: 0.0,
+            average: 0.0,
+            held_average: 0.0,
+            limit: 0.0,
+        }
+    }
+
+    /// The load of this node, from the bytes that it has carried at the current level, and those of them that were held back.
+    pub fn load(&self, elapsed: Duration, bytes: u64, held: u64) -> Load {
+        let [used, held] =
+            [bytes, held.min(bytes)].map(|bytes| bytes as f64 * 8.0 / elapsed.as_secs_f64().max(1e-6));
+        Load {
+            used,
+            free: used - held,
+            weight: held / self.level,
+            debt: self.debt,
+            nodes: 1.0,
+        }
+    }
+
+    /// Returns the new level for an aggregate of `rate` bit/s. Both are 0 if it only counts.
+    pub fn step(&mut self, elapsed: Duration, rate: u64, own: Load, others: Others) -> u64 {
+        let (seconds, rate) = (elapsed.as_secs_f64(), rate as f64);
+        let all = match others {
+            Others::Heard(load, _) => [own, load].into_iter().sum(),
+            Others::CutOff => own,
+        };
+        let newest = (seconds / AVERAGE_S).min(1.0);
+        self.own_average += newest * (own.used - self.own_average);
+        self.average += newest * (all.used - self.average);
+        self.held_average += newest * (all.used - all.free - self.held_average);
+        self.limit = rate;
+        match others {
+            _ if rate == 0.0 => {
+                (self.level, self.debt) = (f64::MAX, 0.0);
+                return 0;
+            }
+            Others::Heard(_, nodes) => {
+                let unused = (rate - self.average).max(0.0);
+                self.last_share = (self.own_average + unused / nodes as f64) / rate.max(self.average);
+            }
+            Others::CutOff => self.limit = (rate * self.last_share).max(LEVEL_MIN),
+        }
+        self.adjust(seconds, all);
+        self.level as u64
+    }
+
+    /// What this node holds the traffic to, in bit/s.
+    pub fn limit(&self) -> u64 {
+        self.limit as u64
+    }
+
+    /// The average traffic in bit/s.
+    pub fn used(&self) -> u64 {
+        self.average as u64
+    }
+
+    /// The level, if the aggregate is the bottleneck.
+    pub fn share(&self) -> Option<u64> {
+        let is_full = self.average >= FULL * self.limit && self.held_average >= self.limit / 100.0;
+        (self.limit > 0.0 && is_full).then_some(self.level as u64)
+    }
+
+    fn adjust(&mut self, seconds: f64, all: Load) {
+        let (limit, level) = (self.limit, self.level.min(self.limit));
+        let debt = self.debt + (all.debt / all.nodes - self.debt) * (seconds / AGREEMENT_S).min(1.0);
+        let debt = debt + (all.used - limit - debt / FORGETTING_S) * seconds;
+        self.debt = debt.clamp(-limit * CREDIT_MAX_S, limit * DEBT_MAX_S);
+        let target = limit - self.debt / REPAYMENT_S;
+        // While no session is held back, only the direction is known. The step then grows with the error.
+        let ratio = target / all.used.max(1.0);
+        let (lowest, highest) = (level * ratio.clamp(0.5, 0.9), level * ratio.clamp(1.02, 1.25));
+        let next = match all.weight > 0.0 {
+            true => level + DAMPING * ((target - all.free) / all.weight - level),
+            false if ratio < 1.0 => lowest,
+            false => highest,
+        };
+        self.level = next.clamp(lowest, highest).clamp(LEVEL_MIN, limit);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+
+    const STEP: Duration = Duration::from_millis(25);
+    const STEPS_A_SECOND: usize = 40;
+    const RATE: u64 = 10_000_000_000;
+
+    /// So many equal sessions on one node.
+    #[derive(Clone, Copy)]
+    struct Group {
+        node: usize,
+        sessions: f64,
+        weight: f64,
+        demand: f64,
+    }
+
+    /// Three nodes, whose reports take `delay` steps.
+    struct Cluster {
+        governors: [Governor; 3],
+        levels: [f64; 3],
+        reports: VecDeque<[Load; 3]>,
+        cut_off: Option<usize>,
+        rate: u64,
+    }
+
+    impl Cluster {
+        fn new(delay: usize) -> Self {
+            Self {
+                governors: [3; 3].map(Governor::new),
+                levels: [f64::MAX; 3],
+                reports: vec![Default::default(); delay].into(),
+                cut_off: None,
+                rate: RATE,
+            }
+        }
+
+        /// The average rate of each group, as a part of the aggregate's.
+        fn run(&mut self, seconds: usize, groups: &[Group]) -> Vec<f64> {
+            let steps = seconds * STEPS_A_SECOND;
+            let mut parts = vec![0.0; groups.len()];
+            for _ in 0..steps {
+                let mut bytes = [[0; 2]; 3];
+                for (group, part) in groups.iter().zip(&mut parts) {
+                    let share = self.levels[group.node] * group.weight;
+                    let rate = group.sessions * share.min(group.demand);
+                    *part += rate / self.rate as f64 / steps as f64;
+                    let sent = (rate * STEP.as_secs_f64() / 8.0) as u64;
+                    bytes[group.node][0] += sent;
+                    bytes[group.node][1] += if share < group.demand { sent } else { 0 };
+                }
+                self.step(bytes);
+            }
+            parts
+        }
+
+        fn step(&mut self, bytes: [[u64; 2]; 3]) {
+            let loads = [0, 1, 2].map(|node| self.governors[node].load(STEP, bytes[node][0], bytes[node][1]));
+            self.reports.push_back(loads);
+            let heard = self.reports.pop_front().expect("one was just added");
+            for (node, governor) in self.governors.iter_mut().enumerate() {
+                let reached = (0..3).filter(|other| *other != node && Some(*other) != self.cut_off);
+                let others = match self.cut_off == Some(node) {
+                    true => Others::CutOff,
+                    false => Others::Heard(reached.map(|other| heard[other]).sum(), 3),
+                };
+                self.levels[node] = governor.step(STEP, self.rate, loads[node], others) as f64;
+            }
+        }
+    }
+
+    fn groups(nodes: [usize; 3]) -> Vec<Group> {
+        let group = |node, sessions, weight, demand| Group {
+            node,
+            sessions,
+            weight,
+            demand,
+        };
+        vec![
+            group(nodes[0], 100.0, 1.0, 8e7),
+            group(nodes[1], 50.0, 3.0, 1.6e8),
+            group(nodes[2], 5_000.0, 1.0, 1e6),
+        ]
+    }
+
+    #[track_caller]
+    fn assert_near(found: f64, expected: f64, tolerance: f64) {
+        assert!(
+            (found / expected - 1.0).abs() <= tolerance,
+            "{found} instead of {expected}"
+        );
+    }
+
+    #[test]
+    fn the_sum_fits_and_is_shared_by_weight_wherever_the_traffic_is() {
+        for delay in [1, 6] {
+            let mut cluster = Cluster::new(delay);
+            cluster.run(5, &[]);
+            assert_eq!(cluster.governors[0].share(), None);
+            // The first ten seconds include the step from an idle aggregate to twice its rate.
+            assert_near(cluster.run(10, &groups([0, 0, 0])).iter().sum(), 1.0, 0.03);
+            for nodes in [[0, 1, 2], [2, 2, 1], [1, 0, 0]] {
+                let parts = cluster.run(10, &groups(nodes));
+                (parts.iter().zip([0.2, 0.3, 0.5]))
+                    .for_each(|(part, expected)| assert_near(*part, expected, 0.05));
+                assert_near(parts.iter().sum(), 1.0, 0.01);
+            }
+            assert_near(
+                cluster.governors[2].share().expect("it is full") as f64,
+                2e7,
+                0.03,
+            );
+        }
+    }
+
+    #[test]
+    fn a_new_rate_applies_within_a_second_and_spare_capacity_limits_no_session() {
+        let mut cluster = Cluster::new(1);
+        let groups = groups([0, 1, 2]);
+        cluster.run(5, &groups);
+        for rate in [RATE / 4, RATE] {
+            cluster.rate = rate;
+            cluster.run(1, &groups);
+            assert_near(cluster.run(5, &groups).iter().sum(), 1.0, 0.03);
+        }
+        cluster.rate = 3 * RATE;
+        cluster.run(1, &groups);
+        assert_near(cluster.run(3, &groups).iter().sum(), 0.7, 0.001);
+        assert_eq!(cluster.governors[0].share(), None);
+    }
+
+    #[test]
+    fn a_node_that_is_cut_off_keeps_its_last_share_and_the_others_take_over() {
+        let mut cluster = Cluster::new(1);
+        cluster.run(10, &groups([0, 1, 2]));
+        cluster.cut_off = Some(0);
+        assert_near(cluster.run(10, &groups([0, 1, 2]))[0], 0.2, 0.03);
+        assert_near(cluster.run(10, &groups([1, 1, 2])).iter().sum(), 1.0, 0.03);
+
+        let mut idle = Cluster::new(1);
+        idle.run(1, &[]);
+        idle.cut_off = Some(0);
+        idle.run(2, &groups([0, 0, 0]));
+        assert_near(idle.run(10, &groups([0, 0, 0])).iter().sum(), 1.0 / 3.0, 0.03);
+    }
+}

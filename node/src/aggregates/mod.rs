@@ -1,0 +1,72 @@
+//! Aggregate rates: keeps the sessions in the right aggregates, and runs the thread that adjusts their levels.
+//! `docs/design/shaping.md` explains the design.
+
+mod control;
+mod governor;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_protocol::SessionIds;
+
+use crate::config::Config;
+use crate::table::Common;
+use crate::table::aggregates::membership;
+use crate::table::directory::Directory;
+
+/// How soon a reload is noticed.
+const LOOK: Duration = Duration::from_millis(100);
+/// The table's thread regroups this many sessions at a time, so that its other work does not wait long.
+const BATCH: usize = 500;
+
+/// To be spawned; the thread ends with its task.
+pub async fn keep(common: Common) {
+    let _thread = control::start(common.clone());
+    // The first round covers a reload that came before this task.
+    let mut followed: Option<Arc<Config>> = None;
+    loop {
+        let config = common.config.load_full();
+        let is_same = followed.as_ref().is_some_and(|before| {
+            Arc::ptr_eq(before, &config)
+                || (before.aggregates == config.aggregates && before.policies == config.policies)
+        });
+        if is_same || regroup(&common, config.clone()).await.is_some() {
+            followed = Some(config);
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// `None` if the table's thread was too busy.
+async fn regroup(common: &Common, config: Arc<Config>) -> Option<()> {
+    // After this, the table's thread uses no earlier configuration.
+    common.table.ask(|_| ()).await?;
+    let directory = common.directory.clone();
+    let moved = tokio::task::spawn_blocking(move || misplaced(&directory, &config))
+        .await
+        .ok()?;
+    for batch in moved.chunks(BATCH) {
+        common.table.regroup(batch.to_vec()).then_some(())?;
+        common.table.ask(|_| ()).await?;
+    }
+    Some(())
+}
+
+/// The sessions whose aggregates or weight differ from what `config` gives them.
+fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
+    let mut lacs = HashMap::new();
+    directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));
+    // Matching takes too long to be done while a part of the directory is locked.
+    let mut sessions = Vec::new();
+    directory.for_each_session(|ids, facts| {
+        if !config.aggregates.is_empty() || !facts.membership.is_empty() {
+            sessions.push((ids, facts.row.clone(), facts.membership));
+        }
+    });
+    sessions.retain(|((tunnel, _), row, known)| {
+        lacs.get(tunnel)
+            .is_some_and(|lac| membership(config, lac, row) != *known)
+    });
+    sessions.into_iter().map(|(ids, ..)| ids).collect()
+}

@@ -1,0 +1,81 @@
+//! An aggregate rate in a cluster. `bench --aggregate` measures how well it holds.
+
+use holdfast::api::{AggregateUse, StatusReport};
+use holdfast::call::echo_request;
+use nix::sys::signal::Signal;
+
+use crate::caller::Caller;
+use crate::site::{Site, text};
+
+const AGGREGATE: &str = "[[aggregate]]\nname = 'carrier'\nrate_up = '64k'\n";
+
+fn upstream(site: &Site, node: u8) -> Option<(AggregateUse, bool)> {
+    let output = site.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
+    let status: StatusReport = serde_json::from_slice(&output.stdout).ok()?;
+    status
+        .aggregates
+        .first()
+        .map(|aggregate| (aggregate.up, aggregate.is_cut_off))
+}
+
+/// Sends far more than the aggregate's rate until something happens.
+fn flood_until(caller: &mut Caller, what: &str, mut happens: impl FnMut() -> bool) {
+    caller.until(what, |caller| {
+        let client = &mut caller.lac.line.calls.values_mut().next().expect("a call").client;
+        for _ in 0..40 {
+            let frame = client.ipv4_frame(&echo_request(
+                client.address(),
+                [100, 64, 0, 1].into(),
+                1,
+                1,
+                1_200,
+            ));
+            client.out.push(frame);
+        }
+        happens()
+    });
+}
+
+#[test]
+fn a_reload_limits_existing_sessions_and_every_node_knows_the_bottleneck() {
+    let site = Site::new();
+    let daemons = site.start_three();
+    let mut caller = Caller::new(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    caller.place_call(1);
+    caller.until("the call is online", |caller| caller.lac.first().client.is_up());
+    (1..=3).for_each(|node| site.edit(node, |file| format!("{file}{AGGREGATE}")));
+
+    let shown = |command: &[&str]| text(&site.holdfast(&[command, &["--config", "3.toml"]].concat()).stdout);
+    for (command, expected) in [
+        (&["status"][..], "per session of weight 1"),
+        (
+            &["why", "257"],
+            "The aggregate carrier is full upstream, and limits the session to",
+        ),
+        (&["session", "257"], "carrier (full: "),
+    ] {
+        flood_until(&mut caller, expected, || shown(command).contains(expected));
+    }
+    let bytes = [1, 3].map(|node| upstream(&site, node).expect("an aggregate").0.node_bytes);
+    assert!(
+        bytes[0] > 0 && bytes[1] == 0,
+        "only node 1 gets packets: {bytes:?}"
+    );
+
+    daemons[..2]
+        .iter()
+        .for_each(|daemon| daemon.signal(Signal::SIGSTOP));
+    site.until("the node without traffic keeps only a small share", || {
+        upstream(&site, 3).is_some_and(|(side, is_cut_off)| is_cut_off && side.limit_bits_per_second < 32_000)
+    });
+    daemons[..2]
+        .iter()
+        .for_each(|daemon| daemon.signal(Signal::SIGCONT));
+
+    (1..=3).for_each(|node| site.edit(node, |file| file.replace(AGGREGATE, "")));
+    caller.until("the aggregate is gone", |_| {
+        let session = shown(&["session", "257"]);
+        session.contains("rate limit") && !session.contains("aggregates")
+    });
+}
