@@ -94,18 +94,13 @@ impl AggregateConfig {
 }
 
 impl Config {
-    /// The aggregates with their numbers, which begin at 1.
-    pub fn numbered_aggregates(&self) -> impl Iterator<Item = (u8, &AggregateConfig)> {
-        (1..=u8::MAX).zip(&self.aggregates)
-    }
-
-    /// The first aggregate of each kind that selects the session, and the session's weight.
-    pub fn membership(&self, session: &AggregateTerms<'_>) -> Membership {
+    /// The first aggregate of each kind that selects the session, and the session's weight. `number_of` numbers the aggregates.
+    pub fn membership(&self, session: &AggregateTerms<'_>, number_of: impl Fn(&str) -> u8) -> Membership {
         let mut membership = Membership::default();
-        for (number, aggregate) in self.numbered_aggregates() {
+        for aggregate in &self.aggregates {
             let place = &mut membership.numbers[aggregate.kind() as usize];
             if *place == 0 && aggregate.selects(session) {
-                *place = number;
+                *place = number_of(&aggregate.name);
             }
         }
         if !membership.is_empty() {
@@ -184,6 +179,10 @@ mod tests {
 
     const POLICY: &str = "[[policy]]\nname = 'gold'\nweight = 4\n";
 
+    fn number_of(name: &str) -> u8 {
+        name[1..].parse::<u8>().expect("a position") + 1
+    }
+
     fn file(selectors: &[&str]) -> String {
         let section = |(at, keys)| format!("[[aggregate]]\nname = 'n{at}'\n{keys}\n");
         POLICY.to_owned() + &selectors.iter().enumerate().map(section).collect::<String>()
@@ -200,12 +199,15 @@ mod tests {
         ]));
         let classes = [b"x".to_vec(), b"r7:1".to_vec()];
         let of = |lac, user: &str, policy, classes| {
-            let membership = config.membership(&AggregateTerms {
-                lac,
-                user: user.as_bytes(),
-                policy,
-                classes,
-            });
+            let membership = config.membership(
+                &AggregateTerms {
+                    lac,
+                    user: user.as_bytes(),
+                    policy,
+                    classes,
+                },
+                number_of,
+            );
             (membership.numbers, membership.weight)
         };
         assert_eq!(of("b", "shop.example", "", &[]), ([5, 0, 0], 1));
@@ -214,7 +216,7 @@ mod tests {
         assert_eq!(of("b", "", "basic/gold", &[]), ([5, 0, 3], 4));
         assert!(
             least::with(POLICY)
-                .membership(&AggregateTerms::default())
+                .membership(&AggregateTerms::default(), number_of)
                 .is_empty()
         );
     }

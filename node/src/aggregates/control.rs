@@ -51,14 +51,20 @@ struct Control {
     common: Common,
     heard: Arc<Heard>,
     fast: Option<FastAggregates>,
-    /// By name, so that a reload keeps the level of an aggregate whose number changes.
-    sides: HashMap<String, [Side; 2]>,
+    /// By the name and the number of the aggregate.
+    sides: HashMap<(String, u8), [Side; 2]>,
     /// By number: the counters at the last step.
     carried: Vec<[Carried; 2]>,
 }
 
-/// Starts the thread, which ends when the result is dropped.
-pub(super) fn start(common: Common) -> mpsc::Sender<()> {
+/// The thread ends when this is dropped.
+#[derive(Debug)]
+pub struct Thread {
+    _keep: mpsc::Sender<()>,
+}
+
+/// Starts the thread. It must run before the node forwards packets, and until the node has stopped.
+pub fn start(common: Common) -> Thread {
     let (keep, kept) = mpsc::channel();
     let heard = Arc::<Heard>::default();
     if let Some(members) = &common.members {
@@ -73,6 +79,7 @@ pub(super) fn start(common: Common) -> mpsc::Sender<()> {
     };
     let run = move || {
         let mut last = Instant::now();
+        control.step(STEP);
         loop {
             let pause = if control.sides.is_empty() { IDLE_STEP } else { STEP };
             if kept.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
@@ -85,7 +92,7 @@ pub(super) fn start(common: Common) -> mpsc::Sender<()> {
         .name("aggregates".to_owned())
         .spawn(run);
     spawned.expect("a starting node can create threads");
-    keep
+    Thread { _keep: keep }
 }
 
 impl Control {
@@ -95,19 +102,25 @@ impl Control {
             return;
         }
         self.fast = self.fast.or_else(|| self.common.dataplane.fast()?.aggregates());
-        let (others, mut before) = (self.others(), std::mem::take(&mut self.sides));
+        let (others, directory) = (self.others(), self.common.directory.clone());
+        let number_of = |aggregate: &AggregateConfig| directory.aggregates().number(&config, &aggregate.name);
+        let keys = Vec::from_iter(
+            config
+                .aggregates
+                .iter()
+                .map(|aggregate| (aggregate.name.clone(), number_of(aggregate))),
+        );
+        let mut before = std::mem::take(&mut self.sides);
+        let kept = Vec::from_iter(keys.iter().map(|key| before.remove(key)));
+        // Sessions keep the number of a removed aggregate until they are regrouped.
+        for ((_, number), _) in before {
+            Direction::BOTH
+                .into_iter()
+                .for_each(|direction| self.set(number, direction, 0, 0));
+        }
         let (mut report, mut status) = (Report::new(), Vec::new());
-        for (number, aggregate) in config.numbered_aggregates() {
-            let mut sides = before.remove(&aggregate.name).unwrap_or_else(|| {
-                // Earlier bytes under this number were those of another aggregate.
-                Direction::BOTH.map(|direction| {
-                    self.take_carried(number, direction);
-                    Side {
-                        governor: Governor::new(config.members.len()),
-                        bytes: 0,
-                    }
-                })
-            });
+        for ((aggregate, (name, number)), sides) in config.aggregates.iter().zip(keys).zip(kept) {
+            let mut sides = sides.unwrap_or_else(|| self.begin(number, config.members.len()));
             let loads = Direction::BOTH.map(|direction| {
                 let others = others.as_ref().map_or(Others::CutOff, |reports| {
                     let loads = reports.iter().filter_map(|report| report.get(&aggregate.name));
@@ -127,21 +140,26 @@ impl Control {
             if loads.iter().any(|load| load.used > 0.0) {
                 report.insert(aggregate.name.clone(), loads);
             }
-            status.push(status_of(aggregate, &sides, others.is_none()));
-            self.sides.insert(aggregate.name.clone(), sides);
+            status.push((number, status_of(aggregate, &sides, others.is_none())));
+            self.sides.insert((name, number), sides);
         }
-        let state = &self.common.directory.aggregates().status;
-        // Sessions keep the number of a removed aggregate until they are regrouped.
-        for number in status.len() + 1..=state.load().len() {
-            Direction::BOTH
-                .into_iter()
-                .for_each(|direction| self.set(number as u8, direction, 0, 0));
-        }
-        state.store(Arc::new(status));
+        directory.aggregates().publish(status);
         if let Some(members) = &self.common.members {
             let report = serde_json::to_vec(&report).expect("a report is plain data");
             members.peers().order_all(&Topic::Aggregates.encode(&report));
         }
+    }
+
+    /// Starts a new aggregate in a cluster of so many nodes.
+    fn begin(&mut self, number: u8, nodes: usize) -> [Side; 2] {
+        Direction::BOTH.map(|direction| {
+            // Earlier bytes under this number were those of another aggregate.
+            self.take_carried(number, direction);
+            Side {
+                governor: Governor::new(nodes),
+                bytes: 0,
+            }
+        })
     }
 
     /// Returns this node's load.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The lowest level, in bit/s.
-const LEVEL_MIN: f64 = 1_000.0;
+/// The lowest level, in bit/s. A packet that is charged at this level delays the next one by up to 1.5 s.
+const LEVEL_MIN: f64 = 8_000.0;
 /// The part of the way to the calculated level that one step goes, because a step's measurement is noisy.
 const DAMPING: f64 = 0.4;
 /// An excess is paid back in about this many seconds, so that the average fits even if the level is biased.
@@ -19,8 +19,8 @@ const FORGETTING_S: f64 = 5.0;
 /// The nodes' figures for the excess approach their mean in about this many seconds. They differ when traffic has moved, because
 /// a node then counts it twice or not at all until the next reports arrive.
 const AGREEMENT_S: f64 = 0.25;
-/// The largest excess and the largest credit, in seconds at the rate. The target stays between 50 % and 105 % of the rate.
-const DEBT_MAX_S: f64 = 0.25;
+/// The largest excess and the largest credit, in seconds at the rate.
+const DEBT_MAX_S: f64 = 1.0;
 const CREDIT_MAX_S: f64 = 0.025;
 /// Reported figures are averages over about this many seconds.
 const AVERAGE_S: f64 = 1.0;
@@ -126,7 +126,7 @@ impl Governor {
                 let unused = (rate - self.average).max(0.0);
                 self.last_share = (self.own_average + unused / nodes as f64) / rate.max(self.average);
             }
-            Others::CutOff => self.limit = (rate * self.last_share).max(LEVEL_MIN),
+            Others::CutOff => self.limit = (rate * self.last_share).max(LEVEL_MIN).min(rate),
         }
         self.adjust(seconds, all);
         self.level as u64
@@ -153,7 +153,7 @@ impl Governor {
         let debt = self.debt + (all.debt / all.nodes - self.debt) * (seconds / AGREEMENT_S).min(1.0);
         let debt = debt + (all.used - limit - debt / FORGETTING_S) * seconds;
         self.debt = debt.clamp(-limit * CREDIT_MAX_S, limit * DEBT_MAX_S);
-        let target = limit - self.debt / REPAYMENT_S;
+        let target = (limit - self.debt / REPAYMENT_S).max(limit / 2.0);
         // While no session is held back, only the direction is known. The step then grows with the error.
         let ratio = target / all.used.max(1.0);
         let (lowest, highest) = (level * ratio.clamp(0.5, 0.9), level * ratio.clamp(1.02, 1.25));
@@ -162,7 +162,7 @@ impl Governor {
             false if ratio < 1.0 => lowest,
             false => highest,
         };
-        self.level = next.clamp(lowest, highest).clamp(LEVEL_MIN, limit);
+        self.level = next.clamp(lowest, highest).max(LEVEL_MIN).min(limit);
     }
 }
 
@@ -281,6 +281,19 @@ mod tests {
                 0.03,
             );
         }
+    }
+
+    #[test]
+    fn a_sudden_load_of_five_times_the_rate_is_paid_back() {
+        let mut cluster = Cluster::new(1);
+        cluster.run(5, &[]);
+        let burst = Group {
+            node: 0,
+            sessions: 500.0,
+            weight: 1.0,
+            demand: 1e8,
+        };
+        assert_near(cluster.run(10, &[burst])[0], 1.0, 0.03);
     }
 
     #[test]

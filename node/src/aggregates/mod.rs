@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use holdfast_protocol::SessionIds;
 
+pub use self::control::{Thread, start};
 use crate::config::Config;
 use crate::table::Common;
-use crate::table::aggregates::membership;
 use crate::table::directory::Directory;
 
 /// How soon a reload is noticed.
@@ -20,9 +20,8 @@ const LOOK: Duration = Duration::from_millis(100);
 /// The table's thread regroups this many sessions at a time, so that its other work does not wait long.
 const BATCH: usize = 500;
 
-/// To be spawned; the thread ends with its task.
-pub async fn keep(common: Common) {
-    let _thread = control::start(common.clone());
+/// Regroups the sessions after each reload. To be spawned; ends with its task.
+pub async fn regroup_after_reloads(common: Common) {
     // The first round covers a reload that came before this task.
     let mut followed: Option<Arc<Config>> = None;
     loop {
@@ -66,7 +65,7 @@ fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
     });
     sessions.retain(|((tunnel, _), row, known)| {
         lacs.get(tunnel)
-            .is_some_and(|lac| membership(config, lac, row) != *known)
+            .is_some_and(|lac| directory.aggregates().membership(config, lac, row) != *known)
     });
     sessions.into_iter().map(|(ids, ..)| ids).collect()
 }

@@ -281,7 +281,7 @@ impl Backend for NodeBackend {
             radius: shared.radius.servers().into_iter().map(radius_status).collect(),
             radius_attributes,
             prefix_pools,
-            aggregates: shared.directory.aggregates().status.load().to_vec(),
+            aggregates: shared.directory.aggregates().status(|_| true),
             limits: shared.metrics.limits(),
             counters: if with_counters {
                 let mut rows = counters::rows(shared, &self.process.filters.load());

@@ -71,7 +71,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
 }
 
 fn aggregates(out: &mut Exposition, shared: &Shared) {
-    for aggregate in shared.directory.aggregates().status.load().iter() {
+    for aggregate in shared.directory.aggregates().status(|_| true) {
         for (direction, side) in [("down", aggregate.down), ("up", aggregate.up)] {
             let labels = [("aggregate", aggregate.name.as_str()), ("direction", direction)];
             out.counter(

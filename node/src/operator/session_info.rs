@@ -108,16 +108,20 @@ pub fn tell(
 }
 
 fn aggregates(shared: &Shared, (tunnel, session): SessionIds) -> Vec<SessionAggregate> {
-    let status = shared.directory.aggregates().status.load();
-    let facts = (!status.is_empty()).then(|| shared.directory.session(tunnel, session));
-    let membership = facts.flatten().map(|facts| facts.membership).unwrap_or_default();
+    let membership = shared
+        .directory
+        .session(tunnel, session)
+        .map(|facts| facts.membership)
+        .unwrap_or_default();
     let share = |side: AggregateUse| Some(side.share_bits_per_second? * u64::from(membership.weight));
-    let known = membership
-        .numbers()
-        .filter_map(|number| status.get(usize::from(number) - 1));
+    let known = shared
+        .directory
+        .aggregates()
+        .status(|number| membership.numbers.contains(&number));
     known
+        .into_iter()
         .map(|aggregate| SessionAggregate {
-            name: aggregate.name.clone(),
+            name: aggregate.name,
             weight: membership.weight,
             share_down_bits_per_second: share(aggregate.down),
             share_up_bits_per_second: share(aggregate.up),

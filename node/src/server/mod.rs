@@ -115,15 +115,12 @@ pub fn run(
         let watched = Arc::new(Watched::new(shared.clone(), process.clone()));
         front.hand_over(watched.clone());
         let telling = tokio::spawn(service_manager::keep(watched));
-        // Not a watcher, because a stopping node still forwards packets.
-        let aggregates = tokio::spawn(crate::aggregates::keep(shared.common.clone()));
         io::service_manager::started();
         let why = wait(&backend, &mut signals, stops, &shared, (file, seen)).await;
         watchers.iter().for_each(JoinHandle::abort);
         drop(health);
         let code = node.stop(why).await;
         accounting.abort();
-        aggregates.abort();
         hand_overs.abort();
         serving.abort();
         telling.abort();
@@ -161,6 +158,7 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
         tokio::spawn(serving::keep(process.sources(shared))),
         tokio::spawn(handover::comeback::keep(shared.clone(), process.pulses.clone())),
         tokio::spawn(path_mtu::keep(common())),
+        tokio::spawn(crate::aggregates::regroup_after_reloads(common())),
         tokio::spawn(crate::watchers::trunks::keep(common())),
         tokio::spawn(crate::operator::trunks::report(shared.clone())),
         tokio::spawn(crate::operator::trunks::hand_over(shared.clone())),

@@ -113,6 +113,7 @@ pub struct Node {
     /// Attaches the XDP program to NICs that come into use later.
     pub(super) attaching: tokio::task::JoinHandle<()>,
     _untracked: Option<Untracked>,
+    _aggregates: crate::aggregates::Thread,
 }
 
 impl Node {
@@ -186,6 +187,7 @@ impl Node {
             members: members.clone(),
             metrics: metrics.clone(),
         };
+        let aggregates = crate::aggregates::start(common.clone());
         let (inputs, inboxes): (Vec<_>, Vec<_>) = receivers.into_iter().map(inbox).unzip();
         let engine = engine_state(&common, inputs.clone(), &replica, has_tun);
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
@@ -274,6 +276,7 @@ impl Node {
             front,
             protecting: Some(protecting),
             _untracked: untracked,
+            _aggregates: aggregates,
         })
     }
 }

@@ -36,6 +36,9 @@ pub fn warn(common: &Common, config: &Config) {
     }
 }
 
+/// No release with an older table version has rates from the line, or aggregates.
+const LINE_RATES_FROM: u32 = 10;
+
 /// The sections of which the table knows nothing at this version, and the version that knows them all.
 fn early(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
     let ipv6 =
@@ -55,6 +58,12 @@ fn early(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
             "[[pseudowire]]",
             holdfast_cluster::limits::L2TPV3_FROM,
             !config.pseudowires.is_empty(),
+        ),
+        ("[[aggregate]]", LINE_RATES_FROM, !config.aggregates.is_empty()),
+        (
+            "line_percent_up or line_percent_down in [[policy]]",
+            LINE_RATES_FROM,
+            config.policies.iter().any(|policy| policy.follows_line()),
         ),
         ("[[site]]", SITES_FROM, !config.sites.is_empty()),
         (

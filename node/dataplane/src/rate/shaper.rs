@@ -23,6 +23,9 @@ const QUEUE_TIME_MAX: Duration = Duration::from_millis(125);
 /// A queue may hold this much at any rate, which is one GSO packet.
 const QUEUE_BYTES_MIN: usize = 64 * 1024;
 
+/// A queue looks at its bucket again after this long at the latest, because the rate may have been raised.
+const WAIT_MAX: Duration = Duration::from_millis(100);
+
 /// Our IDs of a tunnel and of a session, as headers carry them.
 pub type SessionIds = (u16, u16);
 
@@ -91,7 +94,7 @@ impl Shaper {
             return Offered::Send;
         }
         let bytes_max = limit.bytes_in(QUEUE_TIME_MAX).max(QUEUE_BYTES_MIN);
-        match self.open(ids, || now + bucket.wait(&limit, now)) {
+        match self.open(ids, || now + bucket.wait(&limit, now).min(WAIT_MAX)) {
             Some((queue, arena)) => enqueue(queue, arena, (flow, packet), now, bytes_max),
             None => Offered::Full,
         }
@@ -150,7 +153,7 @@ impl Shaper {
     pub fn pop(&mut self, number: u32, now: Duration, rate: Option<Rate<'_>>, out: &mut [u8]) -> Popped {
         let wait = rate.map_or(Duration::ZERO, |(limit, bucket)| bucket.wait(&limit, now));
         if !wait.is_zero() {
-            self.wait(number, now + wait);
+            self.wait(number, now + wait.min(WAIT_MAX));
             return Popped::default();
         }
         let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {

@@ -1,13 +1,13 @@
 //! Which aggregates a session is in, and the state of the aggregates that the threads of a node share.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::SessionRow;
 
 use crate::api::AggregateStatus;
 use crate::config::{AggregateTerms, Config};
-use crate::dataplane::rate::{Aggregates, Membership};
+use crate::dataplane::rate::{AGGREGATES_MAX, Aggregates, Membership};
 use crate::lns::kind::{Leg, SessionKind};
 
 /// See the module.
@@ -15,8 +15,10 @@ use crate::lns::kind::{Leg, SessionKind};
 pub struct AggregateState {
     /// What the packet threads read and count.
     pub packets: Arc<Aggregates>,
-    /// For reports, in the order of the aggregates' numbers.
-    pub status: ArcSwap<Vec<AggregateStatus>>,
+    /// For reports: the aggregates with their numbers, in the order of the configuration.
+    status: ArcSwap<Vec<(u8, AggregateStatus)>>,
+    /// The name that has each number, from 1 on.
+    names: Mutex<Vec<String>>,
 }
 
 impl AggregateState {
@@ -24,25 +26,84 @@ impl AggregateState {
         Self {
             packets: Arc::new(Aggregates::new(shards)),
             status: ArcSwap::default(),
+            names: Mutex::default(),
         }
+    }
+
+    /// The number of an aggregate of `config`. A reload never changes it, because sessions get new numbers only one by one.
+    pub fn number(&self, config: &Config, name: &str) -> u8 {
+        let mut names = self.names.lock().expect("nothing panics with the names locked");
+        let at = names.iter().position(|known| known == name).unwrap_or_else(|| {
+            if names.len() < AGGREGATES_MAX {
+                names.push(name.to_owned());
+                return names.len() - 1;
+            }
+            let is_removed =
+                |known: &String| config.aggregates.iter().all(|aggregate| aggregate.name != *known);
+            let at = names
+                .iter()
+                .position(is_removed)
+                .expect("a configuration has no more aggregates than numbers");
+            name.clone_into(&mut names[at]);
+            at
+        });
+        at as u8 + 1
+    }
+
+    /// The aggregates of a session in a tunnel of this `[[lac]]`. A switched session counts once, as the subscriber's leg.
+    pub fn membership(&self, config: &Config, lac: &str, row: &SessionRow) -> Membership {
+        match SessionKind::of(row) {
+            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
+            SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Site(_) | SessionKind::Ethernet => {
+                return Membership::default();
+            }
+        }
+        let ppp = row.ppp.as_ref();
+        let terms = AggregateTerms {
+            lac,
+            user: row.user().unwrap_or_default(),
+            policy: ppp
+                .and_then(|ppp| ppp.service.as_ref())
+                .map_or("", |service| &service.policy),
+            classes: ppp.map_or(&[], |ppp| &ppp.classes),
+        };
+        config.membership(&terms, |name| self.number(config, name))
+    }
+
+    /// Replaces the status of all aggregates, each with its number.
+    pub fn publish(&self, status: Vec<(u8, AggregateStatus)>) {
+        self.status.store(Arc::new(status));
+    }
+
+    /// The status of the aggregates whose number is wanted.
+    pub fn status(&self, is_wanted: impl Fn(u8) -> bool) -> Vec<AggregateStatus> {
+        let all = self.status.load();
+        all.iter()
+            .filter(|(number, _)| is_wanted(*number))
+            .map(|(_, status)| status.clone())
+            .collect()
     }
 }
 
-/// The aggregates of a session in a tunnel of this `[[lac]]`. A switched session counts once, as the subscriber's leg.
-pub fn membership(config: &Config, lac: &str, row: &SessionRow) -> Membership {
-    match SessionKind::of(row) {
-        SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
-        SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Site(_) | SessionKind::Ethernet => {
-            return Membership::default();
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reload_keeps_the_numbers_and_reuses_one_only_when_all_have_been_used() {
+        let state = AggregateState::new(1);
+        let numbers = |names: &mut dyn Iterator<Item = usize>| {
+            let section = |name| format!("[[aggregate]]\nname = '{name}'\nrealms = ['{name}']\n");
+            let config = crate::config::least::with(&names.map(section).collect::<String>());
+            Vec::from_iter(
+                config
+                    .aggregates
+                    .iter()
+                    .map(|aggregate| usize::from(state.number(&config, &aggregate.name))),
+            )
+        };
+        assert_eq!(numbers(&mut (1..=2)), [1, 2]);
+        assert_eq!(numbers(&mut [3, 2].into_iter()), [3, 2]);
+        assert_eq!(numbers(&mut (2..=256)), Vec::from_iter((2..=255).chain([1])));
     }
-    let ppp = row.ppp.as_ref();
-    config.membership(&AggregateTerms {
-        lac,
-        user: row.user().unwrap_or_default(),
-        policy: ppp
-            .and_then(|ppp| ppp.service.as_ref())
-            .map_or("", |service| &service.policy),
-        classes: ppp.map_or(&[], |ppp| &ppp.classes),
-    })
 }

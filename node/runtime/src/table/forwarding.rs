@@ -15,7 +15,6 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
-use super::aggregates;
 use super::directory::{Directory, SessionFacts};
 use super::filter_sets::{Combination, Combinations};
 use super::holders::Holders;
@@ -384,7 +383,10 @@ impl Forwarding {
             shared.sequence.begin_here();
         }
         shared.sequence.grant(row.sequence_reserved);
-        let membership = aggregates::membership(&self.config.load(), &lac.profile, row);
+        let membership = self
+            .directory
+            .aggregates()
+            .membership(&self.config.load(), &lac.profile, row);
         if !membership.is_empty() {
             shared.join(&self.directory.aggregates().packets);
         }

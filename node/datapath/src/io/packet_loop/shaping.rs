@@ -28,10 +28,12 @@ pub(super) struct Shapers {
 impl Shapers {
     /// Reserves the memory that this session may need.
     pub(super) fn prepare(&mut self, entry: &SessionEntry) {
-        if entry.limits.down.is_some() || entry.mppe.is_some() {
+        // Both directions: another shard can give the session its second limit before this one hears of it.
+        let is_limited = !entry.limits.is_unlimited();
+        if is_limited || entry.mppe.is_some() {
             self.down.prepare();
         }
-        if entry.limits.up.is_some() {
+        if is_limited {
             self.up.prepare();
             self.released.resize(RELEASED_BYTES, 0);
         }
