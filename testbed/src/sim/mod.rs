@@ -19,8 +19,6 @@ mod panics;
 mod run;
 pub mod runtime;
 mod setup;
-#[cfg(test)]
-mod tests;
 mod world;
 
 pub use command::Options;
@@ -30,5 +28,5 @@ pub use holdfast_planted_bugs::Bug;
 pub use links::Side;
 pub use node::Machine;
 pub use run::{Failure, Run, run};
-pub use setup::Setup;
+pub use setup::{Setup, Weather};
 pub use world::{Cycle, Sickness, World};

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast::metrics::Counter;
-
-use super::*;
+use holdfast_testbed::sim::*;
 
 /// Virtual minutes with faults; enough for every planted mistake to matter within its number of seeds.
 const MINUTES: u64 = 3;
@@ -121,11 +120,11 @@ fn endure(sickness: Sickness, lasts: Duration) -> (World, bool) {
         meddled: false,
         tight: false,
         pool: vec!["100.64.0.0/20".parse().expect("a prefix")],
-        inside: setup::Weather {
+        inside: Weather {
             loss: 0,
             ..calm.inside
         },
-        outside: setup::Weather {
+        outside: Weather {
             loss: 0,
             ..calm.outside
         },
