@@ -56,7 +56,7 @@ __noinline int write_to_trunk(struct xdp_md *ctx, __u32 slot, __u32 lead, __u32 
 	if (octets + added > trunk->mtu + ETH_HLEN + tag)
 		goto slow;
 	if (!police(way, octets)) {
-		count_policed(way);
+		count_policed(way, UPSTREAM);
 		return XDP_DROP;
 	}
 	count(way, octets);

@@ -10,6 +10,8 @@
 #include "ethernet.h"
 #include "limits.h"
 #include "outer.h"
+#include "policer.h"
+#include "rings.h"
 #include "sum.h"
 
 #define ARP_REPLY 2
@@ -138,6 +140,7 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 	struct hop hop = {};
 	enum outcome why = judge_outer(ip, udp, frame->end, &datagram);
 	__u32 lead = datagram.lead;
+	enum treatment treatment;
 	const __u8 *at;
 	void *packet;
 
@@ -188,13 +191,12 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 		why = find_core(ctx, &hop, packet, frame->end, &found);
 	if (why != FAST)
 		goto slow;
-	if (!is_within_rate(found.way, UPSTREAM, found.octets)) {
-		why = RATE;
-		if (!is_flood(found.way, found.octets))
-			goto slow;
-		count_policed(found.way);
+	why = RATE;
+	treatment = treat(packet, frame->end, &found, UPSTREAM);
+	if (treatment == QUEUE)
+		goto slow;
+	if (treatment != FORWARD)
 		return XDP_DROP;
-	}
 	/* From here on the packet is ours. */
 	count_ppp(found.way, UPSTREAM, found.octets);
 	pass(packet, frame->end, &found);
@@ -285,6 +287,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	struct hop hop = {};
 	enum outcome why = judge_down(frame, packet, &found);
 	__u32 front, lead, unfinished;
+	enum treatment treatment;
 	int padding;
 	void *ip;
 
@@ -316,10 +319,16 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 		why = find_peer(ctx, &hop, found.way, front + found.octets, found.tos & DSCP, recent);
 	if (why != FAST)
 		goto slow;
-	why = RATE;
-	if (!is_within_rate(found.way, DOWNSTREAM, found.octets))
-		goto slow;
 	unfinished = unfinished_at(packet, frame->end, &found);
+	treatment = treat(packet, frame->end, &found, DOWNSTREAM);
+	if (treatment == QUEUE) {
+		enum handed handed = hand_over(ctx, frame->ethernet, &found, unfinished);
+
+		note(handed == NO_ROOM ? RING_FULL : RATE);
+		return handed == TAKEN ? XDP_DROP : XDP_PASS;
+	}
+	if (treatment != FORWARD)
+		return XDP_DROP;
 	why = ROOM;
 	if (!make_room(ctx, frame->ethernet, hop.ethernet + front))
 		goto slow;

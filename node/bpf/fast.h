@@ -36,7 +36,8 @@ struct way {
 	__u64 packets, octets;	/* written here alone; later releases read them at this place */
 	__u64 until;		/* until when what has passed is paid for, in steps since boot; the slow path has it pay too */
 	__u32 price;		/* of 1 << shift octets, in steps; 0: no rate */
-	__u32 burst:31;		/* how far `until` may be ahead, in 1 << BURST_SHIFT steps */
+	__u32 burst:30;		/* how far `until` may be ahead, in 1 << BURST_SHIFT steps */
+	__u32 is_policed:1;	/* whether IP packets above its own rate are dropped instead of queued */
 	__u32 is_member:1;	/* whether `memberships` has the session; then it has a `price` too */
 };
 
@@ -107,11 +108,12 @@ struct static_key {
 	__be16 port, zero;
 };
 
-/* What became of a packet. Up to `MARKS` why it was left to the slow path, but for `FAST`: from a subscriber to the core. */
+/* What became of a packet. Up to `RING_FULL` why it was left to the slow path, but for `FAST`: from a subscriber to the core. */
 enum outcome {
 	FAST, NOT_OURS, FORM, NO_SESSION, PEER, PPP, INNER, SOURCE, PROTECTED, LIFE, SETUP, SIZE, ROUTE, PORT, ROOM, LEASE,
-	RATE, FILTER, MARKS,
+	RATE, FILTER, MARKS, RING_FULL,
 	RATE_UP,	/* dropped */
+	RATE_DOWN,	/* the same */
 	DOWN,		/* to a subscriber */
 	ONWARD_TO,	/* from tunnel to tunnel */
 	LAST_KNOWN,	/* not an outcome: a route lookup used `last_known` */

@@ -127,14 +127,14 @@ static __always_inline void count_ppp(struct way *way, enum direction direction,
 		count_aggregates(way->session, direction, octets);
 }
 
-static __always_inline void count_policed(const struct way *way)
+static __always_inline void count_policed(const struct way *way, enum direction direction)
 {
-	__u32 session = way->session;
-	__u64 *packets = bpf_map_lookup_elem(&policed, &session);
+	__u32 slot = way->session * 2 + direction;
+	__u64 *packets = bpf_map_lookup_elem(&policed, &slot);
 
 	if (packets)
 		__sync_fetch_and_add(packets, 1);
-	note(RATE_UP);
+	note(RATE_UP + direction);
 }
 
 /* What rules look at. */

@@ -39,10 +39,10 @@ struct {
 	__type(value, struct way);
 } ways SEC(".maps");
 
-/* By `session`, the packets that were dropped for exceeding the upstream rate limit. A slot has no space left for this counter. */
+/* By slot, the packets that were dropped for exceeding the rate limit. A slot has no space left for this counter. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, PAIRS_MAX);
+	__uint(max_entries, 2 * PAIRS_MAX);
 	__uint(map_flags, BPF_F_MMAPABLE);
 	__type(key, __u32);
 	__type(value, __u64);

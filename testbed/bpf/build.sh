@@ -1,7 +1,9 @@
 #!/bin/sh
-# Compiles the wheel anew after a change of its source: needs clang, llvm and libbpf-dev. The object is committed, so nobody else does.
+# Compiles the benchmarks' XDP programs after a change of their source. It needs clang, llvm and libbpf-dev. The objects are committed.
 set -e
 cd "$(dirname "$0")"
-source=$(md5sum < wheel.bpf.c | cut -c-32)
-clang -g -O2 -Wall -Werror -target bpf -mcpu=v3 "-I/usr/include/$(uname -m)-linux-gnu" "-DCOMPILED_FROM=\"$source\"" -c wheel.bpf.c -o wheel.bpf.o
-llvm-strip -g wheel.bpf.o # leaves BTF
+for name in mix wheel; do
+    source=$(cat load.h $name.bpf.c | md5sum | cut -c-32)
+    clang -g -fdebug-compilation-dir=. -O2 -Wall -Werror -target bpf -mcpu=v3 "-I/usr/include/$(uname -m)-linux-gnu" "-DCOMPILED_FROM=\"$source\"" -c $name.bpf.c -o $name.bpf.o
+    llvm-strip -g $name.bpf.o # leaves BTF
+done

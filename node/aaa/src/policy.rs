@@ -260,6 +260,7 @@ mod tests {
             line_type: Default::default(),
             line_overhead: None,
             weight: 1,
+            rate_mode: Default::default(),
         };
         let filter = |name: &str| FilterConfig {
             name: name.to_owned(),

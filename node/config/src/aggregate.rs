@@ -112,6 +112,16 @@ impl Config {
         }
         membership
     }
+
+    /// Whether the session's policy has `rate_mode = "police"`. If it has one policy per direction, both must.
+    pub fn polices(&self, session: &AggregateTerms<'_>) -> bool {
+        let mut own = self
+            .policies
+            .iter()
+            .filter(|policy| session.has_policy(&policy.name))
+            .peekable();
+        own.peek().is_some() && own.all(|policy| policy.rate_mode == super::policy::RateMode::Police)
+    }
 }
 
 pub(super) fn aggregate_rules(aggregate: &mut AggregateConfig, s: &Section<'_>) {
@@ -244,5 +254,20 @@ mod tests {
             assert!(found.contains(expected), "{found}");
         }
         least::with(&file(&realms[1..]));
+    }
+
+    #[test]
+    fn a_session_is_policed_only_if_all_its_policies_say_so() {
+        let config = crate::least::with(
+            "[[policy]]\nname = 'fibre'\nrate_mode = 'police'\n[[policy]]\nname = 'dsl'\n",
+        );
+        let polices = |policy| {
+            config.polices(&AggregateTerms {
+                policy,
+                ..AggregateTerms::default()
+            })
+        };
+        let policies = ["fibre", "fibre/fibre", "fibre/dsl", "dsl", "removed", ""];
+        assert_eq!(policies.map(polices), [true, true, false, false, false, false]);
     }
 }

@@ -30,9 +30,9 @@ section! {
         /// Download rate limit (to the subscriber), 1k to 400G bit/s.
         rate_down: u64 = converted(|rate: Rate| rate.0).example("100M").unset("unlimited", 0),
         /// Upload burst size: how many bytes the subscriber may send faster than `rate_up`.
-        burst_up: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 125 ms for an Ethernet pseudowire", 0),
+        burst_up: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 250 ms with `rate_mode = \"police\"`; 125 ms for an Ethernet pseudowire", 0),
         /// Download burst size: how many bytes the subscriber may receive faster than `rate_down`.
-        burst_down: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 125 ms for an Ethernet pseudowire", 0),
+        burst_down: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 250 ms with `rate_mode = \"police\"`; 125 ms for an Ethernet pseudowire", 0),
         /// Names of the `[[filter]]` sections to apply to the sessions, at most 16.
         filters: Vec<String> = list().example("no-mail").default("").listed_after("idle_timeout"),
         /// Maximum duration of a session. `"0s"` means no limit.
@@ -49,8 +49,25 @@ section! {
         line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies"),
         /// The sessions' share of a full `[[aggregate]]`, relative to other sessions. A reload applies it to existing sessions.
         weight: u8 = number(1..=u8::MAX).default(1),
+        /// Whether traffic above the rate limit is queued or dropped. Policing needs far less CPU, but suits only lines that are much faster than the limit. A reload applies it to existing sessions.
+        rate_mode: RateMode = value().default("shape"),
     }
 }
+
+/// What the fast path does with a subscriber's packets above the rate limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RateMode {
+    /// It hands them to the queues of the packet threads.
+    #[default]
+    Shape,
+    /// It drops them.
+    Police,
+}
+
+choices!(RateMode {
+    RateMode::Shape => "shape",
+    RateMode::Police => "police"
+});
 
 choices!(LineType {
     LineType::Auto => "auto",
@@ -146,6 +163,12 @@ pub(super) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
 }
 
 fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
+    if policy.follows_line() && policy.rate_mode == RateMode::Police {
+        s.mistake(
+            "rate_mode",
+            "\"police\" would fill the queue of a line that is barely faster than the rate; remove it, or remove line_percent_up and line_percent_down",
+        );
+    }
     for (percent, key, rate, rate_key) in [
         (
             policy.line_percent_up,

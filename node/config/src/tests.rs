@@ -315,6 +315,14 @@ fn a_rate_from_the_line_needs_a_fixed_one() {
 }
 
 #[test]
+fn a_rate_from_the_line_cannot_be_policed() {
+    expect(
+        "[[policy]]\nname = 'a'\nrate_up = '1M'\nrate_mode = 'police'\nline_percent_up = 90\n",
+        &["h.toml:12: policy[0].rate_mode: \"police\" would fill the queue of a line"],
+    );
+}
+
+#[test]
 fn users() {
     let user = |name: &str, more: &str| format!("[[user]]\nname = \"{name}\"\npassword = \"x\"\n{more}\n");
     let file = [

@@ -251,15 +251,15 @@ pub struct FastSlot {
 pub struct FastSlots {
     /// From the subscriber, and to the subscriber.
     pub directions: [&'static FastSlot; 2],
-    /// Packets above the upstream rate limit. The fast path drops no others: it leaves them to the slow path.
-    pub policed: &'static AtomicU64,
+    /// Packets that were dropped at the rate limit, in the same order. The fast path leaves all other drops to the slow path.
+    pub policed: [&'static AtomicU64; 2],
 }
 
 /// What it has counted so far. A session that changes gets other counters.
 #[derive(Debug, Default)]
 struct Fast {
     before: Counts,
-    policed_before: u64,
+    policed_before: [u64; 2],
     now: Vec<FastSlots>,
     /// Packets from the subscriber at the last look.
     seen: u64,
@@ -270,9 +270,14 @@ impl Fast {
         self.now.iter().map(counted).fold(self.before, ledger::sum)
     }
 
-    fn policed(&self) -> u64 {
-        let now = self.now.iter().map(|slots| slots.policed.load(Relaxed));
-        now.fold(self.policed_before, u64::saturating_add)
+    fn policed(&self) -> [u64; 2] {
+        [0, 1].map(|direction| {
+            let now = self
+                .now
+                .iter()
+                .map(|slots| slots.policed[direction].load(Relaxed));
+            now.fold(self.policed_before[direction], u64::saturating_add)
+        })
     }
 }
 
@@ -432,11 +437,13 @@ impl SessionShared {
         self.buckets.down.keep(&slots.directions[1].until);
         let mut fast = self.fast();
         let Some(fast) = fast.as_mut() else { return };
-        let is_it = |known: &FastSlots| std::ptr::eq(known.policed, slots.policed);
+        let is_it = |known: &FastSlots| std::ptr::eq(known.policed[0], slots.policed[0]);
         if let Some(at) = fast.now.iter().position(is_it) {
             fast.now.swap_remove(at);
             fast.before = ledger::sum(fast.before, counted(&slots));
-            fast.policed_before += slots.policed.load(Relaxed);
+            for (before, now) in fast.policed_before.iter_mut().zip(slots.policed) {
+                *before += now.load(Relaxed);
+            }
             if let Lines::InLedger(account) = &self.shards {
                 account.end_pair(pair, fast.before);
             }
@@ -576,7 +583,8 @@ impl SessionShared {
             None => lines().map(|line| dropped(drops_in(line, reason))).sum(),
             Some(more) => u64::from(self.more_drops[more].load(Relaxed)),
         });
-        drops[DropReason::RateUp as usize] += policed;
+        drops[DropReason::RateUp as usize] += policed[0];
+        drops[DropReason::RateDown as usize] += policed[1];
         SessionTotals {
             received_packets,
             received_octets,

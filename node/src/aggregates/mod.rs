@@ -13,6 +13,7 @@ use holdfast_protocol::SessionIds;
 pub use self::control::{Thread, start};
 use crate::config::Config;
 use crate::table::Common;
+use crate::table::aggregates::is_policed;
 use crate::table::directory::Directory;
 
 /// How soon a reload is noticed.
@@ -52,20 +53,22 @@ async fn regroup(common: &Common, config: Arc<Config>) -> Option<()> {
     Some(())
 }
 
-/// The sessions whose aggregates or weight differ from what `config` gives them.
+/// The sessions whose aggregates, weight or rate mode differ from what `config` gives them.
 fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
     let mut lacs = HashMap::new();
     directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));
     // Matching takes too long to be done while a part of the directory is locked.
     let mut sessions = Vec::new();
     directory.for_each_session(|ids, facts| {
-        if !config.aggregates.is_empty() || !facts.membership.is_empty() {
-            sessions.push((ids, facts.row.clone(), facts.membership));
-        }
+        sessions.push((ids, facts.row.clone(), (facts.membership, facts.is_policed)));
     });
     sessions.retain(|((tunnel, _), row, known)| {
-        lacs.get(tunnel)
-            .is_some_and(|lac| directory.aggregates().membership(config, lac, row) != *known)
+        lacs.get(tunnel).is_some_and(|lac| {
+            (
+                directory.aggregates().membership(config, lac, row),
+                is_policed(config, row),
+            ) != *known
+        })
     });
     sessions.into_iter().map(|(ids, ..)| ids).collect()
 }

@@ -149,16 +149,15 @@ fn of_trunks(trunks: &crate::io::trunk::Trunks) -> [CounterRow; 3] {
 /// Beside the reasons what the shards count too, so that sums over all of them hold whichever way a packet takes.
 fn of_fast_path(counted: &Counted) -> Vec<CounterRow> {
     let shard = || ("shard", "kernel".to_owned());
-    let rate_up = ("reason", DropReason::RateUp.name().to_owned());
+    let drops = |reason: DropReason| {
+        let labels = [shard(), ("reason", reason.name().to_owned())];
+        CounterRow::new("shard_drops_total", &labels, counted.of(reason.name()), DROPS)
+    };
     let mut rows = vec![
         CounterRow::new("shard_uplink_total", &[shard()], counted.up, UPLINK),
         CounterRow::new("shard_downlink_total", &[shard()], counted.down, DOWNLINK),
-        CounterRow::new(
-            "shard_drops_total",
-            &[shard(), rate_up],
-            counted.of("rate_up"),
-            DROPS,
-        ),
+        drops(DropReason::RateUp),
+        drops(DropReason::RateDown),
     ];
     let outcomes = OUTCOMES.iter().zip(&counted.outcomes);
     rows.extend(outcomes.map(|(outcome, packets)| {

@@ -9,7 +9,7 @@ use crate::io::fast::{Counted, OUTCOMES};
 use crate::keeper::{Deposit, Prospect};
 
 /// Outcomes that are no reason for the slow way: forwarded, not for us, dropped.
-const NO_REASONS: [&str; 3] = ["fast", "not_ours", "rate_up"];
+const NO_REASONS: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_down"];
 /// Reasons that the line of `status` has room for.
 const REASONS_SHOWN: usize = 3;
 
@@ -88,6 +88,7 @@ fn in_words(outcome: &str) -> &str {
         "room" => "no headroom",
         "lease" => "lease expired",
         "rate" => "rate limit",
+        "ring_full" => "rate limit, ring full",
         "marks" => "ECN mark",
         other => other,
     }

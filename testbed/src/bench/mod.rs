@@ -67,12 +67,18 @@ pub struct Options {
     ethernet: Option<u8>,
     /// Measure the delay and loss of calls beside TCP transfers at a rate limit, and the same with CAKE (needs root)
     ///
-    /// Runs the cases whose name contains one of the comma-separated patterns, such as "10M-down" or "cake/". All cases take 15 minutes.
+    /// Runs the cases whose name contains one of the comma-separated patterns, such as "10M-down" or "cake/". All cases take 25 minutes.
     #[arg(long, value_name = "PATTERNS", num_args = 0..=1, default_missing_value = "")]
     shaping: Option<String>,
     /// Measure how well an aggregate rate holds in a cluster of three, also during failures (needs root)
     #[arg(long)]
     aggregate: bool,
+    /// Measure the CPU time for an ISP's traffic with rate limits, beside l2tpns, in this many rounds (needs root)
+    #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
+    isp_mix: Option<u8>,
+    /// Path of another `holdfast` binary, such as an earlier release, that `--isp-mix` measures too
+    #[arg(long, value_name = "PROGRAM", requires = "isp_mix")]
+    baseline: Option<PathBuf>,
     /// Connect N sessions and their tunnels at once, as after an outage
     ///
     /// The benchmark runs first with a tenth of the sessions, then with all sessions on a fresh node.
@@ -120,8 +126,9 @@ impl Options {
         // What is measured is what users install.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
         let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
-        let has_own_bed =
-            self.anchored.or(self.ethernet).is_some() || self.shaping.is_some() || self.aggregate;
+        let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
+            || self.shaping.is_some()
+            || self.aggregate;
         if !self.setup && !has_own_bed && counts == [None; 5] {
             return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
         }
@@ -188,6 +195,12 @@ impl Options {
             crate::chaos::prepare()?;
             crate::lab::apt::install_missing(&[("ethtool", "ethtool")])?;
             self.print(&path::aggregate(&setting.program)?)?;
+        }
+        if let Some(rounds) = self.isp_mix {
+            crate::chaos::prepare()?;
+            crate::lab::apt::install_missing(&[("ethtool", "ethtool"), ("chrt", "util-linux")])?;
+            let result = path::isp_mix(&setting.program, self.baseline.as_deref(), rounds.into());
+            self.print(&result.map_err(|error| error.to_string())?)?;
         }
         if let Some(patterns) = &self.shaping {
             crate::chaos::prepare()?;

@@ -45,6 +45,7 @@ fn measure(node: &Path) -> Outcome {
         succeeds(node, &["bench", "--outage", OUTAGE_SESSIONS]),
     );
     outcome.add("bench --aggregate", succeeds(node, &["bench", "--aggregate"]));
+    outcome.add("bench --isp-mix", succeeds(node, &["bench", "--isp-mix", "1"]));
     outcome.add("bench --anchored", succeeds(node, &["bench", "--anchored", "1"]));
     outcome.add(
         "bench --shaping",

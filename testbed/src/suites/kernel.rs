@@ -24,7 +24,11 @@ const COMPILER: &[(&str, &str)] = &[
 const CRATE: &str = "node/datapath";
 const ALL_TESTS: &[&str] = &["io::fast"];
 /// Without `--long`: the verifier accepts the program, it forwards correctly, and the tests pass that the host's kernel may be unable to run.
-const QUICK_TESTS: &[&str] = &["both_paths_write_the_same_octets", "::debian_kernel::"];
+const QUICK_TESTS: &[&str] = &[
+    "both_paths_write_the_same_octets",
+    "reaches_the_ring",
+    "::debian_kernel::",
+];
 /// The tests take a few minutes, and several times as long on a busy host.
 const LIMIT: Duration = Duration::from_secs(900);
 

@@ -12,7 +12,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
-use super::fast::{FastError, FastPath, FastPathConfig, Succession, UsableTrunk};
+use super::fast::{FastError, FastPath, FastPathConfig, Ring, Succession, UsableTrunk};
 use super::inbound::Inbound;
 use super::mailbox::{self, Mailbox, Outgoing, Remote};
 use super::packet_loop::Shard;
@@ -67,6 +67,7 @@ pub enum SendError {
 /// One shard from outside.
 struct Link {
     remote: Remote,
+    ring: crossbeam_channel::Sender<Ring>,
     counters: Arc<ShardCounters>,
 }
 
@@ -160,8 +161,10 @@ impl Dataplane {
         let given = mailboxes.into_iter().zip(sockets.into_shards()).zip(queues);
         for (index, (((mailbox, remote), sockets), tun)) in given.enumerate() {
             let counters = Arc::new(ShardCounters::default());
+            let (ring, coming_ring) = crossbeam_channel::bounded(1);
             links.push(Link {
                 remote,
+                ring,
                 counters: Arc::clone(&counters),
             });
             ready.push(Shard {
@@ -173,6 +176,7 @@ impl Dataplane {
                 },
                 sockets,
                 tun,
+                coming_ring,
                 has_backlog,
                 mailbox,
                 shards: remotes.clone(),
@@ -216,7 +220,7 @@ impl Dataplane {
         match &started {
             Err(why) if config.interfaces.is_empty() => tracing::info!("fast path: off: {why}"),
             Err(why) => tracing::warn!("fast path: off: {why}"),
-            Ok(_) => {}
+            Ok(fast) => fast.open_rings(inner.links.iter().map(|link| link.ring.clone()).collect()),
         }
         let _ = inner.fast.set(started);
     }

@@ -30,6 +30,7 @@ use tokio::sync::mpsc;
 
 use super::allowance::Allowance;
 use super::batch::{ReceiveBatch, SendBatch};
+use super::fast::Ring;
 use super::inbound::Inbound;
 use super::mailbox::{Mailbox, Remote};
 use super::own_address::Accepted;
@@ -75,6 +76,8 @@ pub(crate) struct Shard {
     pub(crate) policy: Policy,
     pub(crate) sockets: Vec<ShardSocket>,
     pub(crate) tun: Option<TunQueue>,
+    /// Brings the fast path's ring, if there ever is one.
+    pub(crate) coming_ring: crossbeam_channel::Receiver<Ring>,
     /// Sockets and TUN may have filled while there was no process.
     pub(crate) has_backlog: bool,
     pub(crate) mailbox: Mailbox,
@@ -111,6 +114,7 @@ impl Shard {
             .passage
             .as_ref()
             .map(|(_, sockets)| poller.add(&sockets.receiving));
+        let ring = poller.reserve();
         let mut worker = Worker::new(self);
         let mut receive = ReceiveBatch::new();
         let mut ready = Ready {
@@ -120,6 +124,7 @@ impl Shard {
             sockets,
             members,
             tun,
+            ring,
         };
         if worker.shard.has_backlog {
             worker.clear_backlog(&mut receive, Keep::Nothing);
@@ -138,6 +143,7 @@ struct Ready {
     sockets: Vec<usize>,
     members: Option<usize>,
     tun: Option<usize>,
+    ring: usize,
     /// That of the first trunk. The trunks come last, because they change.
     trunks: usize,
 }
@@ -152,6 +158,8 @@ struct Worker {
     ring: Option<WriteRing>,
     /// By shard: its datagrams of the message that is being handled.
     leaving: Vec<Vec<u8>>,
+    /// Brings the packets that the fast path leaves to the queues.
+    fast_ring: Option<Ring>,
     /// By shard: the packets of its anchored sessions that this round has brought.
     parcels: Vec<Parcel>,
     /// The other members, in a cluster.
@@ -210,6 +218,7 @@ impl Worker {
             coalescer: Coalescer::new(offload.tcp, offload.udp),
             ring: ring.flatten(),
             leaving: vec![Vec::new(); shard.policy.shards],
+            fast_ring: None,
             parcels: (0..shard.policy.shards).map(|_| Parcel::default()).collect(),
             members: shard
                 .passage
@@ -274,12 +283,27 @@ impl Worker {
                 self.read_tun();
             }
         }
+        self.serve_ring(ready, receive);
         self.read_trunks(|trunk| ready.poller.is_ready(ready.trunks + trunk));
         self.announce();
         self.send_shaped();
         self.flush();
         self.send_probes();
         self.judge_too_big();
+    }
+
+    /// Reads the fast path's ring, once there is one.
+    fn serve_ring(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
+        if self.fast_ring.is_some() {
+            if ready.poller.is_ready(ready.ring) {
+                self.look_for_stall(receive);
+                self.read_ring();
+            }
+        } else if let Ok(ring) = self.shard.coming_ring.try_recv() {
+            ready.poller.set(ready.ring, &ring);
+            self.fast_ring = Some(ring);
+            self.read_ring();
+        }
     }
 
     /// Waits for something to do and begins the round.
@@ -293,7 +317,11 @@ impl Worker {
                 .announcements
                 .wait(now)
                 .min(self.probing.schedule.wait(now));
-            self.shapers.wait(now).min(timers)
+            let ring = self
+                .fast_ring
+                .as_ref()
+                .map_or(Duration::MAX, |ring| ring.wait(now));
+            self.shapers.wait(now).min(timers).min(ring)
         } else {
             Duration::ZERO
         };

@@ -15,13 +15,23 @@ pub(crate) struct Poller {
 impl Poller {
     /// Adds a descriptor to be read from and returns its index.
     pub(crate) fn add(&mut self, descriptor: &impl AsFd) -> usize {
-        let fd = descriptor.as_fd().as_raw_fd();
+        let index = self.reserve();
+        self.set(index, descriptor);
+        index
+    }
+
+    /// Returns the index for a descriptor that comes later.
+    pub(crate) fn reserve(&mut self) -> usize {
         self.descriptors.push(pollfd {
-            fd,
+            fd: -1,
             events: POLLIN,
             revents: 0,
         });
         self.descriptors.len() - 1
+    }
+
+    pub(crate) fn set(&mut self, index: usize, descriptor: &impl AsFd) {
+        self.descriptors[index].fd = descriptor.as_fd().as_raw_fd();
     }
 
     /// Keeps only the first `count` descriptors.

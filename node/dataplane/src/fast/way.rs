@@ -29,6 +29,8 @@ pub const FILTERS_MAX: u16 = 1024;
 
 /// In [`FlowEntry::burst`]: the session has a [`Ways::membership`].
 const IS_MEMBER: u32 = 1 << 31;
+/// In the same word: see [`crate::rate::Limits::policing`].
+const IS_POLICED: u32 = 1 << 30;
 
 /// One direction of a session, upstream or downstream. Mirrors `struct way` of `node/bpf/fast.h`. Addresses, ports and
 /// IDs are in network byte order.
@@ -66,7 +68,7 @@ pub struct FlowEntry {
     pub until: u64,
     /// See [`Tariff`].
     pub price: u32,
-    /// See [`Tariff`]. The highest bit is [`IS_MEMBER`].
+    /// See [`Tariff`]. The highest bits are [`IS_MEMBER`] and [`IS_POLICED`].
     pub burst: u32,
 }
 
@@ -136,6 +138,8 @@ impl Ways {
             }
         };
         let membership = session.shared.buckets.membership();
+        let flags = (u32::from(!membership.is_empty()) * IS_MEMBER)
+            | (u32::from(session.shared.buckets.is_policed()) * IS_POLICED);
         let ways = |entry| {
             let (up, down) = (
                 held_to(entry, session.up_limit())?,
@@ -149,7 +153,7 @@ impl Ways {
                 ids: ids.to_be_bytes(),
                 shift_and_words: entry.shift_and_words | words << 6,
                 traits: entry.traits | version,
-                burst: entry.burst | if membership.is_empty() { 0 } else { IS_MEMBER },
+                burst: entry.burst | flags,
                 ..entry
             });
             Some(Self {

@@ -1,6 +1,6 @@
 //! The two buckets of a session, and its part in aggregates.
 
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use super::aggregate::{Aggregates, Direction, Membership};
@@ -15,6 +15,7 @@ pub struct Buckets {
     /// To the subscriber.
     pub down: Bucket,
     membership: AtomicU32,
+    is_policed: AtomicBool,
     aggregates: OnceLock<Arc<Aggregates>>,
 }
 
@@ -24,6 +25,12 @@ impl Buckets {
         self.up.set(limits.up);
         self.down.set(limits.down);
         self.membership.store(limits.membership.packed(), Relaxed);
+        self.is_policed.store(limits.is_policed, Relaxed);
+    }
+
+    /// As last set.
+    pub fn is_policed(&self) -> bool {
+        self.is_policed.load(Relaxed)
     }
 
     /// As last set.

@@ -20,6 +20,8 @@ pub(super) const STEPS_A_SECOND: u64 = STEPS * 1_000_000_000;
 const BURST: Duration = Duration::from_millis(10);
 /// The default burst where nothing is queued. It takes the place of the queue, without which TCP stays far below the rate.
 const POLICED_BURST: Duration = Duration::from_millis(125);
+/// The same for a subscriber. One TCP flow needs this much to make up for the time after a loss, at some hundred Mbit/s.
+const SUBSCRIBER_POLICED_BURST: Duration = Duration::from_millis(250);
 /// And not shorter than this, octets: the packet that goes beyond it comes on top.
 const BURST_MIN: u64 = 800;
 /// Shards look at the clock once a batch, and wait in steps of a millisecond: a shorter burst would cost them rate.
@@ -54,7 +56,7 @@ pub struct Tariff {
     pub price: u32,
     /// At most 63.
     pub shift: u8,
-    /// The burst in units of 65,536 steps, some microseconds. It has 31 bits.
+    /// The burst in units of 65,536 steps, some microseconds. It has 30 bits.
     pub burst: u32,
     /// `overhead` and `weight` of `struct way`.
     pub overhead: [u8; 2],
@@ -69,6 +71,8 @@ pub struct Limits {
     pub down: Option<Limit>,
     /// See [`Self::within`].
     pub membership: Membership,
+    /// See [`Self::policing`].
+    pub is_policed: bool,
 }
 
 impl Limits {
@@ -90,6 +94,26 @@ impl Limits {
         }
     }
 
+    /// Lets the fast path drop a subscriber's excess instead of leaving it to the queues. `bursts` are the configured ones,
+    /// upstream and downstream, of which 0 selects the default.
+    pub fn policing(self, bursts: [u32; 2]) -> Self {
+        let policed = |limit: Option<Limit>, burst| {
+            limit.map(|limit| match burst {
+                0 => Limit {
+                    burst: limit.burst.max(steps(SUBSCRIBER_POLICED_BURST)),
+                    ..limit
+                },
+                _ => limit,
+            })
+        };
+        Self {
+            up: policed(self.up, bursts[0]),
+            down: policed(self.down, bursts[1]),
+            is_policed: !self.is_unlimited(),
+            ..self
+        }
+    }
+
     /// Makes the session a member of aggregates. A share is enforced by the session's own bucket, so a direction without a
     /// limit gets the highest one.
     pub fn within(self, membership: Membership, is_policed: bool) -> Self {
@@ -101,6 +125,7 @@ impl Limits {
             up: self.up.or(highest),
             down: self.down.or(highest),
             membership,
+            ..self
         }
     }
 
@@ -165,7 +190,7 @@ impl Limit {
         (self.rate / 8 * time.as_millis() as u64 / 1_000) as usize
     }
 
-    /// `None`: it is slower than 30 bit/s, or has a burst of more than some hours.
+    /// `None`: it is slower than 30 bit/s, or has a burst of more than an hour.
     pub fn tariff(&self) -> Option<Tariff> {
         const SHIFT_MAX: u32 = 63;
         const BURST_SHIFT: u32 = 16;
@@ -175,7 +200,9 @@ impl Limit {
         Some(Tariff {
             price: (exact >> excess) as u32,
             shift: SHIFT_MAX.checked_sub(excess)? as u8,
-            burst: i32::try_from(self.burst >> BURST_SHIFT).ok()?.cast_unsigned(),
+            burst: u32::try_from(self.burst >> BURST_SHIFT)
+                .ok()
+                .filter(|burst| burst >> 30 == 0)?,
             overhead: [self.overhead.bytes, self.overhead.weight],
         })
     }

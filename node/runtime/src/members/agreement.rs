@@ -191,7 +191,9 @@ fn pool_text(pool: &PoolConfig) -> String {
 fn policy_text(policy: &PolicyConfig) -> String {
     let text = format!("{policy:?}");
     match text.rsplit_once(", line_percent_up: ") {
-        Some((earlier_keys, _)) if !policy.follows_line() && policy.weight == 1 => {
+        Some((earlier_keys, _))
+            if !policy.follows_line() && policy.weight == 1 && policy.rate_mode == Default::default() =>
+        {
             format!("{earlier_keys} }}")
         }
         _ => text,
@@ -694,6 +696,7 @@ mod tests {
         let earlier = "PolicyConfig { name: \"p\", rate_up: 1000, rate_down: 0, burst_up: 0, burst_down: 0, filters: [], \
                        session_timeout: 0ns, idle_timeout: 0ns }";
         assert_eq!(text(""), earlier);
+        assert_ne!(text("rate_mode = 'police'"), earlier);
         assert_ne!(text("line_percent_up = 90"), text("line_percent_up = 91"));
     }
 

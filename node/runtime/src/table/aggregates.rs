@@ -58,16 +58,7 @@ impl AggregateState {
                 return Membership::default();
             }
         }
-        let ppp = row.ppp.as_ref();
-        let terms = AggregateTerms {
-            lac,
-            user: row.user().unwrap_or_default(),
-            policy: ppp
-                .and_then(|ppp| ppp.service.as_ref())
-                .map_or("", |service| &service.policy),
-            classes: ppp.map_or(&[], |ppp| &ppp.classes),
-        };
-        config.membership(&terms, |name| self.number(config, name))
+        config.membership(&terms(lac, row), |name| self.number(config, name))
     }
 
     /// Replaces the status of all aggregates, each with its number.
@@ -82,6 +73,26 @@ impl AggregateState {
             .filter(|(number, _)| is_wanted(*number))
             .map(|(_, status)| status.clone())
             .collect()
+    }
+}
+
+/// Whether the fast path drops what exceeds the session's own rate limit. Like the aggregates, this follows the configuration.
+pub fn is_policed(config: &Config, row: &SessionRow) -> bool {
+    matches!(
+        SessionKind::of(row),
+        SessionKind::Terminated | SessionKind::Site(_)
+    ) && config.polices(&terms("", row))
+}
+
+fn terms<'a>(lac: &'a str, row: &'a SessionRow) -> AggregateTerms<'a> {
+    let ppp = row.ppp.as_ref();
+    AggregateTerms {
+        lac,
+        user: row.user().unwrap_or_default(),
+        policy: ppp
+            .and_then(|ppp| ppp.service.as_ref())
+            .map_or("", |service| &service.policy),
+        classes: ppp.map_or(&[], |ppp| &ppp.classes),
     }
 }
 

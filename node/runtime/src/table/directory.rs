@@ -95,6 +95,8 @@ pub struct SessionFacts {
     pub is_connecting: bool,
     /// Its aggregates, by the configuration at the time when the row was last followed.
     pub membership: crate::dataplane::rate::Membership,
+    /// Whether its policy has `rate_mode = "police"`.
+    pub is_policed: bool,
     /// Its row as the table has it; the session's actor shares it.
     pub row: Arc<SessionRow>,
 }

@@ -390,9 +390,11 @@ impl Forwarding {
         if !membership.is_empty() {
             shared.join(&self.directory.aggregates().packets);
         }
+        let is_policed = super::aggregates::is_policed(&self.config.load(), row);
         let facts = SessionFacts {
             encapsulation,
             membership,
+            is_policed,
             shared: shared.clone(),
             address: address(row),
             terms: CallTerms::of_call(&super::identity::of_session(row)),
@@ -421,12 +423,14 @@ impl Forwarding {
         // From the ICRQ on: what the subscriber says first may come before the ICCN is accepted.
         let name_servers = self.name_servers.of(row);
         let entry = self.entry(tunnel, session, encapsulation, row, shared);
+        let limits = match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
+            Some(service) if is_policed => entry.limits.policing([service.burst_up, service.burst_down]),
+            _ => entry.limits,
+        };
         self.packets.update(TableUpdate::Session(SessionEntry {
             filters,
             name_servers,
-            limits: entry
-                .limits
-                .within(membership, SessionKind::of(row).next_lns().is_some()),
+            limits: limits.within(membership, SessionKind::of(row).next_lns().is_some()),
             ..entry
         }));
         self.join(ids, row);

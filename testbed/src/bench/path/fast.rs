@@ -43,7 +43,7 @@ pub fn measure(stand: &Stand<'_>, wheel: &Wheel) -> Result<Vec<Reading>> {
     Ok(readings)
 }
 
-fn members(subscribers: &[Subscriber]) -> Vec<Member> {
+pub fn members(subscribers: &[Subscriber]) -> Vec<Member> {
     let member = |subscriber: &Subscriber| Member {
         address: subscriber.address.into(),
         ids: Some(subscriber.ids),
@@ -52,7 +52,10 @@ fn members(subscribers: &[Subscriber]) -> Vec<Member> {
 }
 
 /// Gives them addresses of the prefixes that the node has given them.
-fn move_to_ipv6(members: &mut [Member], node: &NodeUnderTest) -> Result<()> {
+pub fn move_to_ipv6<'a>(
+    members: impl IntoIterator<Item = &'a mut Member>,
+    node: &NodeUnderTest,
+) -> Result<()> {
     let sessions = node_api::sessions(&node.socket()).map_err(LabError::unmet)?;
     let prefixes = sessions.iter().filter_map(|session| {
         let prefix: Ipv6Net = session.link_prefix.as_ref()?.parse().ok()?;

@@ -26,7 +26,7 @@ const STRAYS: u64 = 200;
 /// The first packets look for their neighbours.
 const ATTEMPTS: u32 = 4;
 /// Of which sessions have IPv6.
-const LINK_PREFIXES: &str = "link_prefixes = [\"2001:db8:100::/48\"]\n";
+pub const LINK_PREFIXES: &str = "link_prefixes = [\"2001:db8:100::/48\"]\n";
 /// Filter rules that a session has where they are measured.
 const RULES: u8 = 8;
 

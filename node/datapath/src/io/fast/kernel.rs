@@ -15,6 +15,7 @@ use ipnet::IpNet;
 
 use super::FastPathConfig;
 use super::ports::index_of;
+use super::rings::Rings;
 use crate::dataplane::counters::{FastSlot, FastSlots};
 use crate::dataplane::fast::{
     Change, CircuitKey, Ends6, Extras, FlowEntry, List, OUTER6, PAIRS_MAX, VERSION_3, Ways,
@@ -30,7 +31,7 @@ pub(super) const PROGRAM: &str = "fast";
 /// Sends a frame as [`PROGRAM`] does.
 pub(super) const PROBE: &str = "probe";
 /// What became of packets, in the order of `enum outcome` of `fast.h`.
-pub const OUTCOMES: [&str; 20] = [
+pub const OUTCOMES: [&str; 22] = [
     "fast",
     "not_ours",
     "form",
@@ -50,7 +51,9 @@ pub const OUTCOMES: [&str; 20] = [
     "rate",
     "filter",
     "marks",
+    "ring_full",
     "rate_up",
+    "rate_down",
 ];
 /// The index of `FAST` in `enum outcome`: packets forwarded from subscribers.
 const FAST: u32 = 0;
@@ -161,9 +164,11 @@ pub struct Kernel {
     /// `None`: [`super::ports::Ports`] has it.
     pub(super) program: Option<Ebpf>,
     slots: &'static [Slot],
-    /// One word for each pair of slots: see [`FastSlots::policed`].
+    /// One word for each slot: see [`FastSlots::policed`].
     policed: &'static [CacheLine],
     pub(super) aggregates: FastAggregates,
+    /// Until the rings are opened.
+    pub(super) rings: Option<Rings>,
     memberships: Array<MapData, u32>,
     ways: Array<MapData, Raw<FlowEntry>>,
     ends6: HashMap<MapData, u32, Raw<Ends6>>,
@@ -212,7 +217,7 @@ impl Kernel {
         // The program refers to the map by this descriptor, which must stay open until the program is loaded.
         let policed_map = take("policed");
         let policed =
-            Mapping::of(&*descriptor(&policed_map)?, PAIRS_MAX as usize / LINE_WORDS).map_err(refused)?;
+            Mapping::of(&*descriptor(&policed_map)?, 2 * PAIRS_MAX as usize / LINE_WORDS).map_err(refused)?;
         let (levels, aggregated, memberships) = (take("levels"), take("aggregated"), take("memberships"));
         let mapped = |map, lines| {
             Ok(Mapping::of(&*descriptor(map)?, lines)
@@ -223,6 +228,7 @@ impl Kernel {
             settings: mapped(&levels, FastAggregates::SETTINGS_LINES)?,
             counters: mapped(&aggregated, FastAggregates::COUNTERS_LINES)?,
         };
+        let (rings, readers) = (take("rings"), take("readers"));
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("the object has it");
             let loaded: &mut Xdp = loaded.try_into().map_err(refused)?;
@@ -233,6 +239,7 @@ impl Kernel {
             slots,
             policed: policed.for_good(),
             aggregates,
+            rings: Some(Rings::new(rings, &readers)?),
             memberships: memberships.try_into().map_err(refused)?,
             ways: ways.try_into().map_err(refused)?,
             ends6: ends6.try_into().map_err(refused)?,
@@ -268,8 +275,11 @@ impl Kernel {
         }
     }
 
-    fn policed(&self, pair: u32) -> &'static AtomicU64 {
-        &self.policed[pair as usize / LINE_WORDS].0[pair as usize % LINE_WORDS]
+    fn policed(&self, pair: u32) -> [&'static AtomicU64; 2] {
+        [0, 1].map(|direction| {
+            let slot = pair as usize * 2 + direction;
+            &self.policed[slot / LINE_WORDS].0[slot % LINE_WORDS]
+        })
     }
 
     /// Nobody looks at a pair of slots any more.
@@ -354,7 +364,9 @@ impl Kernel {
         if !ways.membership.is_empty() {
             self.memberships.set(ways.pair(), ways.membership.packed(), 0)?;
         }
-        self.policed(ways.pair()).store(0, Relaxed);
+        for policed in self.policed(ways.pair()) {
+            policed.store(0, Relaxed);
+        }
         let at = ways.pair() * 2;
         (at..)
             .zip(ways.both)
@@ -414,7 +426,7 @@ fn name_prefix<K: Pod>(
     }
 }
 
-fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
+pub(super) fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
     let Map::Array(data) = array else {
         unreachable!("the object has it as an array");
     };

@@ -26,6 +26,7 @@ use neighbours::LastKnown;
 use ports::Ports;
 pub use resets::Carriers;
 use resets::Resets;
+pub(crate) use rings::{RING_PACKETS, Ring};
 pub use standing::Standing;
 use trunks::TrunkPorts;
 pub use trunks::UsableTrunk;
@@ -50,6 +51,7 @@ mod obstacles;
 mod ports;
 mod probe;
 mod resets;
+mod rings;
 mod standing;
 mod surroundings;
 #[cfg(test)]
@@ -227,6 +229,31 @@ impl FastPath {
             spawn("fast-path-cards", move || follow(&seen, &woken))?;
         }
         Ok(Self { shared })
+    }
+
+    /// Sends each packet thread its ring when the program is loaded. Does not block.
+    pub(super) fn open_rings(&self, threads: Vec<crossbeam_channel::Sender<Ring>>) {
+        let warn = |why: FastError| {
+            tracing::warn!(
+                "fast path: downloads at their rate limit will use more CPU, because the kernel refused their ring buffers; \
+                 check the memory limit, and restart the node: {why}"
+            );
+        };
+        let shared = self.shared.clone();
+        let open = move || {
+            shared.follower.wait();
+            let maps = shared.state().and_then(|mut state| state.kernel.rings.take());
+            drop(shared);
+            match maps.map(|mut maps| maps.open(threads.len())) {
+                Some(Ok(rings)) => threads
+                    .iter()
+                    .zip(rings)
+                    .for_each(|(thread, ring)| _ = thread.send(ring)),
+                Some(Err(why)) => warn(why),
+                None => {}
+            }
+        };
+        spawn("fast-path-rings", open).unwrap_or_else(warn);
     }
 
     /// Must be called before the packet threads get the update.

@@ -19,6 +19,7 @@ use crate::dataplane::offload::vnet::VNET_HEADER;
 use crate::dataplane::uplink::Uplink;
 use crate::io::batch::{BATCH, ReceiveBatch};
 use crate::io::clock;
+use crate::io::fast::RING_PACKETS;
 use crate::io::inbound::SETUP_LIFE;
 use crate::io::stall::StallDetector;
 use crate::io::tun::TunQueue;
@@ -124,8 +125,10 @@ impl Worker {
         let passed = dropped(self) - before - datagrams;
         let tun = self.shard.tun.as_ref();
         let from_tun = tun.map_or(0, |tun| empty_tun(tun, self.send.read_room()));
-        self.shard.counters.count_drops(DropReason::Backlog, from_tun);
-        (datagrams, from_tun + passed)
+        let ring = self.fast_ring.as_mut();
+        let from_core = from_tun + ring.map_or(0, |ring| ring.read(self.now, RING_PACKETS, |_| {}) as u64);
+        self.shard.counters.count_drops(DropReason::Backlog, from_core);
+        (datagrams, from_core + passed)
     }
 }
 
@@ -191,6 +194,7 @@ pub(super) mod tests {
             },
             sockets,
             tun: Some(TunQueue::new(tun, Offload::default())),
+            coming_ring: crossbeam_channel::never(),
             has_backlog: false,
             mailbox,
             shards: vec![remote.clone()],

@@ -1,4 +1,4 @@
-//! Downstream input: the packets that the kernel routes to the TUN interface.
+//! Downstream input: the packets that the kernel routes to the TUN interface, and those from the fast path's ring.
 //!
 //! An ordinary packet, and each segment of a large one, is sent from where it was read ([`crate::io::batch`]). A packet
 //! that needs a sequence number or encryption, exceeds the session's MTU or goes to another node is first moved to a slot and then
@@ -20,6 +20,9 @@ use crate::io::batch::BATCH;
 const READS_PER_ROUND: usize = 2 * BATCH;
 /// Octets after which no more are read in one round: some 200 us of work, less than a socket's queue holds of datagrams.
 const OCTETS_PER_ROUND: usize = 256 * 1024;
+
+/// Packets that are taken from the ring in one round.
+const RING_PACKETS_PER_ROUND: usize = 4 * BATCH;
 
 // A packet is read behind the kernel's header and sent behind ours: both begin at the same place.
 const _: () = assert!(VNET_HEADER == DATA_LEAD);
@@ -51,6 +54,21 @@ impl Worker {
                 return;
             }
         }
+    }
+
+    /// Handles the packets in the ring as if they came from the TUN interface.
+    pub(super) fn read_ring(&mut self) {
+        let Some(mut ring) = self.fast_ring.take() else {
+            return;
+        };
+        ring.read(self.now, RING_PACKETS_PER_ROUND, |packet| {
+            if !self.send.has_room_to_read() {
+                self.flush();
+            }
+            self.send.read_room()[VNET_HEADER..][..packet.len()].copy_from_slice(packet);
+            self.take_packet(&VnetHeader::default(), packet.len());
+        });
+        self.fast_ring = Some(ring);
     }
 
     /// Takes what was just read.

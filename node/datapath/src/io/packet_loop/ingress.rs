@@ -629,7 +629,8 @@ mod tests {
         lac.send_to(&longer, to).expect("loopback takes it");
         let mut poller = Poller::default();
         let mut ready = Ready {
-            trunks: 1 + worker.shard.sockets.len(),
+            trunks: 2 + worker.shard.sockets.len(),
+            ring: poller.reserve(),
             wake: poller.add(&*worker.shard.mailbox.wake),
             sockets: worker
                 .shard

@@ -46,6 +46,8 @@ enum Shaper {
     Fast,
     Slow,
     Cake,
+    /// The fast path with `rate_mode = "police"`.
+    Police,
     /// An aggregate with this one session, on the fast path. The session has a high weight, so that the level must be found.
     Aggregate,
 }
@@ -111,6 +113,9 @@ fn cases() -> Vec<Case> {
         (Shaper::Fast, 10),
         (Shaper::Fast, 50),
         (Shaper::Fast, 200),
+        (Shaper::Police, 10),
+        (Shaper::Police, 50),
+        (Shaper::Police, 200),
         (Shaper::Aggregate, 50),
     ] {
         for direction in [Direction::Down, Direction::Up] {
@@ -155,6 +160,7 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
         sections: match shaper {
             Shaper::Cake => String::new(),
             Shaper::Fast | Shaper::Slow => server::policy(rate),
+            Shaper::Police => server::policy(rate) + "rate_mode = 'police'\n",
             Shaper::Aggregate => {
                 format!(
                     "policy = 'heavy'\n[[policy]]\nname = 'heavy'\nweight = 8\n[[aggregate]]\nname = 'all'\nrate_up = '{rate}M'\nrate_down = '{rate}M'\n"
@@ -163,7 +169,7 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
         },
         ..Settings::default()
     };
-    let kind = if matches!(shaper, Shaper::Fast | Shaper::Aggregate) {
+    let kind = if matches!(shaper, Shaper::Fast | Shaper::Police | Shaper::Aggregate) {
         Kind::Fast
     } else {
         Kind::Holdfast

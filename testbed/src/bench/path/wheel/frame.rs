@@ -10,7 +10,7 @@ use crate::load_generator::CallIds;
 
 /// `struct session`, and the first octets of a frame in it.
 pub const SESSION: usize = 120;
-const HEAD: usize = 104;
+pub const HEAD: usize = 104;
 /// Where the UDP checksum stands in an IPv4 packet.
 const UDP_SUM: std::ops::Range<usize> = HEADERS - 2..HEADERS;
 /// Where the protocol stands in a data message.

@@ -21,7 +21,9 @@ use super::cell::Direction;
 use crate::lab::error::{LabError, Result, expect_that};
 use crate::lab::namespace::Namespace;
 
-pub use frame::{Load, Member};
+pub use frame::{HEAD, Load, Member};
+#[cfg(test)]
+pub use program::is_compiled_from;
 use program::{Program, State};
 pub use threads::Threads;
 

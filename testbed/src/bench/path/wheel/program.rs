@@ -102,10 +102,19 @@ fn refused(error: impl std::error::Error) -> LabError {
     LabError::unmet(text)
 }
 
+/// Whether an object of `testbed/bpf` has the digest of this source.
+#[cfg(test)]
+pub fn is_compiled_from(object: &[u8], source: &str) -> bool {
+    use md5::{Digest, Md5};
+
+    let digest = Md5::digest([include_str!("../../../../bpf/load.h"), source].concat());
+    let mark: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    object.windows(mark.len()).any(|window| window == mark.as_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use aya::programs::{TestRun, TestRunOptions};
-    use md5::{Digest, Md5};
 
     use super::super::super::bed::{SERVER, SINK, lac_address};
     use super::super::super::cell::Direction;
@@ -154,11 +163,6 @@ mod tests {
     #[test]
     fn the_object_was_compiled_from_this_source() {
         let source = include_str!("../../../../bpf/wheel.bpf.c");
-        let mark: String = Md5::digest(source)
-            .iter()
-            .map(|octet| format!("{octet:02x}"))
-            .collect();
-        let has_mark = OBJECT.windows(mark.len()).any(|window| window == mark.as_bytes());
-        assert!(has_mark, "run testbed/bpf/build.sh");
+        assert!(is_compiled_from(OBJECT, source), "run testbed/bpf/build.sh");
     }
 }

@@ -46,6 +46,16 @@ impl Threads {
         Ok(Self { near, far })
     }
 
+    /// Lets the receiving threads preempt processes, as the interrupts of a NIC do. Otherwise their rings overflow.
+    pub fn preempt_processes(&self) -> Result<()> {
+        let receiving = kernel_threads(|name| name.starts_with("napi/"));
+        let all = self.near.iter().chain(&self.far);
+        all.filter(|thread| receiving.contains(thread))
+            .try_for_each(|thread| {
+                run(Command::new("chrt").args(["--fifo", "--pid", "1", &thread.to_string()])).map(drop)
+            })
+    }
+
     /// Processor time up to now: of what works for the server, its process included, and for the far ends.
     pub fn used(&self, server: impl IntoIterator<Item = u32>) -> Result<[Duration; 2]> {
         let sum = |ids: &mut dyn Iterator<Item = u32>| ids.map(cpu::ran).sum::<Result<Duration>>();

@@ -23,6 +23,15 @@ pub(super) fn message(packet: &[u8]) -> Vec<u8> {
     [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, protocol][..], packet].concat()
 }
 
+/// A UDP packet of `bytes` for the subscriber of [`udp`], from this port. Its checksums are right.
+pub(super) fn reply(is_v6: bool, port: u16, bytes: usize) -> Vec<u8> {
+    let (header, addresses) = if is_v6 { (48, 8..40) } else { (28, 12..20) };
+    let mut packet = udp(is_v6, port, 7, bytes - header);
+    let (from, to) = packet[addresses.clone()].split_at_mut(addresses.len() / 2);
+    from.swap_with_slice(to);
+    packet
+}
+
 fn rule() -> impl Strategy<Value = String> {
     let word = |words: &[&'static str]| prop::sample::select(words.to_vec());
     let end = || {

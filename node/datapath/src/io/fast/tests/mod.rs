@@ -28,7 +28,9 @@ mod ethernet;
 mod limits;
 mod neighbours;
 mod onward;
+mod policing;
 mod resets;
+mod rings;
 mod routes;
 mod same;
 mod v3;
@@ -231,6 +233,8 @@ fn the_object_was_compiled_from_this_source() {
         include_str!("../../../../../bpf/maps.h"),
         include_str!("../../../../../bpf/outer.h"),
         include_str!("../../../../../bpf/packet.h"),
+        include_str!("../../../../../bpf/policer.h"),
+        include_str!("../../../../../bpf/rings.h"),
         include_str!("../../../../../bpf/sum.h"),
         include_str!("../../../../../bpf/fast.bpf.c")
     );

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: MIT OR GPL-2.0-only
+ *
+ * Hands downstream packets that must wait for their rate limit to a packet thread, without the kernel's network stack and the
+ * TUN interface (node/datapath/src/io/fast/rings.rs). */
+#pragma once
+#include "policer.h"
+#include "sum.h"
+
+#define RINGS_MAX 256
+#define RING_BYTES (1 << 21)
+/* With the kernel's header, a record fills 24 cache lines. */
+#define RECORD_PACKET 1524
+/* A packet thread that polls reads its ring within this many steps. */
+#define POLLED_WITHIN (2000000ULL * STEPS)
+
+struct record {
+	__u32 length;
+	__u8 packet[RECORD_PACKET];
+};
+
+struct ring {
+	__uint(type, BPF_MAP_TYPE_RINGBUF);
+	__uint(max_entries, RING_BYTES);
+};
+
+/* One for each packet thread. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY_OF_MAPS);
+	__uint(max_entries, RINGS_MAX);
+	__type(key, __u32);
+	__array(values, struct ring);
+} rings SEC(".maps");
+
+struct reader {
+	__u64 polls_until;	/* in nanoseconds since boot; 0: the ring has no reader */
+	__u64 rings;		/* only in the first entry: how many there are */
+	__u64 unused[6];
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, RINGS_MAX);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, struct reader);
+} readers SEC(".maps");
+
+enum handed { TAKEN, NO_RING, NO_ROOM };
+
+/* Whether the packet can wait for the thread's next poll: it has no priority, and no later packet can overtake it in XDP by then. */
+static __always_inline int can_wait(const struct found *found, __u64 now)
+{
+	__u64 threshold = now * STEPS + ((__u64)found->way->burst << BURST_SHIFT >> 1);
+
+	return !has_priority(found) && found->way->until > threshold + POLLED_WITHIN;
+}
+
+/* Copies the packet at `offset` to the ring of its session, changed as a router changes it. Otherwise the frame stays as it is. */
+static __always_inline enum handed hand_over(struct xdp_md *ctx, __u32 offset, const struct found *found, __u32 unfinished)
+{
+	__u32 number = 0, length = found->octets;
+	const struct reader *reader = bpf_map_lookup_elem(&readers, &number);
+	__u64 now, count = reader ? reader->rings : 0, flags = 0;
+	struct record *record;
+	void *ring, *packet;
+
+	/* By the session's MTU, so that all packets of a flow take the same way. */
+	if (!count || found->way->mtu > RECORD_PACKET)
+		return NO_RING;
+	number = found->way->session % count;
+	reader = bpf_map_lookup_elem(&readers, &number);
+	ring = bpf_map_lookup_elem(&rings, &number);
+	if (!reader || !ring || !reader->polls_until)
+		return NO_RING;
+	now = bpf_ktime_get_boot_ns();
+	/* By default, the kernel wakes only a reader that has read all earlier records. */
+	if (now < reader->polls_until + POLLED_WITHIN / STEPS)
+		flags = now < reader->polls_until && can_wait(found, now) ? BPF_RB_NO_WAKEUP : BPF_RB_FORCE_WAKEUP;
+	record = bpf_ringbuf_reserve(ring, sizeof(*record), 0);
+	if (!record)
+		return NO_ROOM;
+	if (unfinished)
+		finish_sum(ctx, offset + (found->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), offset + unfinished);
+	packet = (void *)(long)ctx->data + (offset & 63);
+	if (packet + sizeof(struct iphdr) <= (void *)(long)ctx->data_end)
+		pass(packet, (void *)(long)ctx->data_end, found);
+	/* The verifier must see these bounds on the register that the helper gets. */
+	barrier_var(length);
+	length -= 1;
+	barrier_var(length);
+	record->length = length < RECORD_PACKET && !bpf_xdp_load_bytes(ctx, offset, record->packet, length + 1) ? length + 1 : 0;
+	bpf_ringbuf_submit(record, flags);
+	return TAKEN;
+}

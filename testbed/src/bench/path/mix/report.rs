@@ -1,0 +1,120 @@
+//! The figures of `bench --isp-mix`, and the ratios between them.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::super::results::Range;
+use super::Subject::{self, BaselineLimited, BaselineUnlimited, L2tpns, Limited, Policed, Unlimited};
+use super::Workload::{self, Downloads, Mix};
+
+/// What a server with rate limits is compared with.
+const RATIOS: [(&str, Workload, Subject); 4] = [
+    ("mix, against l2tpns", Mix, L2tpns),
+    ("mix, against no rate limits", Mix, Unlimited),
+    ("mix, against the baseline", Mix, BaselineLimited),
+    (
+        "downloads at their limit, against the baseline",
+        Downloads,
+        BaselineLimited,
+    ),
+];
+
+/// One server under one workload. Only packets that it forwarded count.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct Measured {
+    pub subject: Subject,
+    pub workload: Workload,
+    pub downloads: u32,
+    pub packets_per_cpu_second: f64,
+    pub bits_per_cpu_second: f64,
+    pub busy_percent: f64,
+    /// Of the planned packet rate, with all downloads exactly at their limit.
+    pub delivered_percent: f64,
+    /// The downloads' part of all bytes.
+    pub download_share_percent: f64,
+    pub mixed_loss_percent: f64,
+}
+
+/// What [`super::isp_mix`] has measured, in the order of the rounds.
+#[derive(Debug, Default, Serialize)]
+pub struct MixResult {
+    measurements: Vec<Measured>,
+}
+
+impl MixResult {
+    pub(super) fn add(&mut self, measured: Measured) {
+        self.measurements.push(measured);
+    }
+
+    fn rounds(&self, workload: Workload, subject: Subject) -> impl Iterator<Item = &Measured> {
+        let all = self.measurements.iter();
+        all.filter(move |one| (one.workload, one.subject) == (workload, subject))
+    }
+}
+
+impl fmt::Display for Measured {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:<28} {:>5.0} k packets/s per core, {:>3.0} % busy; {:>3.0} % of the load delivered, {:>2} downloads with {:>3.0} % \
+             of the bytes, other loss {:.2} %",
+            format!("{:?}, {:?}:", self.workload, self.subject),
+            self.packets_per_cpu_second / 1e3,
+            self.busy_percent,
+            self.delivered_percent,
+            self.downloads,
+            self.download_share_percent,
+            self.mixed_loss_percent
+        )
+    }
+}
+
+impl fmt::Display for MixResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "isp-mix, as the median (minimum to maximum) of the rounds")?;
+        let mut line = |mode: &str, name: &str, values: Vec<f64>| {
+            Range::of(&values).map_or(Ok(()), |range| {
+                let Range {
+                    minimum,
+                    median,
+                    maximum,
+                } = range;
+                write!(
+                    f,
+                    "\n  {mode:<10} {name:<48} {median:>6.2} ({minimum:.2} to {maximum:.2})"
+                )
+            })
+        };
+        for (mode, subject) in [
+            ("shaped", Limited),
+            ("policed", Policed),
+            ("unlimited", Unlimited),
+        ] {
+            let own = |figure: fn(&Measured) -> f64| self.rounds(Mix, subject).map(figure).collect();
+            line(
+                mode,
+                "mix, million packets/s per core",
+                own(|one| one.packets_per_cpu_second / 1e6),
+            )?;
+            line(
+                mode,
+                "mix, Gbit/s per core",
+                own(|one| one.bits_per_cpu_second / 1e9),
+            )?;
+            let ratios = match subject {
+                Unlimited => &[RATIOS[0], ("mix, against the baseline", Mix, BaselineUnlimited)][..],
+                _ => &RATIOS,
+            };
+            for (name, workload, other) in ratios {
+                let pairs = self
+                    .rounds(*workload, subject)
+                    .zip(self.rounds(*workload, *other));
+                let ratios =
+                    pairs.map(|(one, other)| one.packets_per_cpu_second / other.packets_per_cpu_second);
+                line(mode, name, ratios.collect())?;
+            }
+        }
+        Ok(())
+    }
+}
