@@ -40,8 +40,8 @@ const AGGREGATE: &str = "[[aggregate]]\nname = 'all'\nrate_down = '100G'\nrate_u
 const EAGERNESS: f64 = 1.15;
 /// The load is raised until the server's core is this busy.
 const BUSY_PERCENT: f64 = 80.0;
-/// A load is too high if less of it is delivered.
-const SUSTAINED_PERCENT: f64 = 95.0;
+/// The generator has a limit too, which the fast path can exceed. The load stays below this part of the most that was delivered.
+const HEADROOM: f64 = 0.9;
 const CALIBRATION_STEPS: u32 = 6;
 const CALIBRATION: Duration = Duration::from_millis(400);
 /// The time in which the downloads reach their limit.
@@ -175,22 +175,15 @@ struct Stand<'a> {
 
 impl Stand<'_> {
     fn measure(&mut self, workload: Workload) -> Result<Measured> {
-        let (mut downloads, mut ceiling) = (8, DOWNLOADS_MAX);
+        let whole = |downloads: f64| (downloads.round() as u32).clamp(1, DOWNLOADS_MAX);
+        let (mut wanted, mut most) = (8.0, 0.0_f64);
         for _ in 0..CALIBRATION_STEPS {
-            let found = self.run(workload, downloads, CALIBRATION)?;
-            let scaled = |factor: f64| (f64::from(downloads) * factor) as u32;
-            // The generator has a limit too, which the fast path can exceed.
-            if found.delivered_percent < SUSTAINED_PERCENT {
-                ceiling = downloads - 1;
-            }
-            let factor = (BUSY_PERCENT / found.busy_percent).min(3.0);
-            let next = match found.delivered_percent < SUSTAINED_PERCENT {
-                true => scaled(factor.min(found.delivered_percent / 100.0)),
-                false => scaled(factor).min(ceiling),
-            };
-            downloads = next.max(1);
+            let found = self.run(workload, whole(wanted), CALIBRATION)?;
+            let carried = f64::from(found.downloads) * found.delivered_percent / 100.0;
+            wanted = carried * (BUSY_PERCENT / found.busy_percent).min(3.0);
+            most = most.max(carried);
         }
-        self.run(workload, downloads, MEASURED)
+        self.run(workload, whole(wanted.min(HEADROOM * most)), MEASURED)
     }
 
     fn run(&mut self, workload: Workload, downloads: u32, time: Duration) -> Result<Measured> {
