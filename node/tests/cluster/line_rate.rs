@@ -11,7 +11,7 @@ use crate::site::{Site, text};
 const POLICY: &str = "[[policy]]\nname = 'dsl'\nrate_down = '80M'\nrate_up = '200M'\nline_percent_down = 90\n\
     line_percent_up = 50\nline_type = 'ethernet'\n";
 
-fn session(site: &Site, node: u8) -> SessionInfo {
+pub fn session(site: &Site, node: u8) -> SessionInfo {
     let output = site.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
     let sessions: Vec<SessionInfo> = serde_json::from_slice(&output.stdout).unwrap_or_default();
     sessions.into_iter().next().unwrap_or_default()

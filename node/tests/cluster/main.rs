@@ -34,6 +34,7 @@ mod privacy;
 mod process;
 mod quality;
 mod radius;
+mod rate_mode;
 mod recover;
 #[allow(
     dead_code,

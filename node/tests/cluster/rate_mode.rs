@@ -1,0 +1,60 @@
+//! `rate_mode` in a running cluster. Without a fast path, it shows only in the default burst.
+
+use std::time::Duration;
+
+use holdfast::call::echo_request;
+
+use crate::caller::Caller;
+use crate::line_rate::session;
+use crate::site::Site;
+
+/// 10 ms at this rate are less than one ping, and 250 ms are ten.
+const POLICY: &str = "[[policy]]\nname = 'fibre'\nrate_up = '400k'\n";
+const PINGS: u64 = 8;
+/// Longer than either burst.
+const REFILL: Duration = Duration::from_millis(300);
+
+/// Sends groups of pings until the session has dropped none of a group, or some.
+fn ping_until(caller: &mut Caller, site: &Site, are_dropped: bool) {
+    let mut before: Option<(u64, u64)> = None;
+    caller.until("the burst is that of the rate mode", |caller| {
+        let now = session(site, 1);
+        if let Some((received, drops)) = before {
+            if now.rx_packets + now.drops < received + drops + PINGS {
+                return false;
+            }
+            if (now.drops > drops) == are_dropped {
+                return true;
+            }
+        }
+        before = Some((now.rx_packets, now.drops));
+        std::thread::sleep(REFILL);
+        let client = &mut caller.lac.line.calls.values_mut().next().expect("a call").client;
+        let ping = client.ipv4_frame(&echo_request(
+            client.address(),
+            [100, 64, 0, 1].into(),
+            1,
+            1,
+            1_200,
+        ));
+        client.out.extend((0..PINGS).map(|_| ping.clone()));
+        false
+    });
+}
+
+#[test]
+fn a_reload_changes_the_mode_of_an_existing_session() {
+    let site = Site::new();
+    let _daemons = site.start_three();
+    let edit = |change: &dyn Fn(&str) -> String| (1..=3).for_each(|node| site.edit(node, change));
+    edit(&|file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'fibre'\n") + POLICY);
+    let mut caller = Caller::new(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    caller.place_call(1);
+    caller.until("the call is online", |caller| caller.lac.first().client.is_up());
+    ping_until(&mut caller, &site, true);
+    edit(&|file| format!("{file}rate_mode = 'police'\n"));
+    ping_until(&mut caller, &site, false);
+    edit(&|file| file.replace("'police'", "'shape'"));
+    ping_until(&mut caller, &site, true);
+}

@@ -1,0 +1,3 @@
+//! Tests of the cluster simulation. They are in a module because the test command finds the long ones by `::long::`.
+
+mod runs;
