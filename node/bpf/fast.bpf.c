@@ -336,10 +336,7 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	if (padding > 0 && bpf_xdp_adjust_tail(ctx, -padding))
 		return XDP_ABORTED;
 	count_ppp(found.way, DOWNSTREAM, found.octets);
-	if (unfinished) {
-		__u32 inner = hop.ethernet + front;
-		finish_sum(ctx, inner + (found.v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), inner + unfinished);
-	}
+	finish_packet(ctx, hop.ethernet + front, &found, unfinished);
 	ip = begin(ctx, &hop, found.way->traits & OUTER6);
 	if (!ip || !write_lead(ip, (void *)(long)ctx->data_end, &found, lead, recent))
 		return XDP_ABORTED;

@@ -79,8 +79,7 @@ static __always_inline enum handed hand_over(struct xdp_md *ctx, __u32 offset, c
 	record = bpf_ringbuf_reserve(ring, sizeof(*record), 0);
 	if (!record)
 		return NO_ROOM;
-	if (unfinished)
-		finish_sum(ctx, offset + (found->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), offset + unfinished);
+	finish_packet(ctx, offset, found, unfinished);
 	packet = (void *)(long)ctx->data + (offset & 63);
 	if (packet + sizeof(struct iphdr) <= (void *)(long)ctx->data_end)
 		pass(packet, (void *)(long)ctx->data_end, found);

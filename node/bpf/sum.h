@@ -66,3 +66,10 @@ __noinline int finish_sum(struct xdp_md *ctx, __u32 from, __u32 at)
 	*check = (__u16)~fold_wide(sum) ?: 0xffff;
 	return 1;
 }
+
+/* The same for the IP packet at `offset`, if `unfinished_at` has found such a checksum. */
+static __always_inline void finish_packet(struct xdp_md *ctx, __u32 offset, const struct found *found, __u32 unfinished)
+{
+	if (unfinished)
+		finish_sum(ctx, offset + (found->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), offset + unfinished);
+}

@@ -120,7 +120,7 @@ impl Config {
             .iter()
             .filter(|policy| session.has_policy(&policy.name))
             .peekable();
-        own.peek().is_some() && own.all(|policy| policy.rate_mode == super::policy::RateMode::Police)
+        own.peek().is_some() && own.all(|policy| policy.polices())
     }
 }
 

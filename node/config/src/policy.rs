@@ -89,6 +89,11 @@ impl PolicyConfig {
         })
     }
 
+    /// Whether it has `rate_mode = "police"`.
+    pub fn polices(&self) -> bool {
+        self.rate_mode == RateMode::Police
+    }
+
     /// Whether a rate limit follows the speed of the line.
     pub fn follows_line(&self) -> bool {
         self.line_rates().iter().any(LineRate::is_set)
@@ -163,7 +168,7 @@ pub(super) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
 }
 
 fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
-    if policy.follows_line() && policy.rate_mode == RateMode::Police {
+    if policy.follows_line() && policy.polices() {
         s.mistake(
             "rate_mode",
             "\"police\" would fill the queue of a line that is barely faster than the rate; remove it, or remove line_percent_up and line_percent_down",

@@ -59,8 +59,12 @@ fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
     directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));
     // Matching takes too long to be done while a part of the directory is locked.
     let mut sessions = Vec::new();
+    let is_configured =
+        !config.aggregates.is_empty() || config.policies.iter().any(|policy| policy.polices());
     directory.for_each_session(|ids, facts| {
-        sessions.push((ids, facts.row.clone(), (facts.membership, facts.is_policed)));
+        if is_configured || !facts.membership.is_empty() || facts.is_policed {
+            sessions.push((ids, facts.row.clone(), (facts.membership, facts.is_policed)));
+        }
     });
     sessions.retain(|((tunnel, _), row, known)| {
         lacs.get(tunnel).is_some_and(|lac| {

@@ -116,11 +116,11 @@ impl Limits {
 
     /// Makes the session a member of aggregates. A share is enforced by the session's own bucket, so a direction without a
     /// limit gets the highest one.
-    pub fn within(self, membership: Membership, is_policed: bool) -> Self {
+    pub fn within(self, membership: Membership, is_switched: bool) -> Self {
         if membership.is_empty() {
             return self;
         }
-        let highest = Limit::with_default(RATE_MAX, 0, if is_policed { POLICED_BURST } else { BURST });
+        let highest = Limit::with_default(RATE_MAX, 0, if is_switched { POLICED_BURST } else { BURST });
         Self {
             up: self.up.or(highest),
             down: self.down.or(highest),

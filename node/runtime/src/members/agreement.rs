@@ -191,9 +191,7 @@ fn pool_text(pool: &PoolConfig) -> String {
 fn policy_text(policy: &PolicyConfig) -> String {
     let text = format!("{policy:?}");
     match text.rsplit_once(", line_percent_up: ") {
-        Some((earlier_keys, _))
-            if !policy.follows_line() && policy.weight == 1 && policy.rate_mode == Default::default() =>
-        {
+        Some((earlier_keys, _)) if !policy.follows_line() && policy.weight == 1 && !policy.polices() => {
             format!("{earlier_keys} }}")
         }
         _ => text,

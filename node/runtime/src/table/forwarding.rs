@@ -383,14 +383,12 @@ impl Forwarding {
             shared.sequence.begin_here();
         }
         shared.sequence.grant(row.sequence_reserved);
-        let membership = self
-            .directory
-            .aggregates()
-            .membership(&self.config.load(), &lac.profile, row);
+        let config = self.config.load();
+        let membership = self.directory.aggregates().membership(&config, &lac.profile, row);
         if !membership.is_empty() {
             shared.join(&self.directory.aggregates().packets);
         }
-        let is_policed = super::aggregates::is_policed(&self.config.load(), row);
+        let is_policed = super::aggregates::is_policed(&config, row);
         let facts = SessionFacts {
             encapsulation,
             membership,

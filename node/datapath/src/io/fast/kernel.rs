@@ -216,14 +216,8 @@ impl Kernel {
         let slots = map_slots(&maps.slots)?;
         // The program refers to the map by this descriptor, which must stay open until the program is loaded.
         let policed_map = take("policed");
-        let policed =
-            Mapping::of(&*descriptor(&policed_map)?, 2 * PAIRS_MAX as usize / LINE_WORDS).map_err(refused)?;
+        let policed = mapped(&policed_map, 2 * PAIRS_MAX as usize / LINE_WORDS)?;
         let (levels, aggregated, memberships) = (take("levels"), take("aggregated"), take("memberships"));
-        let mapped = |map, lines| {
-            Ok(Mapping::of(&*descriptor(map)?, lines)
-                .map_err(refused)?
-                .for_good())
-        };
         let aggregates = FastAggregates {
             settings: mapped(&levels, FastAggregates::SETTINGS_LINES)?,
             counters: mapped(&aggregated, FastAggregates::COUNTERS_LINES)?,
@@ -237,7 +231,7 @@ impl Kernel {
         Ok(Self {
             maps,
             slots,
-            policed: policed.for_good(),
+            policed,
             aggregates,
             rings: Some(Rings::new(rings, &readers)?),
             memberships: memberships.try_into().map_err(refused)?,
@@ -426,7 +420,13 @@ fn name_prefix<K: Pod>(
     }
 }
 
-pub(super) fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
+/// The first lines of an array, in place for as long as this process lives.
+pub(super) fn mapped(array: &Map, lines: usize) -> Result<&'static [CacheLine], FastError> {
+    let mapping = Mapping::of(&*descriptor(array)?, lines).map_err(refused)?;
+    Ok(mapping.for_good())
+}
+
+fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
     let Map::Array(data) = array else {
         unreachable!("the object has it as an array");
     };

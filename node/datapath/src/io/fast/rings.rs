@@ -11,9 +11,8 @@ use std::time::Duration;
 use aya::maps::{ArrayOfMaps, Map, MapData, RingBuf};
 use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
 
-use super::kernel::{FastError, descriptor, refused};
+use super::kernel::{FastError, mapped, refused};
 use crate::dataplane::ledger::CacheLine;
-use crate::io::memory::Mapping;
 
 /// Further packet threads get no ring.
 const RINGS_MAX: usize = 256;
@@ -24,8 +23,10 @@ pub(crate) const RING_PACKETS: usize = RING_BYTES as usize / 1_536;
 const POLLS_UNTIL: usize = 0;
 const RINGS: usize = 1;
 
-/// The time between two polls. A thread starts to poll when packets arrive more often than this.
+/// The time between two polls.
 const POLL: Duration = Duration::from_millis(1);
+/// A thread starts to poll when packets arrive more often than this.
+const BUSY: Duration = Duration::from_millis(2);
 /// How long a promise to poll lasts.
 const PROMISE: Duration = Duration::from_millis(10);
 /// The thread polls this much longer, for packets that the program was writing when the promise ended.
@@ -39,10 +40,9 @@ pub(super) struct Rings {
 
 impl Rings {
     pub(super) fn new(rings: Map, readers: &Map) -> Result<Self, FastError> {
-        let readers = Mapping::of(&*descriptor(readers)?, RINGS_MAX).map_err(refused)?;
         Ok(Self {
             all: rings.try_into().map_err(refused)?,
-            readers: readers.for_good(),
+            readers: mapped(readers, RINGS_MAX)?,
         })
     }
 
@@ -87,18 +87,17 @@ impl Ring {
             take(&room[..u32::from_ne_bytes(*length) as usize]);
             count += 1;
         }
-        let is_busy = count > 0 && now < std::mem::replace(&mut self.last_packet, now) + 2 * POLL;
-        let (before, until) = (
-            self.promised(),
-            if is_busy {
-                now + PROMISE
-            } else {
-                Duration::from_nanos(1)
-            },
-        );
-        // Rarely, because each write takes the cache line from the CPUs that run the program.
-        if before.is_zero() || until > before + PROMISE / 2 {
-            self.polls_until.store(until.as_nanos() as u64, Relaxed);
+        let is_busy = count > 0 && now < self.last_packet + BUSY;
+        if count > 0 {
+            self.last_packet = now;
+        }
+        let promised = self.promised();
+        // A promise is renewed rarely, because each write takes the cache line from the CPUs that run the program.
+        if is_busy && promised < now + PROMISE / 2 {
+            self.polls_until.store((now + PROMISE).as_nanos() as u64, Relaxed);
+        } else if promised.is_zero() {
+            // Tells the program that the ring has a reader.
+            self.polls_until.store(1, Relaxed);
         }
         count
     }

@@ -125,10 +125,7 @@ fn rates_are_held_by_both_paths_together() {
         "the last ones are a flood"
     );
     assert_eq!(shared.totals().dropped(DropReason::RateUp), 3);
-    let mut back = packet.clone();
-    let (from, to) = back[12..20].split_at_mut(4);
-    from.swap_with_slice(to);
-    let down = verdicts("core", &ethernet(&back));
+    let down = verdicts("core", &ethernet(&reply(false, 4000, packet.len())));
     assert_eq!(
         down,
         [vec![REDIRECT; 6], vec![PASS; 14]].concat(),
