@@ -26,12 +26,14 @@ type Programs = &'static [(&'static str, &'static str)];
 const INSTALLER: &str = "py-rattler==0.28.0";
 
 const INSTALL: &str = "
-import asyncio, sys
+import asyncio, os, sys
 from rattler import VirtualPackage, install, solve
 
 async def main(folder, *packages):
     records = await solve(['conda-forge'], list(packages), virtual_packages=VirtualPackage.detect())
     await install(records, target_prefix=folder)
+    # The installer's threads may still call into Python, which aborts the process if the interpreter is shutting down.
+    os._exit(0)
 
 asyncio.run(main(*sys.argv[1:]))
 ";
