@@ -79,6 +79,7 @@ priorityClassName: ""
 # Node label for the topology spread constraint of the members.
 topologyKey: topology.kubernetes.io/zone
 
+# The memory is enough for about 25,000 sessions; see docs/sizing.md for more.
 resources:
   requests:
     cpu: "1"

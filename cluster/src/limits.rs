@@ -5,11 +5,12 @@
 /// `Raise`; from version 3 on it matters who proposes; version 4 knows `Finalize`, and may replace another user's session; version 5
 /// knows a session's orders; version 6 knows for how long nobody led; version 7 drops accounting records of whoever owes most; version 8
 /// adds outbound tunnels and switched sessions; version 9 adds site-to-site tunnels; version 10 stores the timers of
-/// failure detection, outgoing calls, the IPsec mode of a tunnel, MPPE keys, L2TPv3 and rates from the line.
+/// failure detection, outgoing calls, the IPsec mode of a tunnel, MPPE keys, L2TPv3 and rates from the line; version 11 gives
+/// the nodes even shares of the groups, and has room for the addresses and accounting records of a larger mass redial.
 ///
 /// A build with `--cfg holdfast_next` stands for a later release: one version more, and rows with one field more, which is
 /// written from that version on (`replica::next`). It exists to test upgrades, and no release is built so.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 11 } else { 10 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 12 } else { 11 };
 
 /// From this version on a tunnel is changed by its owner's node alone: an older program would accept what this one refuses.
 pub const PROPOSER_CHECKED_FROM: u32 = 3;
@@ -55,6 +56,12 @@ pub const PASSED_DATAGRAMS_FROM: u32 = 10;
 
 /// From this version on the table stores the failure timeout and the lease ([`crate::Timers`]).
 pub const TIMERS_FROM: u32 = 10;
+
+/// From this version on `Assign` follows [`crate::table::Shares`] instead of rendezvous hashing.
+pub const EVEN_SHARES_FROM: u32 = 11;
+
+/// From this version on [`outbox_max`] is higher, and [`RELEASES_MAX`] refuses no address that was released before.
+pub const MASS_REDIAL_FROM: u32 = 11;
 
 /// What seems to have passed between the last tick of one leader and the first one of the next, in seconds, where it may as well be the
 /// difference of two clocks. Elections take less.
@@ -114,7 +121,17 @@ pub const ADDRESSES_PER_SESSION_MAX: usize = 16;
 pub const RELEASES_MAX: usize = 1_048_576;
 
 /// Accounting records owed. Beyond it the line that owes most loses its oldest, which is counted (`Table::accounting_dropped`).
+/// This is the limit before table version 11; see [`outbox_max`].
 pub const OUTBOX_MAX: usize = 262_144;
+
+/// Accounting records that a table of this version holds. From version 11 on, the Stops of all sessions fit.
+pub const fn outbox_max(version: u32) -> usize {
+    if version >= MASS_REDIAL_FROM {
+        SESSIONS_MAX.next_power_of_two()
+    } else {
+        OUTBOX_MAX
+    }
+}
 
 /// Version of the log's and the snapshot's files. Newer ones are refused when opened.
 pub const FILE_VERSION: u32 = 1;

@@ -16,6 +16,9 @@ const ETHERNET: u32 = PSEUDOWIRE + 1;
 const LINE_RATES: u32 = PSEUDOWIRE + 2;
 
 impl TunnelRow {
+    /// The bit of `protocol_version` that says that the tunnel uses IPsec in transport mode.
+    pub const IPSEC_TRANSPORT: u32 = 1 << 16;
+
     /// Whether the tunnel uses L2TPv3, or has offered it and has no answer yet.
     pub fn is_v3(&self) -> bool {
         !self.expected_response.is_empty()

@@ -110,3 +110,18 @@ tests:
             exp_annotations:
               summary: "The lines of big lose 4% of their packets"
               description: "The link to the carrier may be congested. Run holdfast lacs to see which LACs are affected."
+  - name: a cluster is almost full
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_limit{instance="a", limit="max_sessions"}', values: '200000x30'}
+      - {series: 'holdfast_limit_current{instance="a", limit="max_sessions"}', values: '190000x30'}
+      - {series: 'holdfast_limit{instance="a", limit="max_tunnels"}', values: '20000x30'}
+      - {series: 'holdfast_limit_current{instance="a", limit="max_tunnels"}', values: '900x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, limit: max_sessions}
+            exp_annotations:
+              summary: "a uses more than 90% of max_sessions"
+              description: "Raise the limit or add a cluster. The manual's page on sizing lists the limits and their effects."

@@ -88,6 +88,13 @@ groups:
         annotations:
           summary: "No RADIUS server of group {{ $labels.group }} answers {{ $labels.instance }} ({{ $labels.purpose }})"
           description: "Without an authentication server, RADIUS logins fail. Without an accounting server, records are queued until a server answers."
+      - alert: HoldfastNearLimit
+        expr: holdfast_limit_current{limit=~"max_sessions|max_tunnels|table_entries|tunnel_ids|fast_path_sessions|outside_networks"} / holdfast_limit > 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 90% of {{ $labels.limit }}"
+          description: "Raise the limit or add a cluster. The manual's page on sizing lists the limits and their effects."
       - alert: HoldfastAccountingWaits
         expr: holdfast_limit_current{limit="accounting_outbox"} / holdfast_limit{limit="accounting_outbox"} > 0.5
         for: 5m

@@ -4,7 +4,7 @@
 #pragma once
 #include <linux/types.h>
 
-/* Pairs of slots, one for each direction of a session. */
+/* Pairs of slots, one for each direction of a session. The daemon sets the real number when it loads the program. */
 #define PAIRS_MAX 262144
 
 /* What is special about a session. */

@@ -13,7 +13,7 @@
 #define TICK_NS 10000000
 
 #define REGIONS 65536
-/* Prefixes of all sessions, the slow ones too. */
+/* Prefixes of all sessions, the slow ones too. The daemon sets the real number when it loads the program. */
 #define PREFIXES_MAX 4194304
 /* Twice the LACs of all tunnels and the protected networks, because the old ones are removed last. */
 #define PROTECTED_MAX 262144

@@ -38,6 +38,8 @@ pub struct Settings {
     pub half_open: (u32, u32),
     /// SCCRQs a second from one source.
     pub sccrq_rate: u32,
+    /// Applies only with a TUN interface, where it sizes the fast path. Other nodes get the highest limit.
+    pub max_sessions: u32,
     /// Prefix of the pool.
     pub pool: &'static str,
     /// Further lines of the pool.
@@ -65,6 +67,7 @@ impl Default for Settings {
             data_dir: None,
             half_open: (65_535, 65_535),
             sccrq_rate: 1_000_000,
+            max_sessions: 200_000,
             pool: "100.64.0.0/10",
             pool_lines: String::new(),
             lac: r#"host_name = "*""#,
@@ -165,6 +168,11 @@ pub fn config(folder: &Path, data_dir: &Path, address: SocketAddr, settings: &Se
         sections,
         ..
     } = settings;
+    let max_sessions = if *tun == "never" {
+        1_000_000
+    } else {
+        settings.max_sessions
+    };
     format!(
         r#"[node]
 name = "testbed"
@@ -188,7 +196,7 @@ half_open = {half_open}
 half_open_per_source = {half_open_per_source}
 sccrq_rate = {sccrq_rate}
 max_tunnels = 60000
-max_sessions = 1000000
+max_sessions = {max_sessions}
 {l2tp_lines}
 [[pool]]
 name = "default"

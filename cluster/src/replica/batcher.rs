@@ -13,9 +13,12 @@ use prost::Message;
 
 use crate::commands::extended_command::Kind;
 use crate::commands::{Command, ExtendedCommand};
+use crate::ids::tunnel_id;
 use crate::limits::{
     BATCH_COMMANDS_MAX, BATCH_OCTETS_MAX, COMMAND_OCTETS_MAX, QUEUE_COMMANDS_MAX, QUEUE_OCTETS_MAX,
 };
+use crate::records::TunnelState;
+use crate::table::Table;
 
 /// Why a command was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -77,12 +80,20 @@ impl<T> Batcher<T> {
 /// A [`Batcher`] for commands of any table version.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
-    waiting: VecDeque<(T, ExtendedCommand, usize)>,
+    waiting: VecDeque<(T, ExtendedCommand, Size)>,
     octets: usize,
+    weight: usize,
     /// The changes among them, each with whether it is among those [`Self::ahead`].
     changes: HashMap<ChangeKey, bool>,
     /// The number of commands at the front that an urgent one does not overtake.
     ahead: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Size {
+    octets: usize,
+    /// The work of applying it, in ordinary commands.
+    weight: usize,
 }
 
 /// What tells a change of a tunnel from every other one: the tunnel's id, life and revision.
@@ -93,6 +104,7 @@ impl<T> Default for Queue<T> {
         Self {
             waiting: VecDeque::new(),
             octets: 0,
+            weight: 0,
             changes: HashMap::new(),
             ahead: 0,
         }
@@ -102,6 +114,16 @@ impl<T> Default for Queue<T> {
 impl<T> Queue<T> {
     /// Puts a command behind the others, unless it is urgent.
     pub(super) fn push(&mut self, token: T, command: ExtendedCommand) -> Result<(), ProposeError> {
+        self.push_weighted(token, command, 1)
+    }
+
+    /// The same for a command that takes the place of `weight` commands in a log entry.
+    pub(super) fn push_weighted(
+        &mut self,
+        token: T,
+        command: ExtendedCommand,
+        weight: usize,
+    ) -> Result<(), ProposeError> {
         let octets = command.encoded_len();
         if octets > COMMAND_OCTETS_MAX {
             return Err(ProposeError::TooLarge { octets });
@@ -113,14 +135,16 @@ impl<T> Queue<T> {
         if self.waiting.len() >= QUEUE_COMMANDS_MAX || self.octets + octets > QUEUE_OCTETS_MAX {
             return Err(ProposeError::Full);
         }
-        let goes_ahead = self.waiting.len() >= BATCH_COMMANDS_MAX && self.is_urgent(&command);
+        let goes_ahead = self.weight >= BATCH_COMMANDS_MAX && self.is_urgent(&command);
         self.changes.extend(key.map(|key| (key, goes_ahead)));
         self.octets += octets;
+        self.weight += weight;
+        let size = Size { octets, weight };
         if goes_ahead {
-            self.waiting.insert(self.ahead, (token, command, octets));
+            self.waiting.insert(self.ahead, (token, command, size));
             self.ahead += 1;
         } else {
-            self.waiting.push_back((token, command, octets));
+            self.waiting.push_back((token, command, size));
         }
         Ok(())
     }
@@ -143,15 +167,18 @@ impl<T> Queue<T> {
     pub(super) fn take(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
         let most = self.waiting.len().min(BATCH_COMMANDS_MAX);
         let (mut tokens, mut commands) = (Vec::with_capacity(most), Vec::with_capacity(most));
-        let mut room = BATCH_OCTETS_MAX;
-        while let Some((token, command, octets)) = self.waiting.pop_front() {
-            let fits = octets <= room && commands.len() < BATCH_COMMANDS_MAX;
+        let (mut room, mut weight) = (BATCH_OCTETS_MAX, 0);
+        while let Some((token, command, size)) = self.waiting.pop_front() {
+            // The last command may exceed the weight, so that urgent commands cannot hold up a heavy one for ever.
+            let fits = size.octets <= room && weight < BATCH_COMMANDS_MAX;
             if !fits && !commands.is_empty() {
-                self.waiting.push_front((token, command, octets));
+                self.waiting.push_front((token, command, size));
                 break;
             }
-            room = room.saturating_sub(octets);
-            self.octets -= octets;
+            room = room.saturating_sub(size.octets);
+            weight += size.weight;
+            self.weight -= size.weight;
+            self.octets -= size.octets;
             if let Some(key) = change_key(&command) {
                 self.changes.remove(&key);
             }
@@ -169,7 +196,9 @@ impl<T> Queue<T> {
             let octets = command.encoded_len();
             self.octets += octets;
             self.changes.extend(change_key(&command).map(|key| (key, true)));
-            self.waiting.push_front((token, command, octets));
+            self.weight += 1;
+            self.waiting
+                .push_front((token, command, Size { octets, weight: 1 }));
         }
     }
 
@@ -184,6 +213,19 @@ impl<T> Queue<T> {
     }
 }
 
+/// How many sessions end with a command that closes their tunnel.
+pub(super) fn sessions_closed(table: &Table, command: &ExtendedCommand) -> Option<usize> {
+    let Some(Kind::ChangeTunnel(change)) = &command.kind else {
+        return None;
+    };
+    change
+        .update
+        .as_ref()?
+        .state
+        .filter(|state| *state >= TunnelState::Closing.into())?;
+    Some(table.tunnel(tunnel_id(change.tunnel_id)?)?.session_count())
+}
+
 fn change_key(command: &ExtendedCommand) -> Option<ChangeKey> {
     match &command.kind {
         Some(Kind::ChangeTunnel(change)) => Some((change.tunnel_id, change.life, change.revision)),
@@ -195,6 +237,22 @@ fn change_key(command: &ExtendedCommand) -> Option<ChangeKey> {
 mod tests {
     use super::*;
     use crate::commands::{Acknowledge, ChangeTunnel, Tick, TunnelUpdate};
+
+    #[test]
+    fn heavy_commands_are_spread_over_entries_and_urgent_ones_overtake_them() {
+        let mut queue = Queue::default();
+        for token in 1..=5 {
+            queue
+                .push_weighted(token, Acknowledge::default().into(), BATCH_COMMANDS_MAX / 2)
+                .expect("room");
+        }
+        queue.push(0, Tick::default().into()).expect("room");
+        assert_eq!(
+            [(); 3].map(|()| queue.take().0),
+            [vec![0, 1, 2], vec![3, 4], vec![5]]
+        );
+        assert_eq!(queue.weight, 0);
+    }
 
     #[test]
     fn a_change_that_waits_is_not_taken_again_and_one_that_was_taken_out_is() {

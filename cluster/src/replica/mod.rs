@@ -290,7 +290,12 @@ impl Replica {
 
     /// Like [`Self::propose`], for a command of any table version.
     pub fn propose_extended(&mut self, token: u64, command: ExtendedCommand) -> Result<(), ProposeError> {
-        self.batcher.push(Some(token), command)
+        // A new cluster gets even shares only if its table has left version 1 by then.
+        if matches!(&command.kind, Some(Kind::Assign(assign)) if assign.from == NodeId::NONE.get()) {
+            self.raise_version();
+        }
+        let weight = 1 + batcher::sessions_closed(&self.table, &command).unwrap_or(0);
+        self.batcher.push_weighted(Some(token), command, weight)
     }
 
     /// 10 ms have passed. `now` is this process' monotonic clock, `unix` the wall clock since 1970.

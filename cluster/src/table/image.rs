@@ -31,7 +31,7 @@ pub struct TableImage {
     head: snapshot::TableSnapshot,
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
     releases: Vec<Release>,
-    outbox: BTreeMap<u64, Arc<Owed>>,
+    outbox: Vec<Arc<Owed>>,
 }
 
 impl Table {
@@ -73,8 +73,8 @@ impl Table {
         TableImage {
             head,
             tunnels: self.tunnels.clone(),
-            releases: self.spans.releases().collect(),
-            outbox: self.outbox.records().clone(),
+            releases: self.spans.releases_by_address(),
+            outbox: self.outbox().cloned().collect(),
         }
     }
 }
@@ -106,23 +106,27 @@ impl TableImage {
         last
     }
 
-    fn the_rest(&self, parts: &mut VecDeque<Vec<u8>>) {
+    /// Encodes one part of [`Stage::Rest`]. Returns the next position, unless all is encoded.
+    fn some_of_the_rest(&self, from: usize, parts: &mut VecDeque<Vec<u8>>) -> Option<usize> {
         let mut part = Part::new(parts);
-        for release in &self.releases {
-            let user = release.user.to_vec();
-            let prefix = Some(release.span.to_prefix());
-            let release = snapshot::Release {
-                prefix,
-                since_ms: release.since_ms,
-                user,
-            };
-            part.add(release.encoded_len(), |snapshot| snapshot.releases.push(release));
-        }
-        for owed in self.outbox.values() {
-            let record = owed.to_record();
-            part.add(record.encoded_len(), |snapshot| snapshot.outbox.push(record));
+        for at in from..self.releases.len() + self.outbox.len() {
+            if !part.parts.is_empty() {
+                return Some(at);
+            }
+            if let Some(release) = self.releases.get(at) {
+                let release = snapshot::Release {
+                    prefix: Some(release.span.to_prefix()),
+                    since_ms: release.since_ms,
+                    user: release.user.to_vec(),
+                };
+                part.add(release.encoded_len(), |snapshot| snapshot.releases.push(release));
+            } else {
+                let record = self.outbox[at - self.releases.len()].to_record();
+                part.add(record.encoded_len(), |snapshot| snapshot.outbox.push(record));
+            }
         }
         part.close();
+        None
     }
 }
 
@@ -140,7 +144,8 @@ enum Stage {
     Head,
     /// The tunnels behind this one.
     Tunnels(Option<TunnelId>),
-    Rest,
+    /// The released addresses and then the accounting records, from this position on.
+    Rest(usize),
     Done,
 }
 
@@ -171,12 +176,11 @@ impl<I: Borrow<TableImage>> Iterator for ImageParts<I> {
                 }
                 Stage::Tunnels(after) => match image.some_tunnels(after, &mut self.ready) {
                     Some(last) => Stage::Tunnels(Some(last)),
-                    None => Stage::Rest,
+                    None => Stage::Rest(0),
                 },
-                Stage::Rest => {
-                    image.the_rest(&mut self.ready);
-                    Stage::Done
-                }
+                Stage::Rest(from) => image
+                    .some_of_the_rest(from, &mut self.ready)
+                    .map_or(Stage::Done, Stage::Rest),
                 Stage::Done => return None,
             };
         }

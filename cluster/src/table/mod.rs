@@ -16,6 +16,7 @@ mod ownership;
 mod rendezvous;
 mod restore;
 mod sequence;
+mod shares;
 mod spans;
 mod stage;
 mod verdict;
@@ -36,6 +37,7 @@ pub use image::{ImageParts, TableImage};
 pub use outbox::Owed;
 pub use rendezvous::winner as preferred_owner;
 pub use restore::{Restore, RestoreError};
+pub use shares::Shares;
 pub use verdict::{AddressRefusal, Effect, Refusal, Verdict};
 
 use crate::ids::{Epoch, Life, NodeId};

@@ -12,7 +12,7 @@ use holdfast_protocol::TunnelId;
 
 use super::debts::Debts;
 use crate::commands::FinalTraffic;
-use crate::limits::OUTBOX_MAX;
+use crate::limits::{MOST_OWED_FROM, outbox_max};
 use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, Traffic, TunnelRow};
 
 /// A Start or Stop owed to the accounting server.
@@ -114,14 +114,18 @@ impl Outbox {
         }
     }
 
-    /// Drops a record if there are more than the bound, counts it and gives its number. `most_first`: of the line that owes most, which all
-    /// members have to know; otherwise the oldest of all.
-    pub(crate) fn make_room(&mut self, most_first: bool) -> Option<u64> {
-        if self.records.len() <= OUTBOX_MAX {
+    /// Drops a record if there are more than the bound, counts it and gives its number. The table's version decides the bound, and
+    /// whether the record is the oldest of the line that owes most or the oldest of all.
+    pub(crate) fn make_room(&mut self, version: u32) -> Option<u64> {
+        if self.records.len() <= outbox_max(version) {
             return None;
         }
         let oldest = self.records.keys().next().copied();
-        let dropped = self.debts.first_to_go().filter(|_| most_first).or(oldest)?;
+        let dropped = self
+            .debts
+            .first_to_go()
+            .filter(|_| version >= MOST_OWED_FROM)
+            .or(oldest)?;
         self.remove(dropped);
         self.dropped += 1;
         Some(dropped)
@@ -192,6 +196,7 @@ impl Owed {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::OUTBOX_MAX;
     use crate::records::PppRow;
 
     fn record(sequence: u64, user: &str) -> Owed {
@@ -228,13 +233,14 @@ mod tests {
     #[test]
     fn who_owes_most_loses_first_and_then_the_oldest() {
         let mut outbox = full();
-        assert_eq!(outbox.make_room(true), Some(1_000));
-        assert_eq!((outbox.make_room(true), outbox.dropped), (None, 1));
+        assert_eq!(outbox.make_room(crate::limits::MASS_REDIAL_FROM), None);
+        assert_eq!(outbox.make_room(MOST_OWED_FROM), Some(1_000));
+        assert_eq!((outbox.make_room(MOST_OWED_FROM), outbox.dropped), (None, 1));
         let next = OUTBOX_MAX as u64 + 1;
         for more in 0..100 {
             outbox.insert(record(next + more, &format!("new {more}")));
         }
-        let lost: Vec<u64> = std::iter::from_fn(|| outbox.make_room(true)).collect();
+        let lost: Vec<u64> = std::iter::from_fn(|| outbox.make_room(MOST_OWED_FROM)).collect();
         let expected: Vec<u64> = (1_001..1_100).chain([0]).collect();
         assert_eq!(lost, expected, "his last one counts like everybody's");
         assert_eq!(outbox.records.len(), OUTBOX_MAX);
@@ -242,7 +248,7 @@ mod tests {
 
     #[test]
     fn while_a_member_does_not_know_better_the_oldest_is_lost() {
-        assert_eq!(full().make_room(false), Some(0));
+        assert_eq!(full().make_room(MOST_OWED_FROM - 1), Some(0));
     }
 
     #[test]

@@ -12,14 +12,27 @@
 use holdfast_protocol::Group;
 
 use super::verdict::{Effect, Refusal};
-use super::{Ownership, Table, rendezvous};
+use super::{Ownership, Shares, Table, rendezvous};
 use crate::commands::{Assign, Move, Take};
 use crate::ids::NodeId;
+use crate::limits::EVEN_SHARES_FROM;
+use crate::records::TunnelRow;
 
 /// A node and the process that acts for it.
 type Owner = (NodeId, u64);
 
 impl Table {
+    /// The groups and their owners, to plan moves.
+    pub fn shares(&self) -> Shares {
+        let tied = self
+            .tunnels()
+            .filter(|(_, tunnel)| tunnel.row.protocol_version & TunnelRow::IPSEC_TRANSPORT != 0);
+        Shares::new(
+            |group| self.ownership(group).owner,
+            tied.map(|(id, _)| id.group()),
+        )
+    }
+
     pub(super) fn take(&mut self, take: &Take, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
         let Take {
             node, incarnation, ..
@@ -70,11 +83,19 @@ impl Table {
         let alive: Vec<NodeId> = alive
             .filter(|node| self.incarnations.contains_key(node))
             .collect();
-        let mut given = Vec::new();
-        for group in self.groups_of(from) {
-            let node = rendezvous::winner(group, alive.iter().copied()).ok_or(Refusal::NobodyLives)?;
-            given.push((group, (node, self.incarnations[&node])));
+        if alive.is_empty() && self.groups_of(from).next().is_some() {
+            return Err(Refusal::NobodyLives);
         }
+        let moves = if self.version >= EVEN_SHARES_FROM {
+            self.shares().drain(from, &alive)
+        } else {
+            let winner = |group| Some((group, rendezvous::winner(group, alive.iter().copied())?));
+            self.groups_of(from).filter_map(winner).collect()
+        };
+        let given: Vec<_> = moves
+            .into_iter()
+            .map(|(group, node)| (group, (node, self.incarnations[&node])))
+            .collect();
         self.check_epochs(&given)?;
         self.give(&given, effects);
         Ok(())

@@ -1,4 +1,4 @@
-//! Rendezvous hashing: which of several nodes gets a group.
+//! Rendezvous hashing: which of several nodes gets a group. `Assign` uses it before table version 11.
 //!
 //! Each node has a score for each group, and the highest wins. When a node goes, its groups fall to whoever scored
 //! next, so they spread evenly and no other group moves; when a node comes, it takes its share from all alike.

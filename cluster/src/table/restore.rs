@@ -171,7 +171,7 @@ impl Restore {
         let holder = Holder { tunnel, session };
         for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
             let span = Span::of(prefix).ok_or(RestoreError::Inconsistent("invalid address"))?;
-            let taken = self.table.spans.take(span, holder, None, 0);
+            let taken = self.table.spans.take(span, holder, None, 0, self.table.version);
             taken.map_err(|_| RestoreError::Inconsistent("an address is assigned twice"))?;
         }
         let accounted = match record.accounted {

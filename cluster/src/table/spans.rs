@@ -10,12 +10,15 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::verdict::AddressRefusal;
-use crate::limits::{ADDRESS_REST_MS, RELEASES_MAX, TABLE_TIME_STEP_MS};
+use crate::limits::{ADDRESS_REST_MS, MASS_REDIAL_FROM, RELEASES_MAX, TABLE_TIME_STEP_MS};
 use crate::records::Prefix;
 
 /// IPv4 addresses as ::ffff:0:0/96.
 const MAPPED_FIRST: u128 = 0xffff_0000_0000;
 const MAPPED_LAST: u128 = 0xffff_ffff_ffff;
+
+/// A pass visits about this many spans in the time of one lookup.
+const SPANS_PER_LOOKUP: usize = 32;
 
 /// A range of addresses, both ends within it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,6 +109,22 @@ pub(crate) struct Release {
     pub(crate) user: Arc<[u8]>,
 }
 
+impl Use {
+    fn release(&self, first: u128) -> Option<Release> {
+        let State::Released(since_ms, user) = &self.state else {
+            return None;
+        };
+        Some(Release {
+            span: Span {
+                first,
+                last: self.last,
+            },
+            since_ms: *since_ms,
+            user: Arc::clone(user),
+        })
+    }
+}
+
 impl Spans {
     /// Gives `span` to `holder`, unless it is held or rests for another user.
     pub(crate) fn take(
@@ -114,6 +133,7 @@ impl Spans {
         holder: Holder,
         user: Option<&[u8]>,
         now_ms: u64,
+        version: u32,
     ) -> Result<(), AddressRefusal> {
         let mut freed = Vec::new();
         for (&first, found) in self.overlapping(span) {
@@ -134,10 +154,14 @@ impl Spans {
                 }
             }
         }
+        // A span that takes the place of a released one needs no room.
+        let needs_room = freed.is_empty() || version < MASS_REDIAL_FROM;
         for first in freed {
             self.set(first, None);
         }
-        self.forget_one(now_ms)?;
+        if needs_room {
+            self.forget_one(now_ms)?;
+        }
         self.set(
             span.first,
             Some(Use {
@@ -204,20 +228,25 @@ impl Spans {
 
     /// All released spans, the longest released first.
     pub(crate) fn releases(&self) -> impl Iterator<Item = Release> + '_ {
-        self.released.iter().filter_map(|(_, first)| {
-            let found = self.uses.get(first)?;
-            match &found.state {
-                State::Held(_) => None,
-                State::Released(since_ms, user) => Some(Release {
-                    span: Span {
-                        first: *first,
-                        last: found.last,
-                    },
-                    since_ms: *since_ms,
-                    user: Arc::clone(user),
-                }),
-            }
-        })
+        self.released
+            .iter()
+            .filter_map(|(_, first)| self.uses.get(first)?.release(*first))
+    }
+
+    /// The same, ordered by address. If many spans are released, one pass over all spans is much faster than a lookup for each.
+    pub(crate) fn releases_by_address(&self) -> Vec<Release> {
+        if self.released.len() < self.uses.len() / SPANS_PER_LOOKUP {
+            let mut releases: Vec<_> = self.releases().collect();
+            releases.sort_unstable_by_key(|release| release.span);
+            return releases;
+        }
+        let mut releases = Vec::with_capacity(self.released.len());
+        releases.extend(
+            self.uses
+                .iter()
+                .filter_map(|(first, found)| found.release(*first)),
+        );
+        releases
     }
 
     /// Drops the user's name from the spans that have rested and for which `erases(name, age in milliseconds)` is true. `take` does not
@@ -331,6 +360,31 @@ mod tests {
     }
 
     #[test]
+    fn a_subscriber_gets_an_address_back_however_many_are_in_hold_down() {
+        let holder = Holder {
+            tunnel: TunnelId::new(1).expect("not zero"),
+            session: SessionId::new(1).expect("not zero"),
+        };
+        let (mut spans, user) = (Spans::default(), Arc::<[u8]>::from(&b"ada"[..]));
+        for first in 1..=RELEASES_MAX as u128 + 2 {
+            spans.put(
+                first,
+                Some(Use {
+                    last: first,
+                    state: State::Released(0, user.clone()),
+                }),
+            );
+        }
+        let mut take = |first, version| {
+            spans.rollback();
+            spans.take(Span { first, last: first }, holder, Some(&user), 0, version)
+        };
+        assert_eq!(take(7, MASS_REDIAL_FROM - 1), Err(AddressRefusal::Full));
+        assert_eq!(take(7, MASS_REDIAL_FROM), Ok(()));
+        assert_eq!(take(0, MASS_REDIAL_FROM), Err(AddressRefusal::Full));
+    }
+
+    #[test]
     fn a_prefix_and_an_address_within_it_collide() {
         let holder = |n| Holder {
             tunnel: TunnelId::new(n).expect("not zero"),
@@ -339,15 +393,15 @@ mod tests {
         let mut spans = Spans::default();
         let wide = Span::of(&prefix("2001:db8::", 56)).expect("a span");
         let narrow = Span::of(&prefix("2001:db8:0:1::", 64)).expect("a span");
-        spans.take(wide, holder(1), None, 0).expect("free");
+        spans.take(wide, holder(1), None, 0, 1).expect("free");
         assert!(matches!(
-            spans.take(narrow, holder(2), None, 0),
+            spans.take(narrow, holder(2), None, 0, 1),
             Err(AddressRefusal::Taken { .. })
         ));
         spans.rollback();
-        spans.take(narrow, holder(2), None, 0).expect("rolled back");
+        spans.take(narrow, holder(2), None, 0, 1).expect("rolled back");
         assert!(matches!(
-            spans.take(wide, holder(1), None, 0),
+            spans.take(wide, holder(1), None, 0, 1),
             Err(AddressRefusal::Taken { .. })
         ));
     }

@@ -17,8 +17,8 @@ use crate::commands::session_change::Change;
 use crate::commands::{ChangeTunnel, PutSession, RemoveSession, SessionKey};
 use crate::ids::{session_id, tunnel_id};
 use crate::limits::{
-    ADDRESSES_PER_SESSION_MAX, ELAPSED_FROM, MOST_OWED_FROM, REPLACE_ANY_FROM, SESSION_ROW_OCTETS_MAX,
-    SESSIONS_MAX, TRAFFIC_FINAL_FROM,
+    ADDRESSES_PER_SESSION_MAX, ELAPSED_FROM, REPLACE_ANY_FROM, SESSION_ROW_OCTETS_MAX, SESSIONS_MAX,
+    TRAFFIC_FINAL_FROM,
 };
 use crate::records::{AccountingKind, Reason, SessionRow, SessionState, TunnelRow, TunnelState};
 
@@ -247,7 +247,10 @@ impl<'a> Stage<'a> {
         }
         for span in new.iter().filter(|span| !old.contains(span)) {
             let user = after.and_then(SessionRow::user);
-            let taken = self.table.spans.take(*span, holder, user, now_ms);
+            let taken = self
+                .table
+                .spans
+                .take(*span, holder, user, now_ms, self.table.version);
             taken.map_err(|why| Refusal::Address { session: id, why })?;
         }
         Ok(())
@@ -388,7 +391,7 @@ impl Table {
             };
             let sequence = self.outbox.push(event, tunnel, &row, local, now);
             effects.push(Effect::AccountingOwed { sequence });
-            while let Some(sequence) = self.outbox.make_room(self.version >= MOST_OWED_FROM) {
+            while let Some(sequence) = self.outbox.make_room(self.version) {
                 effects.push(Effect::AccountingLost { sequence });
             }
         }

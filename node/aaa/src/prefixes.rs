@@ -79,7 +79,7 @@ struct Holder {
     session: SessionIds,
     purpose: Use,
     /// Since when, and how it rests should nothing come of it; `None` once it is in use.
-    reserved: Option<(Duration, Rest)>,
+    reserved: Option<Box<(Duration, Rest)>>,
 }
 
 #[derive(Debug)]
@@ -340,7 +340,7 @@ impl Prefixes {
 
     fn reserved_for(&self, session: SessionIds) -> Vec<(Ipv6Net, Rest)> {
         let pair = self.of_session.get(&session).copied().unwrap_or_default();
-        let reserved = |prefix: Ipv6Net| Some((prefix, self.held.get(&prefix)?.reserved?.1));
+        let reserved = |prefix: Ipv6Net| Some((prefix, self.held.get(&prefix)?.reservation()?.1));
         pair.into_iter().flatten().filter_map(reserved).collect()
     }
 
@@ -382,7 +382,7 @@ impl Prefixes {
             .get(&session)
             .and_then(|pair| pair[purpose as usize]);
         if let Some(earlier) = earlier.filter(|earlier| *earlier != prefix)
-            && let Some((_, rest)) = self.held.get(&earlier).and_then(|holder| holder.reserved)
+            && let Some((_, rest)) = self.held.get(&earlier).and_then(Holder::reservation)
         {
             self.free(earlier, rest);
         }
@@ -390,7 +390,7 @@ impl Prefixes {
             user: user.to_owned(),
             session,
             purpose,
-            reserved: Some((now, rest)),
+            reserved: Some(Box::new((now, rest))),
         };
         self.hold(prefix, holder);
         self.reservations.insert((now, prefix));
@@ -413,7 +413,7 @@ impl Prefixes {
         let Some(before) = self.held.insert(prefix, holder) else {
             return;
         };
-        if let Some((since, _)) = before.reserved {
+        if let Some((since, _)) = before.reservation() {
             self.reservations.remove(&(since, prefix));
         }
         if (before.session, before.purpose) != (session, purpose) {
@@ -426,7 +426,7 @@ impl Prefixes {
         let Some(holder) = self.held.remove(&prefix) else {
             return;
         };
-        if let Some((since, _)) = holder.reserved {
+        if let Some((since, _)) = holder.reservation() {
             self.reservations.remove(&(since, prefix));
         }
         self.forget(&holder, prefix);
@@ -473,7 +473,7 @@ impl Prefixes {
                 return;
             }
             self.reservations.pop_first();
-            let rest = self.held.get(&prefix).and_then(|holder| holder.reserved);
+            let rest = self.held.get(&prefix).and_then(Holder::reservation);
             if let Some((_, rest)) = rest {
                 self.free(prefix, rest);
             }
@@ -494,6 +494,10 @@ fn within<'a, V>(
 }
 
 impl Holder {
+    fn reservation(&self) -> Option<(Duration, Rest)> {
+        self.reserved.as_deref().copied()
+    }
+
     fn rival(&self) -> Rival<'_> {
         Rival {
             user: &self.user,

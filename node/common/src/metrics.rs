@@ -395,6 +395,10 @@ limits! {
         "Changes queued for the session table; at the limit, SCCRQs are queued.";
     ControlWaiting => "control_waiting", "packets",
         "Packets queued for one control thread; at the limit, SCCRQs are queued.";
+    NewTunnels => "new_tunnels", "tunnels",
+        "Tunnels that one control thread opens in the time of one table write; at the limit, SCCRQs are queued.";
+    Negotiations => "negotiations", "calls",
+        "Calls of one control thread that negotiate PPP at the same time; at the limit, calls and SCCRQs are queued.";
     Tunnels => "max_tunnels", "tunnels",
         "Tunnels of all peers; at the limit, SCCRQs are answered with StopCCN 4.";
     Sessions => "max_sessions", "sessions",
@@ -407,7 +411,13 @@ limits! {
     UserSessions => "user_max_sessions", "sessions",
         "Sessions per user, if the user has a limit; further logins are rejected.";
     OutsideNetworks => "outside_networks", "networks",
-        "Fixed addresses and routes in use outside all pools; a login that would add another is rejected.";
+        "Fixed addresses and routes in use outside all pools and fixed_blocks; a login that would add another is rejected.";
+    TableEntries => "table_entries", "sessions",
+        "Sessions in the session table, where a switched session counts twice; further calls are cleared.";
+    FastPathSessions => "fast_path_sessions", "sessions",
+        "Sessions on the fast path, which is sized for max_sessions at start-up; further sessions use the slow path.";
+    TunnelIds => "tunnel_ids", "identifiers",
+        "Tunnel IDs in use or in hold-down, which lasts 90 s; without a free ID, SCCRQs are dropped.";
     RadiusQueue => "radius_queue", "requests",
         "Requests queued for the RADIUS client; excess requests are treated as unanswered.";
     RadiusRequests => "radius_requests", "requests",
@@ -561,6 +571,11 @@ impl Metrics {
     /// Counts that something was refused or dropped at the bound.
     pub fn hit(&self, limit: Limit) {
         self.limits[limit as usize].hits.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// For a limit whose hits are counted elsewhere.
+    pub fn set_hits(&self, limit: Limit, hits: u64) {
+        self.limits[limit as usize].hits.store(hits, Ordering::Relaxed);
     }
 
     /// How often it was hit.

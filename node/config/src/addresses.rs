@@ -62,6 +62,17 @@ pub fn check_pools(config: &Config, reader: &Reader) {
     }
 }
 
+/// Reports blocks whose route would capture traffic that is not for subscribers.
+pub fn check_blocks(config: &Config, reader: &Reader) {
+    let own = Own::but_gateways(config);
+    for (index, block) in config.login.fixed_blocks.iter().enumerate() {
+        if let Some(why) = own.forbids(block) {
+            let text = format!("{block} cannot be routed to subscribers: {why}; list smaller blocks instead");
+            reader.mistake(&format!("login.fixed_blocks[{index}]"), text);
+        }
+    }
+}
+
 /// Notes what of a user's address and routes is ours or nobody's.
 pub fn check_user(own: &Own, index: usize, user: &UserConfig, reader: &Reader) {
     if let Some(address) = user.address
@@ -125,6 +136,33 @@ mod tests {
             ]
         );
         assert!(!config.pools[0].drain);
+    }
+
+    #[test]
+    fn a_block_may_contain_a_pool_but_no_address_of_the_node() {
+        let with_block = |block| {
+            parse(&with(&format!(
+                "[node]\nlisten = ['192.0.2.1:1701']\n[login]\nfixed_blocks = ['{block}']\n"
+            )))
+        };
+        for block in ["100.64.0.0/10", "2001:db8::/32"] {
+            assert_eq!(
+                with_block(block).expect("no mistake").whole_networks()[1].to_string(),
+                block
+            );
+        }
+        for (block, text) in [
+            ("192.0.2.0/24", "contains 192.0.2.1"),
+            ("::/0", "default route"),
+            ("224.0.0.0/8", "multicast"),
+            ("10.0.0.1/8", "host bits"),
+        ] {
+            let error = with_block(block).expect_err(block);
+            assert!(
+                error.contains("login.fixed_blocks[0]") && error.contains(text),
+                "{error}"
+            );
+        }
     }
 
     #[test]

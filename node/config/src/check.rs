@@ -77,6 +77,7 @@ pub fn check(config: &Config, reader: &Reader) {
     pools(config, reader);
     super::login::check(config, reader);
     addresses::check_pools(config, reader);
+    addresses::check_blocks(config, reader);
     prefixes::check(config, reader);
     shadowed::check(&config.lacs, reader);
     anycast(config, reader);

@@ -51,10 +51,9 @@ section! {
         sccrq_rate: u32 = number(1..=1_000_000).default(1000),
         /// Maximum number of concurrent tunnels in the whole cluster, across all LACs.
         max_tunnels: usize = number(1..=65_535).default(20_000),
-        /// Maximum number of concurrent sessions in the whole cluster, across all LACs. The session table
-        /// holds at most 1,000,000 entries even if this value is higher, and a [switched
-        /// session](tunnel-switching.md) uses two entries. The fast path carries up to 131,072 sessions;
-        /// further sessions use the slow path.
+        /// Maximum number of concurrent sessions in the whole cluster, across all LACs. A value above 1,000,000
+        /// is capped, because the session table holds no more. The fast path is [sized](sizing.md#limits) for this
+        /// value when the node starts.
         max_sessions: usize = number(1..=10_000_000).default(200_000),
         /// Maximum number of concurrent sessions in one tunnel.
         max_sessions_per_tunnel: usize = number(1..=65_535).default(65_535),

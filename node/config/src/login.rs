@@ -1,5 +1,7 @@
 //! `[login]`: rules for every login that is not switched, whether RADIUS or a `[[user]]` accepts it.
 
+use ipnet::IpNet;
+
 use super::keys::{choices, default_from_keys, keys_of, list, name, section, value};
 use super::read::{Reader, Section};
 use super::{Config, PoolConfig};
@@ -42,6 +44,9 @@ section! {
         /// stripped. An MS-CHAPv2 response covers the user name, so MS-CHAPv2 fails if `strip_realm` or
         /// `default_realm` changes the name.
         default_realm: Option<String> = name::<253>().example("isp.example").optional("none"),
+        /// The IPv4 and IPv6 blocks from which RADIUS or a `[[user]]` assigns [fixed addresses, prefixes and
+        /// routes](fixed-addresses.md). Each block is routed and announced whole, instead of one route per network.
+        fixed_blocks: Vec<IpNet> = list().example("198.18.0.0/16, 2001:db8:8000::/33").default(""),
     }
 }
 

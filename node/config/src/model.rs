@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster::NodeId;
+use holdfast_cluster::limits::SESSIONS_MAX;
 use ipnet::IpNet;
 
 use super::{
@@ -113,6 +114,26 @@ impl Config {
             .map(|prefix| IpNet::V4(*prefix))
             .chain(units.map(|(prefix, _)| IpNet::V6(prefix)))
             .collect()
+    }
+
+    /// All that is routed and announced whole: the pools and the blocks of fixed addresses.
+    pub fn whole_networks(&self) -> Vec<IpNet> {
+        [&self.networks()[..], &self.login.fixed_blocks].concat()
+    }
+
+    /// `[l2tp] max_sessions`, capped at what the session table holds.
+    pub fn max_sessions(&self) -> usize {
+        self.l2tp.max_sessions.min(SESSIONS_MAX)
+    }
+
+    /// The entries that `[l2tp] max_sessions` sessions can need in the session table and the fast path. A switched session needs two.
+    pub fn session_entries(&self) -> usize {
+        self.l2tp.max_sessions
+            * if self.aaa.forward || !self.forwards.is_empty() {
+                2
+            } else {
+                1
+            }
     }
 
     /// The pools that hand out IPv4, in order.

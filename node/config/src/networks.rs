@@ -21,9 +21,9 @@ pub use index::NetIndex;
 /// Routes of one session. More are refused.
 pub const ROUTES_MAX: usize = 64;
 
-/// Networks outside the pools, addresses and routes, in the whole cluster: each is a route of every node's kernel and of the
-/// routers. Beyond it who brings a further one is refused.
-pub const OUTSIDE_MAX: usize = 16_384;
+/// Fixed networks outside the pools and blocks, in the whole cluster: an address, two prefixes and a route for every session.
+/// Each is a route in every node's kernel and in the routers. At the limit, a login that needs another is rejected.
+pub const OUTSIDE_MAX: usize = 4 * holdfast_cluster::limits::SESSIONS_MAX;
 
 /// What no host in the Internet may have (RFC 6890), with its name.
 const NOBODYS: [(&str, &str); 10] = [
@@ -61,7 +61,9 @@ pub enum Misfit {
     #[error("the subscriber has {0} routes; the limit is {ROUTES_MAX}")]
     Routes(usize),
     /// [`OUTSIDE_MAX`] is reached.
-    #[error("the subscriber's networks would exceed the limit of {OUTSIDE_MAX} networks outside all pools")]
+    #[error(
+        "{OUTSIDE_MAX} fixed networks are routed one by one, which is the limit; list their blocks in [login] fixed_blocks"
+    )]
     Outside,
 }
 
@@ -160,6 +162,14 @@ pub fn check(profile: &Profile, own: &Own) -> Result<(), Misfit> {
     if profile.routes.len() > ROUTES_MAX {
         return Err(Misfit::Routes(profile.routes.len()));
     }
+    fixed(profile).try_for_each(|net| {
+        own.forbids(&net)
+            .map_or(Ok(()), |why| Err(Misfit::Network { net, why }))
+    })
+}
+
+/// The fixed address, prefixes and routes of a profile.
+pub fn fixed(profile: &Profile) -> impl Iterator<Item = IpNet> {
     let address = match profile.ipv4 {
         Some(Assignment::Fixed(address)) => Some(IpNet::V4(Ipv4Net::from(address))),
         Some(Assignment::Pool(_)) | None => None,
@@ -170,12 +180,7 @@ pub fn check(profile: &Profile, own: &Own) -> Result<(), Misfit> {
         PrefixAssignment::Pool(_) => None,
     });
     let routes = profile.routes.iter().map(|Route { net, .. }| *net);
-    for net in address.into_iter().chain(prefixes).chain(routes) {
-        if let Some(why) = own.forbids(&net) {
-            return Err(Misfit::Network { net, why });
-        }
-    }
-    Ok(())
+    address.into_iter().chain(prefixes).chain(routes)
 }
 
 /// The route that a subscriber's netmask makes: none where its network reaches into a pool or holds an address of ours, for then it is the

@@ -6,6 +6,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use holdfast_cluster::limits::SESSIONS_MAX;
+
 use super::duration;
 use super::model::Config;
 use super::radius::LocalUse;
@@ -38,6 +40,7 @@ impl Config {
         warnings.extend(self.unheard_orders());
         warnings.extend(self.changed_secrets());
         warnings.extend(self.ignored_endpoints());
+        warnings.extend(self.too_many_sessions());
         warnings.extend(super::web::warning(self));
         warnings
     }
@@ -67,6 +70,19 @@ impl Config {
         };
         Some(format!(
             "[ppp] {key} is not set: {who}{unless}; set it to your resolvers, such as {key} = [\"{example}\"]"
+        ))
+    }
+
+    fn too_many_sessions(&self) -> Option<String> {
+        let wanted = self.l2tp.max_sessions;
+        let held = match self.session_entries() {
+            ..=SESSIONS_MAX => return None,
+            _ if wanted > SESSIONS_MAX => "so that limit applies",
+            _ => "and a switched session counts twice",
+        };
+        Some(format!(
+            "[l2tp] max_sessions is {wanted}, but the session table holds {SESSIONS_MAX} sessions, {held}; \
+             lower max_sessions, and use a second cluster for more subscribers"
         ))
     }
 
@@ -341,6 +357,16 @@ mod tests {
             [""; 0]
         );
         warns(&[USER], "lac: is missing");
+        let most = "[l2tp]\nmax_sessions = 1000000\n";
+        assert_eq!(warnings(&[LAC, USER, most]), [""; 0]);
+        warns(
+            &[LAC, USER, "[l2tp]\nmax_sessions = 1000001\n"],
+            "holds 1000000 sessions, so that limit applies",
+        );
+        warns(
+            &[LAC, RADIUS, most, "[aaa]\nforward = true\n"],
+            "a switched session counts twice",
+        );
         warns(&[LAC, "allowed = false\n", USER], "lac: has no profile");
         warns(&[LAC], "user: is missing");
         warns(&[LAC, RADIUS, "auth_port = 0\n"], "radius: is not used");

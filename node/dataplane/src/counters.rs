@@ -261,8 +261,6 @@ struct Fast {
     before: Counts,
     policed_before: [u64; 2],
     now: Vec<FastSlots>,
-    /// Packets from the subscriber at the last look.
-    seen: u64,
 }
 
 impl Fast {
@@ -428,7 +426,10 @@ impl SessionShared {
         }
         self.buckets.up.share(&slots.directions[0].until);
         self.buckets.down.share(&slots.directions[1].until);
-        self.fast().get_or_insert_default().now.push(slots);
+        let mut fast = self.fast();
+        let now = &mut fast.get_or_insert_default().now;
+        now.reserve_exact(1);
+        now.push(slots);
     }
 
     /// Nothing moves there any more, and the slots are another session's soon.
@@ -448,14 +449,6 @@ impl SessionShared {
                 account.end_pair(pair, fast.before);
             }
         }
-    }
-
-    /// Whether the subscriber has sent something by the fast path since this was last asked.
-    pub fn has_sent_fast(&self) -> bool {
-        let mut fast = self.fast();
-        let Some(fast) = fast.as_mut() else { return false };
-        let [packets, ..] = fast.totals();
-        std::mem::replace(&mut fast.seen, packets) != packets
     }
 
     /// By which session all frames that come from this one leave.
@@ -509,7 +502,10 @@ impl SessionShared {
     }
 
     pub fn set_name_servers(&self, servers: Arc<Vec<IpAddr>>) {
-        self.name_servers.store(servers);
+        // A store has to synchronize with every thread.
+        if *self.name_servers.load() != servers {
+            self.name_servers.store(servers);
+        }
     }
 
     /// Whether the session was given this one.

@@ -38,8 +38,11 @@ impl Hasher for AssignedHasher {
     }
 }
 
+/// Makes an [`AssignedHasher`].
+pub type Assigned = BuildHasherDefault<AssignedHasher>;
+
 /// A map with assigned keys.
-pub type AssignedMap<K, V> = HashMap<K, V, BuildHasherDefault<AssignedHasher>>;
+pub type AssignedMap<K, V> = HashMap<K, V, Assigned>;
 
 /// Of sessions with the same prefix the lowest has it: its metric, when the session opened, and its ids, so that every node finds
 /// the same.

@@ -19,6 +19,9 @@ pub const EARLY_FRAMES_OF_SESSION: usize = 4;
 /// A frame that is older, in milliseconds, is worth nothing: its client has said it again (RFC 1661 §4.6).
 pub const EARLY_FRAME_MS: u64 = 3_000;
 
+/// A full store looks for old frames this often, and not for each frame that it refuses.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+
 #[derive(Debug)]
 struct Early {
     since: Duration,
@@ -29,7 +32,10 @@ struct Early {
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct EarlyFrames(HashMap<SessionIds, Vec<Early>>);
+pub struct EarlyFrames {
+    frames: HashMap<SessionIds, Vec<Early>>,
+    next_sweep: Duration,
+}
 
 impl EarlyFrames {
     /// Keeps a frame, in place of an earlier one of its protocol. `false`: there is no room, or it is no frame.
@@ -37,14 +43,17 @@ impl EarlyFrames {
         let Ok(Frame { protocol, .. }) = Frame::parse(&frame) else {
             return false;
         };
-        if self.0.len() >= EARLY_SESSIONS_MAX && !self.0.contains_key(&session) {
-            self.0
-                .retain(|_, frames| frames.iter().any(|early| early.is_fresh(now)));
-            if self.0.len() >= EARLY_SESSIONS_MAX {
+        if self.frames.len() >= EARLY_SESSIONS_MAX && !self.frames.contains_key(&session) {
+            if now >= self.next_sweep {
+                self.next_sweep = now + SWEEP_INTERVAL;
+                self.frames
+                    .retain(|_, frames| frames.iter().any(|early| early.is_fresh(now)));
+            }
+            if self.frames.len() >= EARLY_SESSIONS_MAX {
                 return false;
             }
         }
-        let frames = self.0.entry(session).or_default();
+        let frames = self.frames.entry(session).or_default();
         frames.retain(|early| early.protocol != protocol && early.is_fresh(now));
         let has_room = frames.len() < EARLY_FRAMES_OF_SESSION;
         if has_room {
@@ -59,13 +68,13 @@ impl EarlyFrames {
 
     /// The session is born, or gone: what it said just now, in order.
     pub fn take(&mut self, now: Duration, session: SessionIds) -> Vec<Vec<u8>> {
-        let frames = self.0.remove(&session).unwrap_or_default();
+        let frames = self.frames.remove(&session).unwrap_or_default();
         fresh(now, frames).collect()
     }
 
     /// The group is another node's: what was said just now for its sessions, all of which will be born there.
     pub fn take_group(&mut self, now: Duration, group: Group) -> Vec<(SessionIds, Vec<u8>)> {
-        let of_group = self.0.extract_if(|(tunnel, _), _| tunnel.group() == group);
+        let of_group = self.frames.extract_if(|(tunnel, _), _| tunnel.group() == group);
         of_group
             .flat_map(|(session, frames)| fresh(now, frames).map(move |frame| (session, frame)))
             .collect()

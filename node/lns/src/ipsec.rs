@@ -5,7 +5,7 @@ use holdfast_cluster::records::TunnelRow;
 use holdfast_dataplane::ipsec::Mode;
 
 /// Bits of `protocol_version`, of which L2TP's version uses only the lower 16.
-const TRANSPORT: u32 = 1 << 16;
+const TRANSPORT: u32 = TunnelRow::IPSEC_TRANSPORT;
 const ROUTED: u32 = 1 << 17;
 
 /// Records the mode in a tunnel's first row.

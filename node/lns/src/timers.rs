@@ -4,17 +4,19 @@
 //! when a deadline changes. Each owner has at most one deadline: the earliest of its own. Most move on before they come,
 //! so one that moves on keeps its place in the order until that comes up.
 
+use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 use std::time::Duration;
+
+use holdfast_dataplane::routes::AssignedMap;
 
 /// At most one deadline per key, in order of time.
 #[derive(Debug)]
 pub struct TimerTable<K> {
     /// The time of each key's place; its deadline is no earlier.
     order: BTreeSet<(Duration, K)>,
-    deadlines: HashMap<K, Deadline>,
+    deadlines: AssignedMap<K, Deadline>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +30,7 @@ impl<K> Default for TimerTable<K> {
     fn default() -> Self {
         Self {
             order: BTreeSet::new(),
-            deadlines: HashMap::new(),
+            deadlines: AssignedMap::default(),
         }
     }
 }

@@ -6,7 +6,7 @@ use super::table::Align::{Left, Right};
 use super::table::TextTable;
 use super::{CliError, NodeArgs, human};
 use crate::api::{PoolStatus, Reply, Request, StateCount, StatusReport};
-use crate::metrics::CounterRow;
+use crate::metrics::{CounterRow, Limit};
 
 /// Asks and prints.
 pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliError> {
@@ -275,12 +275,25 @@ fn shards(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     table.finish(output)
 }
 
-/// All limits, or only those that were hit.
+/// The limits that say how full the cluster is.
+const CAPACITIES: [Limit; 6] = [
+    Limit::Tunnels,
+    Limit::TunnelIds,
+    Limit::Sessions,
+    Limit::TableEntries,
+    Limit::FastPathSessions,
+    Limit::OutsideNetworks,
+];
+
+/// All limits, or the [`CAPACITIES`] and those that were hit.
 fn limits(report: &StatusReport, all: bool, output: &mut Output) -> Result<(), CliError> {
     let shown: Vec<_> = report
         .limits
         .iter()
-        .filter(|limit| all || limit.hits > 0)
+        .filter(|limit| {
+            all || limit.hits > 0
+                || limit.value.is_some() && CAPACITIES.map(Limit::name).contains(&&*limit.name)
+        })
         .collect();
     if shown.is_empty() {
         return Ok(());
@@ -302,7 +315,11 @@ fn limits(report: &StatusReport, all: bool, output: &mut Output) -> Result<(), C
             figure(limit.current),
             limit.unit.clone(),
             limit.hits.to_string(),
-            limit.help.clone(),
+            if all || limit.hits > 0 {
+                limit.help.clone()
+            } else {
+                String::new()
+            },
         ];
         table.row(row, output)?;
     }

@@ -17,7 +17,6 @@ use super::kept::{BEFORE, HOLD, Kept, LEASE, LEDGER, LOCK, PLACE, SLOTS, SOCKET,
 use super::network_setup::NetworkSetup;
 use super::process;
 use crate::config::Config;
-use crate::dataplane::fast::PAIRS_MAX;
 use crate::dataplane::ledger::{self, Ledger, Shape};
 use crate::io::memory::{self, Mapping};
 use crate::io::{Dataplane, SocketGroup, Tun, clock};
@@ -88,7 +87,7 @@ impl Own {
         let (number, folder) = (rand::random(), config.node.data_dir.clone());
         let shape = Shape {
             shards: sockets.shards(),
-            pairs: PAIRS_MAX as usize,
+            pairs: crate::io::fast::capacity(config).pairs() as usize,
         };
         let (file, lines) = (memory::file(LEDGER)?, shape.lines(ACCOUNTS_MAX));
         file.set_len((lines * size_of::<ledger::CacheLine>()) as u64)?;

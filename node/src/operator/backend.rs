@@ -106,7 +106,7 @@ impl Process {
 /// How fresh the traffic counters in the reports on sessions are.
 #[derive(Clone, Copy, Debug)]
 enum Counters {
-    /// They are written to disk for each request, which takes time in proportion to the number of sessions.
+    /// They are written to disk for each request, unless there are too many sessions for that.
     Exact,
     /// They may be as old as the last regular checkpoint.
     Recent,
@@ -205,7 +205,7 @@ impl NodeBackend {
     /// Brings the sessions' traffic counters up to date.
     pub(super) async fn update_counters(&self) {
         match self.counters {
-            Counters::Exact => self.process.checkpoint.write().await,
+            Counters::Exact => self.process.checkpoint.update().await,
             Counters::Recent => self.process.checkpoint.refresh().await,
         }
     }
@@ -498,22 +498,33 @@ pub(super) fn pools(shared: &Shared) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolSta
 /// Shows among the limits how far each is used.
 pub(super) fn note_current(shared: &Shared) {
     shared.engine.publish_limits();
-    shared
-        .metrics
-        .set_current(Limit::Sessions, shared.directory.sessions() as u64);
-    shared
-        .metrics
-        .set_current(Limit::Tunnels, shared.directory.tunnels() as u64);
+    let (metrics, directory) = (&shared.metrics, &shared.directory);
     let (half_open, waiting) = {
         let admission = shared.engine.gate.admission.lock();
         let admission = admission.expect("nothing panics with the admission locked");
         (admission.half_open(), admission.waiting())
     };
-    shared.metrics.set_current(Limit::HalfOpen, u64::from(half_open));
-    shared.metrics.set_current(Limit::SccrqWaiting, waiting as u64);
-    shared
-        .metrics
-        .set_current(Limit::TableWaiting, shared.table.waiting() as u64);
+    let used = [
+        (Limit::Sessions, directory.sessions()),
+        (Limit::TableEntries, directory.entries()),
+        (Limit::Tunnels, directory.tunnels()),
+        (
+            Limit::TunnelIds,
+            directory.ids().used(shared.table.published().table_ms()),
+        ),
+        (Limit::OutsideNetworks, directory.outside()),
+        (Limit::HalfOpen, half_open as usize),
+        (Limit::SccrqWaiting, waiting),
+        (Limit::TableWaiting, shared.table.waiting()),
+    ];
+    for (limit, current) in used {
+        metrics.set_current(limit, current as u64);
+    }
+    if let Some(fast) = shared.dataplane.fast() {
+        metrics.set_limit(Limit::FastPathSessions, fast.capacity().sessions() as u64);
+        metrics.set_current(Limit::FastPathSessions, fast.sessions() as u64);
+        metrics.set_hits(Limit::FastPathSessions, fast.overflows());
+    }
 }
 
 /// Who is in which state.

@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_cluster::commands::Move;
-use holdfast_cluster::table::preferred_owner;
+use holdfast_cluster::table::Shares;
 use holdfast_cluster::{NodeId, Verdict};
-use holdfast_protocol::Group;
 use tokio::sync::oneshot;
 use tokio::time::{Duration, timeout};
 
@@ -14,6 +13,7 @@ use super::backend::Process;
 use super::{cluster_status, handover, leader_orders, turns};
 use crate::actors::context::Shared;
 use crate::api::{ApiError, ClusterOrder, ClusterStatus, Condition, ConditionCode, ErrorCode};
+use crate::dataplane::ipsec::Mode;
 use crate::io::clock;
 use crate::members::Members;
 use crate::peers::revoked::Revocation;
@@ -100,11 +100,9 @@ fn plan(
     members: &Members,
     order: ClusterOrder,
 ) -> Result<BTreeMap<NodeId, Vec<u32>>, ApiError> {
-    let published = shared.table.published();
     let can_own = |node: NodeId| members.can_own(node);
     let alive = members.alive();
     let mut owners: Vec<NodeId> = alive.iter().copied().filter(|node| can_own(*node)).collect();
-    let from_all = |group: Group| Some(published.owner(group));
     let (from, to): (Option<NodeId>, Option<NodeId>) = match order {
         ClusterOrder::Drain { node } | ClusterOrder::Remove { node } => {
             (Some(known(shared, members, node)?), None)
@@ -148,15 +146,26 @@ fn plan(
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
-    for group in Group::all() {
-        let owner = from_all(group);
-        let wanted = preferred_owner(group, owners.iter().copied());
-        let concerned = from.is_none_or(|from| owner == Some(from)) && to.is_none_or(|to| wanted == Some(to));
-        if let Some(wanted) = wanted.filter(|wanted| concerned && owner != Some(*wanted)) {
-            moves.entry(wanted).or_default().push(u32::from(group.get()));
-        }
+    let planned = match from {
+        Some(from) => shares(shared).drain(from, &owners),
+        None => shares(shared).rebalance(&owners),
+    };
+    for (group, owner) in planned
+        .into_iter()
+        .filter(|(_, owner)| to.is_none_or(|to| to == *owner))
+    {
+        moves.entry(owner).or_default().push(u32::from(group.get()));
     }
     Ok(moves)
+}
+
+/// The groups and their owners as this node knows them.
+pub(super) fn shares(shared: &Shared) -> Shares {
+    let tied = shared.directory.ipsec_tunnels(Mode::Transport).into_iter();
+    Shares::new(
+        |group| shared.table.published().owner(group),
+        tied.map(|(tunnel, _)| tunnel.group()),
+    )
 }
 
 fn known(shared: &Shared, members: &Members, node: NodeId) -> Result<NodeId, ApiError> {

@@ -7,17 +7,17 @@
 
 pub mod comeback;
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
-use holdfast_cluster::table::preferred_owner;
 use holdfast_protocol::Group;
 use tokio::time::{Instant, sleep};
 
-use super::cluster_orders::propose;
+use super::cluster_orders::{propose, shares};
 use super::membership;
 use crate::actors::context::Shared;
 use crate::api::{ApiError, ClusterOrder, ClusterStatus, ErrorCode};
@@ -204,16 +204,11 @@ pub async fn leave(shared: &Shared, members: &Members) {
     sleep(OTHERS_HEARD).await;
     // Others that are being stopped may give us theirs meanwhile; one that is silent at the moment may answer again.
     while published.own_groups().next().is_some() && members.could_take_over() && Instant::now() < until {
-        if somebody(shared, members, NodeId::NONE, Group::new(0)).is_some() {
-            hand_over(
-                shared,
-                published
-                    .own_groups()
-                    .map(|group| (group, NodeId::NONE))
-                    .collect(),
-            )
-            .await;
-        }
+        hand_over(
+            shared,
+            shares(shared).drain(published.me(), &successors(shared, members)),
+        )
+        .await;
         sleep(LOOK).await;
     }
     sleep(LAST_RELAYS).await;
@@ -262,14 +257,16 @@ async fn hand_over(shared: &Shared, wanted: Wanted) {
 /// `false` if there is nobody who could take a group.
 fn propose_moves(shared: &Shared, members: &Members, wanted: &Wanted, groups: Vec<Group>) -> bool {
     let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
+    let able = successors(shared, members);
+    // For groups whose planned owner has become unfit meanwhile.
+    let instead = LazyCell::new(|| shares(shared).drain(shared.table.published().me(), &able));
+    if able.is_empty() {
+        return groups.is_empty();
+    }
     for group in groups {
-        let Some(to) = somebody(
-            shared,
-            members,
-            wanted.get(&group).copied().unwrap_or_default(),
-            group,
-        ) else {
-            return false;
+        let planned = wanted.get(&group).filter(|node| able.contains(node));
+        let Some(&to) = planned.or_else(|| instead.get(&group)) else {
+            continue;
         };
         moves.entry(to).or_default().push(u32::from(group.get()));
     }
@@ -282,19 +279,15 @@ fn propose_moves(shared: &Shared, members: &Members, wanted: &Wanted, groups: Ve
     true
 }
 
-/// Who takes a group: the one who is wanted, or whoever would be given it if this node died.
-fn somebody(shared: &Shared, members: &Members, wanted: NodeId, group: Group) -> Option<NodeId> {
+/// The other nodes that can take over groups now.
+fn successors(shared: &Shared, members: &Members) -> Vec<NodeId> {
     let me = shared.table.published().me();
     let alive = members.alive().into_iter();
-    let able = members.fit(
+    members.fit(
         alive
             .filter(|node| *node != me && members.can_own(*node))
             .collect(),
-    );
-    match able.contains(&wanted) {
-        true => Some(wanted),
-        false => preferred_owner(group, able),
-    }
+    )
 }
 
 fn note_cut(shared: &Shared, groups: usize) {

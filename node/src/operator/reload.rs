@@ -15,6 +15,7 @@ use crate::actors::context::Shared;
 use crate::api::ReloadReport;
 use crate::config::{Config, MemberConfig, Reload};
 use crate::engine::admission_limits;
+use crate::io::fast;
 use crate::logging::{Escaped, LogControl};
 use crate::members::Members;
 use crate::metrics::Counter;
@@ -46,6 +47,13 @@ pub fn apply(
     }
     if let Some(why) = filter_in_use(shared, &config) {
         return Err(why);
+    }
+    let room = shared.dataplane.fast().map(|fast| fast.capacity());
+    if let Some(room) = room.filter(|room| *room < fast::capacity(&config)) {
+        needs_restart.push(format!(
+            "l2tp.max_sessions: the limit applies now, but the fast path holds {} sessions until a restart",
+            room.sessions()
+        ));
     }
     configure_pools(shared, &config);
     let networks = PoolNetworks::of(&config);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::StartError;
 use crate::anycast::{Leash, Presence};
 use crate::config::{Config, TunMode};
-use crate::io::fast::{Expected, FastPathConfig, Succession};
+use crate::io::fast::{self, Expected, FastPathConfig, Succession};
 use crate::io::netlink::Untracked;
 use crate::io::{Dataplane, KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunError, clock, host};
 
@@ -55,7 +55,7 @@ pub fn open_tun(
                      sysctl net.ipv4.ip_forward=1"
                 );
             }
-            if config.prefix_units().next().is_some() && !host::forwards_ipv6() {
+            if config.whole_networks().iter().any(|net| net.addr().is_ipv6()) && !host::forwards_ipv6() {
                 tracing::warn!(
                     "IPv6 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
                      sysctl net.ipv6.conf.all.forwarding=1"
@@ -114,7 +114,7 @@ pub fn start_routes(
     let Some(tun) = tun else { return Ok(None) };
     let present = config.networks().into_iter().collect();
     let restored = presence.map_or_else(Default::default, Presence::restored);
-    Ok(Some(KernelRoutes::start(tun.link(), present, restored)?))
+    Ok(Some(KernelRoutes::open(tun.link(), present, restored)?))
 }
 
 pub fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
@@ -173,6 +173,7 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
         tun: &config.tun.name,
         listen: dataplane.addresses(),
         expected: &Expected::of(config),
+        capacity: fast::capacity(config),
         is_standalone: config.cluster.is_none(),
         simulates_resets: std::env::var("HOLDFAST_FAULT_INJECTION").is_ok_and(|fault| fault == "link-resets"),
     };

@@ -197,7 +197,12 @@ impl Node {
                 Paths::new(common.config.clone()),
                 common.ipsec.clone(),
             )),
-            Reach::new(PoolNetworks::of(&config), routes, presence.is_some()),
+            Reach::start(
+                PoolNetworks::of(&config),
+                routes,
+                presence.clone(),
+                common.directory.clone(),
+            )?,
             filters.clone(),
         );
         if let Some(own) = &own {
@@ -216,14 +221,7 @@ impl Node {
             .as_ref()
             .map(|members| join::membership(&config, boot, members, &replica, &metrics));
         let table = TableEngine::new(&table_end, replica, forwarding, inputs);
-        let thread = TableThread::start(
-            table_end,
-            table,
-            dataplane.clone(),
-            membership,
-            presence.clone(),
-            &pulses,
-        )?;
+        let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &pulses)?;
         let table_thread = watch_table(thread, stop)?;
         front
             .during(take_groups(&config, &common.table, members.as_ref()))
@@ -232,6 +230,7 @@ impl Node {
         let protecting = protect::start(common.clone(), Arc::clone(&outlook)).await;
         // Before any actor can change the table, and before the counters are read.
         front.during(take_over(deposit.clone())).await?;
+        tokio::task::spawn_blocking(move || dataplane.fast().map(FastPath::catch_up));
         let checkpoint = Arc::new(Checkpoint::load(common.clone()));
         let quality = Quality::start(common.clone())?;
         let process = Arc::new(Process {

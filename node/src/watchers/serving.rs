@@ -41,6 +41,8 @@ pub struct Facts {
     pub is_removed: bool,
     /// It has not followed the group for too long, or not yet, and forwards nothing.
     pub is_isolated: bool,
+    /// It has just started, and its fast path is not ready yet.
+    pub is_loading: bool,
     /// It hears no quorum.
     pub is_lonely: bool,
     /// It only votes, and owns nothing any more.
@@ -121,6 +123,7 @@ fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
         ends: gate.closing.load(Relaxed) || common.table.published().stopped(),
         is_removed: says(&|members| members.is_removed(node)),
         is_isolated: says(&|members| members.is_isolated()),
+        is_loading: common.dataplane.fast().is_some_and(|fast| !fast.has_caught_up()),
         is_lonely: says(&|members| members.is_lonely()),
         is_witness: says(&|members| members.is_witness(node))
             && common.table.published().own_groups().next().is_none(),
@@ -163,6 +166,8 @@ impl Facts {
         match () {
             // What comes here would be dropped, or only passed on, by a table that is not kept up.
             () if self.ends || self.is_isolated || self.is_removed => Standing::Withdrawn,
+            // The slow path could not carry the node's share of the traffic.
+            () if self.is_loading && self.healthy_others.is_some() => Standing::Withdrawn,
             // A witness does not look after its ways.
             () if self.is_lonely || self.is_witness => Standing::LastResort,
             () if is_planted(Bug::AnnouncedRegardless) => Standing::Ready,
@@ -337,6 +342,18 @@ mod tests {
     #[test]
     fn who_ends_or_forwards_nothing_is_withdrawn() {
         assert_eq!(well().standing(), Standing::Ready);
+        let loading = |healthy_others| {
+            Facts {
+                is_loading: true,
+                healthy_others,
+                ..well()
+            }
+            .standing()
+        };
+        assert_eq!(
+            [Some(Extent::Whole), None].map(loading),
+            [Standing::Withdrawn, Standing::Ready]
+        );
         assert_eq!(well().hindrances(), []);
         let cases = [
             Facts { ends: true, ..well() },

@@ -74,18 +74,10 @@ impl fmt::Display for ClusterResult {
 pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std::error::Error>> {
     chaos::prepare()?;
     let bed = Bed::build(&chaos::Settings {
-        ipsec: false,
-        mppe: false,
-        l2tpv3: None,
         program: setting.program.clone(),
-        next_program: None,
         nodes: NODES,
-        witness: false,
         bfd_ms: BFD_MS,
-        radius: false,
-        onward: false,
-        lines: false,
-        seed: 0,
+        ..Default::default()
     })?;
     let plan = Plan {
         tunnels: setting.tunnels,

@@ -8,6 +8,7 @@ mod outage;
 pub(crate) mod path;
 mod probes;
 pub(crate) mod radius;
+mod scale;
 mod setup;
 
 use std::net::Ipv4Addr;
@@ -53,6 +54,15 @@ pub struct Options {
     /// Measure the setup rate of a three-node cluster, then its memory with N sessions (needs root)
     #[arg(long, value_name = "N")]
     cluster: Option<u32>,
+    /// Measure memory, queries, failover and recovery of a three-node cluster with N dual-stack sessions with fixed addresses (needs root)
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "500000", value_parser = clap::value_parser!(u32).range(1_000..=990_000))]
+    scale: Option<u32>,
+    /// Redial N such sessions in N / 10 tunnels twice, and kill the leader each time (needs root)
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "200000", value_parser = clap::value_parser!(u32).range(1_000..=490_000))]
+    redial: Option<u32>,
+    /// With `--scale` or `--redial`, configure no `fixed_blocks`, so that every address and prefix is a route
+    #[arg(long)]
+    without_blocks: bool,
     /// Measure the CPU time, memory and disk space that probing N lines costs
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
     probes: Option<u32>,
@@ -127,6 +137,7 @@ impl Options {
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
         let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
         let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
+            || self.scale.or(self.redial).is_some()
             || self.shaping.is_some()
             || self.aggregate;
         if !self.setup && !has_own_bed && counts == [None; 5] {
@@ -164,6 +175,16 @@ impl Options {
         if let Some(count) = self.cluster {
             let result = cluster(&setting, count)?;
             passed &= result.is_complete();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.scale {
+            let result = scale::hold(&setting, count, !self.without_blocks)?;
+            passed &= result.violations.is_empty();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.redial {
+            let result = scale::redial(&setting, count, !self.without_blocks)?;
+            passed &= result.violations.is_empty();
             self.print(&result)?;
         }
         if let Some(count) = self.outage {

@@ -17,6 +17,9 @@ use crate::lab::namespace::Namespace;
 
 /// What the client and we share.
 pub const SECRET: &str = "bench";
+/// Such a user, with a number for the `%`, always gets the same IPv4 address, /64 and /56 from [`FIXED_BLOCKS`].
+pub const FIXED_USER: &str = "fixed%@isp.example";
+pub const FIXED_BLOCKS: [&str; 3] = ["100.96.0.0/11", "3fff:1::/32", "3fff:2::/32"];
 /// Of authentication and of accounting, where nobody else has them.
 const PORTS: [u16; 2] = [1812, 1813];
 /// How soon the end is noticed.
@@ -40,13 +43,13 @@ impl Radius {
     }
 
     /// On loopback in a namespace; the first user gets the address `first`, each further one the next.
-    pub fn start_in(namespace: &Namespace, first: Ipv4Addr) -> Result<Self> {
+    pub fn start_in(namespace: &Namespace, first: impl Into<Option<Ipv4Addr>>) -> Result<Self> {
         let bind = |port: u16| {
             let bound = namespace.enter(|| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)))?;
             bound.map_err(|source| LabError::io("RADIUS", source))
         };
         let [access, accounting] = PORTS.map(bind);
-        Self::serve([access?, accounting?], Some(first))
+        Self::serve([access?, accounting?], first.into())
     }
 
     fn serve(sockets: [UdpSocket; 2], first: Option<Ipv4Addr>) -> Result<Self> {
@@ -101,6 +104,25 @@ fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, stop: &AtomicBool) {
     }
 }
 
+/// The number in a name like [`FIXED_USER`].
+fn fixed_number(request: &Packet<'_>) -> Option<u32> {
+    let (before, after) = FIXED_USER.split_once('%')?;
+    let name = request.first(attribute::USER_NAME)?.text().ok()?;
+    name.strip_prefix(before)?.strip_suffix(after)?.parse().ok()
+}
+
+fn add_fixed(reply: &mut Builder, number: u32) {
+    let prefix = |block: u128, length: u8| {
+        let address = block << 96 | u128::from(number) << (128 - length);
+        ipnet::Ipv6Net::new_assert(address.into(), length)
+    };
+    let address = Ipv4Addr::new(100, 96, 0, 1).to_bits() + number;
+    reply
+        .ipv4(attribute::FRAMED_IP_ADDRESS, address.into())
+        .prefix(attribute::FRAMED_IPV6_PREFIX, prefix(0x3fff_0001, 64))
+        .prefix(attribute::DELEGATED_IPV6_PREFIX, prefix(0x3fff_0002, 56));
+}
+
 /// The answer to a request, if it is one.
 fn answer(request: &[u8], address: Option<Ipv4Addr>) -> Option<Vec<u8>> {
     let request = Packet::parse(request).ok()?;
@@ -115,8 +137,10 @@ fn answer(request: &[u8], address: Option<Ipv4Addr>) -> Option<Vec<u8>> {
         reply
             .u32(attribute::SERVICE_TYPE, service_type::FRAMED)
             .u32(attribute::FRAMED_PROTOCOL, FRAMED_PROTOCOL_PPP);
-        if let Some(address) = address {
-            reply.ipv4(attribute::FRAMED_IP_ADDRESS, address);
+        match (fixed_number(&request), address) {
+            (Some(number), _) => add_fixed(&mut reply, number),
+            (None, Some(address)) => _ = reply.ipv4(attribute::FRAMED_IP_ADDRESS, address),
+            (None, None) => {}
         }
     }
     reply

@@ -55,7 +55,7 @@ const ROUTES_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
 
 /// How to build a bed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// The `holdfast` program.
     pub program: PathBuf,
@@ -78,6 +78,12 @@ pub struct Settings {
     /// The nodes dial out themselves.
     pub lines: bool,
     pub seed: u64,
+    /// There is IPv6 even without `radius`.
+    pub ipv6: bool,
+    /// The nodes must have room for this many sessions, if that is more than usual.
+    pub sessions: u32,
+    /// Further sections of every node's configuration.
+    pub sections: String,
 }
 
 /// The lab; dropped, everything is gone. The order of the fields is that of their end.
@@ -141,7 +147,7 @@ impl Bed {
         }
         let folder = std::env::temp_dir().join(lac.name());
         fs::create_dir_all(&folder)?;
-        let ipv6 = settings.radius;
+        let ipv6 = settings.radius || settings.ipv6;
         if ipv6 {
             prepare_ipv6(&r2, &core)?;
         }
@@ -199,6 +205,7 @@ impl Bed {
                 ipsec: settings.ipsec,
                 mppe: settings.mppe,
                 l2tpv3: settings.l2tpv3,
+                sessions: settings.sessions,
                 sections: [
                     (settings.radius, radius::sections as fn() -> String),
                     (settings.onward, next_lns::sections),
@@ -208,6 +215,7 @@ impl Bed {
                 .into_iter()
                 .filter(|(is_there, _)| *is_there)
                 .map(|(_, sections)| sections())
+                .chain([settings.sections.clone()])
                 .collect(),
             },
             next_program: settings.next_program.clone(),
@@ -287,6 +295,25 @@ impl Bed {
         self.mesh.connect(id, &namespace)?;
         let node = Node::new(id, namespace, &self.common, sections, witness)?;
         self.nodes.insert(id, node);
+        Ok(())
+    }
+
+    /// Joins the nodes by links of their own. The [`Mesh`] copies each packet in user space, which would distort a benchmark.
+    pub fn bypass_mesh(&self) -> Result<()> {
+        for (a, left) in &self.nodes {
+            for (b, right) in self.nodes.range(a + 1..) {
+                let [near, far] =
+                    [a, b].map(|id| format!("{} peer {}", mesh::address(*id), mesh::address(a + b - id)));
+                link(
+                    &left.namespace,
+                    &format!("m{b}"),
+                    &near,
+                    &right.namespace,
+                    &format!("m{a}"),
+                    &far,
+                )?;
+            }
+        }
         Ok(())
     }
 

@@ -35,7 +35,7 @@ use std::process::ExitCode;
 
 pub use bed::{ANYCAST, Bed, CORE, Settings};
 pub use error::{Error, Result};
-pub use node::{Member, View};
+pub use node::{Member, Node, View};
 pub use router::{Program, Routers};
 pub use scenarios::{Needs, Scenario};
 pub use stage::{Setting, Stage};
@@ -206,6 +206,7 @@ impl Options {
             },
             lines: true,
             seed,
+            ..Settings::default()
         }
     }
 

@@ -55,6 +55,8 @@ pub struct Common {
     pub mppe: bool,
     /// See [`l2tpv3`].
     pub l2tpv3: Option<crate::caller::v3::Transport>,
+    /// See [`super::Settings::sessions`].
+    pub sessions: u32,
     /// Further sections of every node's configuration.
     pub sections: String,
 }
@@ -234,6 +236,7 @@ impl Node {
             } else {
                 lac_keys(self.common.mppe, self.common.l2tpv3.is_some())
             },
+            max_sessions: self.common.sessions.max(Settings::default().max_sessions),
             pool: POOL,
             pool_lines: match self.common.ipv6 {
                 true => {

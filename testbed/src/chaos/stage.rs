@@ -300,7 +300,7 @@ impl Stage {
     }
 
     /// Watches until all has answered and no call is under way, for a time between these, and takes the measurements.
-    pub(super) fn observe(&mut self, least: Duration, most: Duration) -> Result<SinceMark> {
+    pub fn observe(&mut self, least: Duration, most: Duration) -> Result<SinceMark> {
         let begun = Instant::now();
         let report = loop {
             let report = self.simulator.report()?;

@@ -79,18 +79,11 @@ impl Show {
             sequencing: false,
         };
         let bed = Bed::build(&chaos::Settings {
-            ipsec: false,
-            mppe: false,
-            l2tpv3: None,
             program: program.to_owned(),
-            next_program: None,
             nodes: NODES,
-            witness: false,
             bfd_ms: BFD_MS,
-            radius: false,
-            onward: false,
-            lines: false,
             seed: setting.seed,
+            ..Default::default()
         })?;
         let tunnels = setting.tunnels;
         canvas.say(&format!(

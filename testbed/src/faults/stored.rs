@@ -61,6 +61,12 @@ const STORED: &[Stored] = &[
         sessions: 20,
         records: 50,
     },
+    Stored {
+        version: 11,
+        archive: include_bytes!("../../stored/11.tgz"),
+        sessions: 20,
+        records: 50,
+    },
 ];
 
 /// A server that does not answer: what is owed stays so.

@@ -44,6 +44,11 @@ fn measure(node: &Path) -> Outcome {
         "bench --outage",
         succeeds(node, &["bench", "--outage", OUTAGE_SESSIONS]),
     );
+    outcome.add(
+        "bench --scale",
+        succeeds(node, &["bench", "--scale", "10000", "--without-blocks"]),
+    );
+    outcome.add("bench --redial", succeeds(node, &["bench", "--redial", "10000"]));
     outcome.add("bench --aggregate", succeeds(node, &["bench", "--aggregate"]));
     outcome.add("bench --isp-mix", succeeds(node, &["bench", "--isp-mix", "1"]));
     outcome.add("bench --anchored", succeeds(node, &["bench", "--anchored", "1"]));

@@ -37,6 +37,28 @@ fn take_counts_the_epoch_and_a_repeat_does_not() {
 }
 
 #[test]
+fn shares_are_even_from_version_11_and_older_logs_replay_unchanged() {
+    for (version, expected) in [(10, [75, 111, 70]), (11, [86, 85, 85])] {
+        let mut bench = Bench::new();
+        bench.table.version = version;
+        for (node, groups) in [(2, 0), (3, 0), (4, 256)] {
+            assert!(bench.run(take((0..=255).take(groups), node, 1)).is_accepted());
+        }
+        let assign = Assign {
+            from: 4,
+            incarnation: 1,
+            alive: vec![1, 2, 3],
+            term: 0,
+        };
+        assert!(bench.run(assign).is_accepted());
+        assert_eq!(
+            [1, 2, 3].map(|node| bench.table.groups_of(NodeId::new(node)).count()),
+            expected
+        );
+    }
+}
+
+#[test]
 fn take_by_an_incarnation_that_is_over_is_refused() {
     let mut bench = Bench::new();
     assert!(bench.run(take([3], 1, 2)).is_accepted());

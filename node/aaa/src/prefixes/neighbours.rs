@@ -4,6 +4,7 @@
 //! the prefixes of two sessions to overlap.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::time::Duration;
 
 use ipnet::Ipv6Net;
@@ -83,12 +84,20 @@ impl Prefixes {
 
 /// Those that have addresses in common with `net`: around it, itself, within it.
 fn overlapping<V>(map: &BTreeMap<Ipv6Net, V>, net: Ipv6Net) -> impl Iterator<Item = (&Ipv6Net, &V)> {
-    let around = (0..net.prefix_len()).filter_map(move |length| {
-        let wider = Ipv6Net::new(net.network(), length).expect("not beyond 128");
-        map.get_key_value(&wider.trunc())
-    });
+    let (mut around, mut end) = (Vec::new(), Bound::Excluded(net.trunc()));
+    // The wider networks sort before `net`. A lookup for each length would cost more than the rest of a login.
+    while let Some((before, value)) = map.range((Bound::Unbounded, end)).next_back() {
+        end = if before.contains(&net) {
+            around.push((before, value));
+            Bound::Excluded(*before)
+        } else {
+            // A network that sorts even earlier and contains `net` contains this one too.
+            let common = (before.addr().to_bits() ^ net.addr().to_bits()).leading_zeros();
+            Bound::Included(Ipv6Net::new_assert(net.addr(), common as u8).trunc())
+        };
+    }
     let last = Ipv6Net::from(net.broadcast());
-    around.chain(map.range(net.trunc()..=last))
+    around.into_iter().rev().chain(map.range(net.trunc()..=last))
 }
 
 #[cfg(test)]
@@ -120,5 +129,27 @@ mod tests {
         assert_eq!(found("2001:db8:5:1::/64"), all[..3]);
         assert_eq!(found("2001:db8:7::/48"), all[..1]);
         assert_eq!(found("2001:db9::/32"), [""; 0]);
+    }
+
+    #[test]
+    fn the_search_finds_what_a_comparison_with_every_network_finds() {
+        let block: Ipv6Net = "2001:db8::/50".parse().expect("a prefix");
+        let all: Vec<_> = (50..=56)
+            .flat_map(|length| block.subnets(length).expect("a length"))
+            .collect();
+        for step in 1..20 {
+            let map: BTreeMap<_, _> = all
+                .iter()
+                .skip(step / 4)
+                .step_by(step)
+                .map(|net| (*net, ()))
+                .collect();
+            for net in &all {
+                let expected = map
+                    .iter()
+                    .filter(|(other, _)| other.contains(net) || net.contains(*other));
+                assert!(overlapping(&map, *net).eq(expected), "{net} with step {step}");
+            }
+        }
     }
 }

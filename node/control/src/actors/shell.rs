@@ -1,7 +1,6 @@
 //! Carries out the outputs of a shard's engines: starts actors, delivers mail, and does the I/O.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -11,6 +10,7 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use super::context::Shared;
 use super::session::SessionActor;
 use super::tunnel::TunnelActor;
+use crate::dataplane::routes::AssignedMap;
 use crate::engine::{Mail, Output, SessionInput, ShardContext, handle_lookup, radius_token};
 use crate::io::resolver;
 use crate::metrics::Limit;
@@ -23,8 +23,8 @@ const UNSENT_MAX: usize = 64;
 pub(super) struct Shell {
     pub(super) context: Rc<ShardContext>,
     node: Arc<Shared>,
-    tunnels: RefCell<HashMap<TunnelId, Addr<TunnelActor>>>,
-    sessions: RefCell<BTreeMap<SessionIds, Addr<SessionActor>>>,
+    tunnels: RefCell<AssignedMap<TunnelId, Addr<TunnelActor>>>,
+    sessions: RefCell<AssignedMap<SessionIds, Addr<SessionActor>>>,
     /// Messages given to the packet thread since it was last woken.
     unsent: Cell<usize>,
 }

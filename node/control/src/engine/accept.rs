@@ -45,9 +45,8 @@ const SERVED_PER_TURN: usize = 16;
 /// timeout.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
-/// No new tunnel is admitted while more changes than this wait for the table. That is a few batches, or at most some
-/// tenths of a second.
-pub const TABLE_WAITING_MAX: usize = 4_096;
+/// No new tunnel is admitted while more changes than this wait for the table. That is one full log entry.
+pub const TABLE_WAITING_MAX: usize = 1_024;
 
 /// A control thread admits no new tunnel while more packets than this wait for it. A longer queue would delay the
 /// HELLOs of established tunnels, and make admitted calls time out.
@@ -132,7 +131,8 @@ pub fn make_room(shard: &ShardContext) {
     {
         half_open.pop_front();
     }
-    if admission(shared).waiting() == 0 {
+    // On a busy node, the answer may be waiting here, and a free slot would admit no tunnel anyway.
+    if admission(shared).waiting() == 0 || busy(shard).is_some() {
         return;
     }
     half_open.retain(|(born, tunnel)| {
@@ -157,13 +157,18 @@ fn busy(shard: &ShardContext) -> Option<Limit> {
     match () {
         () if shard.shared.table.waiting() > TABLE_WAITING_MAX => Some(Limit::TableWaiting),
         () if shard.backlog.get() > CONTROL_WAITING_MAX => Some(Limit::ControlWaiting),
+        () if shard.starts.borrow().is_full() => Some(Limit::Negotiations),
+        () if !shard.starts.borrow().admits_tunnel(shard.now().monotonic) => Some(Limit::NewTunnels),
         () => None,
     }
 }
 
 /// Handles a message with tunnel ID 0 that has passed admission control.
 fn on_admitted(shard: &ShardContext, request: &Waiter) {
-    if !open_tunnel(shard, request) {
+    if open_tunnel(shard, request) {
+        let now = shard.now().monotonic;
+        shard.starts.borrow_mut().note_tunnel(now, shard.table_took.get());
+    } else {
         admission(&shard.shared).half_open_ended(request.from.ip());
     }
 }
@@ -184,6 +189,7 @@ fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
         // No other node has the SA of a client in transport mode.
         if relayed || shared.cluster.is_none() || mode == Some(Mode::Transport) {
             shared.metrics.hit(Limit::Tunnels);
+            shared.metrics.hit(Limit::TunnelIds);
         } else {
             relay::sccrq(shard, from, to, datagram);
         }
@@ -399,7 +405,7 @@ pub(super) fn draw_tunnel_id(
     let groups: Vec<Group> = groups
         .filter(|group| !shard.shared.gate.departures.is_going(*group))
         .collect();
-    let tiers = ipsec::preferred_groups(&shard.shared.config.load(), ipsec, groups);
+    let tiers = ipsec::preferred_groups(&shard.shared, ipsec, groups);
     tiers.iter().find_map(|groups| draw_from(shard, place, groups))
 }
 

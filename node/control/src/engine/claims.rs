@@ -6,13 +6,12 @@
 
 use holdfast_cluster::records::Why;
 use holdfast_protocol::SessionIds;
-use ipnet::IpNet;
 
 use super::SharedState;
 use crate::aaa::{Rejection, local};
 use crate::config::Config;
 use crate::config::networks::{self, Misfit, OUTSIDE_MAX, Own};
-use crate::lns::profile::{Assignment, PrefixAssignment, Profile};
+use crate::lns::profile::Profile;
 use crate::lns::session::Denial;
 use crate::metrics::{Counter, Limit};
 use crate::names;
@@ -30,12 +29,13 @@ pub fn check(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Re
     }
     fits(shared, ids, profile).map_err(|misfit| {
         shared.metrics.count(Counter::GrantMisfit);
-        if misfit == Misfit::Outside {
-            shared.metrics.hit(Limit::OutsideNetworks);
-        }
-        let why = match profile.identity.server_group.is_empty() {
-            true => Why::Misconfigured,
-            false => Why::RadiusUnusable,
+        let why = match misfit {
+            Misfit::Outside => {
+                shared.metrics.hit(Limit::OutsideNetworks);
+                Why::CallRefused
+            }
+            _ if profile.identity.server_group.is_empty() => Why::Misconfigured,
+            _ => Why::RadiusUnusable,
         };
         Denial::new("Service not available", why, misfit.to_string())
     })
@@ -81,7 +81,7 @@ pub fn count_rejection(shared: &SharedState, rejection: &Rejection) {
 
 fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<(), Misfit> {
     let config = shared.config.load();
-    if !names_networks(profile) {
+    if networks::fixed(profile).next().is_none() {
         return Ok(());
     }
     let mut own = Own::of(&config);
@@ -99,31 +99,13 @@ fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<
     let route = network.and_then(|network| networks::route_of_netmask(&config, &own, network));
     profile.routes.extend(route);
     networks::check(profile, &own)?;
-    if brings_outside(&config, profile) && shared.directory.outside() >= OUTSIDE_MAX {
+    if shared.directory.outside() >= OUTSIDE_MAX && brings_outside(&config, profile) {
         return Err(Misfit::Outside);
     }
     Ok(())
 }
 
-/// Whether the profile has a fixed address, prefix or route. Most subscribers get only a pool address.
-fn names_networks(profile: &Profile) -> bool {
-    let of_pools = matches!(profile.ipv4, Some(Assignment::Pool(_)) | None);
-    let prefixes = [&profile.link_prefix, &profile.delegated_prefix];
-    let prefixes_of_pools = prefixes
-        .into_iter()
-        .all(|prefix| matches!(prefix, Some(PrefixAssignment::Pool(_)) | None));
-    !(of_pools && prefixes_of_pools && profile.routes.is_empty())
-}
-
 fn brings_outside(config: &Config, profile: &Profile) -> bool {
-    let pools = config.networks();
-    let covered = |net: &IpNet| pools.iter().any(|pool| pool.contains(net));
-    let address = match profile.ipv4 {
-        Some(Assignment::Fixed(address)) => Some(IpNet::from(std::net::IpAddr::V4(address))),
-        Some(Assignment::Pool(_)) | None => None,
-    };
-    let mut all = address
-        .into_iter()
-        .chain(profile.routes.iter().map(|route| route.net));
-    !all.all(|net| covered(&net))
+    let wholes = config.whole_networks();
+    networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
 }

@@ -10,7 +10,8 @@ use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
 use super::pseudowires::Pseudowires;
 use super::sites::Sites;
-use super::{Mail, Output, SessionInput, SharedState, TunnelInput, relay};
+use super::starts::Starts;
+use super::{Mail, Output, SessionInput, ShardEngine, SharedState, TunnelInput, relay, session};
 use crate::lns::Now;
 use crate::lns::early_frames::EarlyFrames;
 use crate::lns::entropy::Entropy;
@@ -38,8 +39,9 @@ pub struct ShardContext {
     pub(super) timers: RefCell<TimerTable<TimerKey>>,
     /// The tunnels that have an actor.
     pub(super) tunnels: RefCell<BTreeSet<TunnelId>>,
-    /// The sessions that have an actor.
+    /// The sessions that have an actor, or wait for one in `starts`.
     pub(super) sessions: RefCell<BTreeSet<SessionIds>>,
+    pub(super) starts: RefCell<Starts>,
     /// Tunnels whose subscribers are being sent a Terminate-Request. Their replies are ignored.
     pub(super) closing: RefCell<BTreeSet<TunnelId>>,
     /// Tunnels that started half-open, oldest first, with the time since boot.
@@ -70,6 +72,7 @@ impl ShardContext {
             timers: RefCell::default(),
             tunnels: RefCell::default(),
             sessions: RefCell::default(),
+            starts: RefCell::default(),
             closing: RefCell::default(),
             half_open: RefCell::default(),
             early: RefCell::default(),
@@ -95,10 +98,22 @@ impl ShardContext {
 
     /// The earliest time at which a deadline of a tunnel or session can be due.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.timers.borrow().poll_timeout()
+        let turn = self
+            .starts
+            .borrow()
+            .has_waiting()
+            .then(|| self.now().monotonic + ShardEngine::TURN);
+        turn.into_iter().chain(self.timers.borrow().poll_timeout()).min()
     }
 
+    /// Mail for a session that waits for its actor starts the actor.
     pub(super) fn emit(&self, output: Output) {
+        if let Output::Deliver(Mail::Session(ids, _)) | Output::Offer(Mail::Session(ids, _)) = &output {
+            let waiting = self.starts.borrow_mut().take(*ids);
+            waiting
+                .into_iter()
+                .for_each(|start| session::start_actor(self, *ids, start));
+        }
         self.outputs.borrow_mut().push_back(output);
     }
 

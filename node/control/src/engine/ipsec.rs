@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdfast_cluster::limits::IPSEC_FROM;
+use holdfast_cluster::limits::{EVEN_SHARES_FROM, IPSEC_FROM};
 use holdfast_protocol::Group;
 
 use super::SharedState;
@@ -68,10 +68,22 @@ pub(super) fn admit(
 }
 
 /// The groups for a new tunnel, in tiers from the best to the worst.
-pub(super) fn preferred_groups(config: &Config, mode: Option<Mode>, own: Vec<Group>) -> Vec<Vec<Group>> {
+pub(super) fn preferred_groups(shared: &SharedState, mode: Option<Mode>, own: Vec<Group>) -> Vec<Vec<Group>> {
     match mode {
+        // As few groups as possible, because only a few can follow the holder's group without making the shares uneven.
+        Some(Mode::Transport)
+            if shared.cluster.is_some() && shared.table.published().version() >= EVEN_SHARES_FROM =>
+        {
+            own.into_iter().map(|group| vec![group]).collect()
+        }
         Some(Mode::Transport) => {
-            let members: Vec<_> = config.members.iter().map(|member| member.id).collect();
+            let members: Vec<_> = shared
+                .config
+                .load()
+                .members
+                .iter()
+                .map(|member| member.id)
+                .collect();
             tiers(&own, &members)
         }
         Some(Mode::Routed) | None => vec![own],

@@ -29,6 +29,7 @@ mod session;
 mod shard;
 pub mod sites;
 mod stale;
+mod starts;
 mod state;
 pub mod subscriber;
 pub mod supervision;

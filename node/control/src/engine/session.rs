@@ -20,19 +20,19 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use self::login::Login;
 use self::onward::Onwards;
+use super::starts::Start;
 use super::supervision::{PanicHistory, contain};
 use super::traced::{Said, Traced};
 use super::{Output, ShardContext, TimerKey, TunnelInput, prefixes, redial, sites, subscriber};
 use crate::aaa::radius::client::Discarded;
 use crate::dataplane::{SessionShared, TunnelShared, path};
-use crate::io::PppRoute;
 use crate::lns::kind::SessionKind;
 use crate::lns::redials::Call;
 use crate::lns::session::{Command, Session};
 use crate::lns::tunnel::SessionRequest;
 use crate::lns::{Now, mppe, reason};
 use crate::messages::SessionOrder;
-use crate::metrics::Counter;
+use crate::metrics::{Counter, Limit};
 use crate::support::words;
 use crate::table::online;
 use crate::throttled;
@@ -110,7 +110,7 @@ pub struct SessionEngine {
     passed_on: Option<Box<Onwards>>,
 }
 
-/// Restores a session from its row, and starts an actor for it if it has none. `is_new` means that its call has just
+/// Restores a session from its row, and has an actor started for it if it has none. `is_new` means that its call has just
 /// been connected.
 pub(super) fn start(
     shard: &ShardContext,
@@ -119,9 +119,34 @@ pub(super) fn start(
     proxy: Option<Box<Proxy>>,
     is_new: bool,
 ) {
-    if shard.sessions.borrow_mut().insert(ids) {
-        shard.emit(Output::StartSession(ids));
+    let (start, mut starts) = (Start { row, proxy, is_new }, shard.starts.borrow_mut());
+    if starts.take(ids).is_none() && !shard.sessions.borrow_mut().insert(ids) {
+        drop(starts);
+        return restore(shard, ids, start);
     }
+    let at_once = starts.offer(shard.now().monotonic, ids, start);
+    if starts.is_queued(ids) {
+        shard.shared.metrics.hit(Limit::Negotiations);
+    }
+    drop(starts);
+    at_once
+        .into_iter()
+        .for_each(|start| start_actor(shard, ids, start));
+}
+
+/// Starts the actors of the sessions whose turn it is.
+pub(super) fn start_due(shard: &ShardContext, now: Duration) {
+    let due = shard.starts.borrow_mut().take_due(now, shard.table_took.get());
+    due.into_iter()
+        .for_each(|(ids, start)| start_actor(shard, ids, start));
+}
+
+pub(super) fn start_actor(shard: &ShardContext, ids: SessionIds, start: Start) {
+    shard.emit(Output::StartSession(ids));
+    restore(shard, ids, start);
+}
+
+fn restore(shard: &ShardContext, ids: SessionIds, Start { row, proxy, is_new }: Start) {
     shard.tell_session(ids, SessionInput::Restore { row, proxy, is_new });
     let early = shard.early.borrow_mut().take(shard.now().monotonic, ids);
     // Frames that were meant for a former owner would disturb the new negotiation.
@@ -134,6 +159,8 @@ pub(super) fn start(
 pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId, session: SessionId) {
     shard.set_timer(TimerKey::Session(tunnel, session), None);
     shard.sessions.borrow_mut().remove(&(tunnel, session));
+    shard.starts.borrow_mut().take((tunnel, session));
+    shard.starts.borrow_mut().finish((tunnel, session));
     shard.emit(Output::StopSession((tunnel, session)));
     subscriber::release(&shard.shared, tunnel, session);
 }
@@ -141,19 +168,8 @@ pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId, session: SessionId) {
 /// Sends a frame to a subscriber. In a cluster, only an owner that has a lease may send.
 pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: Vec<u8>) {
     let shared = &shard.shared;
-    let facts = (
-        shared.directory.tunnel(tunnel),
-        shared.directory.session(tunnel, session),
-    );
-    let (Some(way), Some(call)) = facts else { return };
-    let route = PppRoute {
-        tunnel,
-        session,
-        local: way.local,
-        peer: way.peer,
-        encapsulation: call.encapsulation,
-        sequencing: call.row.sequencing_required,
-        shared: call.shared,
+    let Some(route) = shared.directory.route((tunnel, session)) else {
+        return;
     };
     let fresh_until = lease_end(shard);
     // A node gets a new lease as soon as it has applied the loss of its groups, which may be before this actor is
@@ -276,7 +292,7 @@ impl SessionEngine {
 
     /// Whether the subscriber has sent data since the last call, and whether there was traffic in either direction.
     fn new_data(&mut self, row: &SessionRow) -> (bool, bool) {
-        let Some(shared) = &self.shared else {
+        let Some(shared) = self.shared.as_ref().filter(|_| row.ppp.is_some()) else {
             return (false, false);
         };
         let totals = shared.totals();
@@ -357,6 +373,7 @@ impl SessionEngine {
     }
 
     fn on_online(&mut self) {
+        self.shard.starts.borrow_mut().finish(self.ids());
         if std::mem::take(&mut self.is_stuck_in_ncp) {
             self.request(SessionRequest::Refused(None));
         }

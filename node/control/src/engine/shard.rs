@@ -66,6 +66,7 @@ impl ShardEngine {
     pub fn handle_timeout(&mut self) {
         let (context, now) = (&self.context, self.context.shared.clock.since_boot());
         self.stale.note_running(now);
+        session::start_due(context, now);
         relay::expire(context);
         accept::make_room(context);
         accept::serve_waiting(context);
@@ -222,7 +223,9 @@ impl ShardEngine {
                 if self.context.closing.borrow().contains(&tunnel) {
                     return;
                 }
-                if !self.context.has_session((tunnel, session)) {
+                if !self.context.has_session((tunnel, session))
+                    || self.context.starts.borrow().is_queued((tunnel, session))
+                {
                     return self.keep_early(tunnel, session, frame);
                 }
                 let mail = Mail::Session((tunnel, session), SessionInput::Frame(frame));

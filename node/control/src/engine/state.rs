@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
+use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Life, Table};
 use holdfast_ppp::LinkConfig;
@@ -16,6 +17,7 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use super::accept;
 use crate::aaa::{AttributeCounts, Filters, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
 use crate::config::Config;
+use crate::config::networks::OUTSIDE_MAX;
 use crate::lns::Now;
 use crate::lns::admission::{Admission, AdmissionLimits};
 use crate::lns::endpoints::Endpoints;
@@ -251,8 +253,17 @@ impl SharedState {
             (Limit::SccrqWaiting, WAITING_MAX),
             (Limit::TableWaiting, accept::TABLE_WAITING_MAX),
             (Limit::ControlWaiting, accept::CONTROL_WAITING_MAX),
+            (Limit::NewTunnels, super::starts::NEW_TUNNELS_MAX),
+            (Limit::Negotiations, super::starts::NEGOTIATIONS_MAX),
             (Limit::Tunnels, l2tp.max_tunnels),
-            (Limit::Sessions, l2tp.max_sessions),
+            (Limit::Sessions, config.max_sessions()),
+            (Limit::OutsideNetworks, OUTSIDE_MAX),
+            (Limit::TableEntries, SESSIONS_MAX),
+            (Limit::TunnelIds, u16::MAX.into()),
+            (
+                Limit::AccountingOutbox,
+                outbox_max(self.table.published().version()),
+            ),
             (Limit::SessionsPerTunnel, l2tp.max_sessions_per_tunnel),
         ];
         for (limit, bound) in bounds {
@@ -299,7 +310,7 @@ impl SharedState {
 
     /// All reasons why this node refuses new calls from every LAC.
     pub fn all_calls_refused(&self) -> impl Iterator<Item = CallRefusal> {
-        let max_sessions = self.config.load().l2tp.max_sessions;
+        let max_sessions = self.config.load().max_sessions();
         let reasons = [
             (self.is_closing(), CallRefusal::ShuttingDown),
             (!self.gate.carries, CallRefusal::NoTun),

@@ -183,7 +183,7 @@ impl TunnelEngine {
             TunnelInput::Verdict {
                 revision, refusal, ..
             } => {
-                self.run(|core, now| core.handle_verdict(now, revision, refusal));
+                self.resume(|core, now| core.handle_verdict(now, revision, refusal));
             }
             TunnelInput::Removed(refusal) => {
                 let refusal = refusal.map(|refusal| refusal.to_string());
@@ -192,7 +192,7 @@ impl TunnelEngine {
             TunnelInput::Wake if self.core.is_none() => self.reclaim(),
             TunnelInput::Wake => self.run(|core, now| core.handle_timeout(now)),
             TunnelInput::Request(session, request) => {
-                self.run(|core, now| core.handle_request(now, session, request));
+                self.resume(|core, now| core.handle_request(now, session, request));
             }
             TunnelInput::Order(order) => self.on_order(order),
             TunnelInput::Goodbye(goodbye) => self.say_goodbye(goodbye),
@@ -201,9 +201,16 @@ impl TunnelEngine {
 
     /// Runs `work` on the core, and carries out the core's commands. A panic drops the core.
     pub fn run(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
+        if let Some(core) = &mut self.core {
+            core.refuse_calls(self.shard.shared.calls_refused(self.id, &self.profile));
+        }
+        self.resume(work);
+    }
+
+    /// The same for work that brings no new call, and so needs no look at the limits.
+    fn resume(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
-        let refused = self.shard.shared.calls_refused(self.id, &self.profile);
         let max_sessions = self.shard.shared.config.load().l2tp.max_sessions_per_tunnel;
         let shared = self.shared.clone();
         let holds_calls = self.shard.shared.gate.departures.holds_calls(self.id.group());
@@ -212,7 +219,6 @@ impl TunnelEngine {
             if let Some(settings) = v3 {
                 core.set_v3(settings);
             }
-            core.refuse_calls(refused);
             core.hold_calls(holds_calls);
             core.set_max_sessions(max_sessions);
             core.set_table_took(self.shard.table_took.get());

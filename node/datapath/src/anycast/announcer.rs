@@ -18,13 +18,15 @@
 //! A node that is not ready has no routes in the table, but keeps its addresses on the interface. It can therefore
 //! withdraw its routes first, and keep serving without loss until the traffic has moved.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use holdfast_protocol::Group;
 use ipnet::IpNet;
 
+use super::wanted::Wanted;
 use crate::io::TunLink;
 use crate::io::netlink::{Netlink, ROUTE_PROTOCOL, Route};
 
@@ -53,30 +55,25 @@ pub enum Standing {
 pub struct Announcement {
     /// Whether, and how eagerly.
     pub standing: Standing,
-    /// The pools.
+    /// The pools and blocks.
     pub wholes: BTreeSet<IpNet>,
-    /// The slices of our groups, and what sessions of our groups have outside the pools; of no effect unless ready.
+    /// The slices of our groups; of no effect unless ready.
     pub slices: BTreeSet<IpNet>,
-    /// What any session has outside the pools.
-    pub outside: BTreeSet<IpNet>,
+    /// Our groups.
+    pub owned: BTreeSet<Group>,
 }
+
+/// Changes of the networks outside the pools and blocks: each with the group of its session, or `None` if it is gone.
+pub type OutsideChanges = BTreeMap<IpNet, Option<Group>>;
 
 /// Whoever passes announcements to the routers.
 pub trait Announcer: Send {
-    /// Makes it so; to be called again with the same when it failed, and every now and then in any case.
+    /// Does a bounded part of the work, and returns whether all is done. To be called again until then, and every now and
+    /// then in any case.
     ///
     /// # Errors
-    /// What could not be announced or withdrawn; the rest has been.
-    fn announce(&mut self, wanted: &Announcement) -> Result<Changed, AnnounceError>;
-}
-
-/// What an [`Announcer::announce`] changed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Changed {
-    /// Routes added.
-    pub added: usize,
-    /// Routes removed.
-    pub removed: usize,
+    /// What could not be announced or withdrawn. The changes are remembered.
+    fn announce(&mut self, wanted: &Announcement, outside: OutsideChanges) -> Result<bool, AnnounceError>;
 }
 
 /// Why something is not announced as it should be.
@@ -105,13 +102,12 @@ pub struct BirdTable {
     netlink: Netlink,
     link: TunLink,
     table: u32,
-    /// The anycast addresses.
-    always: Vec<IpNet>,
-    /// What the kernel has, with its metric.
-    present: BTreeSet<(IpNet, u32)>,
+    wanted: Wanted,
+    /// What the kernel has, with its metric, and the value of `restored` when it was added.
+    present: BTreeMap<(IpNet, u32), u64>,
     /// `present` is what the process before has left, whose fast path serves until this one is ready.
     is_left: bool,
-    /// How often the link was restored, and at which count all of `present` was made: the kernel drops the routes of a
+    /// How often the link was restored, and the count that was last noticed: the kernel drops the routes of a
     /// link that is set down.
     restored: Arc<AtomicU64>,
     seen: u64,
@@ -125,15 +121,22 @@ impl BirdTable {
     /// No netlink socket.
     pub fn open(link: TunLink, table: u32, always: Vec<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
         let netlink = Netlink::open()?;
-        let present = BTreeSet::from_iter(link.left_routes(table)?);
+        let seen = restored.load(Ordering::Acquire);
+        let present: BTreeMap<_, _> = link
+            .left_routes(table)?
+            .into_iter()
+            .map(|route| (route, seen))
+            .collect();
+        let mut wanted = Wanted::new(always);
+        wanted.check_again(present.keys().map(|(net, _)| *net));
         Ok(Self {
             netlink,
             link,
             table,
-            always,
+            wanted,
             is_left: !present.is_empty(),
             present,
-            seen: restored.load(Ordering::Acquire),
+            seen,
             restored,
         })
     }
@@ -148,150 +151,51 @@ impl BirdTable {
         }
     }
 
-    /// Adds a route or removes it, and notes that it is so.
-    fn apply(&mut self, key: (IpNet, u32), add: bool) -> io::Result<()> {
-        let route = self.route(key);
-        if add {
-            self.present.remove(&key);
-            self.netlink.add_route(&route)?;
-            self.present.insert(key);
-        } else {
-            self.netlink.remove_route(&route)?;
+    /// Gives a network the route that it should have. It adds before it removes, so that a change of metric leaves no gap.
+    fn settle(&mut self, net: IpNet) -> io::Result<()> {
+        let wanted = self.wanted.metric(net).map(|metric| (net, metric));
+        let mut added = Ok(());
+        if let Some(key) = wanted.filter(|key| self.present.get(key) != Some(&self.seen)) {
+            added = self.netlink.add_route(&self.route(key));
+            self.present.extend(added.is_ok().then_some((key, self.seen)));
+        }
+        let present = self
+            .present
+            .range((net, 0)..=(net, u32::MAX))
+            .map(|(key, _)| *key);
+        for key in present.filter(|key| Some(*key) != wanted).collect::<Vec<_>>() {
+            self.netlink.remove_route(&self.route(key))?;
             self.present.remove(&key);
         }
-        Ok(())
+        added
     }
 }
 
 impl Announcer for BirdTable {
-    fn announce(&mut self, wanted: &Announcement) -> Result<Changed, AnnounceError> {
+    fn announce(&mut self, wanted: &Announcement, outside: OutsideChanges) -> Result<bool, AnnounceError> {
+        self.wanted.set(wanted, outside);
         self.is_left &= wanted.standing == Standing::Withdrawn;
         if self.is_left {
-            return Ok(Changed::default());
+            return Ok(true);
         }
         let restored = self.restored.load(Ordering::Acquire);
-        let wanted = routes(&self.always, wanted);
-        let (mut added, removed) = difference(&self.present, &wanted);
-        if restored != self.seen {
-            // Nobody knows which of them the kernel still has: all are made again, and what is not wanted is removed
-            // even so, for it may have been made just after the link came up.
-            self.seen = restored;
-            added = wanted.into_iter().collect();
+        if std::mem::replace(&mut self.seen, restored) != restored {
+            self.wanted.check_again(self.present.keys().map(|(net, _)| *net));
         }
-        let mut changed = Changed::default();
-        let mut failure: Option<(IpNet, io::Error)> = None;
-        let mut failed = 0;
-        // Additions first: a change of metric is never a gap.
-        for (key, add) in added
-            .into_iter()
-            .map(|key| (key, true))
-            .chain(removed.into_iter().map(|key| (key, false)))
-        {
-            match self.apply(key, add) {
-                Ok(()) if add => changed.added += 1,
-                Ok(()) => changed.removed += 1,
-                Err(error) => {
-                    failed += 1;
-                    failure.get_or_insert((key.0, error));
-                }
-            }
-        }
-        match failure {
-            None => Ok(changed),
+        let due = self.wanted.take_due().into_iter();
+        let failures: Vec<_> = due
+            .filter_map(|net| Some((net, self.settle(net).err()?)))
+            .collect();
+        self.wanted.check_again(failures.iter().map(|(net, _)| *net));
+        let (table, failed) = (self.table, failures.len());
+        match failures.into_iter().next() {
+            None => Ok(self.wanted.is_settled()),
             Some((to, source)) => Err(AnnounceError::Route {
                 to,
-                table: self.table,
+                table,
                 failed,
                 source,
             }),
         }
-    }
-}
-
-/// The routes that say so.
-fn routes(always: &[IpNet], wanted: &Announcement) -> BTreeSet<(IpNet, u32)> {
-    let metric = match wanted.standing {
-        Standing::Withdrawn => return BTreeSet::new(),
-        Standing::LastResort => METRIC_LAST_RESORT,
-        Standing::Ready => METRIC_READY,
-    };
-    let ready = wanted.standing == Standing::Ready;
-    let slices = wanted.slices.iter().filter(|_| ready);
-    let fallback = if ready {
-        METRIC_FALLBACK
-    } else {
-        METRIC_LAST_RESORT
-    };
-    let others = wanted
-        .outside
-        .iter()
-        .filter(|net| !(ready && wanted.slices.contains(net)));
-    always
-        .iter()
-        .chain(&wanted.wholes)
-        .chain(slices)
-        .map(|net| (net.trunc(), metric))
-        .chain(others.map(|net| (net.trunc(), fallback)))
-        .collect()
-}
-
-/// What is to be added and what to be removed.
-fn difference<T: Ord + Copy>(present: &BTreeSet<T>, wanted: &BTreeSet<T>) -> (Vec<T>, Vec<T>) {
-    (
-        wanted.difference(present).copied().collect(),
-        present.difference(wanted).copied().collect(),
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn net(text: &str) -> IpNet {
-        text.parse().expect("a prefix")
-    }
-
-    #[test]
-    fn each_standing_has_its_routes() {
-        let (address, pool) = (net("192.0.2.1/32"), net("100.64.0.0/16"));
-        let (ours, theirs) = (net("203.0.113.7/32"), net("198.51.100.0/28"));
-        let of = |standing| {
-            routes(
-                &[address],
-                &Announcement {
-                    standing,
-                    wholes: [pool].into(),
-                    slices: [net("100.64.1.0/24"), ours].into(),
-                    outside: [ours, theirs].into(),
-                },
-            )
-        };
-        assert!(of(Standing::Withdrawn).is_empty());
-        assert_eq!(
-            of(Standing::Ready),
-            [
-                (address, METRIC_READY),
-                (pool, METRIC_READY),
-                (net("100.64.1.0/24"), METRIC_READY),
-                (ours, METRIC_READY),
-                (theirs, METRIC_FALLBACK),
-            ]
-            .into()
-        );
-        // No slices without a quorum: whoever has one may own them by now.
-        assert_eq!(
-            of(Standing::LastResort),
-            [address, pool, ours, theirs]
-                .map(|net| (net, METRIC_LAST_RESORT))
-                .into()
-        );
-    }
-
-    #[test]
-    fn a_change_of_standing_is_a_change_of_metric() {
-        let (ready, last) = ([(1, METRIC_READY)].into(), [(1, METRIC_LAST_RESORT)].into());
-        let (added, removed) = difference(&ready, &last);
-        assert_eq!(added, [(1, METRIC_LAST_RESORT)]);
-        assert_eq!(removed, [(1, METRIC_READY)]);
     }
 }

@@ -106,7 +106,7 @@ pub fn addresses(config: &Config) -> Vec<IpNet> {
 /// What a ready node announces with no session: the addresses that LACs dial, then the whole pool.
 fn always(config: &Config) -> Vec<IpNet> {
     let mut always = addresses(config);
-    always.extend(config.networks());
+    always.extend(config.whole_networks());
     always
 }
 

@@ -25,10 +25,11 @@ pub mod parent;
 mod presence;
 pub mod slices;
 pub mod speaker;
+mod wanted;
 pub mod watch;
 
 pub use announcer::{Announcement, Announcer, Standing};
-pub use outside::Outside;
+pub use outside::{Outside, Rank};
 pub use parent::Leash;
 pub use presence::{Networks, Presence};
-pub use slices::{Origin, Slices};
+pub use slices::Slices;

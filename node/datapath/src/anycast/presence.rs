@@ -7,9 +7,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use holdfast_protocol::Group;
 use ipnet::IpNet;
 
-use super::announcer::{Announcement, Announcer, BirdTable, Standing};
+use super::announcer::{Announcement, Announcer, BirdTable, OutsideChanges, Standing};
 use super::bird;
 use super::heartbeat::Heartbeat;
 use super::parent::Leash;
@@ -43,13 +44,18 @@ pub struct Networks {
     pub wholes: BTreeSet<IpNet>,
     /// See [`Announcement::slices`].
     pub slices: BTreeSet<IpNet>,
-    /// See [`Announcement::outside`].
-    pub outside: BTreeSet<IpNet>,
+    /// See [`Announcement::owned`].
+    pub owned: BTreeSet<Group>,
+    /// What has changed outside the pools and blocks.
+    pub outside: OutsideChanges,
 }
 
 #[derive(Debug, Default)]
 struct Wish {
     announcement: Announcement,
+    outside: OutsideChanges,
+    /// Nothing is announced before the first [`Presence::set_networks`], because the kernel lacks the subscribers' routes.
+    awaits_networks: bool,
     /// When the standing was last confirmed, since boot.
     confirmed: Duration,
     /// See [`Presence::hold_withdrawn`].
@@ -90,7 +96,7 @@ impl Presence {
         addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
         let announcer = BirdTable::open(link.clone(), anycast.table, addresses, restored.clone())?;
         let wishes = Arc::new(WishBox::default());
-        wishes.wish().announcement.wholes = config.networks().into_iter().collect();
+        wishes.wish().awaits_networks = true;
         let at_desk = wishes.clone();
         let thread = std::thread::Builder::new()
             .name("announcer".into())
@@ -128,20 +134,23 @@ impl Presence {
         self.wishes.changed.notify_all();
     }
 
-    /// What the table says of the networks: `Forwarding::announced` in `holdfast_runtime::table`.
+    /// What the table says of the networks: see `holdfast_runtime::table::reach`.
     pub fn set_networks(&self, networks: Networks) {
         let mut wish = self.wishes.wish();
         let announcement = Announcement {
             standing: wish.announcement.standing,
             wholes: networks.wholes,
             slices: networks.slices,
-            outside: networks.outside,
+            owned: networks.owned,
         };
-        if wish.announcement != announcement {
-            wish.announcement = announcement;
-            wish.revision += 1;
-            self.wishes.changed.notify_all();
+        wish.announcement = announcement;
+        match wish.outside.is_empty() {
+            true => wish.outside = networks.outside,
+            false => wish.outside.extend(networks.outside),
         }
+        wish.awaits_networks = false;
+        wish.revision += 1;
+        self.wishes.changed.notify_all();
     }
 
     /// Counts up whenever the link was set up again, which takes its routes away.
@@ -200,15 +209,16 @@ fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) 
             restored_at = clock::since_boot();
         }
         let mut announcement = wish.announcement.clone();
-        if wish.is_held || wish.confirmed < restored_at {
+        if wish.is_held || wish.awaits_networks || wish.confirmed < restored_at {
             announcement.standing = Standing::Withdrawn;
         }
-        let revision = wish.revision;
+        let (revision, outside) = (wish.revision, std::mem::take(&mut wish.outside));
         drop(wish);
-        let outcome = announcer.announce(&announcement);
+        let outcome = announcer.announce(&announcement, outside);
         wish = wishes.wish();
         match &outcome {
-            Ok(_) => {
+            Ok(false) => continue,
+            Ok(true) => {
                 wish.done = revision;
                 wishes.changed.notify_all();
             }
@@ -229,7 +239,7 @@ fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) 
 
 #[cfg(test)]
 mod tests {
-    use super::super::announcer::{AnnounceError, Changed};
+    use super::super::announcer::AnnounceError;
     use super::*;
 
     /// Notes what it was asked for last, and fails as often as it is told to.
@@ -240,7 +250,7 @@ mod tests {
     }
 
     impl Announcer for Notes {
-        fn announce(&mut self, wanted: &Announcement) -> Result<Changed, AnnounceError> {
+        fn announce(&mut self, wanted: &Announcement, _: OutsideChanges) -> Result<bool, AnnounceError> {
             let fails = |left: u64| left.checked_sub(1);
             if self
                 .failures
@@ -255,7 +265,7 @@ mod tests {
                 });
             }
             *self.last.lock().expect("no panic") = Some(wanted.clone());
-            Ok(Changed::default())
+            Ok(true)
         }
     }
 

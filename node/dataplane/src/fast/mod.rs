@@ -36,11 +36,26 @@ mod lists;
 mod tests;
 mod way;
 
-/// Sessions that the fast path takes; others go the slow way.
-pub const SESSIONS_MAX: usize = 131_072;
+/// How many sessions the fast path holds. Further sessions use the slow path until there is room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Capacity(u32);
 
-/// Pairs of slots. Twice as many, since all may change before the first pair is free again.
-pub const PAIRS_MAX: u32 = 262_144;
+impl Capacity {
+    /// For this many sessions.
+    pub const fn new(sessions: u32) -> Self {
+        Self(sessions)
+    }
+
+    /// The number of sessions.
+    pub const fn sessions(self) -> usize {
+        self.0 as usize
+    }
+
+    /// The pairs of slots. A session that changes needs a second pair for a moment. Their counters fill whole cache lines.
+    pub const fn pairs(self) -> u32 {
+        (self.0 + self.0 / 4).next_multiple_of(8)
+    }
+}
 
 /// Stands for a session that goes the slow way: no shorter prefix is to be found in place of what is his.
 pub const SLOW: u32 = u32::MAX;
@@ -72,7 +87,8 @@ pub enum Change {
 
 #[derive(Debug)]
 struct Taken {
-    ways: Ways,
+    /// Boxed, because up to half of a hash map is empty.
+    ways: Box<Ways>,
     shared: Arc<SessionShared>,
 }
 
@@ -92,6 +108,10 @@ pub struct Plan {
     circuits: Circuits,
     /// Who goes the slow way for now, though he need not.
     left_out: Vec<SessionIds>,
+    capacity: Capacity,
+    /// Sessions that found no free slots.
+    waiting: BTreeSet<SessionIds>,
+    overflows: u64,
     unused: Vec<u32>,
     next: u32,
     changes: Vec<Change>,
@@ -107,7 +127,7 @@ struct Names {
 
 impl Plan {
     /// Of a node that listens at `listen`.
-    pub fn new(listen: &[SocketAddr]) -> Self {
+    pub fn new(listen: &[SocketAddr], capacity: Capacity) -> Self {
         Self {
             table: ForwardingTable::new(listen),
             port: listen.first().map_or(0, SocketAddr::port),
@@ -118,6 +138,9 @@ impl Plan {
             lists: Lists::default(),
             circuits: Circuits::default(),
             left_out: Vec::new(),
+            capacity,
+            waiting: BTreeSet::new(),
+            overflows: 0,
             unused: Vec::new(),
             next: 0,
             changes: Vec::new(),
@@ -147,6 +170,21 @@ impl Plan {
     /// A pair of slots may be used again.
     pub fn free(&mut self, pair: u32) {
         self.unused.push(pair);
+    }
+
+    /// How often a session has found no free slots.
+    pub fn overflows(&self) -> u64 {
+        self.overflows
+    }
+
+    /// Takes up to `most` of the sessions that wait for slots.
+    pub fn take_waiting(&mut self, most: usize) -> Vec<Change> {
+        let mut names = Names {
+            sessions: self.waiting.iter().take(most).copied().collect(),
+            ..Names::default()
+        };
+        self.note_names(&mut names);
+        self.follow(names)
     }
 
     /// A list may be used again.
@@ -281,17 +319,21 @@ impl Plan {
         });
         let known = self.taken.get(&key);
         if let (Some((ways, shared)), Some(known)) = (&wanted, known)
-            && ways.at(known.ways.pair()) == known.ways
+            && ways.at(known.ways.pair()) == *known.ways
             && Arc::ptr_eq(shared, &known.shared)
         {
             return None;
         }
         let before = self.taken.remove(&key);
         let pair = wanted.as_ref().and_then(|_| self.draw());
+        match wanted.is_some() && pair.is_none() {
+            true => self.overflows += u64::from(self.waiting.insert(ids)),
+            false => _ = self.waiting.remove(&ids),
+        }
         match wanted.zip(pair) {
             Some(((ways, shared), pair)) => {
-                let ways = ways.at(pair);
-                self.changes.push(Change::Write(Box::new(ways), shared.clone()));
+                let ways = Box::new(ways.at(pair));
+                self.changes.push(Change::Write(ways.clone(), shared.clone()));
                 self.changes.push(Change::Ids(key.to_be_bytes(), Some(pair * 2)));
                 if let Some(circuit) = self.table.circuits().get(ids) {
                     self.circuits.name(circuit, &ways, &mut self.changes);
@@ -305,11 +347,11 @@ impl Plan {
     }
 
     fn draw(&mut self) -> Option<u32> {
-        if self.taken.len() >= SESSIONS_MAX {
+        if self.taken.len() >= self.capacity.sessions() {
             return None;
         }
         self.unused.pop().or_else(|| {
-            let is_there = self.next < PAIRS_MAX;
+            let is_there = self.next < self.capacity.pairs();
             self.next += u32::from(is_there);
             is_there.then(|| self.next - 1)
         })

@@ -116,7 +116,31 @@ fn update() -> impl Strategy<Value = TableUpdate> {
 }
 
 fn plan() -> Plan {
-    Plan::new(&["0.0.0.0:1701".parse().expect("an address")])
+    Plan::new(
+        &["0.0.0.0:1701".parse().expect("an address")],
+        Capacity::new(1_000),
+    )
+}
+
+#[test]
+fn a_session_that_found_no_room_is_counted_and_gets_the_next_free_place() {
+    let mut plan = Plan {
+        capacity: Capacity::new(2),
+        ..plan()
+    };
+    plan.apply(TableUpdate::Tunnel(tunnel(4)));
+    for id in 1..=4 {
+        plan.apply(TableUpdate::Session(session(4, id.into(), [10, 0, 0, id])));
+    }
+    assert!(plan.take_waiting(10).is_empty());
+    assert_eq!((plan.taken(), plan.overflows()), (2, 2));
+    for id in [3, 1] {
+        plan.apply(TableUpdate::RemoveSession(tunnel_id(4), session_id(id)));
+    }
+    let is_last =
+        |change: &Change| matches!(change, Change::Address(address, Some(_)) if address.octets()[3] == 4);
+    assert!(plan.take_waiting(10).iter().any(is_last));
+    assert_eq!((plan.taken(), plan.overflows(), plan.waiting.len()), (2, 2, 0));
 }
 
 /// Those that sessions fight for.

@@ -87,6 +87,15 @@ impl Line {
             && self.idle >= self.judge.period_s().into()
     }
 
+    /// Takes the place of [`Self::visit`] if there is nothing to judge or to send, and returns whether it did. It needs no look at the session.
+    pub fn skip_visit(&mut self, plan: Plan) -> bool {
+        let is_idle = plan.interval_s == 0 && self.probes.iter().all(|probe| probe.outcome == Outcome::None);
+        if is_idle {
+            (self.idle, self.passed) = (self.idle.saturating_add(1), 0);
+        }
+        is_idle
+    }
+
     /// Records the probe that [`Self::visit`] has asked for, and returns its Identifier.
     pub fn send(&mut self, now: Duration) -> u8 {
         (self.idle, self.next_id) = (0, self.next_id.wrapping_add(1));

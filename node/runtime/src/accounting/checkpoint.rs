@@ -1,7 +1,7 @@
 //! Persists traffic counters, so that they survive the process.
 //!
-//! The packet threads count in memory. The totals are written to a file every ten seconds, and whenever they are
-//! queried. Only written totals are shown, so a reported value never decreases after the process is killed. A kill
+//! The packet threads count in memory. The totals are written to a file every few seconds, and for a query if that
+//! is quick. Only written totals are shown, so a reported value never decreases after the process is killed. A kill
 //! loses the packets counted since the last write, unless a keeper process holds the counters.
 //!
 //! The traffic that other members have reported is written too, and is shown only afterwards. Members repeat their
@@ -16,15 +16,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
+use compact_str::CompactString;
 use holdfast_cluster::Table;
-use holdfast_cluster::records::{AccountingKind, SessionRow};
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_cluster::records::AccountingKind;
+use holdfast_cluster::table::Owed;
+use holdfast_protocol::SessionIds;
+use tokio::task::spawn_blocking;
 
+use crate::dataplane::SessionTotals;
 use crate::io::clock;
 use crate::metrics::Counter;
 use crate::peers::Frame;
 use crate::table::Common;
-use crate::traffic::figures::{self, FILE, Figures, KEPT_FILE};
+use crate::traffic::figures::{self, FILE, Figures, KEPT_FILE, Sums};
 use crate::traffic::{Reports, Totals, reports};
 
 /// How often the totals are written.
@@ -32,6 +36,15 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often in a cluster, where the other members are told, too.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// With many sessions, the interval is at least this long for each of them. That bounds the CPU time.
+const INTERVAL_PER_SESSION: Duration = Duration::from_micros(25);
+
+/// The pause after each frame of a report, so that Raft's messages never queue behind megabytes of counters.
+const FRAME_PAUSE: Duration = Duration::from_micros(500);
+
+/// See [`Checkpoint::update`].
+const UPDATE_SESSIONS_MAX: usize = 131_072;
 
 /// Writings after which a process that has just begun knows what the other members say: they tell one that they hear of again at their own
 /// next writing.
@@ -52,7 +65,13 @@ const RATE_OVER_LEAST: Duration = Duration::from_secs(4);
 #[derive(Debug, Default)]
 struct Reading {
     at: Duration,
-    totals: HashMap<String, Totals>,
+    sums: Arc<Sums>,
+}
+
+impl Reading {
+    fn of(&self, id: &str) -> Totals {
+        self.sums.get(id).unwrap_or_default().shown
+    }
 }
 
 /// The totals as last written, and those that earlier processes left.
@@ -60,18 +79,18 @@ struct Reading {
 pub struct Checkpoint {
     common: Common,
     /// Held from reading the counters to replacing the file, so that no older figures replace newer ones.
-    writing: Mutex<()>,
+    writing: Arc<tokio::sync::Mutex<()>>,
     /// How often this process has written them.
     written: AtomicU32,
     /// When [`Self::refresh`] was last due.
     refreshed: Mutex<Duration>,
-    inherited: Mutex<HashMap<String, Totals>>,
+    inherited: HashMap<String, Totals>,
     /// By accounting id, with what other members have reported.
     shown: Mutex<Reading>,
     /// An earlier one, by which rates are told.
     earlier: Mutex<Reading>,
     /// By accounting id, as last reported to the other members.
-    reported: Mutex<HashMap<String, Totals>>,
+    reported: Mutex<Arc<Sums>>,
 }
 
 impl Checkpoint {
@@ -96,10 +115,10 @@ impl Checkpoint {
         }
         Self {
             common,
-            writing: Mutex::default(),
+            writing: Arc::default(),
             written: AtomicU32::new(0),
             refreshed: Mutex::default(),
-            inherited: Mutex::new(inherited),
+            inherited,
             shown: Mutex::default(),
             earlier: Mutex::default(),
             reported: Mutex::default(),
@@ -108,15 +127,14 @@ impl Checkpoint {
 
     /// A session's totals as last written, by its accounting id.
     pub fn totals(&self, id: &str) -> Totals {
-        lock(&self.shown).totals.get(id).copied().unwrap_or_default()
+        lock(&self.shown).of(id)
     }
 
     /// What a session moves now, from the subscriber and to him, in bit/s: the mean of the last 4 to 20 seconds. `None` while there are none.
     pub fn rate(&self, id: &str) -> Option<[u64; 2]> {
         let (now, earlier) = (lock(&self.shown), lock(&self.earlier));
         let time = now.at.checked_sub(earlier.at).filter(|_| !earlier.at.is_zero())?;
-        let [last, first] =
-            [&now, &earlier].map(|reading| reading.totals.get(id).copied().unwrap_or_default());
+        let [last, first] = [&now, &earlier].map(|reading| reading.of(id));
         let rate = |last: u64, first: u64| {
             let bits = last.saturating_sub(first).saturating_mul(8_000);
             bits / (time.as_millis() as u64).max(1)
@@ -148,33 +166,34 @@ impl Checkpoint {
         }
     }
 
+    /// Writes the totals for an operator's command, unless the command would have to wait for about a second.
+    pub async fn update(self: &Arc<Self>) {
+        if self.common.directory.sessions() <= UPDATE_SESSIONS_MAX {
+            self.write().await;
+        }
+    }
+
     /// Writes the totals of all sessions now.
     pub async fn write(self: &Arc<Self>) {
-        let Some((sessions, applied)) = self.common.table.ask(accountable).await else {
+        let (writing, checkpoint) = (self.writing.clone().lock_owned().await, self.clone());
+        let Ok(live) = spawn_blocking(move || checkpoint.count_live()).await else {
+            return;
+        };
+        // Second, so that a session that ends meanwhile is in one of the two.
+        let Some((stops, applied)) = self.common.table.ask(open_stops).await else {
             return;
         };
         let checkpoint = self.clone();
-        let written = tokio::task::spawn_blocking(move || {
-            let _writing = lock(&checkpoint.writing);
-            let counted = sessions.iter().map(|(tunnel, session, row)| {
-                let name = row.acct_session_id.as_str();
-                (name, checkpoint.counted((*tunnel, *session), name))
+        let written = spawn_blocking(move || {
+            let _writing = writing;
+            let ended = stops.iter().filter_map(|owed| {
+                let name = owed.session.acct_session_id.as_str();
+                Some((
+                    name.into(),
+                    checkpoint.counted((owed.tunnel, owed.session.id()?), name),
+                ))
             });
-            let members = checkpoint.common.members.as_ref();
-            let others = members.map_or_else(Reports::default, |members| members.reports().copy());
-            let figures = Figures::new(&lock(&checkpoint.inherited), &others, counted);
-            let folder = checkpoint.common.config.load().node.data_dir.clone();
-            if members.is_some() {
-                replace(&folder.join(OTHERS_FILE), &figures.others)?;
-            }
-            replace(&folder.join(FILE), &figures.text)?;
-            let is_wanted = |name: &str| figures.own.contains_key(name);
-            checkpoint.common.directory.forget_departed(applied, is_wanted);
-            // The others first: who takes a session over is to say no less than we have.
-            checkpoint.report(figures.own);
-            checkpoint.show(figures.shown);
-            checkpoint.written.fetch_add(1, Relaxed);
-            Ok::<(), io::Error>(())
+            checkpoint.store(live.into_iter().chain(ended.collect::<Vec<_>>()), applied)
         });
         if let Ok(Err(error)) = written.await {
             tracing::warn!(
@@ -184,9 +203,42 @@ impl Checkpoint {
         }
     }
 
-    fn show(&self, totals: HashMap<String, Totals>) {
+    fn count_live(&self) -> Vec<(CompactString, Totals)> {
+        let mut live = Vec::with_capacity(self.common.directory.entries());
+        self.common.directory.for_each_session(|_, facts| {
+            live.push((
+                facts.row.acct_session_id.as_str().into(),
+                totals(&facts.shared.totals()),
+            ));
+        });
+        live
+    }
+
+    fn store(&self, counted: impl Iterator<Item = (CompactString, Totals)>, applied: u64) -> io::Result<()> {
+        let folder = self.common.config.load().node.data_dir.clone();
+        let Figures { text, others, sums } = match &self.common.members {
+            Some(members) => Figures::new(&self.inherited, members.reports(), counted),
+            None => Figures::new(&self.inherited, &Reports::default(), counted),
+        };
+        if self.common.members.is_some() {
+            replace(&folder.join(OTHERS_FILE), &others)?;
+        }
+        replace(&folder.join(FILE), &text)?;
+        drop((text, others));
+        let sums = Arc::new(sums);
+        self.common
+            .directory
+            .forget_departed(applied, |name| sums.get(name).is_some());
+        // The others first: who takes a session over is to say no less than we have.
+        self.report(&sums);
+        self.show(sums);
+        self.written.fetch_add(1, Relaxed);
+        Ok(())
+    }
+
+    fn show(&self, sums: Arc<Sums>) {
         let at = clock::since_boot();
-        let before = std::mem::replace(&mut *lock(&self.shown), Reading { at, totals });
+        let before = std::mem::replace(&mut *lock(&self.shown), Reading { at, sums });
         let mut earlier = lock(&self.earlier);
         // Whoever asks has the totals written at once, and a rate over a moment says nothing.
         if at >= earlier.at + RATE_OVER && at >= before.at + RATE_OVER_LEAST {
@@ -195,50 +247,40 @@ impl Checkpoint {
     }
 
     /// Tells the other members what has changed since they were last told.
-    fn report(&self, totals: HashMap<String, Totals>) {
+    fn report(&self, sums: &Arc<Sums>) {
         let Some(members) = &self.common.members else {
             return;
         };
-        let unknown = members.reports().retain(|id| totals.contains_key(id));
+        let unknown = members.reports().retain(|id| sums.get(id).is_some());
         self.common.metrics.add(Counter::ReportsUnknown, unknown);
         let mut reported = lock(&self.reported);
         if members.has_newcomer() {
-            reported.clear();
+            *reported = Arc::default();
         }
-        let changed = totals
-            .iter()
-            .filter(|(id, totals)| reported.get(*id).copied().unwrap_or_default() != **totals);
-        let changed = changed.map(|(id, totals)| (id.as_str(), *totals));
+        let changed = sums.changed_since(&reported);
         let closed_before = self.common.table.published().accounting.closed_before();
         let mut frames = reports::encode_closing(clock::unix(), changed, closed_before);
         frames.push(reports::encode_ways(clock::unix(), self.common.directory.ways()));
         let mut all_sent = true;
-        for node in members.peers().connected() {
-            for frame in &frames {
+        for frame in &frames {
+            std::thread::sleep(FRAME_PAUSE);
+            for node in members.peers().connected() {
                 all_sent &= members.peers().send(node, Frame::Counters(frame.clone()));
             }
         }
         // What does not fit is made up for by the next: totals, not differences.
-        *reported = if all_sent { totals } else { HashMap::new() };
+        *reported = if all_sent { sums.clone() } else { Arc::default() };
     }
 
     /// What this process has counted.
     fn counted(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
-        let Some(counted) = self.common.directory.counted(ids, acct_session_id) else {
-            return Totals::default();
-        };
-        Totals {
-            rx_packets: counted.received_packets,
-            rx_octets: counted.received_octets,
-            tx_packets: counted.sent_packets,
-            tx_octets: counted.sent_octets,
-            drops: counted.drops.iter().sum(),
-        }
+        let counted = self.common.directory.counted(ids, acct_session_id);
+        counted.as_ref().map(totals).unwrap_or_default()
     }
 
     /// What all processes of this node have counted of a session up to now.
     pub fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
-        let inherited = lock(&self.inherited).get(acct_session_id).copied();
+        let inherited = self.inherited.get(acct_session_id).copied();
         inherited
             .unwrap_or_default()
             .plus(self.counted(ids, acct_session_id))
@@ -263,7 +305,8 @@ impl Checkpoint {
         };
         loop {
             self.write().await;
-            tokio::time::sleep(interval).await;
+            tokio::time::sleep(interval.max(INTERVAL_PER_SESSION * self.common.directory.sessions() as u32))
+                .await;
         }
     }
 }
@@ -297,22 +340,22 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The sessions of the table, those that are gone and whose Stops lack their traffic, and how far the log is applied.
-fn accountable(table: &Table) -> (Vec<(TunnelId, SessionId, Arc<SessionRow>)>, u64) {
-    let live = table.tunnels().flat_map(|(tunnel, entry)| {
-        let sessions = entry.sessions();
-        sessions.map(move |(session, row)| (tunnel, session, row.clone()))
-    });
-    let open_stops = table
+fn totals(counted: &SessionTotals) -> Totals {
+    Totals {
+        rx_packets: counted.received_packets,
+        rx_octets: counted.received_octets,
+        tx_packets: counted.sent_packets,
+        tx_octets: counted.sent_octets,
+        drops: counted.drops.iter().sum(),
+    }
+}
+
+/// The Stops that lack their traffic, and how far the log is applied.
+fn open_stops(table: &Table) -> (Vec<Arc<Owed>>, u64) {
+    let open = table
         .outbox()
         .filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none());
-    let gone = open_stops.filter_map(|owed| {
-        let session = owed.session.id()?;
-        let live = table.session(owed.tunnel, session);
-        let is_live = live.is_some_and(|row| row.acct_session_id == owed.session.acct_session_id);
-        (!is_live).then(|| (owed.tunnel, session, owed.session.clone()))
-    });
-    (live.chain(gone).collect(), table.applied())
+    (open.cloned().collect(), table.applied())
 }
 
 fn replace(path: &Path, text: &str) -> io::Result<()> {

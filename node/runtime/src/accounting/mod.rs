@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::{Acknowledge, Command as TableCommand, FinalTraffic, Finalize};
-use holdfast_cluster::limits::{OUTBOX_MAX, TRAFFIC_FINAL_FROM};
+use holdfast_cluster::limits::{TRAFFIC_FINAL_FROM, outbox_max};
 use holdfast_cluster::records::{AccountingKind, Traffic};
 use holdfast_cluster::table::Owed;
 use holdfast_cluster::{Epoch, Table};
@@ -100,9 +100,6 @@ struct DeliveryTask {
 
 /// Delivers accounting until the node ends.
 pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn Courier>) {
-    common
-        .metrics
-        .set_limit(Limit::AccountingOutbox, OUTBOX_MAX as u64);
     let mut task = DeliveryTask {
         common: common.clone(),
         checkpoint,
@@ -264,7 +261,7 @@ impl DeliveryTask {
             throttled!(
                 error,
                 dropped = new,
-                bound = OUTBOX_MAX,
+                bound = outbox_max(self.common.table.published().version()),
                 "accounting records are lost: the queue is full because no server has acknowledged them; \
                  the subscriber lines with the most pending records lose their oldest records first"
             );

@@ -112,7 +112,8 @@ impl Agreement {
         }
         // Each only where it is set, so that a node of a version without these keys agrees.
         if config.login != LoginConfig::default() {
-            subscribers.add(&format!("{:?}", config.login));
+            // A release without `fixed_blocks` agrees as long as that key is not set.
+            subscribers.add(&format!("{:?}", config.login).replace(", fixed_blocks: [] }", " }"));
         }
         for lac in config
             .lacs

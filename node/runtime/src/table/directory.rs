@@ -17,7 +17,9 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use crate::aaa::coa::identify::{self, Name};
 use crate::dataplane::ipsec::Mode;
 use crate::dataplane::path::UNLIMITED;
+use crate::dataplane::routes::Assigned;
 use crate::dataplane::{SessionShared, SessionTotals, TunnelShared};
+use crate::io::PppRoute;
 use crate::lns::endpoint::Endpoint;
 use crate::lns::kind::{Leg, SessionKind};
 use crate::lns::repeats::{Known, PeerKey, Repeat};
@@ -33,6 +35,9 @@ use crate::table::names::Names;
 use crate::table::passes::Passes;
 use crate::table::tunnel_ids::TunnelIds;
 use crate::table::users::Users;
+
+/// The sessions are split over this many locks, so that neither a search nor the map's growth holds up the table's thread for long.
+const LOCKS: usize = 256;
 
 /// What the actors and the operator need to know of a tunnel without asking the table.
 #[derive(Clone, Debug)]
@@ -116,10 +121,11 @@ impl SessionFacts {
 #[derive(Debug)]
 pub struct Directory {
     peers: DashMap<PeerKey, Known>,
-    tunnels: DashMap<TunnelId, TunnelFacts>,
+    tunnels: DashMap<TunnelId, TunnelFacts, Assigned>,
     ids: TunnelIds,
     ipsec: Mutex<BTreeSet<(Mode, TunnelId)>>,
-    sessions: DashMap<SessionIds, SessionFacts>,
+    /// Boxed, because up to half of a hash map is empty.
+    sessions: DashMap<SessionIds, Box<SessionFacts>, Assigned>,
     addresses: DashMap<Ipv4Addr, SessionIds>,
     reserved: DashMap<SessionIds, Ipv4Addr>,
     users: Users,
@@ -207,10 +213,10 @@ impl Directory {
     pub fn new(shards: usize) -> Self {
         Self {
             peers: DashMap::new(),
-            tunnels: DashMap::new(),
+            tunnels: DashMap::default(),
             ids: TunnelIds::default(),
             ipsec: Mutex::default(),
-            sessions: DashMap::new(),
+            sessions: DashMap::with_hasher_and_shard_amount(Assigned::default(), LOCKS),
             addresses: DashMap::new(),
             reserved: DashMap::new(),
             users: Users::default(),
@@ -231,7 +237,7 @@ impl Directory {
         }
     }
 
-    /// Networks of open sessions that lie in no pool.
+    /// Networks of open sessions that lie in no pool and no block.
     pub fn outside(&self) -> usize {
         self.outside.load(Relaxed)
     }
@@ -243,6 +249,11 @@ impl Directory {
     /// Sessions in the table. One that is passed on counts once: not the call that carries it.
     pub fn sessions(&self) -> usize {
         self.session_count.load(Relaxed)
+    }
+
+    /// The same with both legs of each switched session.
+    pub fn entries(&self) -> usize {
+        self.sessions.len()
     }
 
     /// Tunnels in the table that are not tombstones.
@@ -325,9 +336,36 @@ impl Directory {
         self.tunnels.get(&tunnel).map(|facts| facts.clone())
     }
 
+    /// Where the PPP frames of a session go.
+    pub fn route(&self, (tunnel, session): SessionIds) -> Option<PppRoute> {
+        let (local, peer) = self.tunnels.view(&tunnel, |_, lac| (lac.local, lac.peer))?;
+        let call = self.sessions.get(&(tunnel, session))?;
+        Some(PppRoute {
+            tunnel,
+            session,
+            local,
+            peer,
+            encapsulation: call.encapsulation,
+            sequencing: call.row.sequencing_required,
+            shared: call.shared.clone(),
+        })
+    }
+
+    /// Whether an established L2TPv2 tunnel is known as this row has it. Most changes concern only sequence numbers and messages.
+    pub(super) fn is_unchanged(&self, tunnel: TunnelId, row: &TunnelRow) -> bool {
+        let local = row.local.as_ref().and_then(|address| address.to_std());
+        let known = self.tunnels.get(&tunnel).zip(rows::peer(row));
+        row.state() == TunnelState::Established
+            && known.is_some_and(|(facts, peer)| {
+                !facts.is_v3 && facts.is_of((peer, row.peer_tunnel_id), local, row.state())
+            })
+    }
+
     /// What is known of a session.
     pub fn session(&self, tunnel: TunnelId, session: SessionId) -> Option<SessionFacts> {
-        self.sessions.get(&(tunnel, session)).map(|facts| facts.clone())
+        self.sessions
+            .get(&(tunnel, session))
+            .map(|facts| SessionFacts::clone(&facts))
     }
 
     /// A tunnel that we have opened, or are opening, to this endpoint, which has fewer than `most` calls.
@@ -680,7 +718,7 @@ impl Directory {
     /// The open sessions of a user, the newest first.
     pub fn of_user(&self, user: &[u8]) -> impl Iterator<Item = (SessionIds, SessionFacts)> {
         let facts = self.users.known(user).into_iter();
-        let facts = facts.filter_map(|ids| Some((ids, self.sessions.get(&ids)?.clone())));
+        let facts = facts.filter_map(|ids| Some((ids, self.session(ids.0, ids.1)?)));
         facts.filter(|(_, facts)| names::eq_folded(facts.user(), user))
     }
 
@@ -770,6 +808,12 @@ impl Directory {
         }
     }
 
+    /// Replaces a session's row by an equal one, so that only one copy stays in memory. Returns whether it was equal.
+    pub(super) fn share_row(&self, session: SessionIds, row: &Arc<SessionRow>) -> bool {
+        let facts = self.sessions.get_mut(&session).filter(|facts| facts.row == *row);
+        facts.map(|mut facts| facts.row = row.clone()).is_some()
+    }
+
     /// A session's row as applied; gives what was known before.
     pub(super) fn put_session(&self, session: SessionIds, facts: SessionFacts) -> Option<SessionFacts> {
         if let Some(address) = facts.address {
@@ -785,7 +829,7 @@ impl Directory {
             self.users.add(facts.user(), session, !was_open);
         }
         let (names, row) = (identify::names(&facts.row), facts.row.clone());
-        let before = self.sessions.insert(session, facts);
+        let before = self.sessions.insert(session, Box::new(facts));
         let names_before = before.as_ref().map(|before| identify::names(&before.row));
         self.names
             .replace(session, &names_before.unwrap_or_default(), &names);
@@ -793,7 +837,7 @@ impl Directory {
             Some(before) => self.forget_user(before.user(), None),
             None => self.session_count_changed(session.0, &row, true),
         }
-        before
+        before.map(|facts| *facts)
     }
 
     fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
@@ -826,7 +870,7 @@ impl Directory {
         self.names.replace(session, &identify::names(&before.row), &[]);
         self.forget_user(before.user(), Some(session));
         self.forget_address(session, before.address);
-        Some(before)
+        Some(*before)
     }
 
     /// What a session that is gone, by this log entry, has sent and received here is kept for a while.

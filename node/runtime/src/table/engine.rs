@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::commands::extended_command::Kind;
+use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
@@ -26,12 +27,11 @@ use super::forwarding::Forwarding;
 use super::handle::{Query, ReplyTo, Request, TableEnd};
 use super::over::{Event, Over};
 use super::published::Published;
-use crate::anycast::Networks;
 use crate::lns::kind::SessionKind;
 use crate::lns::reason;
 use crate::members::ClusterView;
 use crate::messages::{Image, ShardInput, ShardSender, TunnelOrder};
-use crate::metrics::{Counter, Metrics};
+use crate::metrics::{Counter, Limit, Metrics};
 
 /// The replica of the session table, and everything that is derived from it.
 pub struct TableEngine {
@@ -197,11 +197,10 @@ impl TableEngine {
         std::mem::take(&mut self.decided_assigns)
     }
 
-    /// Updates the kernel's routes. Returns the networks that this node must announce, if they have changed.
-    pub fn update_routes(&mut self) -> Option<Networks> {
-        let (published, anyway) = (&self.published, std::mem::take(&mut self.groups_changed));
-        let owned = |group| published.owner(group) == published.me;
-        self.forwarding.tell_kernel(anyway, owned)
+    /// Has the kernel's routes and the announcements updated.
+    pub fn update_routes(&mut self) {
+        let owned = std::mem::take(&mut self.groups_changed).then(|| self.published.own_groups().collect());
+        self.forwarding.update_routes(owned);
     }
 
     /// Answers the oldest deferred request if it is due: the earlier proposals are decided, or cannot get further
@@ -464,6 +463,9 @@ impl TableEngine {
         };
         if !verdict.is_accepted() {
             self.metrics.count(Counter::ProposalsRefused);
+            if self.replica.table().session_count() >= SESSIONS_MAX {
+                self.metrics.hit(Limit::TableEntries);
+            }
         }
         let refusal = match verdict {
             Verdict::Accepted { .. } => None,

@@ -24,7 +24,6 @@ use super::packet_path::PacketPath;
 use super::reach::{self, PoolNetworks, Reach};
 use crate::aaa::prefixes::{Pair, of_row};
 use crate::aaa::{Filters, Pools, Prefixes};
-use crate::anycast::Networks;
 use crate::config::Config;
 use crate::dataplane::ipsec::{Interface, Mode};
 use crate::dataplane::ledger::Ledger;
@@ -144,15 +143,14 @@ impl Forwarding {
         }
     }
 
-    /// Routes to the TUN what is to be routed there, and gives what the owner of the groups for which `owned` holds is to
-    /// announce, if anything has changed since, or `anyway`.
-    pub fn tell_kernel(&mut self, anyway: bool, owned: impl Fn(Group) -> bool) -> Option<Networks> {
-        self.reach.tell(&self.directory, anyway, owned)
+    /// Has the routes and announcements updated. `owned` are this node's groups, if they have changed.
+    pub fn update_routes(&mut self, owned: Option<BTreeSet<Group>>) {
+        self.reach.flush(owned);
     }
 
     /// Goes over to other pools.
     pub fn set_pools(&mut self, pools: PoolNetworks) {
-        self.reach.set_pools(pools, &self.directory);
+        self.reach.set_pools(pools);
     }
 
     /// Goes over to other filters, for the sessions that are there too.
@@ -189,7 +187,13 @@ impl Forwarding {
         for (id, tunnel) in table.tunnels() {
             self.put_tunnel(id, tunnel.row());
             for (session, row) in tunnel.sessions() {
-                self.put_session(id, session, row);
+                // A snapshot leaves most sessions as they were.
+                match SessionKind::of(row) {
+                    SessionKind::Terminated if self.directory.share_row((id, session), row) => {
+                        self.reach.set_row((id, session), Some(row));
+                    }
+                    _ => self.put_session(id, session, row),
+                }
             }
         }
     }
@@ -224,6 +228,7 @@ impl Forwarding {
     pub fn apply(&mut self, now: Duration, effect: &Effect, applied: u64) {
         (self.now, self.applied) = (now, applied);
         match effect {
+            Effect::TunnelChanged { tunnel, row } if self.directory.is_unchanged(*tunnel, row) => {}
             Effect::TunnelChanged { tunnel, row } => self.put_tunnel(*tunnel, row),
             Effect::TunnelRemoved { tunnel, free_from_ms } => self.remove_tunnel(*tunnel, *free_from_ms),
             Effect::SessionChanged {
@@ -286,7 +291,7 @@ impl Forwarding {
                 .expect("nothing panics with the pools locked");
             pools.release(self.now, self.applied, address, ids);
         }
-        self.reach.remove(ids, held);
+        self.reach.set_row(ids, None);
         self.packets.update(TableUpdate::RemoveSession(tunnel, session));
     }
 
@@ -401,6 +406,14 @@ impl Forwarding {
         };
         let now_held = facts.address;
         let before = self.directory.put_session(ids, facts);
+        // The ICCN of an ordinary call changes nothing for the packet threads.
+        let is_same = |before: &SessionFacts| {
+            is_plain_call(&before.row)
+                && (before.encapsulation, before.membership) == (encapsulation, membership)
+        };
+        if is_plain_call(row) && before.as_ref().is_some_and(is_same) {
+            return;
+        }
         let had = before
             .as_ref()
             .map(|before| of_row(&before.row))
@@ -413,8 +426,10 @@ impl Forwarding {
             self.settle_prefixes(ids, had, of_row(row), row.user().unwrap_or_default());
         }
         let filters = self.settle_filters(before.as_ref().map(|before| &*before.row), Some(row));
+        if before.is_some() || row.ppp.is_some() {
+            self.reach.set_row(ids, Some(row));
+        }
         let before = before.and_then(|before| before.address);
-        self.reach.put(ids, before, now_held, row);
         if is_renamed || before != now_held {
             self.settle_addresses(ids, before, now_held, row);
         }
@@ -505,8 +520,8 @@ impl Forwarding {
         }
     }
 
-    /// As [`Self::settle_addresses`], for prefixes; also counts them for the routers.
-    fn settle_prefixes(&mut self, ids: SessionIds, before: Pair, now: Pair, user: &[u8]) {
+    /// As [`Self::settle_addresses`], for prefixes.
+    fn settle_prefixes(&self, ids: SessionIds, before: Pair, now: Pair, user: &[u8]) {
         if (before, now) == Default::default() {
             return;
         }
@@ -517,10 +532,6 @@ impl Forwarding {
             .expect("nothing panics with the prefixes locked");
         let user = names::text(user);
         prefixes.settle(self.now, self.applied, ids, &user, before, now);
-        drop(prefixes);
-        if before != now {
-            self.reach.move_prefixes(ids, before, now);
-        }
     }
 
     /// A session that this process sees for the first time. What is reserved may be used up, by another process or node, so ours
@@ -583,6 +594,11 @@ impl Forwarding {
             shared,
         }
     }
+}
+
+/// Whether this is a subscriber's call that has neither PPP state nor sequence numbers.
+fn is_plain_call(row: &SessionRow) -> bool {
+    row.ppp.is_none() && !row.sequencing_required && matches!(SessionKind::of(row), SessionKind::Terminated)
 }
 
 /// All session ids of a group.

@@ -11,7 +11,7 @@ use holdfast_protocol::Group;
 pub const HOLDER_GROUP: Group = Group::new(0);
 
 /// Sorts groups into tiers by how long they follow [`HOLDER_GROUP`] when its owners fail one after another. The groups of
-/// the first tier always follow it.
+/// the first tier always follow it. This applies before table version 11, when `Assign` uses rendezvous hashing.
 pub fn tiers(groups: &[Group], members: &[NodeId]) -> Vec<Vec<Group>> {
     let mut tiers = vec![Vec::new(); members.len() + 1];
     for group in groups {

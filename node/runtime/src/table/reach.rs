@@ -1,18 +1,24 @@
 //! Which networks the kernel routes to the TUN interface, and which of them this node announces to the routers. Both
 //! are derived from the sessions in the table.
+//!
+//! The table's thread only collects the changed rows. Another thread derives the routes, because netlink requests block and a
+//! reload visits every session.
 
-use std::net::{IpAddr, Ipv4Addr};
+mod routes;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use crossbeam_channel::Sender;
 use holdfast_cluster::records::{Prefix, SessionRow};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::{IpNet, Ipv6Net};
 
-use super::directory::{Directory, SessionFacts};
-use super::forwarding::address;
-use super::ipsec_holder::HOLDER_GROUP;
-use crate::aaa::prefixes::{Pair, of_row};
-use crate::anycast::{Networks, Outside, Slices};
+use super::directory::Directory;
+use crate::aaa::prefixes::of_row;
+use crate::anycast::Presence;
 use crate::config::Config;
 use crate::dataplane::SessionRoute;
 use crate::io::KernelRoutes;
@@ -22,6 +28,8 @@ use crate::lns::rows;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PoolNetworks {
     all: Vec<IpNet>,
+    /// `[login] fixed_blocks`.
+    blocks: Vec<IpNet>,
     /// Those of IPv6, with the length of the prefixes that subscribers get.
     units: Vec<(Ipv6Net, u8)>,
     /// `[ipsec] addresses`, which one node announces.
@@ -33,6 +41,7 @@ impl PoolNetworks {
     pub fn of(config: &Config) -> Self {
         Self {
             all: config.networks(),
+            blocks: config.login.fixed_blocks.clone(),
             units: config.prefix_units().collect(),
             ipsec: config
                 .ipsec
@@ -44,133 +53,81 @@ impl PoolNetworks {
     }
 }
 
-/// Owned by the table's thread.
-#[derive(Debug)]
+/// What has changed since the routes' thread was last told.
+#[derive(Debug, Default)]
+struct Changes {
+    /// `None`: the session is gone.
+    rows: BTreeMap<SessionIds, Option<Arc<SessionRow>>>,
+    pools: Option<PoolNetworks>,
+    owned: Option<BTreeSet<Group>>,
+}
+
+/// Owned by the table's thread. The default routes nothing.
+#[derive(Debug, Default)]
 pub struct Reach {
-    outside: Outside,
-    /// Addresses in use by slice, where the routers are told.
-    slices: Option<Slices>,
-    slices_changed: bool,
-    ipsec: Vec<IpNet>,
-    /// Without a device nothing is routed to it.
-    kernel: Option<KernelRoutes>,
+    changes: Changes,
+    thread: Option<(Sender<Changes>, JoinHandle<()>)>,
 }
 
 impl Reach {
-    /// For these pools, which the kernel has routes to. `announces`: routers are told.
-    pub fn new(pools: PoolNetworks, kernel: Option<KernelRoutes>, announces: bool) -> Self {
-        let slices = || Slices::new(pools.all.iter().copied()).with_prefixes(pools.units.iter().copied());
-        Self {
-            slices: announces.then(slices),
-            outside: Outside::new(pools.all),
-            slices_changed: false,
-            ipsec: pools.ipsec,
-            kernel,
-        }
-    }
-
-    /// Goes over to other pools, and through all sessions once more.
-    pub(super) fn set_pools(&mut self, pools: PoolNetworks, directory: &Directory) {
-        self.outside.set_pools(pools.all);
-        let slices = || Slices::new(self.outside.wholes()).with_prefixes(pools.units);
-        self.slices = self.slices.take().map(|_| slices());
-        directory.for_each_session(|ids, SessionFacts { address, row, .. }| {
-            self.move_address(ids, None, *address);
-            self.move_prefixes(ids, Pair::default(), of_row(row));
-            self.put_networks(ids, row);
-        });
-        self.outside.forget_unused();
-        self.slices_changed = true;
-    }
-
-    /// A session's row has changed, and with it perhaps its address.
-    pub(super) fn put(
-        &mut self,
-        ids: SessionIds,
-        before: Option<Ipv4Addr>,
-        now: Option<Ipv4Addr>,
-        row: &SessionRow,
-    ) {
-        if before != now {
-            self.move_address(ids, before, now);
-        }
-        self.put_networks(ids, row);
-    }
-
-    /// A session is gone, and with it the address that it held.
-    pub(super) fn remove(&mut self, ids: SessionIds, held: Option<Ipv4Addr>) {
-        if held.is_some() {
-            self.move_address(ids, held, None);
-        }
-        self.outside.remove(ids);
-    }
-
-    /// Tells the kernel what has changed, and gives what the owner of the groups for which `owned` holds is to announce, if
-    /// that may have changed, or `anyway`.
-    pub(super) fn tell(
-        &mut self,
-        directory: &Directory,
-        anyway: bool,
-        owned: impl Fn(Group) -> bool,
-    ) -> Option<Networks> {
-        let changed = self.outside.take_changed();
-        if changed {
-            directory.set_outside(self.outside.len());
-            if let Some(kernel) = &self.kernel {
-                let mut all = self.outside.wholes();
-                all.extend(self.outside.networks());
-                kernel.set(all);
-            }
-        }
-        let moved = std::mem::take(&mut self.slices_changed);
-        let slices = self.slices.as_ref().filter(|_| changed || anyway || moved)?;
-        let mut ours = slices.announced(&owned);
-        ours.extend(self.outside.owned(&owned));
-        ours.extend(self.ipsec.iter().filter(|_| owned(HOLDER_GROUP)));
-        Some(Networks {
-            wholes: self.outside.wholes(),
-            slices: ours,
-            outside: self.outside.networks(),
+    /// Starts the routes' thread. `kernel` is `None` without a TUN interface, and `presence` without `[anycast]`.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn start(
+        pools: PoolNetworks,
+        kernel: Option<KernelRoutes>,
+        presence: Option<Arc<Presence>>,
+        directory: Arc<Directory>,
+    ) -> std::io::Result<Self> {
+        let (sender, changes) = crossbeam_channel::bounded(1);
+        let run = move || routes::run(&changes, kernel, presence.as_deref(), &directory);
+        Ok(Self {
+            changes: Changes {
+                pools: Some(pools),
+                ..Changes::default()
+            },
+            thread: Some((
+                sender,
+                std::thread::Builder::new().name("routes".into()).spawn(run)?,
+            )),
         })
     }
 
-    fn move_address(&mut self, (tunnel, _): SessionIds, before: Option<Ipv4Addr>, now: Option<Ipv4Addr>) {
-        for (address, comes) in [(before, false), (now, true)] {
-            let Some(address) = address.map(IpAddr::V4) else {
-                continue;
-            };
-            self.outside.count_address(address, comes);
-            match &mut self.slices {
-                Some(slices) if comes => slices.insert_used(address, tunnel.group()),
-                Some(slices) => slices.remove_used(address, tunnel.group()),
-                None => {}
-            }
-            self.slices_changed = true;
+    /// Goes over to other pools and blocks.
+    pub(super) fn set_pools(&mut self, pools: PoolNetworks) {
+        self.changes.pools = Some(pools);
+    }
+
+    /// A session has this row now, or is gone.
+    pub(super) fn set_row(&mut self, ids: SessionIds, row: Option<&Arc<SessionRow>>) {
+        if self.thread.is_some() {
+            self.changes.rows.insert(ids, row.cloned());
         }
     }
 
-    fn put_networks(&mut self, ids: SessionIds, row: &SessionRow) {
-        let opened_ms = row.ppp.as_ref().map_or(0, |ppp| ppp.opened_ms);
-        let address = address(row).filter(|_| rows::has_open(row, Ncp::Ipcp));
-        let address = address.map(|address| (IpNet::from(IpAddr::V4(address)), 0));
-        let routes = routes(row).into_iter().map(|route| (route.net, route.metric));
-        self.outside
-            .put(ids, opened_ms, address.into_iter().chain(routes));
-    }
-
-    /// A session has other IPv6 prefixes now.
-    pub(super) fn move_prefixes(&mut self, (tunnel, _): SessionIds, before: Pair, now: Pair) {
-        for (prefix, comes) in [(before, false), (now, true)]
-            .into_iter()
-            .flat_map(|(pair, comes)| pair.into_iter().flatten().map(move |prefix| (prefix, comes)))
+    /// Passes the changes on, with this node's groups if they have changed. While the thread is busy, the changes add up here.
+    pub(super) fn flush(&mut self, owned: Option<BTreeSet<Group>>) {
+        let changes = &mut self.changes;
+        changes.owned = owned.or(changes.owned.take());
+        let is_due = !changes.rows.is_empty() || changes.pools.is_some() || changes.owned.is_some();
+        if let Some((sender, _)) = self
+            .thread
+            .as_ref()
+            .filter(|(sender, _)| is_due && !sender.is_full())
         {
-            self.outside.count_address(prefix.network().into(), comes);
-            match &mut self.slices {
-                Some(slices) if comes => slices.insert_prefix(prefix, tunnel.group()),
-                Some(slices) => slices.remove_prefix(prefix, tunnel.group()),
-                None => {}
-            }
-            self.slices_changed = true;
+            sender
+                .send(std::mem::take(changes))
+                .expect("the routes' thread runs as long as its sender exists");
+        }
+    }
+}
+
+impl Drop for Reach {
+    fn drop(&mut self) {
+        if let Some((sender, thread)) = self.thread.take() {
+            drop(sender);
+            let _ = thread.join();
         }
     }
 }

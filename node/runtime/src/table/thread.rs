@@ -15,7 +15,6 @@ use holdfast_cluster::replica::{Output, ReplicaError};
 use super::detector::{Membership, Own};
 use super::engine::{Step, TableEngine};
 use super::handle::{ReplyTo, Request, TableEnd};
-use crate::anycast::Presence;
 use crate::io::{Dataplane, Pulse, Pulses, clock};
 use crate::members::FromPeer;
 use crate::metrics::Counter;
@@ -37,8 +36,6 @@ pub struct TableThread {
     dataplane: Arc<Dataplane>,
     /// `None` on a standalone node.
     membership: Option<Membership>,
-    /// What the routers are told.
-    presence: Option<Arc<Presence>>,
     pulse: Pulse,
     pulses: Arc<Pulses>,
 }
@@ -50,7 +47,6 @@ impl TableThread {
         engine: TableEngine,
         dataplane: Arc<Dataplane>,
         membership: Option<Membership>,
-        presence: Option<Arc<Presence>>,
         pulses: &Arc<Pulses>,
     ) -> std::io::Result<thread::JoinHandle<Result<(), ReplicaError>>> {
         let mut thread = Self {
@@ -58,7 +54,6 @@ impl TableThread {
             queues,
             dataplane,
             membership,
-            presence,
             pulse: pulses.sign_on_control("table", PULSE_LIMIT, clock::since_boot()),
             pulses: pulses.clone(),
         };
@@ -85,9 +80,7 @@ impl TableThread {
                 ticked = now;
                 self.engine.replica_mut().tick(now, clock::unix())?;
                 self.detect_failures(now);
-                if let Some((networks, presence)) = self.engine.update_routes().zip(self.presence.as_ref()) {
-                    presence.set_networks(networks);
-                }
+                self.engine.update_routes();
             }
             self.engine.replica_mut().exchange()?;
             self.apply()?;

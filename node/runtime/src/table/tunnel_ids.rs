@@ -51,6 +51,14 @@ impl TunnelIds {
         self.of(id).store(until_ms, Relaxed);
     }
 
+    /// How many IDs are in use or in hold-down.
+    pub fn used(&self, now_ms: u64) -> usize {
+        self.free_from
+            .iter()
+            .filter(|from| from.load(Relaxed) > now_ms)
+            .count()
+    }
+
     /// A free id of these groups that satisfies `fits`, looked for from a random one on.
     pub fn find(
         &self,

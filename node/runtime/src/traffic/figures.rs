@@ -6,9 +6,10 @@
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
+use compact_str::CompactString;
 use holdfast_planted_bugs::{Bug, is_planted};
 
-use super::{Reports, Totals};
+use super::{Reports, Totals, reports};
 
 /// Its name in the data folder.
 pub const FILE: &str = "counters";
@@ -25,33 +26,78 @@ pub struct Figures {
     pub text: String,
     /// The file of what others have reported.
     pub others: String,
-    /// By accounting id: what this node has forwarded itself, in all its processes. To be reported.
-    pub own: HashMap<String, Totals>,
-    /// By accounting id: the sum over all nodes. To be shown.
-    pub shown: HashMap<String, Totals>,
+    /// What may be shown and reported once both are written.
+    pub sums: Sums,
+}
+
+/// The totals of one session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sum {
+    /// What this node has forwarded itself, in all its processes. To be reported.
+    pub own: Totals,
+    /// The sum over all nodes. To be shown.
+    pub shown: Totals,
+}
+
+/// The totals of all sessions, sorted by accounting ID. They are made anew every few seconds, so they take a single allocation.
+#[derive(Debug, Default)]
+pub struct Sums(Vec<(CompactString, Sum)>);
+
+impl Sums {
+    /// Those of one session.
+    pub fn get(&self, id: &str) -> Option<Sum> {
+        let at = self
+            .0
+            .binary_search_by(|(known, _)| known.as_str().cmp(id))
+            .ok()?;
+        Some(self.0[at].1)
+    }
+
+    /// This node's own totals, of the sessions for which they differ from `before`.
+    pub fn changed_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, Totals)> {
+        let mut before = before.0.iter().peekable();
+        self.0.iter().filter_map(move |(id, sum)| {
+            while before.next_if(|(earlier, _)| earlier < id).is_some() {}
+            let earlier = before
+                .next_if(|(earlier, _)| earlier == id)
+                .map(|(_, sum)| sum.own);
+            (earlier.unwrap_or_default() != sum.own).then_some((id.as_str(), sum.own))
+        })
+    }
 }
 
 impl Figures {
     /// For these sessions, by accounting id with what this process has counted. `inherited` is what the processes before it left,
-    /// `others` what other nodes have reported.
-    pub fn new<'a>(
+    /// `others` what other nodes have reported. Of a session that is listed twice, the higher totals count.
+    pub fn new(
         inherited: &HashMap<String, Totals>,
         others: &Reports,
-        counted: impl Iterator<Item = (&'a str, Totals)>,
+        counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>,
     ) -> Self {
-        let mut figures = Self {
-            text: format!("{HEADER}\n"),
-            others: others.to_text(),
-            own: HashMap::new(),
-            shown: HashMap::new(),
-        };
-        for (id, counted) in counted {
-            let totals = inherited.get(id).copied().unwrap_or_default().plus(counted);
-            write_line(&mut figures.text, &[id], totals);
-            figures.shown.insert(id.to_owned(), totals.plus(others.of(id)));
-            figures.own.insert(id.to_owned(), totals);
+        let mut sums: Vec<(CompactString, Sum)> = counted
+            .map(|(id, own)| (id.into(), Sum { own, shown: own }))
+            .collect();
+        sums.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        sums.dedup_by(|(id, sum), (kept_id, kept)| {
+            (id == kept_id)
+                .then(|| kept.own = kept.own.highest(sum.own))
+                .is_some()
+        });
+        let (mut text, mut of_others) = (format!("{HEADER}\n"), format!("{}\n", reports::HEADER));
+        for (id, sum) in &mut sums {
+            sum.own = inherited
+                .get(id.as_str())
+                .copied()
+                .unwrap_or_default()
+                .plus(sum.own);
+            write_line(&mut text, id.as_str(), sum.own);
+            sum.shown = sum.own.plus(others.write_lines(&mut of_others, id));
         }
-        figures
+        Self {
+            text,
+            others: of_others,
+            sums: Sums(sums),
+        }
     }
 }
 
@@ -59,7 +105,7 @@ impl Figures {
 pub fn to_text(all: &HashMap<String, Totals>) -> String {
     let mut text = format!("{HEADER}\n");
     all.iter()
-        .for_each(|(id, totals)| write_line(&mut text, &[id], *totals));
+        .for_each(|(id, totals)| write_line(&mut text, id, *totals));
     text
 }
 
@@ -74,7 +120,7 @@ pub fn highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -> Hash
 }
 
 /// A line of a file: words, then the four totals.
-pub fn write_line(text: &mut String, words: &[&str], totals: Totals) {
+pub fn write_line(text: &mut String, words: impl std::fmt::Display, totals: Totals) {
     let Totals {
         rx_packets,
         rx_octets,
@@ -82,7 +128,6 @@ pub fn write_line(text: &mut String, words: &[&str], totals: Totals) {
         tx_octets,
         ..
     } = totals;
-    let words = words.join(" ");
     writeln!(text, "{words} {rx_packets} {rx_octets} {tx_packets} {tx_octets}")
         .expect("a String takes what is written");
 }
@@ -128,9 +173,37 @@ mod tests {
             drops: 0,
         };
         let mut text = format!("{HEADER}\n");
-        write_line(&mut text, &["00000001abcdef"], totals);
+        write_line(&mut text, "00000001abcdef", totals);
         let read = parse(&text).expect("our own format");
         assert_eq!(read.get("00000001abcdef"), Some(&totals));
+    }
+
+    #[test]
+    fn only_changed_totals_are_reported_and_each_session_once() {
+        let totals = |(id, rx_octets)| {
+            (
+                id,
+                Totals {
+                    rx_octets,
+                    ..Totals::default()
+                },
+            )
+        };
+        let sums = |counted: &[(&'static str, u64)]| {
+            Figures::new(
+                &HashMap::new(),
+                &Reports::default(),
+                counted.iter().copied().map(totals),
+            )
+            .sums
+        };
+        let before = sums(&[("same", 1), ("gone", 2), ("more", 3)]);
+        let now = sums(&[("more", 5), ("same", 1), ("new", 6), ("more", 4), ("idle", 0)]);
+        assert_eq!(
+            Vec::from_iter(now.changed_since(&before)),
+            [("more", 5), ("new", 6)].map(totals)
+        );
+        assert_eq!((now.get("idle"), now.get("gone")), (Some(Sum::default()), None));
     }
 
     #[test]

@@ -5,14 +5,16 @@
 //! harm. The highest value of each counter is kept, so a sum never decreases.
 //!
 //! A report may name a session that this node's table does not have yet. Such a report is kept until the next sweep of
-//! the sessions, which runs every five seconds. If the session is still unknown then, the report is dropped and
+//! the sessions, which runs every few seconds. If the session is still unknown then, the report is dropped and
 //! counted.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use compact_str::CompactString;
+use dashmap::DashMap;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::SESSIONS_MAX;
 use prost::Message;
@@ -31,10 +33,10 @@ const ID_OCTETS_MAX: usize = 64;
 const WAYS_MAX: usize = 4096;
 
 /// First line of the file that they are kept in.
-const HEADER: &str = "holdfast counters of others 1";
+pub(super) const HEADER: &str = "holdfast counters of others 1";
 
-/// By accounting id.
-type Known = HashMap<String, Session>;
+/// The sessions are split over this many locks, so that a sweep does not hold up the connections to the other members.
+const LOCKS: usize = 256;
 
 #[derive(Clone, Debug, Default)]
 struct Session {
@@ -53,25 +55,36 @@ pub struct Taken {
 }
 
 /// What others have reported.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Reports {
-    known: Mutex<Known>,
+    /// By accounting id.
+    known: DashMap<CompactString, Session>,
     /// By node, the Stop before which it has said its last word of all sessions.
     closed: Mutex<BTreeMap<NodeId, u64>>,
     /// By node and LAC, the largest IP packet that gets there.
     ways: Mutex<BTreeMap<(NodeId, IpAddr), u16>>,
 }
 
+impl Default for Reports {
+    fn default() -> Self {
+        Self {
+            known: DashMap::with_shard_amount(LOCKS),
+            closed: Mutex::default(),
+            ways: Mutex::default(),
+        }
+    }
+}
+
 impl Reports {
     /// Takes a report of another node; `None`: it makes no sense.
     pub fn take(&self, node: NodeId, report: &[u8]) -> Option<Taken> {
         let report = Counters::decode(report).ok()?;
-        let mut known = self.known();
+        let mut count = self.known.len();
         let mut refused = 0;
         let closed_before = report.closed_before;
         self.take_ways(node, &report.ways);
         for session in report.sessions {
-            let has_room = known.len() < SESSIONS_MAX || known.contains_key(&session.acct_session_id);
+            let has_room = count < SESSIONS_MAX || self.known.contains_key(session.acct_session_id.as_str());
             if !has_room || !is_id(&session.acct_session_id) {
                 refused += 1;
                 continue;
@@ -83,9 +96,8 @@ impl Reports {
                 tx_octets: session.tx_octets,
                 drops: session.drops,
             };
-            note(&mut known, session.acct_session_id, node, totals);
+            count += usize::from(self.note(&session.acct_session_id, node, totals, false));
         }
-        drop(known);
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         let before = closed.entry(node).or_default();
         *before = closed_before.max(*before);
@@ -94,14 +106,6 @@ impl Reports {
             clock: Duration::from_millis(report.unix_ms),
             refused,
         })
-    }
-
-    /// As it is now, apart from what comes.
-    pub fn copy(&self) -> Self {
-        Self {
-            known: Mutex::new(self.known().clone()),
-            ..Self::default()
-        }
     }
 
     fn take_ways(&self, node: NodeId, ways: &[Way]) {
@@ -132,19 +136,18 @@ impl Reports {
         closed.get(&node).copied().unwrap_or(0)
     }
 
-    /// All of it, to outlive the process: a line with the version, then one line a session and node: the accounting id, the node
-    /// and four totals.
-    pub fn to_text(&self) -> String {
-        let mut text = format!("{HEADER}\n");
-        for (id, of_session) in &*self.known() {
-            for (node, totals) in &of_session.by_node {
-                write_line(&mut text, &[id, &node.to_string()], *totals);
-            }
+    /// Writes one line for each node that has reported a session: the accounting id, the node and four totals. Returns their sum.
+    pub(super) fn write_lines(&self, text: &mut String, id: &str) -> Totals {
+        let Some(session) = self.known.get(id) else {
+            return Totals::default();
+        };
+        for (node, totals) in &session.by_node {
+            write_line(text, format_args!("{id} {node}"), *totals);
         }
-        text
+        session.sum()
     }
 
-    /// Takes what [`Self::to_text`] gave. `false`, and nothing is taken: it is damaged.
+    /// Takes a file as [`super::figures::Figures::others`] has it. `false`, and nothing is taken: it is damaged.
     pub fn restore(&self, text: &str) -> bool {
         let mut lines = text.lines();
         if lines.next() != Some(HEADER) {
@@ -158,27 +161,24 @@ impl Reports {
         let Some(read) = lines.map(read).collect::<Option<Vec<_>>>() else {
             return false;
         };
-        let mut known = self.known();
         for (id, node, totals) in read {
-            note(&mut known, id, node, totals).found = true;
+            self.note(&id, node, totals, true);
         }
         true
     }
 
     /// What all others have counted for a session.
     pub fn of(&self, acct_session_id: &str) -> Totals {
-        let known = self.known();
-        let of_session = known.get(acct_session_id).map(|session| &session.by_node);
-        of_session
-            .into_iter()
-            .flatten()
-            .fold(Totals::default(), |sum, (_, totals)| sum.plus(*totals))
+        self.known
+            .get(acct_session_id)
+            .map(|session| session.sum())
+            .unwrap_or_default()
     }
 
     /// Forgets the sessions for which `lives` does not hold. Gives how many of them never did.
     pub fn retain(&self, lives: impl Fn(&str) -> bool) -> u64 {
         let mut never = 0;
-        self.known().retain(|id, session| {
+        self.known.retain(|id, session| {
             let lives = lives(id);
             never += u64::from(!lives && !session.found);
             session.found |= lives;
@@ -187,20 +187,28 @@ impl Reports {
         never
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        // Each entry is changed by assignments alone.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns whether the session is new here.
+    fn note(&self, id: &str, node: NodeId, totals: Totals, found: bool) -> bool {
+        let mut session = self.known.entry(id.into()).or_default();
+        session.found |= found;
+        let is_new = session.by_node.is_empty();
+        match session.by_node.iter_mut().find(|(reporter, _)| *reporter == node) {
+            Some((_, before)) => *before = before.highest(totals),
+            None => {
+                session.by_node.reserve_exact(1);
+                session.by_node.push((node, totals));
+            }
+        }
+        is_new
     }
 }
 
-fn note(known: &mut Known, id: String, node: NodeId, totals: Totals) -> &mut Session {
-    let session = known.entry(id).or_default();
-    let reporter = session.by_node.iter_mut().find(|(reporter, _)| *reporter == node);
-    match reporter {
-        Some((_, before)) => *before = before.highest(totals),
-        None => session.by_node.push((node, totals)),
+impl Session {
+    fn sum(&self) -> Totals {
+        self.by_node
+            .iter()
+            .fold(Totals::default(), |sum, (_, totals)| sum.plus(*totals))
     }
-    session
 }
 
 /// Whether it can be one: it goes into a file of words and lines.
@@ -220,7 +228,7 @@ pub fn encode_closing<'a>(
     closed_before: u64,
 ) -> Vec<Vec<u8>> {
     let unix_ms = u64::try_from(unix.as_millis()).unwrap_or(u64::MAX);
-    let counters: Vec<_> = sessions
+    let mut counters = sessions
         .map(|(id, totals)| SessionCounters {
             acct_session_id: id.to_owned(),
             rx_packets: totals.rx_packets,
@@ -229,20 +237,23 @@ pub fn encode_closing<'a>(
             tx_octets: totals.tx_octets,
             drops: totals.drops,
         })
-        .collect();
-    let frames = counters.len().div_ceil(SESSIONS_PER_FRAME).max(1);
-    let part = |frame: usize| {
-        let rest = counters.iter().skip(frame * SESSIONS_PER_FRAME);
+        .peekable();
+    let mut frames = Vec::new();
+    while frames.is_empty() || counters.peek().is_some() {
         let report = Counters {
-            sessions: rest.take(SESSIONS_PER_FRAME).cloned().collect(),
+            sessions: counters.by_ref().take(SESSIONS_PER_FRAME).collect(),
             unix_ms,
             // True once the last part is there.
-            closed_before: if frame + 1 == frames { closed_before } else { 0 },
+            closed_before: if counters.peek().is_none() {
+                closed_before
+            } else {
+                0
+            },
             ways: Vec::new(),
         };
-        report.encode_to_vec()
-    };
-    (0..frames).map(part).collect()
+        frames.push(report.encode_to_vec());
+    }
+    frames
 }
 
 /// What gets from this node to the LACs, ready to be sent.
@@ -265,6 +276,8 @@ pub fn encode_ways(unix: Duration, ways: impl IntoIterator<Item = (IpAddr, u16)>
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashMap;
+
     use super::*;
     use crate::traffic::figures::{Figures, parse};
 
@@ -275,6 +288,10 @@ mod tests {
             rx_octets,
             ..Totals::default()
         }
+    }
+
+    fn file(reports: &Reports, ids: &[&str]) -> String {
+        Figures::new(&HashMap::new(), reports, ids.iter().map(|id| (*id, totals(0)))).others
     }
 
     #[test]
@@ -301,12 +318,15 @@ mod tests {
         assert!((2..=3).all(|node| reports.take(NodeId::new(node), &frames[0]).is_some()));
         let counted = || [("a", totals(7))].into_iter();
         let figures = Figures::new(&HashMap::new(), &reports, counted());
-        assert_eq!(figures.shown["a"], totals(207));
+        assert_eq!(figures.sums.get("a").expect("it is listed").shown, totals(207));
 
         let (reports, inherited) = (Reports::default(), parse(&figures.text).expect("our own format"));
         assert!(reports.restore(&figures.others));
         let next = Figures::new(&inherited, &reports, counted());
-        assert_eq!((next.shown["a"], next.own["a"]), (totals(214), totals(14)));
+        assert_eq!(
+            next.sums.get("a").map(|sum| (sum.shown, sum.own)),
+            Some((totals(214), totals(14)))
+        );
     }
 
     #[test]
@@ -408,7 +428,10 @@ mod tests {
         let taken = reports.take(NodeId::new(2), &frames[0]).expect("decodes");
         assert_eq!(taken.refused, 5);
         assert_eq!(reports.of(ids[0]), totals(1));
-        assert!(Reports::default().restore(&reports.to_text()), "it is read again");
+        assert!(
+            Reports::default().restore(&file(&reports, &ids)),
+            "it is read again"
+        );
     }
 
     #[test]
@@ -421,7 +444,7 @@ mod tests {
             (reports.of("ours"), reports.of("nobodys")),
             (totals(1), Totals::default())
         );
-        let kept = reports.to_text();
+        let kept = file(&reports, &["ours", "nobodys"]);
         assert_eq!(reports.retain(|_| false), 0, "it has ended");
         assert!(reports.restore(&kept));
         assert_eq!(

@@ -17,6 +17,7 @@ routes = ["198.51.100.0/28 5"]
 const SITE: &str = "site";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
 const NETWORKS: [&str; 2] = ["203.0.113.7", "198.51.100.0/28"];
+const BLOCKS: [&str; 2] = ["203.0.113.0/24", "198.51.100.0/24"];
 /// A host of the site.
 const HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 9);
 const ROUTES_LIMIT: Duration = Duration::from_secs(20);
@@ -56,6 +57,7 @@ pub fn behind(stage: &mut Stage) -> Result<()> {
     stage.real_client()?.expect_undisturbed()?;
     stage.real_client()?.ping_from(HOST)?;
 
+    in_blocks(stage)?;
     stage.real_client()?.hang_up()?;
     wait_for(stage, "nobody for the site", <[u8]>::is_empty)?;
     for node in stage.bed.nodes.values() {
@@ -70,11 +72,37 @@ pub fn behind(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
+/// A reload replaces the site's routes by blocks that all nodes announce, and another one brings the routes back.
+fn in_blocks(stage: &Stage) -> Result<()> {
+    let section = format!("\n[login]\nfixed_blocks = {BLOCKS:?}\n");
+    let nodes = || stage.bed.nodes.values();
+    nodes().try_for_each(|node| node.reconfigure(|text| text + &section))?;
+    wait_for_routes(stage, BLOCKS, "all nodes for the blocks", |hops| {
+        hops.len() == nodes().len()
+    })?;
+    wait_for(stage, "no routes within the blocks", <[u8]>::is_empty)?;
+    stage.real_client()?.ping_from(HOST)?;
+    nodes().try_for_each(|node| node.reconfigure(|text| text.replace(&section, "")))?;
+    wait_for_routes(stage, BLOCKS, "nobody for the blocks", <[u8]>::is_empty)?;
+    wait_for(stage, "one node for the site", |hops| hops.len() == 1)?;
+    stage.real_client()?.ping_from(HOST)?;
+    Ok(())
+}
+
 /// Waits until the core's router sends what is for each of the site's networks to such nodes.
 fn wait_for(stage: &Stage, what: &str, fits: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>> {
+    wait_for_routes(stage, NETWORKS, what, fits)
+}
+
+fn wait_for_routes(
+    stage: &Stage,
+    networks: [&str; 2],
+    what: &str,
+    fits: impl Fn(&[u8]) -> bool,
+) -> Result<Vec<u8>> {
     let deadline = Instant::now() + ROUTES_LIMIT;
     loop {
-        let hops = NETWORKS.map(|network| stage.bed.nodes_for(network));
+        let hops = networks.map(|network| stage.bed.nodes_for(network));
         let [first, second] = hops;
         let (first, second) = (first?, second?);
         if fits(&first) && fits(&second) {

@@ -125,14 +125,12 @@ impl Process {
         });
         let figures = Figures::new(&counters.inherited, &counters.reports, counted);
         *counters.files.0.lock().expect("one thread") = (figures.text, figures.others);
-        counters.reports.retain(|id| figures.own.contains_key(id));
-        let own: BTreeMap<_, _> = figures.own.iter().collect();
-        let own = own.into_iter().map(|(id, totals)| (id.as_str(), *totals));
+        counters.reports.retain(|id| figures.sums.get(id).is_some());
         // Nobody compares clocks here.
-        let frames = reports::encode(Duration::ZERO, own);
+        let frames = reports::encode(Duration::ZERO, figures.sums.changed_since(&Default::default()));
         // Of one that is gone nothing is shown: its Stop says what the log says, which a node that restarts may lack for a moment.
         for id in self.session_ids() {
-            let octets = figures.shown[&id].rx_octets;
+            let octets = figures.sums.get(&id).expect("it is accountable").shown.rx_octets;
             self.fact(Fact::Counted {
                 node: self.id,
                 id,

@@ -7,9 +7,7 @@ use holdfast_cluster::commands::Move;
 use holdfast_cluster::limits::WITNESS_LEAD_TICKS;
 use holdfast_cluster::liveness::most_able;
 use holdfast_cluster::replica::{MemberChange, Members};
-use holdfast_cluster::table::preferred_owner;
 use holdfast_cluster::{NodeId, liveness};
-use holdfast_protocol::Group;
 
 use super::process::Process;
 use super::table::Input;
@@ -78,13 +76,16 @@ impl Process {
         owners.retain(|node| from != Some(node.get()));
         let owners = most_able(owners, &self.liveness.services());
         let mut moves: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
-        for (number, group) in self.groups.iter().enumerate() {
-            let wanted = preferred_owner(Group::new(number as u8), owners.iter().copied());
-            let concerned = from.is_none_or(|from| group.owner == NodeId::new(from))
-                && to.is_none_or(|to| wanted == Some(NodeId::new(to)));
-            if let Some(wanted) = wanted.filter(|wanted| concerned && group.owner != *wanted) {
-                moves.entry(wanted.get()).or_default().push(number as u32);
-            }
+        let shares = self.replica().table().shares();
+        let planned = match from {
+            Some(from) => shares.drain(NodeId::new(from), &owners),
+            None => shares.rebalance(&owners),
+        };
+        for (group, owner) in planned
+            .into_iter()
+            .filter(|(_, owner)| to.is_none_or(|to| to == owner.get()))
+        {
+            moves.entry(owner.get()).or_default().push(group.get().into());
         }
         for (to, groups) in moves {
             self.propose(Move { groups, to });

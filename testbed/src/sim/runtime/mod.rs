@@ -34,7 +34,7 @@ use holdfast::table::ReplyTo;
 use holdfast::table::directory::Directory;
 use holdfast::table::engine::TableEngine;
 use holdfast::table::handle::{self, Request, TableEnd, take_command};
-use holdfast::table::reach::{PoolNetworks, Reach};
+use holdfast::table::reach::Reach;
 use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::{NodeId, Refusal, Replica, Verdict};
 use holdfast_protocol::{SessionIds, TunnelId};
@@ -156,7 +156,7 @@ impl Runtime {
         };
         let shared = Arc::new(SharedState::new(surroundings, replica.table(), true));
         let packets = Packets::new(&config);
-        let reach = Reach::new(PoolNetworks::of(&config), None, false);
+        let reach = Reach::default();
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
         let mut forwarding = shared.forwarding(Box::new(packets.clone()), reach, filters);
         forwarding.rebuild(start.now, replica.table());

@@ -11,15 +11,15 @@ use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray};
 use aya::programs::Xdp;
 use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
+use holdfast_cluster::limits::{ADDRESSES_PER_SESSION_MAX, SESSIONS_MAX};
 use ipnet::IpNet;
 
 use super::FastPathConfig;
 use super::ports::index_of;
 use super::rings::Rings;
+use crate::config::networks::ROUTES_MAX;
 use crate::dataplane::counters::{FastSlot, FastSlots};
-use crate::dataplane::fast::{
-    Change, CircuitKey, Ends6, Extras, FlowEntry, List, OUTER6, PAIRS_MAX, VERSION_3, Ways,
-};
+use crate::dataplane::fast::{Change, CircuitKey, Ends6, Extras, FlowEntry, List, OUTER6, VERSION_3, Ways};
 use crate::dataplane::ledger::CacheLine;
 use crate::dataplane::protect::Protected;
 use crate::dataplane::rate::FastAggregates;
@@ -196,7 +196,8 @@ impl Kernel {
         let port = u16::from_ne_bytes(port.to_be_bytes());
         let tun = index_of(config.tun)?;
         let carries_ethernet = u8::from(!config.trunks().is_empty());
-        let mut program = EbpfLoader::new()
+        let pairs = config.capacity.pairs();
+        let mut program = sized(pairs)
             .override_global("carries_ethernet", &carries_ethernet, true)
             .override_global("listen_port", &port, true)
             .override_global("tun", &tun, true)
@@ -213,10 +214,10 @@ impl Kernel {
             lease: descriptor(&lease)?,
             slots: descriptor(&ways)?,
         };
-        let slots = map_slots(&maps.slots)?;
+        let slots = map_slots(&maps.slots, pairs)?;
         // The program refers to the map by this descriptor, which must stay open until the program is loaded.
         let policed_map = take("policed");
-        let policed = mapped(&policed_map, 2 * PAIRS_MAX as usize / LINE_WORDS)?;
+        let policed = mapped(&policed_map, 2 * pairs as usize / LINE_WORDS)?;
         let (levels, aggregated, memberships) = (take("levels"), take("aggregated"), take("memberships"));
         let aggregates = FastAggregates {
             settings: mapped(&levels, FastAggregates::SETTINGS_LINES)?,
@@ -396,6 +397,27 @@ pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32
     (result.return_value, out)
 }
 
+/// A loader that gives the maps of sessions their sizes.
+fn sized(pairs: u32) -> EbpfLoader<'static> {
+    // A trie takes memory only for its entries, so it has room for the most that all sessions can have.
+    let prefixes = (SESSIONS_MAX * (ROUTES_MAX + ADDRESSES_PER_SESSION_MAX)) as u32;
+    let sizes: [(&[&str], u32); 3] = [
+        (&["ways", "policed"], 2 * pairs),
+        (
+            &["excess", "memberships", "by_id", "by_address", "ends6", "extras"],
+            pairs,
+        ),
+        (&["by_prefix4", "by_prefix6"], prefixes),
+    ];
+    let mut loader = EbpfLoader::new();
+    for (names, entries) in sizes {
+        names
+            .iter()
+            .for_each(|name| _ = loader.map_max_entries(name, entries));
+    }
+    loader
+}
+
 type Names<const BYTES: usize = 4> = HashMap<MapData, [u8; BYTES], u32>;
 
 fn name<const BYTES: usize>(
@@ -435,10 +457,8 @@ fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
 }
 
 /// The ways, in place for as long as this process lives.
-fn map_slots(ways: &File) -> Result<&'static [Slot], FastError> {
-    let lines = Mapping::of(ways, 2 * PAIRS_MAX as usize)
-        .map_err(refused)?
-        .for_good();
+fn map_slots(ways: &File, pairs: u32) -> Result<&'static [Slot], FastError> {
+    let lines = Mapping::of(ways, 2 * pairs as usize).map_err(refused)?.for_good();
     // SAFETY: a slot has the size of a line. What moves there is read and written by atomic operations alone.
     Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<Slot>(), lines.len()) })
 }

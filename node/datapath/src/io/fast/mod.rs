@@ -33,7 +33,7 @@ pub use trunks::UsableTrunk;
 
 use super::tap::Tap;
 use super::{clock, host};
-use crate::dataplane::fast::{Change, Plan};
+use crate::dataplane::fast::{Capacity, Change, Plan};
 use crate::dataplane::{SessionShared, TableUpdate};
 use kernel::Kernel;
 pub use kernel::{Counted, FastError, Maps, OUTCOMES, wait_for_packets};
@@ -78,6 +78,19 @@ pub struct FastPathConfig<'a> {
     pub simulates_resets: bool,
     /// Whether the node runs without a cluster.
     pub is_standalone: bool,
+    /// The size of the maps.
+    pub capacity: Capacity,
+}
+
+/// The size of the fast path for a configuration.
+pub fn capacity(config: &crate::config::Config) -> Capacity {
+    /// A reload can raise a low `max_sessions` up to its default without a restart.
+    const LEAST: usize = 200_000;
+    Capacity::new(
+        config
+            .session_entries()
+            .clamp(LEAST, holdfast_cluster::limits::SESSIONS_MAX) as u32,
+    )
 }
 
 impl FastPathConfig<'_> {
@@ -108,6 +121,9 @@ pub struct FastPath {
 }
 
 struct Shared {
+    capacity: Capacity,
+    /// See [`FastPath::catch_up`].
+    has_caught_up: AtomicBool,
     /// Makes the thread that follows the NICs poll at once. That thread ends when this sender is dropped.
     wake: mpsc::SyncSender<()>,
     /// Set while the last poll found no tunnel or no subscriber: the first one must not wait for the next poll.
@@ -186,6 +202,8 @@ impl FastPath {
         let may_reset_at_start =
             !succession.is_at_work && resets::are_due_at_start(config, &succession.hooks);
         let shared = Arc::new(Shared {
+            capacity: config.capacity,
+            has_caught_up: false.into(),
             wake,
             awaits_lac: false.into(),
             awaits_subscriber: false.into(),
@@ -220,6 +238,7 @@ impl FastPath {
                     expected: &expected,
                     simulates_resets,
                     is_standalone: config.is_standalone,
+                    capacity: config.capacity,
                 };
                 find_cards(config, &seen, &woken);
             })?;
@@ -394,6 +413,28 @@ impl FastPath {
         self.shared.state().map_or(0, |state| state.plan.taken())
     }
 
+    /// How many sessions it can hold.
+    pub fn capacity(&self) -> Capacity {
+        self.shared.capacity
+    }
+
+    /// How often a session had to use the slow path for lack of room.
+    pub fn overflows(&self) -> u64 {
+        self.shared.state().map_or(0, |state| state.plan.overflows())
+    }
+
+    /// Returns when the maps have all sessions and the NICs for them have been tested, whatever the result.
+    pub fn catch_up(&self) {
+        self.wait_until_loaded();
+        self.shared.look(Resets::Forbidden);
+        self.shared.has_caught_up.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::catch_up`] has returned.
+    pub fn has_caught_up(&self) -> bool {
+        self.shared.has_caught_up.load(Ordering::Relaxed)
+    }
+
     /// Whether the kernel refused something, so that nobody goes this way any more.
     pub fn is_broken(&self) -> bool {
         self.shared.state().is_some_and(|state| state.is_broken)
@@ -435,7 +476,7 @@ impl Shared {
         let follower = Follower::new(config, ports, trunks, last_known)?;
         let state = State {
             kernel,
-            plan: Plan::new(config.listen).with_trunks(config.trunks()),
+            plan: Plan::new(config.listen, config.capacity).with_trunks(config.trunks()),
             written: upkeep::Watched::new(),
             retired: Vec::new(),
             retired_lists: Vec::new(),
@@ -573,8 +614,10 @@ impl State {
             match change {
                 // Its slots begin at zero now, and nothing names them yet.
                 Change::Write(ways, shared) => {
-                    shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair()));
-                    self.written.insert(ways.pair(), (ways.tunnel, shared));
+                    let slots = self.kernel.slots(ways.pair());
+                    shared.begin_fast(ways.pair(), slots);
+                    self.written
+                        .insert(ways.pair(), upkeep::Watch::new(ways.tunnel, shared, slots));
                 }
                 Change::Retire(pair, shared) => self.retired.push((pair, shared)),
                 Change::RetireList(list) => self.retired_lists.push(list),

@@ -106,6 +106,9 @@ impl Worker {
             .next_due::<VISITS_PER_ROUND>(self.now)
             .map(|it| {
                 let (ids, line) = it?;
+                if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {
+                    return None;
+                }
                 Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?))
             });
         // A line is out of the cache after a second. These misses overlap, but those between atomic updates would not.

@@ -115,6 +115,8 @@ fn interfaces() -> [String; 2] {
     ["access", "core"].map(str::to_owned)
 }
 
+const CAPACITY: crate::dataplane::fast::Capacity = crate::dataplane::fast::Capacity::new(200_000);
+
 /// There is no TUN: subscribers' packets are routed as if they came from the LAC.
 fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathConfig<'a> {
     FastPathConfig {
@@ -124,6 +126,7 @@ fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathCon
         expected: &NOTHING_EXPECTED,
         simulates_resets: false,
         is_standalone: true,
+        capacity: CAPACITY,
     }
 }
 
@@ -158,7 +161,7 @@ impl Bed {
         Self {
             kernel,
             _hooks,
-            plan: Plan::new(&listen).with_trunks(interfaces),
+            plan: Plan::new(&listen, CAPACITY).with_trunks(interfaces),
             table: ForwardingTable::new(&listen),
             retired: Vec::new(),
         }

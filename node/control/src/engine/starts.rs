@@ -1,0 +1,252 @@
+//! Decides when the actors of a shard's sessions start, so that a crowd of them cannot overload the control thread.
+//!
+//! * **After a failover,** starting the actors of all open sessions at once would delay the tunnels' replies for seconds. A few
+//!   start in each turn instead.
+//! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the retransmissions then
+//!   take the CPU. Only a window of calls negotiates, and the others wait in the order of their arrival.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_protocol::SessionIds;
+use holdfast_protocol::message::Proxy;
+
+use super::ShardEngine;
+use crate::lns::kind::SessionKind;
+use crate::lns::mppe;
+
+/// Calls of one shard that negotiate at the same time.
+pub(super) const NEGOTIATIONS_MAX: usize = 512;
+/// A call that takes longer than this many changes of the table waits for its CPE or for RADIUS, and leaves the window.
+const PATIENCE_CHANGES: u32 = 16;
+const PATIENCE_MIN: Duration = Duration::from_millis(250);
+/// PPP's restart timer (RFC 1661 §4.6).
+const PATIENCE_MAX: Duration = Duration::from_secs(3);
+/// Tunnels that one shard opens while the table makes one change. Their calls reach the window only four changes later.
+pub(super) const NEW_TUNNELS_MAX: usize = 32;
+/// A change that has waited for an election says nothing about the next ones.
+const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
+/// Open sessions that start in one turn of 10 ms. This also spreads their first LCP echoes.
+const OPEN_PER_TURN: usize = 128;
+
+/// What an actor starts from: see [`super::SessionInput::Restore`].
+#[derive(Debug)]
+pub(super) struct Start {
+    pub(super) row: Arc<SessionRow>,
+    pub(super) proxy: Option<Box<Proxy>>,
+    pub(super) is_new: bool,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Starts {
+    open: BTreeMap<SessionIds, Start>,
+    calls: BTreeMap<SessionIds, Start>,
+    /// The order of `calls`. Some may be gone.
+    queue: VecDeque<SessionIds>,
+    window: BTreeSet<SessionIds>,
+    /// When each call entered the window, the earliest first. Some may have left it.
+    entered: VecDeque<(Duration, SessionIds)>,
+    /// The tunnels that were opened in the period until `period_ends`.
+    new_tunnels: usize,
+    period_ends: Duration,
+}
+
+impl Starts {
+    /// Keeps a session for later, or returns it if its actor is to start now.
+    pub(super) fn offer(&mut self, now: Duration, ids: SessionIds, start: Start) -> Option<Start> {
+        let row = &start.row;
+        // The traffic of an anchored session needs the actor, which reserves numbers and keys.
+        let is_anchored = row.sequencing_required || row.ppp.as_ref().is_some_and(mppe::is_on);
+        match (SessionKind::of(row), row.is_open()) {
+            (SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet, _) => Some(start),
+            (SessionKind::Terminated, true) if is_anchored => Some(start),
+            (SessionKind::Terminated, true) => self.open.insert(ids, start).and(None),
+            (SessionKind::Terminated, false) if self.is_full() => {
+                self.queue.push_back(ids);
+                self.calls.insert(ids, start).and(None)
+            }
+            (SessionKind::Terminated, false) => {
+                self.enter(now, ids);
+                Some(start)
+            }
+        }
+    }
+
+    /// Whether a new call would have to wait.
+    pub(super) fn is_full(&self) -> bool {
+        !self.calls.is_empty() || self.window.len() >= NEGOTIATIONS_MAX
+    }
+
+    /// Whether [`NEW_TUNNELS_MAX`] allows another tunnel.
+    pub(super) fn admits_tunnel(&self, now: Duration) -> bool {
+        self.new_tunnels < NEW_TUNNELS_MAX || now >= self.period_ends
+    }
+
+    /// Counts a tunnel that was opened.
+    pub(super) fn note_tunnel(&mut self, now: Duration, table_took: Duration) {
+        if now >= self.period_ends {
+            self.new_tunnels = 0;
+            self.period_ends = now + table_took.clamp(ShardEngine::TURN, TUNNEL_PERIOD_MAX);
+        }
+        self.new_tunnels += 1;
+    }
+
+    /// Whether this call waits for room in the window.
+    pub(super) fn is_queued(&self, ids: SessionIds) -> bool {
+        self.calls.contains_key(&ids)
+    }
+
+    /// Takes out a session that waits.
+    pub(super) fn take(&mut self, ids: SessionIds) -> Option<Start> {
+        self.open.remove(&ids).or_else(|| self.calls.remove(&ids))
+    }
+
+    /// A call is online or has ended.
+    pub(super) fn finish(&mut self, ids: SessionIds) {
+        self.window.remove(&ids);
+    }
+
+    /// Whether any session waits.
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.open.is_empty() || !self.calls.is_empty()
+    }
+
+    /// The sessions that start in this turn. `table_took` is the time that the table needs for a change at present.
+    pub(super) fn take_due(&mut self, now: Duration, table_took: Duration) -> Vec<(SessionIds, Start)> {
+        let patience = (table_took * PATIENCE_CHANGES).clamp(PATIENCE_MIN, PATIENCE_MAX);
+        while let Some((_, ids)) = self.entered.pop_front_if(|(since, _)| *since + patience <= now) {
+            self.finish(ids);
+        }
+        let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first())
+            .take(OPEN_PER_TURN)
+            .collect();
+        while self.window.len() < NEGOTIATIONS_MAX
+            && let Some(ids) = self.queue.pop_front()
+        {
+            if let Some(start) = self.calls.remove(&ids) {
+                self.enter(now, ids);
+                due.push((ids, start));
+            }
+        }
+        due
+    }
+
+    fn enter(&mut self, now: Duration, ids: SessionIds) {
+        self.window.insert(ids);
+        self.entered.push_back((now, ids));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::records::{NcpRow, PppRow, SessionState};
+    use holdfast_protocol::{SessionId, TunnelId};
+
+    use super::*;
+
+    const T0: Duration = Duration::ZERO;
+
+    fn ids(number: usize) -> SessionIds {
+        TunnelId::new(1)
+            .zip(SessionId::new(number as u16))
+            .expect("not zero")
+    }
+
+    /// Returns how many start at once.
+    fn offer(starts: &mut Starts, row: SessionRow, numbers: impl Iterator<Item = usize>) -> usize {
+        let row = Arc::new(row);
+        let start = || Start {
+            row: row.clone(),
+            proxy: None,
+            is_new: true,
+        };
+        numbers
+            .filter_map(|number| starts.offer(T0, ids(number), start()))
+            .count()
+    }
+
+    fn due(starts: &mut Starts, now: Duration, table_took: Duration) -> Vec<SessionIds> {
+        starts
+            .take_due(now, table_took)
+            .into_iter()
+            .map(|(ids, _)| ids)
+            .collect()
+    }
+
+    #[test]
+    fn calls_wait_in_their_order_until_others_finish() {
+        let mut starts = Starts::default();
+        assert_eq!(
+            offer(
+                &mut starts,
+                SessionRow::default(),
+                (1..=NEGOTIATIONS_MAX + 4).rev()
+            ),
+            NEGOTIATIONS_MAX
+        );
+        assert!(starts.is_full() && due(&mut starts, T0, T0).is_empty());
+        assert!(starts.take(ids(3)).is_some(), "it hangs up");
+        [100, 101]
+            .into_iter()
+            .for_each(|number| starts.finish(ids(number)));
+        assert_eq!(
+            offer(&mut starts, SessionRow::default(), 9_000..9_001),
+            0,
+            "no call overtakes"
+        );
+        assert_eq!(due(&mut starts, T0, T0), [4, 2].map(ids));
+    }
+
+    #[test]
+    fn stuck_calls_leave_the_window_and_sooner_on_an_idle_node() {
+        for (table_took, patience) in [(T0, PATIENCE_MIN), (Duration::from_secs(9), PATIENCE_MAX)] {
+            let mut starts = Starts::default();
+            offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
+            assert!(due(&mut starts, patience / 2, table_took).is_empty());
+            assert_eq!(due(&mut starts, patience, table_took).len(), 1);
+            assert!(!starts.is_full() && !starts.has_waiting());
+        }
+    }
+
+    #[test]
+    fn tunnels_are_admitted_at_the_pace_of_the_table() {
+        for (table_took_ms, periods) in [(1, 200), (100, 20), (9_000, 5)] {
+            let (mut starts, mut opened) = (Starts::default(), 0);
+            for now in (0..2_000).map(Duration::from_millis) {
+                while starts.admits_tunnel(now) {
+                    starts.note_tunnel(now, Duration::from_millis(table_took_ms));
+                    opened += 1;
+                }
+            }
+            assert_eq!(opened, periods * NEW_TUNNELS_MAX);
+        }
+    }
+
+    #[test]
+    fn open_sessions_start_a_few_at_a_time_unless_they_are_anchored() {
+        let open = |sequencing_required| SessionRow {
+            state: SessionState::Connected.into(),
+            sequencing_required,
+            ppp: Some(PppRow {
+                ncps: vec![NcpRow {
+                    protocol: 0x8021,
+                    open: true,
+                    ..NcpRow::default()
+                }],
+                ..PppRow::default()
+            }),
+            ..SessionRow::default()
+        };
+        let mut starts = Starts::default();
+        assert_eq!(offer(&mut starts, open(false), 1..=OPEN_PER_TURN + 2), 0);
+        assert_eq!(offer(&mut starts, open(true), 9_000..9_001), 1);
+        assert!(!starts.is_full() && starts.take(ids(7)).is_some());
+        assert_eq!(
+            [(); 3].map(|()| due(&mut starts, T0, T0).len()),
+            [OPEN_PER_TURN, 1, 0]
+        );
+    }
+}

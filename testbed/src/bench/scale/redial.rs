@@ -1,0 +1,101 @@
+//! `bench --redial`: all LACs close their tunnels and all subscribers dial again at once, while the leader is killed.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::{PATIENCE, Result, Run, ScaleResult, longest};
+use crate::bench::Setting;
+use crate::load_generator::{Command, Report};
+
+const SESSIONS_PER_TUNNEL: u32 = 10;
+const REDIALS: u32 = 2;
+/// The HELLOs are measured in periods of at least this length.
+const PERIOD: Duration = Duration::from_millis(500);
+
+pub fn redial(setting: &Setting, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
+    let mut run = Run::start(
+        setting,
+        (sessions, sessions / SESSIONS_PER_TUNNEL),
+        2 * sessions,
+        has_blocks,
+    )?;
+    run.stage.begin()?;
+    run.stop_pings()?;
+    run.wave("first dial", false)?;
+    for number in 1..=REDIALS {
+        run.crowd.ask(&Command::Close)?;
+        run.wave(&format!("redial {number}"), true)?;
+    }
+    run.finish()
+}
+
+impl Run {
+    /// The leader is killed when a fifth of the sessions are up.
+    fn wave(&mut self, name: &str, kills: bool) -> Result<()> {
+        let (all, before, begun) = (
+            u64::from(self.result.sessions),
+            self.crowd.report()?,
+            Instant::now(),
+        );
+        let nodes = self.stage.bed.nodes.iter();
+        let mut logs: BTreeMap<_, _> = nodes.map(|(id, node)| (*id, node.printed_since(0).1)).collect();
+        let mut hellos = Vec::new();
+        self.dial_until(all / 5, &mut hellos)?;
+        let victim = kills.then(|| self.stage.leader()).transpose()?;
+        if let Some(victim) = victim {
+            logs.remove(&victim);
+            self.stage.simulator.ask(&Command::Mark)?;
+            self.stage.bed.node(victim)?.kill()?;
+            let gaps = self.stage.observe(PERIOD, PATIENCE)?.control_gaps_ms;
+            self.note(
+                format!("{name}: longest wait of a HELLO at the kill"),
+                longest(gaps.into_iter().flatten()),
+                "ms",
+            );
+        }
+        let report = self.dial_until(all, &mut hellos)?;
+        self.note(
+            format!("{name}: until all sessions are up"),
+            begun.elapsed().as_secs_f64(),
+            "s",
+        );
+        self.note(format!("{name}: longest wait of a HELLO"), longest(hellos), "ms");
+        for (reason, count) in &report.failures {
+            let count = count - before.failures.get(reason).unwrap_or(&0);
+            self.note(format!("{name}: dialled again ({reason})"), count as f64, "calls");
+        }
+        for (id, offset) in logs {
+            let (log, _) = self.stage.bed.node(id)?.printed_since(offset);
+            let withdrawals = log
+                .matches("has been silent")
+                .chain(log.matches("withdrawn"))
+                .count();
+            self.expect_none(withdrawals as u64, &format!("withdrawals of node {id} in {name}"));
+        }
+        let Some(victim) = victim else { return Ok(()) };
+        self.bring_back(victim, &format!("{name}, former leader"))
+    }
+
+    /// Like a CPE, a subscriber whose call has failed dials again.
+    fn dial_until(&mut self, open: u64, hellos: &mut Vec<f64>) -> Result<Report> {
+        let begun = Instant::now();
+        loop {
+            self.crowd.dial(self.result.sessions, None)?;
+            self.stage.simulator.ask(&Command::Mark)?;
+            hellos.extend(
+                self.stage
+                    .observe(PERIOD, PATIENCE)?
+                    .control_gaps_ms
+                    .into_iter()
+                    .flatten(),
+            );
+            let report = self.crowd.report()?;
+            if report.sessions_open >= open {
+                return Ok(report);
+            }
+            if begun.elapsed() > PATIENCE {
+                return Err(format!("not all calls got in: {report:?}").into());
+            }
+        }
+    }
+}
