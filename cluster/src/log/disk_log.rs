@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use prost::Message;
 use raft::eraftpb::{ConfState, Entry, HardState};
@@ -22,6 +23,11 @@ use super::{LogSizes, LogStore, Recovery, SnapshotMeta};
 use crate::limits::{RECORD_OCTETS_MAX, SEGMENT_OCTETS, SNAPSHOT_LOG_OCTETS_MIN, SPARE_SEGMENTS};
 use crate::log_records::SegmentStart;
 use crate::table::{RestoreError, TableImage};
+
+/// From this size of a snapshot on, the files that it replaces are freed by [`close_slowly`].
+const LARGE_SNAPSHOT_OCTETS: u64 = 8 << 20;
+/// Leaves the disk time for the log's syncs between two files that are freed.
+const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Sizes of a log, and the file system beneath it.
 #[derive(Clone, Debug)]
@@ -245,14 +251,13 @@ impl DiskLog {
         self.flush()?;
         let path = snapshot_file::path(&self.folder, meta.index);
         self.places.compact(meta.index);
+        let mut obsolete = Vec::new();
         while self
             .sealed
             .front()
             .is_some_and(|sealed| sealed.last_index <= meta.index)
         {
-            if let Some(sealed) = self.sealed.pop_front() {
-                self.remove(&sealed.path)?;
-            }
+            obsolete.extend(self.sealed.pop_front().map(|sealed| sealed.path));
         }
         let file = SnapshotFile {
             path,
@@ -262,8 +267,13 @@ impl DiskLog {
         if let Some(old) = self.snapshot_file.replace(file)
             && old.number != meta.index
         {
-            self.remove(&old.path)?;
+            obsolete.push(old.path);
         }
+        let defers = octets >= LARGE_SNAPSHOT_OCTETS && !self.reserve_in_use();
+        let open = |path: &PathBuf| self.options.disk.open(path).ok();
+        let held = obsolete.iter().filter(|_| defers).filter_map(open).collect();
+        obsolete.iter().try_for_each(|path| self.remove(path))?;
+        close_slowly(held);
         self.snapshot = meta;
         self.options
             .disk
@@ -281,6 +291,21 @@ impl DiskLog {
             .disk
             .remove(path)
             .map_err(LogError::io("remove", path))
+    }
+}
+
+/// The kernel frees a removed file when it is closed. For hundreds of megabytes, that takes longer than the failure timeout.
+fn close_slowly(removed: Vec<Box<dyn DiskFile>>) {
+    if !removed.is_empty() {
+        let close = || {
+            removed
+                .into_iter()
+                .for_each(|_file| std::thread::sleep(CLOSE_PAUSE))
+        };
+        // If no thread can be started, the files are closed here.
+        let _ = std::thread::Builder::new()
+            .name("log-cleanup".to_owned())
+            .spawn(close);
     }
 }
 
@@ -396,8 +421,11 @@ impl LogStore for DiskLog {
         let (sender, result) = channel();
         let (disk, folder, about) = (Arc::clone(&self.options.disk), self.folder.clone(), meta.clone());
         let write = move || {
+            let written = snapshot_file::write_image(&*disk, &folder, &about, &image);
+            // Freeing a large image takes long, and the log joins this thread once it has the result.
+            drop(image);
             // The log may be gone by now; then nobody asks for the result.
-            let _ = sender.send(snapshot_file::write_image(&*disk, &folder, &about, &image));
+            let _ = sender.send(written);
         };
         let thread = std::thread::Builder::new()
             .name("snapshot".to_owned())

@@ -100,10 +100,11 @@ impl<'a> Writer<'a> {
         self.end.parts += 1;
         self.end.octets += record.len() as u64;
         if self.buffer.len() >= BUFFER_OCTETS {
-            self.flush()
-        } else {
-            Ok(())
+            self.flush()?;
+            // A single sync at the end would keep the log's syncs waiting for the whole snapshot.
+            self.file.sync().map_err(LogError::io("sync", &self.temporary))?;
         }
+        Ok(())
     }
 
     fn flush(&mut self) -> Result<(), LogError> {

@@ -45,7 +45,7 @@ pub struct Prefixes {
     /// Kept for users who always have the same ones.
     fixed: BTreeMap<Ipv6Net, String>,
     held: BTreeMap<Ipv6Net, Holder>,
-    of_session: HashMap<SessionIds, Pair>,
+    of_session: BTreeMap<SessionIds, Pair>,
     /// Those of `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv6Net)>,
     released: BTreeMap<Ipv6Net, Released>,

@@ -183,13 +183,14 @@ pub fn fixed(profile: &Profile) -> impl Iterator<Item = IpNet> {
     address.into_iter().chain(prefixes).chain(routes)
 }
 
-/// The route that a subscriber's netmask makes: none where its network reaches into a pool or holds an address of ours, for then it is the
-/// netmask of them all.
+/// The route that a subscriber's netmask makes: none if its network overlaps a pool, or contains a block or an address of
+/// ours, because all subscribers share such a network.
 pub fn route_of_netmask(config: &Config, own: &Own, network: Ipv4Net) -> Option<Route> {
     let net = IpNet::V4(network);
     let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);
-    let is_his = !config.networks().iter().any(overlaps) && own.forbids(&net).is_none();
-    is_his.then_some(Route { net, metric: 0 })
+    let is_shared = config.networks().iter().any(overlaps)
+        || config.login.fixed_blocks.iter().any(|block| net.contains(block));
+    (!is_shared && own.forbids(&net).is_none()).then_some(Route { net, metric: 0 })
 }
 
 fn is_host(net: &IpNet) -> bool {
@@ -267,10 +268,12 @@ mod tests {
     #[test]
     fn the_netmask_of_a_pool_is_no_route() {
         let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"a\"\nhost_name = \"a*\"\n";
-        let config = Config::parse(std::path::Path::new("h.toml"), text, []).expect("no mistake");
+        let mut config = Config::parse(std::path::Path::new("h.toml"), text, []).expect("no mistake");
+        config.login.fixed_blocks = vec!["198.51.100.0/24".parse().expect("a network")];
         let route = |net: &str| route_of_netmask(&config, &own(), net.parse().expect("a network"));
         assert_eq!(route("100.64.3.0/24"), None, "of a pool");
         assert_eq!(route("100.0.0.0/8"), None, "around a pool");
+        assert_eq!(route("198.51.100.0/24"), None, "of a block");
         assert_eq!(route("192.0.2.0/24"), None, "with an address of ours");
         let net = "198.51.100.8/29".parse().expect("a network");
         assert_eq!(route("198.51.100.8/29"), Some(Route { net, metric: 0 }));

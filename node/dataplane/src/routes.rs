@@ -7,6 +7,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 
+use super::split_map::SplitMap;
+
 /// Hashes keys that a stranger cannot choose: ids and addresses that this cluster assigns.
 ///
 /// One multiplication (Fibonacci hashing) instead of SipHash: the lookup is made for each packet.
@@ -58,7 +60,7 @@ struct Held {
 /// The prefixes of one family, by length, the longest first. Few lengths are in use, so a lookup is a few probes.
 #[derive(Debug, Default)]
 struct Prefixes {
-    by_length: Vec<(u8, AssignedMap<u128, Held>)>,
+    by_length: Vec<(u8, SplitMap<u128, Held>)>,
     /// Who would have a prefix if it were not another's; few are asked for twice.
     rivals: BTreeMap<(u8, u128), Vec<Held>>,
 }
@@ -68,7 +70,7 @@ impl Prefixes {
         let at = match self.by_length.binary_search_by(|(other, _)| length.cmp(other)) {
             Ok(at) => at,
             Err(at) => {
-                self.by_length.insert(at, (length, AssignedMap::default()));
+                self.by_length.insert(at, (length, SplitMap::default()));
                 at
             }
         };
@@ -146,7 +148,7 @@ impl Prefixes {
 /// Addresses and prefixes to sessions (by index).
 #[derive(Debug, Default)]
 pub struct Routes {
-    hosts: AssignedMap<u32, u32>,
+    hosts: SplitMap<u32, u32>,
     prefixes_v4: Prefixes,
     prefixes_v6: Prefixes,
 }
@@ -211,7 +213,7 @@ impl Routes {
         match address {
             IpAddr::V4(address) => {
                 let bits = address.to_bits();
-                self.hosts.contains_key(&bits)
+                self.hosts.get(&bits).is_some()
                     || self
                         .prefixes_v4
                         .find_longer(bits.into(), 32, Some(length))

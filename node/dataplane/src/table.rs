@@ -26,6 +26,7 @@ use super::rate::{Direction, Limit, Rate};
 use super::routes::{AssignedMap, Routes};
 use super::sequence::ReceiveSequence;
 use super::slab::{NONE, Slab};
+use super::split_map::SplitMap;
 
 /// The least that a subscriber's link must carry, octets (RFC 791 §3.2). A smaller MTU is taken for this one.
 pub const MIN_MTU: u16 = 68;
@@ -177,7 +178,7 @@ pub struct ForwardingTable {
     tunnel_index: Box<[u32]>,
     tunnels: Slab<Tunnel>,
     sessions: Slab<Session>,
-    session_index: AssignedMap<u32, u32>,
+    session_index: SplitMap<u32, u32>,
     routes: Routes,
     endpoints: Endpoints,
     filters: AssignedMap<u32, Arc<FilterSet>>,
@@ -198,7 +199,7 @@ impl ForwardingTable {
             tunnel_index: vec![NONE; TUNNEL_IDS].into_boxed_slice(),
             tunnels: Slab::default(),
             sessions: Slab::default(),
-            session_index: AssignedMap::default(),
+            session_index: SplitMap::default(),
             routes: Routes::default(),
             endpoints: Endpoints::new(listen),
             filters: AssignedMap::default(),

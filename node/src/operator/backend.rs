@@ -221,18 +221,20 @@ impl NodeBackend {
         }
     }
 
-    fn shards(&self, tunnels: &[TunnelId], sessions: &[TunnelId]) -> Vec<ShardStatus> {
+    fn shards(&self, tunnels: &[TunnelId], sessions: &[(TunnelId, u64)]) -> Vec<ShardStatus> {
         let count = self.shared.engine.shards.len();
-        let of =
-            |ids: &[TunnelId], index: usize| ids.iter().filter(|id| id.shard(count) == index).count() as u64;
         let totals = self.shared.dataplane.totals();
         totals
             .iter()
             .enumerate()
             .map(|(index, totals)| ShardStatus {
                 index: index as u32,
-                tunnels: of(tunnels, index),
-                sessions: of(sessions, index),
+                tunnels: tunnels.iter().filter(|id| id.shard(count) == index).count() as u64,
+                sessions: sessions
+                    .iter()
+                    .filter(|(id, _)| id.shard(count) == index)
+                    .map(|(_, sessions)| sessions)
+                    .sum(),
                 rx_packets: totals.received,
                 tx_packets: totals.sent,
                 drops: totals.drops.iter().sum(),
@@ -532,7 +534,7 @@ struct Census {
     tunnels: BTreeMap<&'static str, u64>,
     sessions: BTreeMap<&'static str, u64>,
     tunnel_ids: Vec<TunnelId>,
-    session_tunnels: Vec<TunnelId>,
+    session_tunnels: Vec<(TunnelId, u64)>,
 }
 
 impl Census {
@@ -549,15 +551,10 @@ impl Census {
                 census.tunnel_ids.push(id);
             }
         });
-        directory.for_each_session(|(id, _), facts| {
-            if SessionKind::of(&facts.row).is_listed() {
-                *census
-                    .sessions
-                    .entry(session_info::state(&facts.row))
-                    .or_default() += 1;
-                census.session_tunnels.push(id);
-            }
-        });
+        for ((id, state), count) in directory.census().counts() {
+            *census.sessions.entry(state).or_default() += count;
+            census.session_tunnels.push((id, count));
+        }
         census
     }
 }

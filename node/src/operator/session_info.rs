@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use holdfast_cluster::records::{Onward, SessionRow, SessionState, SocketAddress};
+use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
 
@@ -12,7 +12,7 @@ use crate::actors::context::Shared;
 use crate::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo};
 use crate::config;
 use crate::dataplane::rate::{Limit, Medium};
-use crate::lns::kind::{Leg, SessionKind};
+use crate::lns::kind::SessionKind;
 use crate::lns::line_rate::LineRate;
 use crate::lns::{access_line, granted, mppe, rows};
 use crate::names;
@@ -78,7 +78,7 @@ pub fn tell(
             .map(|address| address.to_string()),
         link_prefix: prefixes[0].map(|prefix| prefix.to_string()),
         delegated_prefix: prefixes[1].map(|prefix| prefix.to_string()),
-        state: state(row).into(),
+        state: crate::table::census::state(row).into(),
         calling_number: names::text(&row.calling_number),
         called_number: names::text(&row.called_number),
         acct_session_id: row.acct_session_id.clone(),
@@ -159,21 +159,6 @@ fn onward(onward: &Onward) -> String {
     match endpoint {
         Some(endpoint) => format!("{} at {endpoint}", onward.name),
         None => onward.name.clone(),
-    }
-}
-
-/// In one word.
-pub fn state(row: &SessionRow) -> &'static str {
-    if row.state() == SessionState::WaitConnect {
-        return "wait_connect";
-    }
-    match SessionKind::of(row) {
-        SessionKind::Switched(Leg::Inbound(_)) => "forwarded",
-        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Ethernet if row.is_open() => "open",
-        SessionKind::Terminated
-        | SessionKind::Site(_)
-        | SessionKind::Ethernet
-        | SessionKind::Switched(Leg::Outbound(_)) => "negotiating",
     }
 }
 

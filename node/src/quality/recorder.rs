@@ -21,7 +21,7 @@ use crate::table::directory::TunnelFacts;
 
 /// Sessions that are read per second, on average. More sessions are read less often, down to [`SAMPLE_PERIOD_MAX_S`].
 const SAMPLES_PER_SECOND: usize = 10_000;
-const SAMPLE_PERIOD_MAX_S: u64 = 10;
+const SAMPLE_PERIOD_MAX_S: u64 = 50;
 /// Sessions that are added while a query may have to wait.
 const SESSIONS_PER_LOCK: usize = 1_024;
 /// A LAC or a profile with fewer sessions gets no series. That of a single remote user would be personal data under another key.

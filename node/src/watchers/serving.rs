@@ -41,7 +41,7 @@ pub struct Facts {
     pub is_removed: bool,
     /// It has not followed the group for too long, or not yet, and forwards nothing.
     pub is_isolated: bool,
-    /// It has just started, and its fast path is not ready yet.
+    /// It has just started, and its fast path is not ready yet. Not set while a member stops, which counts on this node.
     pub is_loading: bool,
     /// It hears no quorum.
     pub is_lonely: bool,
@@ -70,6 +70,8 @@ pub enum Silence {
     Unconfigured,
     /// It has no session with any router.
     Unheard,
+    /// See [`Facts::is_loading`].
+    Loading,
 }
 
 /// What keeps a node from doing its whole work.
@@ -123,7 +125,8 @@ fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
         ends: gate.closing.load(Relaxed) || common.table.published().stopped(),
         is_removed: says(&|members| members.is_removed(node)),
         is_isolated: says(&|members| members.is_isolated()),
-        is_loading: common.dataplane.fast().is_some_and(|fast| !fast.has_caught_up()),
+        is_loading: common.dataplane.fast().is_some_and(|fast| !fast.has_caught_up())
+            && !says(&|members| members.is_any_stopping()),
         is_lonely: says(&|members| members.is_lonely()),
         is_witness: says(&|members| members.is_witness(node))
             && common.table.published().own_groups().next().is_none(),
@@ -167,7 +170,7 @@ impl Facts {
             // What comes here would be dropped, or only passed on, by a table that is not kept up.
             () if self.ends || self.is_isolated || self.is_removed => Standing::Withdrawn,
             // The slow path could not carry the node's share of the traffic.
-            () if self.is_loading && self.healthy_others.is_some() => Standing::Withdrawn,
+            () if self.awaits_fast_path() => Standing::Withdrawn,
             // A witness does not look after its ways.
             () if self.is_lonely || self.is_witness => Standing::LastResort,
             () if is_planted(Bug::AnnouncedRegardless) => Standing::Ready,
@@ -179,6 +182,10 @@ impl Facts {
             }
             () => Standing::Ready,
         }
+    }
+
+    fn awaits_fast_path(&self) -> bool {
+        self.is_loading && self.healthy_others.is_some()
     }
 
     /// What is wrong, worst first. Of a node that ends or was removed others speak.
@@ -194,7 +201,10 @@ impl Facts {
             (self.health == Health::Stalling).then_some(Hindrance::Stalling),
             (!ways.lacs.is_sure()).then_some(Hindrance::NoWayToLacs),
             (!ways.core.is_sure()).then_some(Hindrance::NoWayToCore),
-            self.silence.clone().map(Hindrance::NotAnnounced),
+            self.awaits_fast_path()
+                .then_some(Silence::Loading)
+                .or(self.silence.clone())
+                .map(Hindrance::NotAnnounced),
         ];
         all.into_iter().flatten().collect()
     }
@@ -266,6 +276,11 @@ impl Silence {
                 "BIRD does not answer ({error}), so the routers have no route to this node; start BIRD, or \
                  give this process access to BIRD's control socket ([anycast] bird_socket)"
             ),
+            Self::Loading => {
+                "this node is loading its sessions into the fast path, and announces its routes \
+                              when that is done"
+                    .into()
+            }
             Self::Unknown => FORBIDDEN.into(),
             Self::Unconfigured => "BIRD is running but announces no routes for this node; add the output of \
                                    \"holdfast anycast bird-config\" to BIRD's configuration"

@@ -157,7 +157,7 @@ fn busy(shard: &ShardContext) -> Option<Limit> {
     match () {
         () if shard.shared.table.waiting() > TABLE_WAITING_MAX => Some(Limit::TableWaiting),
         () if shard.backlog.get() > CONTROL_WAITING_MAX => Some(Limit::ControlWaiting),
-        () if shard.starts.borrow().is_full() => Some(Limit::Negotiations),
+        () if shard.starts.borrow().delays_tunnels(shard.now().monotonic) => Some(Limit::Negotiations),
         () if !shard.starts.borrow().admits_tunnel(shard.now().monotonic) => Some(Limit::NewTunnels),
         () => None,
     }

@@ -28,6 +28,8 @@ const PATIENCE_MAX: Duration = Duration::from_secs(3);
 pub(super) const NEW_TUNNELS_MAX: usize = 32;
 /// A change that has waited for an election says nothing about the next ones.
 const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
+/// The calls of one LAC must not keep the tunnels of all others out.
+const TUNNEL_DELAY_MAX: Duration = Duration::from_secs(3);
 /// Open sessions that start in one turn of 10 ms. This also spreads their first LCP echoes.
 const OPEN_PER_TURN: usize = 128;
 
@@ -76,8 +78,13 @@ impl Starts {
     }
 
     /// Whether a new call would have to wait.
-    pub(super) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         !self.calls.is_empty() || self.window.len() >= NEGOTIATIONS_MAX
+    }
+
+    /// Whether new tunnels wait for the calls.
+    pub(super) fn delays_tunnels(&self, now: Duration) -> bool {
+        self.is_full() && now < self.period_ends + TUNNEL_DELAY_MAX
     }
 
     /// Whether [`NEW_TUNNELS_MAX`] allows another tunnel.
@@ -188,6 +195,7 @@ mod tests {
             NEGOTIATIONS_MAX
         );
         assert!(starts.is_full() && due(&mut starts, T0, T0).is_empty());
+        assert!(starts.delays_tunnels(T0) && !starts.delays_tunnels(TUNNEL_DELAY_MAX));
         assert!(starts.take(ids(3)).is_some(), "it hangs up");
         [100, 101]
             .into_iter()

@@ -21,7 +21,7 @@ use ipnet::{IpNet, Ipv4Net};
 use super::counters::SessionShared;
 use super::entry::TableUpdate;
 use super::protect::Protected;
-use super::routes::AssignedMap;
+use super::split_map::SplitMap;
 use super::table::{ForwardingTable, Session};
 pub use circuits::CircuitKey;
 use circuits::Circuits;
@@ -99,8 +99,8 @@ pub struct Plan {
     /// Where we listen: the same port at all addresses.
     port: u16,
     /// By our ids, who goes the fast way.
-    taken: AssignedMap<u32, Taken>,
-    addresses: AssignedMap<u32, u32>,
+    taken: SplitMap<u32, Taken>,
+    addresses: SplitMap<u32, u32>,
     prefixes: BTreeMap<IpNet, u32>,
     /// What this host takes itself, and its like. The kernel does not route it to a subscriber whose network lies around it.
     ours: BTreeSet<IpNet>,
@@ -131,8 +131,8 @@ impl Plan {
         Self {
             table: ForwardingTable::new(listen),
             port: listen.first().map_or(0, SocketAddr::port),
-            taken: AssignedMap::default(),
-            addresses: AssignedMap::default(),
+            taken: SplitMap::default(),
+            addresses: SplitMap::default(),
             prefixes: BTreeMap::new(),
             ours: BTreeSet::new(),
             lists: Lists::default(),

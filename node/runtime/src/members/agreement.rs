@@ -112,8 +112,10 @@ impl Agreement {
         }
         // Each only where it is set, so that a node of a version without these keys agrees.
         if config.login != LoginConfig::default() {
+            let mut login = config.login.clone();
+            login.fixed_blocks.sort();
             // A release without `fixed_blocks` agrees as long as that key is not set.
-            subscribers.add(&format!("{:?}", config.login).replace(", fixed_blocks: [] }", " }"));
+            subscribers.add(&format!("{login:?}").replace(", fixed_blocks: [] }", " }"));
         }
         for lac in config
             .lacs

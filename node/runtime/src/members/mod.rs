@@ -180,6 +180,11 @@ impl Members {
         fit.map(|(_, report)| report.extent).max()
     }
 
+    /// Whether a member that still runs has begun to stop.
+    pub fn is_any_stopping(&self) -> bool {
+        self.heard.stopping.load().iter().any(|node| self.is_alive(*node))
+    }
+
     /// Whether this node can forward, and every other node is sick, down or has worse routes.
     pub fn is_indispensable(&self) -> bool {
         !self.is_isolated() && self.best_stand_in() < Some(self.own_ways.load().now())

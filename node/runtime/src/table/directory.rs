@@ -28,6 +28,7 @@ use crate::lns::{ipsec, onward, rows};
 use crate::names;
 use crate::support::CallTerms;
 use crate::table::aggregates::AggregateState;
+use crate::table::census::Census;
 use crate::table::circuits::CircuitIndex;
 use crate::table::ended::EndedSessions;
 use crate::table::lines::SiteStatuses;
@@ -37,7 +38,7 @@ use crate::table::tunnel_ids::TunnelIds;
 use crate::table::users::Users;
 
 /// The sessions are split over this many locks, so that neither a search nor the map's growth holds up the table's thread for long.
-const LOCKS: usize = 256;
+pub(super) const LOCKS: usize = 256;
 
 /// What the actors and the operator need to know of a tunnel without asking the table.
 #[derive(Clone, Debug)]
@@ -130,6 +131,7 @@ pub struct Directory {
     reserved: DashMap<SessionIds, Ipv4Addr>,
     users: Users,
     names: Names,
+    census: Census,
     profiles: DashMap<Arc<str>, ProfileUse>,
     /// Tunnels of each shard, with those whose first message is being judged. One lock, taken for a few instructions once a
     /// tunnel: two shards that placed theirs at the same moment would else pick the same one.
@@ -217,9 +219,10 @@ impl Directory {
             ids: TunnelIds::default(),
             ipsec: Mutex::default(),
             sessions: DashMap::with_hasher_and_shard_amount(Assigned::default(), LOCKS),
-            addresses: DashMap::new(),
+            addresses: DashMap::with_shard_amount(LOCKS),
             reserved: DashMap::new(),
             users: Users::default(),
+            census: Census::default(),
             names: Names::default(),
             profiles: DashMap::new(),
             load_of_shard: Mutex::new(vec![0; shards]),
@@ -830,6 +833,8 @@ impl Directory {
         }
         let (names, row) = (identify::names(&facts.row), facts.row.clone());
         let before = self.sessions.insert(session, Box::new(facts));
+        self.census
+            .replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
         let names_before = before.as_ref().map(|before| identify::names(&before.row));
         self.names
             .replace(session, &names_before.unwrap_or_default(), &names);
@@ -838,6 +843,11 @@ impl Directory {
             None => self.session_count_changed(session.0, &row, true),
         }
         before.map(|facts| *facts)
+    }
+
+    /// The numbers of sessions by tunnel and state.
+    pub fn census(&self) -> &Census {
+        &self.census
     }
 
     fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
@@ -867,6 +877,7 @@ impl Directory {
     pub(super) fn remove_session(&self, session: SessionIds) -> Option<SessionFacts> {
         let (_, before) = self.sessions.remove(&session)?;
         self.session_count_changed(session.0, &before.row, false);
+        self.census.replace(session.0, Some(&before.row), None);
         self.names.replace(session, &identify::names(&before.row), &[]);
         self.forget_user(before.user(), Some(session));
         self.forget_address(session, before.address);

@@ -12,6 +12,7 @@
 
 pub mod accounting_notes;
 pub mod aggregates;
+pub mod census;
 pub mod circuits;
 mod common;
 pub mod detector;

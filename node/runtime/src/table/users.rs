@@ -12,8 +12,14 @@ use crate::names;
 const KNOWN_MAX: usize = 64;
 
 /// By name in small letters.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Users(DashMap<Box<[u8]>, OfUser>);
+
+impl Default for Users {
+    fn default() -> Self {
+        Self(DashMap::with_shard_amount(super::directory::LOCKS))
+    }
+}
 
 #[derive(Debug, Default)]
 struct OfUser {

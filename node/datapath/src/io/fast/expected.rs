@@ -38,7 +38,12 @@ impl Expected {
         });
         let of_ipv6 = config
             .prefix_units()
-            .find_map(|(prefix, _)| prefix.hosts().nth(1));
+            .find_map(|(prefix, _)| prefix.hosts().nth(1).map(IpAddr::V6));
+        let mut of_blocks = config
+            .login
+            .fixed_blocks
+            .iter()
+            .filter_map(|block| block.hosts().nth(1));
         let routers = config.anycast.iter().flat_map(|anycast| &anycast.neighbours);
         let trunks: BTreeSet<_> = config.pseudowires.iter().map(|wire| &wire.trunk).collect();
         Self {
@@ -48,7 +53,7 @@ impl Expected {
             subscribers: of_ipv4
                 .map(IpAddr::V4)
                 .into_iter()
-                .chain(of_ipv6.map(IpAddr::V6))
+                .chain(of_ipv6.or_else(|| of_blocks.find(IpAddr::is_ipv6)))
                 .collect(),
         }
     }

@@ -1,0 +1,78 @@
+//! A hash map for an entry per session, which grows in small steps.
+//!
+//! A plain hash map moves all entries when it doubles. The maps of all nodes would do so at the same number of sessions, and
+//! stop forwarding for tenths of a second. This one has parts of different sizes, which double at different times.
+
+use std::hash::{BuildHasher, Hash};
+
+use super::routes::{Assigned, AssignedMap};
+
+const PARTS: usize = 48;
+
+/// See the module. The keys must be assigned, as for [`AssignedMap`].
+#[derive(Debug)]
+pub(crate) struct SplitMap<K, V>([AssignedMap<K, V>; PARTS]);
+
+impl<K, V> Default for SplitMap<K, V> {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| AssignedMap::default()))
+    }
+}
+
+impl<K: Hash + Eq, V> SplitMap<K, V> {
+    #[inline]
+    pub(crate) fn get(&self, key: &K) -> Option<&V> {
+        self.0[part(key)].get(key)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.0[part(key)].get_mut(key)
+    }
+
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+        self.0[part(&key)].insert(key, value)
+    }
+
+    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+        self.0[part(key)].remove(key)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.iter().map(AssignedMap::len).sum()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.iter().all(AssignedMap::is_empty)
+    }
+}
+
+#[inline]
+fn part(key: &impl Hash) -> usize {
+    // The best-mixed 12 bits. A part takes its bucket from the bits below them.
+    let bits = (Assigned::default().hash_one(key) >> 14) as usize & 0xfff;
+    // The slope of this parabola doubles, so the first part gets twice as many keys as the last.
+    (bits * (bits + 0x2000)) >> 20
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consecutive_keys_never_make_much_of_the_map_grow_at_once() {
+        let (mut map, mut before) = (SplitMap::default(), 0);
+        for key in 0..300_000_u32 {
+            assert_eq!(map.insert(key, !key), None);
+            if key.is_multiple_of(1_000) {
+                let room: usize = map.0.iter().map(AssignedMap::capacity).sum();
+                assert!(
+                    key < 50_000 || room <= before + before / 8,
+                    "{before} to {room} at {key}"
+                );
+                before = room;
+            }
+        }
+        assert_eq!(map.len(), 300_000);
+        assert!((0..300_000).all(|key| map.remove(&key) == Some(!key)) && map.is_empty());
+    }
+}
