@@ -20,6 +20,11 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
+    /// All values.
+    pub fn values(&self) -> impl Iterator<Item = &T> {
+        self.places.iter().flatten()
+    }
+
     /// With room for so many before it grows.
     pub fn with_capacity(values: usize) -> Self {
         Self {

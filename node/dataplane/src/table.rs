@@ -243,6 +243,11 @@ impl ForwardingTable {
         self.tunnels.get(self.tunnel_index[usize::from(tunnel)])
     }
 
+    /// All tunnels.
+    pub fn tunnels(&self) -> impl Iterator<Item = &Tunnel> {
+        self.tunnels.values()
+    }
+
     /// The tunnel of a session.
     pub fn tunnel_of(&self, session: &Session) -> &Tunnel {
         self.tunnels

@@ -28,6 +28,10 @@ const PATIENCE_MAX: Duration = Duration::from_secs(3);
 pub(super) const NEW_TUNNELS_MAX: usize = 32;
 /// A change that has waited for an election says nothing about the next ones.
 const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
+/// A LAC may place its calls much later than the table has accepted the tunnel. After a full window, the period is at least this long.
+const TUNNEL_PERIOD_BUSY: Duration = Duration::from_millis(200);
+/// How long a full window or a slow change counts. Single changes are quick even on a busy node.
+const MEMORY: Duration = Duration::from_secs(2);
 /// The calls of one LAC must not keep the tunnels of all others out.
 const TUNNEL_DELAY_MAX: Duration = Duration::from_secs(3);
 /// Open sessions that start in one turn of 10 ms. This also spreads their first LCP echoes.
@@ -54,6 +58,10 @@ pub(super) struct Starts {
     /// The tunnels that were opened in the period until `period_ends`.
     new_tunnels: usize,
     period_ends: Duration,
+    busy_until: Duration,
+    /// The longest time that a change of the table has taken lately.
+    slowest: Duration,
+    slowest_until: Duration,
 }
 
 impl Starts {
@@ -96,7 +104,12 @@ impl Starts {
     pub(super) fn note_tunnel(&mut self, now: Duration, table_took: Duration) {
         if now >= self.period_ends {
             self.new_tunnels = 0;
-            self.period_ends = now + table_took.clamp(ShardEngine::TURN, TUNNEL_PERIOD_MAX);
+            let least = if now < self.busy_until {
+                TUNNEL_PERIOD_BUSY
+            } else {
+                ShardEngine::TURN
+            };
+            self.period_ends = now + table_took.clamp(least, TUNNEL_PERIOD_MAX);
         }
         self.new_tunnels += 1;
     }
@@ -123,7 +136,13 @@ impl Starts {
 
     /// The sessions that start in this turn. `table_took` is the time that the table needs for a change at present.
     pub(super) fn take_due(&mut self, now: Duration, table_took: Duration) -> Vec<(SessionIds, Start)> {
-        let patience = (table_took * PATIENCE_CHANGES).clamp(PATIENCE_MIN, PATIENCE_MAX);
+        if table_took >= self.slowest || now >= self.slowest_until {
+            (self.slowest, self.slowest_until) = (table_took, now + MEMORY);
+        }
+        if self.is_full() {
+            self.busy_until = now + MEMORY;
+        }
+        let patience = (self.slowest * PATIENCE_CHANGES).clamp(PATIENCE_MIN, PATIENCE_MAX);
         while let Some((_, ids)) = self.entered.pop_front_if(|(since, _)| *since + patience <= now) {
             self.finish(ids);
         }
@@ -217,6 +236,19 @@ mod tests {
             assert_eq!(due(&mut starts, patience, table_took).len(), 1);
             assert!(!starts.is_full() && !starts.has_waiting());
         }
+    }
+
+    #[test]
+    fn one_quick_change_does_not_end_the_caution_of_a_busy_node() {
+        let mut starts = Starts::default();
+        offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
+        assert!(due(&mut starts, T0, PATIENCE_MAX).is_empty() && due(&mut starts, MEMORY / 2, T0).is_empty());
+        assert_eq!(due(&mut starts, MEMORY, T0).len(), 1);
+        (0..NEW_TUNNELS_MAX).for_each(|_| starts.note_tunnel(MEMORY, T0));
+        assert_eq!(
+            [2, 1].map(|part| starts.admits_tunnel(MEMORY + TUNNEL_PERIOD_BUSY / part)),
+            [false, true]
+        );
     }
 
     #[test]

@@ -97,6 +97,11 @@ impl Schedule {
         self.lines.values_mut().for_each(Line::forget_probes);
     }
 
+    /// Leaves out the next visit of every line.
+    pub fn skip_second(&mut self, now: Duration) {
+        (self.tick, self.next_ids) = (tick(now) + SLOTS, 0);
+    }
+
     /// The tick and the key of the next visit.
     fn upcoming(&self) -> Option<(u64, u64)> {
         let (second, slot) = (self.tick - self.tick % SLOTS, self.tick % SLOTS);

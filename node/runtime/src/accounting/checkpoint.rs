@@ -38,10 +38,13 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// With many sessions, the interval is at least this long for each of them. That bounds the CPU time.
-const INTERVAL_PER_SESSION: Duration = Duration::from_micros(25);
+const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
 
 /// The pause after each frame of a report, so that Raft's messages never queue behind megabytes of counters.
 const FRAME_PAUSE: Duration = Duration::from_micros(500);
+
+/// A file is synced in pieces of this size, because the syncs of the Raft log may have to wait for each.
+const SYNC_BYTES: usize = 1 << 20;
 
 /// See [`Checkpoint::update`].
 const UPDATE_SESSIONS_MAX: usize = 131_072;
@@ -251,7 +254,8 @@ impl Checkpoint {
         let Some(members) = &self.common.members else {
             return;
         };
-        let unknown = members.reports().retain(|id| sums.get(id).is_some());
+        let ids = sums.ids();
+        let unknown = members.reports().retain(move |id| ids.contains(id));
         self.common.metrics.add(Counter::ReportsUnknown, unknown);
         let mut reported = lock(&self.reported);
         if members.has_newcomer() {
@@ -361,9 +365,11 @@ fn open_stops(table: &Table) -> (Vec<Arc<Owed>>, u64) {
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let new: PathBuf = path.with_extension("new");
     let mut file = fs::File::create(&new)?;
-    file.write_all(text.as_bytes())?;
-    // What was shown must be there after a loss of power, too.
-    file.sync_data()?;
+    for piece in text.as_bytes().chunks(SYNC_BYTES) {
+        file.write_all(piece)?;
+        // What was shown must be there after a loss of power, too.
+        file.sync_data()?;
+    }
     drop(file);
     fs::rename(&new, path)
 }

@@ -3,7 +3,7 @@
 //! The file with a node's own counters has a version line, and then one line per session with its accounting ID and
 //! four totals.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
 use compact_str::CompactString;
@@ -51,6 +51,11 @@ impl Sums {
             .binary_search_by(|(known, _)| known.as_str().cmp(id))
             .ok()?;
         Some(self.0[at].1)
+    }
+
+    /// All IDs. To look up every session, this is faster than [`Self::get`].
+    pub fn ids(&self) -> HashSet<&str> {
+        self.0.iter().map(|(id, _)| id.as_str()).collect()
     }
 
     /// This node's own totals, of the sessions for which they differ from `before`.

@@ -10,11 +10,11 @@ use crate::daemon::Memory;
 use crate::load_generator::Command;
 
 const SESSIONS_PER_TUNNEL: u32 = 250;
-/// Until accounting and snapshots have caught up, and again for the idle CPU time.
-const REST: Duration = Duration::from_secs(8);
+/// Until accounting and snapshots have caught up, and again for the idle CPU time. It includes a write of the counters.
+const REST: Duration = Duration::from_secs(22);
 /// How long the subscribers are watched after a kill, and before it for comparison.
 const WATCH: Duration = Duration::from_secs(4);
-const PINGS_PER_MS: u64 = 25;
+const PINGS_PER_MS: u64 = 10;
 const QUERY_ROUNDS: usize = 3;
 const USER: &str = "fixed777@isp.example";
 

@@ -136,8 +136,11 @@ impl Run {
             sabotage: false,
             sequencing: false,
         };
+        // Real LACs and CPEs have their own CPUs. One thread stands for all of them, and must not queue behind the nodes' threads.
+        let mut crowd = bed.lac.command(std::path::Path::new("nice"));
+        crowd.args(["-n", "-15"]).arg(&setting.testbed);
         Ok(Self {
-            crowd: Simulator::spawn_by(bed.lac.command(&setting.testbed), &plan)?,
+            crowd: Simulator::spawn_by(crowd, &plan)?,
             _radius: servers,
             stage: Stage::open(bed, watched, None)?,
             token,

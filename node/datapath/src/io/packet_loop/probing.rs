@@ -27,6 +27,10 @@ pub(super) struct Probing {
     charged_until: Duration,
     /// Until then, a probe in flight may have lost its reply in this thread's own socket.
     doubt_until: Duration,
+    /// When a visit last had something to do.
+    active_at: Duration,
+    /// When [`Worker::rest_if_idle`] last looked at the tunnels.
+    checked_at: Duration,
 }
 
 /// A probe that is to be sent.
@@ -47,6 +51,8 @@ impl Probing {
             replies: 0,
             charged_until: now,
             doubt_until: Duration::ZERO,
+            active_at: now,
+            checked_at: now,
         }
     }
 
@@ -83,6 +89,7 @@ impl Worker {
         if !self.probing.schedule.is_due(self.now) {
             return;
         }
+        self.rest_if_idle();
         let (began, mut has_sent) = (clock::since_boot(), false);
         for due in self.visit_lines(began).into_iter().flatten() {
             if self.send_probe(due).is_some() {
@@ -94,6 +101,21 @@ impl Worker {
         if has_sent {
             self.flush();
             self.shard.counters.count_probing(clock::since_boot() - began);
+        }
+    }
+
+    /// While probing is off or paused, looks once a second at each tunnel instead of each line.
+    fn rest_if_idle(&mut self) {
+        let (probing, second) = (&mut self.probing, Duration::from_secs(1));
+        if self.now >= probing.active_at + 2 * second && self.now >= probing.checked_at + second {
+            probing.checked_at = self.now;
+            if self
+                .table
+                .tunnels()
+                .all(|tunnel| tunnel.shared.plan().interval_s == 0)
+            {
+                probing.schedule.skip_second(self.now);
+            }
         }
     }
 
@@ -114,6 +136,7 @@ impl Worker {
         // A line is out of the cache after a second. These misses overlap, but those between atomic updates would not.
         for (_, _, index) in lines.iter().flatten() {
             table.session(*index).shared.fetch_for_probe();
+            self.probing.active_at = self.now;
         }
         lines.map(|it| {
             let (ids, line, index) = it?;
