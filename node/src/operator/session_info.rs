@@ -63,6 +63,10 @@ pub fn tell(
         policy: service.policy,
         rate_up_bits_per_second: ip_rate(limits.up, service.rate_up),
         rate_down_bits_per_second: ip_rate(limits.down, service.rate_down),
+        policed: shared
+            .directory
+            .session(tunnel, session)
+            .is_some_and(|facts| facts.is_policed),
         line_limit_up: line_limit(row, line_up, speeds.rx, service.rate_up),
         line_limit_down: line_limit(row, line_down, speeds.tx, service.rate_down),
         aggregates: aggregates(shared, ids),

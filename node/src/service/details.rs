@@ -98,7 +98,8 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
     let mut lines = vec![
         (
             "rate limit",
-            both([info.rate_down_bits_per_second, info.rate_up_bits_per_second].map(limit)),
+            both([info.rate_down_bits_per_second, info.rate_up_bits_per_second].map(limit))
+                + if info.policed { ", policed" } else { "" },
         ),
         ("line limit", line_limits(info)),
         ("aggregates", aggregates(info)),

@@ -1,4 +1,4 @@
-//! `rate_mode` in a running cluster. Without a fast path, it shows only in the default burst.
+//! `rate_mode` in a running cluster. Without a fast path, its only effect is the default burst.
 
 use std::time::Duration;
 
@@ -55,6 +55,8 @@ fn a_reload_changes_the_mode_of_an_existing_session() {
     ping_until(&mut caller, &site, true);
     edit(&|file| format!("{file}rate_mode = 'police'\n"));
     ping_until(&mut caller, &site, false);
+    assert!(session(&site, 1).policed);
     edit(&|file| file.replace("'police'", "'shape'"));
     ping_until(&mut caller, &site, true);
+    assert!(!session(&site, 1).policed);
 }

@@ -76,7 +76,9 @@ fn exports(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String>
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let port = unused_port().map_err(|error| text(&error))?;
     let settings = Settings {
-        sections: format!("[http]\nlisten = [\"127.0.0.1:{port}\"]\n"),
+        sections: format!(
+            "[http]\nlisten = [\"127.0.0.1:{port}\"]\n[[aggregate]]\nname = 'all'\nrate_down = '1G'\n"
+        ),
         ..Settings::default()
     };
     let mut node = NodeUnderTest::with(program, &settings).map_err(|error| text(&error))?;

@@ -147,6 +147,9 @@ pub struct SessionInfo {
     pub rate_up_bits_per_second: u64,
     /// Rate limit for traffic to the subscriber (downstream), in bit/s; 0 means unlimited.
     pub rate_down_bits_per_second: u64,
+    /// Present and true if the session's policy has `rate_mode = "police"`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub policed: bool,
     /// Present if the upstream rate limit follows the line. `rate_up_bits_per_second` is then the result for full-size packets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_limit_up: Option<LineLimit>,
