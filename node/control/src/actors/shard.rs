@@ -107,9 +107,7 @@ impl Actor for ShardActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.run_interval(ShardEngine::TURN, |shard, _| {
-            shard.run(ShardEngine::handle_timeout)
-        });
+        every_turn(ctx, |shard| shard.run(ShardEngine::handle_timeout));
         // The inbox is free once the shard's earlier actor, if any, is gone.
         let inbox = self.inbox.clone().lock_owned();
         ctx.wait(
@@ -135,5 +133,47 @@ impl StreamHandler<Arrival> for ShardActor {
     /// A queue of the inbox is closed, so the node is ending.
     fn finished(&mut self, ctx: &mut Self::Context) {
         ctx.stop();
+    }
+}
+
+/// Calls `work` once per turn, and skips the turns that a busy thread has missed. Each turn starts a bounded number of
+/// actors. `run_interval` would make up for missed turns all at once, so each round of a slow thread would be longer than
+/// the one before, until the tunnels time out.
+fn every_turn<A: Actor<Context = Context<A>>>(ctx: &mut Context<A>, work: fn(&mut A)) {
+    ctx.run_later(ShardEngine::TURN, move |actor, ctx| {
+        work(actor);
+        every_turn(ctx, work);
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Blocks its thread for several turns, and leaves a task behind in each.
+    struct Slow(mpsc::UnboundedSender<&'static str>);
+
+    impl Actor for Slow {
+        type Context = Context<Self>;
+
+        fn started(&mut self, ctx: &mut Self::Context) {
+            every_turn(ctx, |slow| {
+                let events = slow.0.clone();
+                let _ = events.send("turn");
+                std::thread::sleep(3 * ShardEngine::TURN);
+                actix::spawn(async move { _ = events.send("task") });
+            });
+        }
+    }
+
+    #[test]
+    fn the_work_of_a_late_turn_is_done_before_the_next_turn() {
+        System::new().block_on(async {
+            let (sender, mut events) = mpsc::unbounded_channel();
+            let _slow = Slow(sender).start();
+            for expected in ["turn", "task", "turn", "task"] {
+                assert_eq!(events.recv().await, Some(expected));
+            }
+        });
     }
 }

@@ -159,7 +159,7 @@ impl Run {
     fn kill(&mut self, victim: u8, event: &str) -> Result<()> {
         self.stage.begin()?;
         self.stage.simulator.ask(&Command::Mark)?;
-        let before = self.stage.observe(WATCH, PATIENCE)?;
+        let before = self.observe(WATCH)?;
         self.note(
             format!("{event}: longest data gap before"),
             longest(before.fast_gaps_ms),
@@ -167,7 +167,7 @@ impl Run {
         );
         self.stage.simulator.ask(&Command::Mark)?;
         self.stage.bed.node(victim)?.kill()?;
-        let after = self.stage.observe(WATCH, PATIENCE)?;
+        let after = self.observe(WATCH)?;
         self.note(
             format!("{event}: longest data gap"),
             longest(after.fast_gaps_ms),

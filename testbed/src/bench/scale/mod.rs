@@ -18,7 +18,7 @@ pub use self::redial::redial;
 use super::Setting;
 use super::radius::{self, FIXED_BLOCKS, FIXED_USER, Radius};
 use crate::chaos::{self, ANYCAST, Bed, Stage};
-use crate::load_generator::{Command, Plan, Simulator};
+use crate::load_generator::{Command, Plan, Simulator, SinceMark};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -29,6 +29,8 @@ const WEB_PORT: u16 = 9702;
 const SPARE_SESSIONS: u32 = 1_000;
 /// No step takes longer.
 const PATIENCE: Duration = Duration::from_secs(1_200);
+/// Longer than a LAC waits for an acknowledgement.
+const HELLO_PATIENCE: Duration = Duration::from_secs(40);
 const POLL: Duration = Duration::from_millis(100);
 
 /// What one run has measured.
@@ -167,6 +169,14 @@ impl Run {
         self.result
             .violations
             .extend((count > 0).then(|| format!("{count} {what}")));
+    }
+
+    /// Watches the stage's subscribers for at least `time`. A HELLO that is never answered is a violation.
+    fn observe(&mut self, time: Duration) -> Result<SinceMark> {
+        let seen = self.stage.observe(time, HELLO_PATIENCE)?;
+        let unanswered = seen.control_gaps_ms.iter().filter(|gap| gap.is_none()).count();
+        self.expect_none(unanswered as u64, "watched tunnels did not answer a HELLO");
+        Ok(seen)
     }
 
     /// The stage's pings would take a third of a core.

@@ -46,7 +46,7 @@ impl Run {
             logs.remove(&victim);
             self.stage.simulator.ask(&Command::Mark)?;
             self.stage.bed.node(victim)?.kill()?;
-            let gaps = self.stage.observe(PERIOD, PATIENCE)?.control_gaps_ms;
+            let gaps = self.observe(PERIOD)?.control_gaps_ms;
             self.note(
                 format!("{name}: longest wait of a HELLO at the kill"),
                 longest(gaps.into_iter().flatten()),
@@ -82,13 +82,7 @@ impl Run {
         loop {
             self.crowd.dial(self.result.sessions, None)?;
             self.stage.simulator.ask(&Command::Mark)?;
-            hellos.extend(
-                self.stage
-                    .observe(PERIOD, PATIENCE)?
-                    .control_gaps_ms
-                    .into_iter()
-                    .flatten(),
-            );
+            hellos.extend(self.observe(PERIOD)?.control_gaps_ms.into_iter().flatten());
             let report = self.crowd.report()?;
             if report.sessions_open >= open {
                 return Ok(report);
