@@ -195,9 +195,29 @@ impl Site {
     }
 
     pub fn start_three(&self) -> [Daemon; 3] {
+        let is_new = self.log(1).is_empty();
         let daemons = [1, 2, 3].map(|node| self.start(node));
         (1..=3).for_each(|node| self.until_whole(node, &[1, 2, 3]));
+        if is_new {
+            (1..=3).for_each(|node| self.until_even(node, &[1, 2, 3]));
+        }
         daemons
+    }
+
+    /// Waits until `node` sees that the shares of `members`, other than witnesses, differ by at most one group.
+    pub fn until_even(&self, node: u8, members: &[u8]) {
+        self.until("the shares are even", || {
+            let status = self.status(node);
+            let serving = members
+                .iter()
+                .filter(|id| member(&status, **id, "witness") != true);
+            let shares: Vec<_> = serving
+                .map(|id| member(&status, *id, "groups").as_u64())
+                .collect();
+            shares
+                .iter()
+                .all(|share| *share >= Some(256 / shares.len() as u64))
+        });
     }
 
     pub fn log(&self, node: u8) -> String {

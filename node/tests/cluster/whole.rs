@@ -23,6 +23,22 @@ fn the_groups_of_a_killed_node_go_elsewhere_and_all_start_again() {
 }
 
 #[test]
+fn a_founding_member_that_starts_late_gets_its_share() {
+    let site = Site::new();
+    let _first = [1, 2].map(|node| site.start(node));
+    site.until_even(1, &[1, 2]);
+    let _third = site.start(3);
+    site.until_even(1, &[1, 2, 3]);
+    site.until_ordered(1, &["drain", "3"]);
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(
+        member(&site.status(1), 3, "groups"),
+        0,
+        "a drained node stays empty"
+    );
+}
+
+#[test]
 fn a_leader_that_is_told_to_stop_passes_the_lead_on_first() {
     let site = Site::new();
     let mut daemons: Vec<Daemon> = site.start_three().into();

@@ -247,7 +247,20 @@ impl Bed {
         for node in self.nodes.values_mut() {
             node.wait_ready()?;
         }
-        self.wait_routes()
+        self.wait_routes()?;
+        self.wait_shares()
+    }
+
+    /// Waits until the nodes of a new cluster have even shares, so that no group moves during a scenario for that reason.
+    fn wait_shares(&self) -> Result<()> {
+        let deadline = Instant::now() + ROUTES_LIMIT;
+        while self.nodes.len() > 1 && !self.view()?.has_even_shares() {
+            if Instant::now() > deadline {
+                return Err(Error::Unmet(format!("the shares are uneven: {:?}", self.view()?)));
+            }
+            std::thread::sleep(POLL);
+        }
+        Ok(())
     }
 
     /// What the configuration of a node says of the cluster when these are its members.

@@ -158,6 +158,12 @@ pub struct TunnelInfo {
 }
 
 impl View {
+    /// Whether every node other than a witness has its share of the 256 groups.
+    pub fn has_even_shares(&self) -> bool {
+        let serving = || self.nodes.iter().filter(|member| !member.witness);
+        serving().all(|member| member.groups as usize >= 256 / serving().count())
+    }
+
     /// Whether one leads, all live, every group has its owner and nobody is far behind.
     pub fn is_settled(&self) -> bool {
         let near = |member: &Member| member.behind.is_some_and(|behind| behind <= MAX_BEHIND);

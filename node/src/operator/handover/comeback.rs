@@ -1,16 +1,22 @@
-//! Gives a node its share of the groups back after it lost them by stalling or hanging, once it is healthy again.
+//! Gives a node its share of the groups without a command: when it starts late into a new cluster, and when it is
+//! healthy again after it lost its groups by stalling or hanging.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
+use holdfast_protocol::Group;
 
 use crate::actors::context::Shared;
 use crate::api::ClusterOrder;
 use crate::io::{Pulses, clock};
+use crate::members::Members;
 use crate::operator::cluster_orders::move_groups;
 
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Short, so that a new cluster has its shares before the first LACs connect.
+const DISTRIBUTION_POLL: Duration = Duration::from_millis(10);
 /// A single stall can cost a node its groups this long before repeated stalls make it sick.
 const LOST_BEFORE: Duration = Duration::from_secs(60);
 /// A node that falls sick again this soon after its return waits longer before the next one: from the first of these times up to the second.
@@ -21,25 +27,70 @@ const BACK_OFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_
 pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
     let Some(members) = &shared.members else { return };
     let (published, mut comeback) = (shared.table.published(), Comeback::default());
+    take_first_share(&shared, members).await;
     loop {
         tokio::time::sleep(INTERVAL).await;
         if members.take_drained() {
             comeback.is_drained = true;
         }
         let owns = published.own_groups().next().is_some();
-        if !comeback.is_due(clock::since_boot(), pulses.condition().health, owns)
-            || members.is_resetting_links()
-        {
-            continue;
-        }
-        match move_groups(&shared, members, ClusterOrder::Undrain { node: published.me() }).await {
-            Ok(groups) => tracing::info!(
-                groups,
-                "this node has recovered and has taken its share of the tunnel groups back"
-            ),
-            Err(error) => tracing::debug!("this node cannot take its tunnel groups back yet: {error}"),
+        if comeback.is_due(clock::since_boot(), pulses.condition().health, owns) {
+            let success = "this node has recovered and has taken its share of the tunnel groups back";
+            take_share(&shared, members, success).await;
         }
     }
+}
+
+/// The leader of a new cluster distributes the groups over the nodes that run at that moment, so a founding member that
+/// starts later has to ask for its share. An automatic member does that in any case, and a joining one waits for the operator.
+async fn take_first_share(shared: &Shared, members: &Members) {
+    let (published, config) = (shared.table.published(), shared.config.load_full());
+    let is_founder = config
+        .cluster
+        .as_ref()
+        .is_some_and(|cluster| !cluster.join && !cluster.automatic);
+    if !is_founder || published.incarnation() != 1 {
+        return;
+    }
+    let node = published.me();
+    let has_share = || {
+        let serving = members
+            .group()
+            .voters
+            .iter()
+            .filter(|voter| !members.is_witness(**voter))
+            .count();
+        published.own_groups().count() >= Group::COUNT / serving.max(1)
+    };
+    while Group::all().any(|group| published.owner(group) == NodeId::NONE) {
+        tokio::time::sleep(DISTRIBUTION_POLL).await;
+    }
+    while !members.is_witness(node) && !has_share() && !members.take_drained() {
+        if !take_share(
+            shared,
+            members,
+            "this node has taken over its share of the tunnel groups",
+        )
+        .await
+        {
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// Returns whether the node has gained groups, and then logs `success`.
+async fn take_share(shared: &Shared, members: &Members, success: &str) -> bool {
+    if members.is_resetting_links() {
+        return false;
+    }
+    let node = shared.table.published().me();
+    let moved = move_groups(shared, members, ClusterOrder::Undrain { node }).await;
+    match &moved {
+        Ok(0) => {}
+        Ok(groups) => tracing::info!(groups, "{success}"),
+        Err(error) => tracing::debug!("this node cannot take its share of the tunnel groups yet: {error}"),
+    }
+    matches!(moved, Ok(1..))
 }
 
 #[derive(Debug, Default)]
