@@ -1,11 +1,14 @@
-//! A RADIUS server on loopback that lets everybody in and keeps every record: what a set-up costs with one, without the server's own work.
+//! A RADIUS server on loopback that accepts every login and acknowledges every accounting record, so that a benchmark
+//! measures the LNS and not the server.
 //!
-//! It checks no password and no authenticator of requests: l2tpns signs none.
+//! It checks no password and no Message-Authenticator, because l2tpns sends none.
 
+use std::collections::HashSet;
+use std::hash::BuildHasher;
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -22,15 +25,23 @@ pub const FIXED_USER: &str = "fixed%@isp.example";
 pub const FIXED_BLOCKS: [&str; 3] = ["100.96.0.0/11", "3fff:1::/32", "3fff:2::/32"];
 /// Of authentication and of accounting, where nobody else has them.
 const PORTS: [u16; 2] = [1812, 1813];
+/// Acct-Status-Type (RFC 2866 §5.1).
+const START: u32 = 1;
 /// How soon the end is noticed.
 const TICK: Duration = Duration::from_millis(50);
 
 /// A running server; it ends when dropped.
 #[derive(Debug)]
 pub struct Radius {
-    stop: Arc<AtomicBool>,
+    shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
     ports: [u16; 2],
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    stop: AtomicBool,
+    starts: AtomicUsize,
 }
 
 impl Radius {
@@ -53,17 +64,26 @@ impl Radius {
     }
 
     fn serve(sockets: [UdpSocket; 2], first: Option<Ipv4Addr>) -> Result<Self> {
-        let stop = Arc::new(AtomicBool::new(false));
+        let shared = Arc::new(Shared::default());
         let (mut threads, mut ports) = (Vec::new(), [0; 2]);
         for (socket, port) in sockets.into_iter().zip(&mut ports) {
             let prepared = socket
                 .set_read_timeout(Some(TICK))
                 .and_then(|()| socket.local_addr());
             *port = prepared.map_err(|source| LabError::io("RADIUS", source))?.port();
-            let stop = stop.clone();
-            threads.push(std::thread::spawn(move || answer_all(&socket, first, &stop)));
+            let shared = shared.clone();
+            threads.push(std::thread::spawn(move || answer_all(&socket, first, &shared)));
         }
-        Ok(Self { stop, threads, ports })
+        Ok(Self {
+            shared,
+            threads,
+            ports,
+        })
+    }
+
+    /// The number of sessions whose accounting Start has arrived.
+    pub fn starts(&self) -> usize {
+        self.shared.starts.load(Ordering::Relaxed)
     }
 
     /// What makes a node ask it.
@@ -77,23 +97,29 @@ impl Radius {
 
 impl Drop for Radius {
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.shared.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
     }
 }
 
-fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, stop: &AtomicBool) {
+fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, shared: &Shared) {
     let mut buffer = [0; 4096];
     let mut next = first;
-    while !stop.load(Ordering::Relaxed) {
+    let mut started = HashSet::new();
+    while !shared.stop.load(Ordering::Relaxed) {
         let (length, from) = match socket.recv_from(&mut buffer) {
             Ok(received) => received,
             // The timeout; or a client that has closed its socket before the answer came.
             Err(error) if error.kind() != io::ErrorKind::InvalidInput => continue,
             Err(_) => return,
         };
+        if let Some(session) = started_session(&buffer[..length])
+            && started.insert(started.hasher().hash_one(session))
+        {
+            shared.starts.fetch_add(1, Ordering::Relaxed);
+        }
         if let Some(octets) = answer(&buffer[..length], next) {
             if octets[0] == Code::ACCESS_ACCEPT.0 {
                 next = next.map(|address| Ipv4Addr::from(u32::from(address) + 1));
@@ -102,6 +128,14 @@ fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, stop: &AtomicBool) {
             let _ = socket.send_to(&octets, from);
         }
     }
+}
+
+/// The Acct-Session-Id of an accounting Start.
+fn started_session(request: &[u8]) -> Option<&str> {
+    let request = Packet::parse(request).ok()?;
+    let status = request.first(attribute::ACCT_STATUS_TYPE)?.u32().ok()?;
+    let session = request.first(attribute::ACCT_SESSION_ID)?.text().ok()?;
+    (status == START).then_some(session)
 }
 
 /// The number in a name like [`FIXED_USER`].

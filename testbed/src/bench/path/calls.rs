@@ -1,31 +1,35 @@
-//! Sessions a second: calls through fresh tunnels of a fresh server.
+//! The setup rate of a freshly started server.
+
+use std::time::{Duration, Instant};
 
 use super::bed::{Bed, FIRST_SUBSCRIBER, LACS};
 use super::cell::Cell;
 use super::cores::Cores;
+use super::cpu;
 use super::results::Reading;
 use super::run::Plan;
 use super::server::{Kind, Server};
 use super::sessions::{Layout, Sessions};
-use super::stand::{CALLS, reading};
+use super::stand::{CALLS, lower, reading};
 use crate::bench::radius::Radius;
-use crate::bench::setup::measure;
-use crate::bench::{Setting, release};
-use crate::lab::error::{LabError, Result};
-use crate::load_generator::Command;
-use crate::node_config::Settings;
+use crate::lab::error::{LabError, Result, expect_that};
+use crate::load_generator::{Command, Report, Simulator};
+use crate::node_config::{Settings, USER};
 
 /// Sessions that are set up.
 const SESSIONS: u32 = 10_000;
 /// Calls on their way at once.
 const CONCURRENCY: u32 = 400;
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(2);
 
 /// Measures a cell, if it is one of set-up.
 pub fn setup(plan: &Plan, bed: &Bed, cores: &Cores, kind: Kind, cell: &Cell) -> Result<Option<Vec<Reading>>> {
     let Cell::Setup { tunnels, radius } = *cell else {
         return Ok(None);
     };
-    // l2tpns starts its own, the same.
+    let user = if radius { "line%@isp.example" } else { USER };
+    // l2tpns starts the same RADIUS server itself.
     let radius = (radius && kind == Kind::Holdfast).then(|| Radius::start_in(&bed.server, FIRST_SUBSCRIBER));
     let radius = radius.transpose()?;
     let sections = radius.as_ref().map(Radius::section).unwrap_or_default();
@@ -34,43 +38,85 @@ pub fn setup(plan: &Plan, bed: &Bed, cores: &Cores, kind: Kind, cell: &Cell) -> 
         sections,
         ..Settings::default()
     };
-    let _server = Server::start(kind, bed, cores, settings, &plan.program)?;
+    let server = Server::start(kind, bed, cores, settings, &plan.program)?;
     let layout = Layout {
         is_v3: false,
         lacs: u16::try_from(tunnels).unwrap_or(LACS).min(LACS),
         tunnels,
-        sessions: SESSIONS,
+        sessions: tunnels + SESSIONS,
         ipv6: false,
     };
-    let mut sessions = Sessions::prepare(bed, layout)?;
-    let setting = Setting {
-        program: plan.program.clone(),
-        testbed: Default::default(),
-        sessions: SESSIONS,
-        tunnels,
-        concurrency: CONCURRENCY,
-    };
+    let mut sessions = Sessions::prepare_as(bed, layout, user)?;
     sessions.open_tunnels()?;
-    release(&mut sessions.simulator).map_err(LabError::unmet)?;
-    let reset = sessions.simulator.ask(&Command::ResetMeasurements);
-    reset.map_err(LabError::unmet)?;
-    let result = measure(&mut sessions.simulator, &setting).map_err(LabError::unmet)?;
-    // All accept everybody; what differs is named.
-    let what = match (kind, &radius) {
-        (Kind::Holdfast, None) => "local users, Raft log synced to disk",
-        (Kind::Holdfast, Some(_)) => "RADIUS on loopback, Raft log synced to disk",
-        _ => "RADIUS on loopback, no state written to disk",
+    let radius = match &server {
+        Server::L2tpns(server) => Some(&server.radius),
+        Server::Holdfast(_) => radius.as_ref(),
     };
-    let mut notes = vec![what.to_owned()];
-    if !result.is_complete() {
-        notes.push(format!(
-            "{} of {SESSIONS} sessions open, {} unresponsive",
-            result.sessions_open, result.sessions_silent
-        ));
-    }
-    let rate = Reading {
-        note: Some(notes.join("; ")),
-        ..reading(CALLS, result.sessions_per_second)
+    let readings = measure(&mut sessions.simulator, tunnels, &server, radius, cores)?;
+    Ok(Some(readings))
+}
+
+/// Measures from the first ICRQ to the last accounting Start, or without RADIUS to the last open session. `open` sessions exist already.
+fn measure(
+    simulator: &mut Simulator,
+    open: u32,
+    server: &Server,
+    radius: Option<&Radius>,
+    cores: &Cores,
+) -> Result<Vec<Reading>> {
+    let wait_for_starts = |count: u32| {
+        let deadline = Instant::now() + PATIENCE;
+        while let Some(starts) = radius
+            .map(Radius::starts)
+            .filter(|starts| *starts < count as usize)
+        {
+            expect_that(Instant::now() < deadline, || {
+                format!("{starts} of {count} accounting Starts have arrived")
+            })?;
+            std::thread::sleep(POLL);
+        }
+        Ok::<_, LabError>(Instant::now())
     };
-    Ok(Some(vec![rate]))
+    wait_for_starts(open)?;
+    simulator
+        .ask(&Command::ResetMeasurements)
+        .map_err(LabError::unmet)?;
+    let (ran, others) = (cpu::ran(server.pid())?, cpu::Cores::now(&cores.others)?);
+    let begun = Instant::now();
+    simulator
+        .dial(SESSIONS, Some(CONCURRENCY))
+        .map_err(LabError::unmet)?;
+    let accounted = wait_for_starts(open + SESSIONS)?;
+    let all_open = |report: &Report| report.sessions_open == u64::from(open + SESSIONS);
+    let report = simulator
+        .wait_until("the end of the setup", PATIENCE, all_open)
+        .map_err(LabError::unmet)?;
+    let ran = cpu::ran(server.pid())?.saturating_sub(ran);
+    let others = cpu::Cores::now(&cores.others)?.busy_since(others);
+    let silent = simulator
+        .check(PATIENCE)
+        .map_err(LabError::unmet)?
+        .sessions_silent();
+    expect_that(silent == 0, || format!("{silent} sessions do not answer"))?;
+
+    let note = match (server, radius) {
+        (Server::Holdfast(_), None) => "local users, Raft log synced to disk",
+        (Server::Holdfast(_), Some(_)) => "RADIUS on loopback, Raft log synced to disk",
+        (Server::L2tpns(_), _) => "RADIUS on loopback, no state written to disk",
+    };
+    let rate = match radius {
+        Some(_) => f64::from(SESSIONS) / (accounted - begun).as_secs_f64(),
+        None => report.setup_rate,
+    };
+    Ok(vec![
+        Reading {
+            note: Some(note.into()),
+            ..reading(CALLS, rate)
+        },
+        reading(
+            lower("cpu", "µs/session"),
+            ran.as_micros() as f64 / f64::from(SESSIONS),
+        ),
+        reading(lower("other-cores", "% busy"), others),
+    ])
 }

@@ -9,7 +9,7 @@ use crate::lab::l2tpns;
 #[derive(Debug)]
 pub struct L2tpns {
     server: l2tpns::L2tpns,
-    _radius: Radius,
+    pub radius: Radius,
 }
 
 impl L2tpns {
@@ -23,10 +23,7 @@ impl L2tpns {
             "10.10.10.0/24\n",
             &["taskset", "-c", cores],
         )?;
-        Ok(Self {
-            server,
-            _radius: radius,
-        })
+        Ok(Self { server, radius })
     }
 
     pub fn pid(&self) -> u32 {
@@ -34,6 +31,7 @@ impl L2tpns {
     }
 }
 
+/// Like Holdfast, it uses CHAP and sends accounting records.
 fn startup_config() -> String {
     format!(
         "set debug 1\n\
@@ -42,7 +40,8 @@ fn startup_config() -> String {
          set peer_address {server}\n\
          set primary_radius 127.0.0.1\n\
          set radius_secret \"{secret}\"\n\
-         set radius_authtypes \"pap\"\n\
+         set radius_authtypes \"chap\"\n\
+         set radius_accounting yes\n\
          set allow_duplicate_users yes\n\
          set send_garp no\n\
          set cluster_interface core\n\

@@ -53,6 +53,11 @@ pub struct Sessions {
 impl Sessions {
     /// A simulator in the LACs' namespace; nobody dials yet.
     pub fn prepare(bed: &Bed, layout: Layout) -> Result<Self> {
+        Self::prepare_as(bed, layout, USER)
+    }
+
+    /// The same with another user name, in which `%` stands for the subscriber's number.
+    pub fn prepare_as(bed: &Bed, layout: Layout, user: &str) -> Result<Self> {
         let bound = bed.lac.enter(|| {
             (0..layout.lacs)
                 .map(|lac| LacSockets::bind(lac_address(lac).into()))
@@ -71,7 +76,7 @@ impl Sessions {
             sessions: layout.sessions,
             ipv6: layout.ipv6,
             l2tpv3: layout.is_v3.then_some(crate::caller::v3::Transport::Udp),
-            user: USER.into(),
+            user: user.into(),
             password: USER.into(),
             ..Plan::default()
         };
