@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -341,6 +341,9 @@ impl SessionTotals {
     }
 }
 
+/// Shared, to save each session an allocation.
+static NO_NAME_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
+
 /// The part of a session that its actor and all shards see: counters and the send sequence.
 ///
 /// In this order in memory: each packet from the subscriber looks at the first fields, which are side by side.
@@ -401,7 +404,7 @@ impl SessionShared {
             sequence,
             buckets: Buckets::default(),
             interface_id: AtomicU64::new(0),
-            name_servers: ArcSwap::default(),
+            name_servers: ArcSwap::new(NO_NAME_SERVERS.clone()),
             fast: Mutex::default(),
             more_drops: Default::default(),
             meter: Meter::default(),
