@@ -126,9 +126,12 @@ impl Admission {
     pub fn judge(&mut self, now: Duration, request: &Waiter, table_busy: bool) -> Judgement {
         let source = request.from.ip();
         // First come, first served; and a repetition of what waits must not pass it.
-        let over = if table_busy {
+        let is_behind_others = self.waiting.has(source);
+        let over = if is_behind_others && self.half_open >= self.limits.half_open_total {
+            OverCap::TotalHalfOpen
+        } else if table_busy {
             OverCap::TableBusy
-        } else if self.waiting.has(source) {
+        } else if is_behind_others {
             OverCap::SourceHalfOpen
         } else {
             match self.admit(now, source) {
@@ -328,6 +331,10 @@ mod tests {
         assert_eq!(admission.judge(at(1), &request(2, 1), true), busy);
         assert_eq!(admission.take_waiting(at(1), 9), [request(2, 1)]);
         assert_eq!(admission.half_open(), 5);
+        let full = Judgement::Waits(OverCap::TotalHalfOpen);
+        for message in 0..2 {
+            assert_eq!(judge(&mut admission, at(1), &request(3, message)), full);
+        }
     }
 
     #[test]

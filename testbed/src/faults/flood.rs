@@ -112,7 +112,10 @@ pub fn one_source(setting: &Setting) -> Result<Outcome, Error> {
 /// A hundred sources flood, enough to reach the cap of all: calls come in on the tunnels there are, and new tunnels
 /// as soon as the half-open ones have died.
 pub fn many_sources(setting: &Setting) -> Result<Outcome, Error> {
-    let mut site = Site::start(setting, &Settings::with_default_admission())?;
+    let mut settings = Settings::with_default_admission();
+    // A busy machine opens tunnels so slowly that they would time out before the default cap is reached.
+    settings.half_open.0 = 200;
+    let mut site = Site::start(setting, &settings)?;
     let plan = site.plan(TUNNELS, SESSIONS + CALLS);
     let mut established = site.dial(&plan, SESSIONS)?;
     let sources = (1..=100).map(|last| Ipv4Addr::new(127, 0, 2, last));
