@@ -1,4 +1,4 @@
-//! Gives a node its share of the groups without a command: when it starts late into a new cluster, and when it is
+//! Gives a node its share of the groups without a command: when a new cluster starts, and when it is
 //! healthy again after it lost its groups by stalling or hanging.
 
 use std::sync::Arc;
@@ -41,8 +41,9 @@ pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
     }
 }
 
-/// The leader of a new cluster distributes the groups over the nodes that run at that moment, so a founding member that
-/// starts later has to ask for its share. An automatic member does that in any case, and a joining one waits for the operator.
+/// The leader of a new cluster distributes the groups over the nodes that run at that moment, and unevenly if the table
+/// has not reached its newest version yet. Each founding member therefore asks for its share.
+/// An automatic member does that in any case, and a joining one waits for the operator.
 async fn take_first_share(shared: &Shared, members: &Members) {
     let (published, config) = (shared.table.published(), shared.config.load_full());
     let is_founder = config
@@ -65,17 +66,24 @@ async fn take_first_share(shared: &Shared, members: &Members) {
     while Group::all().any(|group| published.owner(group) == NodeId::NONE) {
         tokio::time::sleep(DISTRIBUTION_POLL).await;
     }
-    while !members.is_witness(node) && !has_share() && !members.take_drained() {
-        if !take_share(
-            shared,
-            members,
-            "this node has taken over its share of the tunnel groups",
-        )
-        .await
-        {
-            tokio::time::sleep(INTERVAL).await;
+    while !members.is_witness(node) && !members.take_drained() {
+        let success = "this node has taken over its share of the tunnel groups";
+        if are_owners_fit(shared, members) && take_share(shared, members, success).await {
+            continue;
         }
+        if has_share() {
+            return;
+        }
+        tokio::time::sleep(INTERVAL).await;
     }
+}
+
+/// An undrain also takes groups from owners that seem unfit, as a node does whose BGP sessions come up a moment later.
+fn are_owners_fit(shared: &Shared, members: &Members) -> bool {
+    let published = shared.table.published();
+    let able = members.alive().into_iter().filter(|node| members.can_own(*node));
+    let fit = members.fit(able.collect());
+    Group::all().all(|group| fit.contains(&published.owner(group)))
 }
 
 /// Returns whether the node has gained groups, and then logs `success`.
