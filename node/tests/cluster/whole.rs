@@ -26,7 +26,7 @@ fn the_groups_of_a_killed_node_go_elsewhere_and_all_start_again() {
 fn a_founding_member_that_starts_late_gets_its_share() {
     let site = Site::new();
     let _first = [1, 2].map(|node| site.start(node));
-    site.until_even(1, &[1, 2]);
+    site.until_whole(1, &[1, 2]);
     let _third = site.start(3);
     site.until_even(1, &[1, 2, 3]);
     site.until_ordered(1, &["drain", "3"]);

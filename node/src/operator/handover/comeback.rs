@@ -12,7 +12,7 @@ use crate::actors::context::Shared;
 use crate::api::ClusterOrder;
 use crate::io::{Pulses, clock};
 use crate::members::Members;
-use crate::operator::cluster_orders::move_groups;
+use crate::operator::cluster_orders::{move_groups, shares};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Short, so that a new cluster has its shares before the first LACs connect.
@@ -34,9 +34,17 @@ pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
             comeback.is_drained = true;
         }
         let owns = published.own_groups().next().is_some();
-        if comeback.is_due(clock::since_boot(), pulses.condition().health, owns) {
-            let success = "this node has recovered and has taken its share of the tunnel groups back";
-            take_share(&shared, members, success).await;
+        if !comeback.is_due(clock::since_boot(), pulses.condition().health, owns)
+            || members.is_resetting_links()
+        {
+            continue;
+        }
+        match move_groups(&shared, members, ClusterOrder::Undrain { node: published.me() }).await {
+            Ok(groups) => tracing::info!(
+                groups,
+                "this node has recovered and has taken its share of the tunnel groups back"
+            ),
+            Err(error) => tracing::debug!("this node cannot take its tunnel groups back yet: {error}"),
         }
     }
 }
@@ -54,51 +62,36 @@ async fn take_first_share(shared: &Shared, members: &Members) {
         return;
     }
     let node = published.me();
-    let has_share = || {
-        let serving = members
-            .group()
-            .voters
-            .iter()
-            .filter(|voter| !members.is_witness(**voter))
-            .count();
-        published.own_groups().count() >= Group::COUNT / serving.max(1)
-    };
     while Group::all().any(|group| published.owner(group) == NodeId::NONE) {
         tokio::time::sleep(DISTRIBUTION_POLL).await;
     }
-    while !members.is_witness(node) && !members.take_drained() {
-        let success = "this node has taken over its share of the tunnel groups";
-        if are_owners_fit(shared, members) && take_share(shared, members, success).await {
-            continue;
-        }
-        if has_share() {
+    while !members.take_drained() {
+        let groups = missing_groups(shared, members);
+        if groups.is_empty() {
             return;
+        }
+        let able = members.alive().into_iter().filter(|node| members.can_own(*node));
+        if members.fit(able.collect()).contains(&node) && !members.is_resetting_links() {
+            match super::give(shared, members, [(node, groups)].into(), None, Some(node)).await {
+                Ok(groups) => {
+                    tracing::info!(groups, "this node has taken over its share of the tunnel groups");
+                    continue;
+                }
+                Err(error) => tracing::debug!("this node cannot take its share yet: {error}"),
+            }
         }
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
-/// An undrain also takes groups from owners that seem unfit, as a node does whose BGP sessions come up a moment later.
-fn are_owners_fit(shared: &Shared, members: &Members) -> bool {
-    let published = shared.table.published();
-    let able = members.alive().into_iter().filter(|node| members.can_own(*node));
-    let fit = members.fit(able.collect());
-    Group::all().all(|group| fit.contains(&published.owner(group)))
-}
-
-/// Returns whether the node has gained groups, and then logs `success`.
-async fn take_share(shared: &Shared, members: &Members, success: &str) -> bool {
-    if members.is_resetting_links() {
-        return false;
-    }
-    let node = shared.table.published().me();
-    let moved = move_groups(shared, members, ClusterOrder::Undrain { node }).await;
-    match &moved {
-        Ok(0) => {}
-        Ok(groups) => tracing::info!(groups, "{success}"),
-        Err(error) => tracing::debug!("this node cannot take its share of the tunnel groups yet: {error}"),
-    }
-    matches!(moved, Ok(1..))
+/// The groups that complete this node's share. The plan counts all serving members, whether they run or not, because
+/// nodes that start together disagree about that and would take each other's groups.
+fn missing_groups(shared: &Shared, members: &Members) -> Vec<u32> {
+    let mut serving = members.group().voters.clone();
+    serving.retain(|voter| !members.is_witness(*voter));
+    let moves = shares(shared).rebalance(&serving).into_iter();
+    let own = moves.filter(|(_, to)| *to == shared.table.published().me());
+    own.map(|(group, _)| group.get().into()).collect()
 }
 
 #[derive(Debug, Default)]
