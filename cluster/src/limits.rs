@@ -285,6 +285,6 @@ pub const HELD_MAX: usize = 65_536;
 /// A relay is held for this long, in milliseconds: later its sender has repeated it.
 pub const HELD_MS: u64 = 1_000;
 
-/// Octets of the largest message that a replica hands to its transport. Appended entries are one mebioctet, or a
-/// single larger entry; parts of a table are a quarter of one and one row.
+/// Octets of the largest message that a replica hands to its transport. Appended entries take 256 KiB, or a
+/// single larger entry; a part of a table takes 256 KiB and one row.
 pub const PEER_MESSAGE_OCTETS_MAX: usize = 8 * 1024 * 1024;

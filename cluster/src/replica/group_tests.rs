@@ -48,6 +48,22 @@ fn the_lowest_rank_is_elected_and_a_followers_proposal_comes_back_to_it() {
 }
 
 #[test]
+fn a_member_that_answers_a_backlog_of_heartbeats_is_not_sent_entries_for_each() {
+    let mut net = Net::new(1, &[1, 2, 3]);
+    net.elect();
+    net.kill(3);
+    fill(&mut net, 1, 1..4);
+    net.node(1).report_unreachable(NodeId::new(3));
+    net.hold_messages(3, 8_001);
+    net.run(8_000);
+    assert!(net.sent_to.remove(&3) > Some(200));
+    net.start(3, &[1, 2, 3]);
+    net.run(20);
+    assert!(net.sent_to[&3] < 20, "{:?}", net.sent_to);
+    net.until("the same table", Net::agree);
+}
+
+#[test]
 fn a_dead_leader_is_replaced_by_the_next_rank_without_a_split_vote() {
     for seed in 0..20 {
         let mut net = Net::new(seed, &[1, 2, 3]);

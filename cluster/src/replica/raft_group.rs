@@ -46,7 +46,10 @@ const ASK_TICKS: u32 = 5;
 const OFFER_TICKS: u32 = 100;
 /// Octets of entries handled or sent at once.
 const ROUND_OCTETS: u64 = 4 * 1024 * 1024;
-const MESSAGE_OCTETS: u64 = 1024 * 1024;
+const MESSAGE_OCTETS: u64 = 256 * 1024;
+/// Unacknowledged messages with entries, per member. For a member that is far behind, the leader reads and encodes them
+/// all at once, and answers no probe meanwhile.
+const MESSAGES_IN_FLIGHT: usize = 32;
 
 /// One member of a Raft group.
 pub(super) struct RaftGroup {
@@ -61,6 +64,8 @@ pub(super) struct RaftGroup {
     catch_up: CatchUp,
     /// What the members' programs know, as they say with each message.
     versions: BTreeMap<NodeId, u32>,
+    /// The term and context of each member's last answer to a heartbeat in this tick.
+    heartbeat_answers: BTreeMap<u64, (u64, Vec<u8>)>,
     offer: Option<(Arc<TableImage>, u32)>,
     /// Tells attempts to send the table from those of our past.
     transfers: u64,
@@ -107,6 +112,7 @@ impl RaftGroup {
                 index: None,
             },
             versions: BTreeMap::new(),
+            heartbeat_answers: BTreeMap::new(),
             offer: None,
             transfers: config.boot,
             outgoing: BTreeMap::new(),
@@ -250,12 +256,25 @@ impl RaftGroup {
         Ok(())
     }
 
+    /// A member that was loading its table, or has stalled, answers all waiting heartbeats at once. `raft` would send it the
+    /// same entries again for each answer, which can block the leader for seconds.
+    fn is_repeated_answer(&mut self, message: &Message) -> bool {
+        if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
+            return false;
+        }
+        let answer = (message.term, message.context.clone());
+        self.heartbeat_answers.insert(message.from, answer.clone()) == Some(answer)
+    }
+
     fn receive_raft(&mut self, message: Message) -> Result<(), ReplicaError> {
         if !self.makes_sense(&message) {
             self.dropped += 1;
             return Ok(());
         }
         self.check_log(&message)?;
+        if self.is_repeated_answer(&message) {
+            return Ok(());
+        }
         match self.node.step(message) {
             Ok(()) => Ok(()),
             Err(error @ (raft::Error::Io(_) | raft::Error::Store(_))) => Err(error.into()),
@@ -274,6 +293,7 @@ impl Consensus for RaftGroup {
             .raft
             .set_randomized_election_timeout(self.election_ticks);
         self.node.tick();
+        self.heartbeat_answers.clear();
         self.tick_transfers();
         self.catch_up.ticks += 1;
         if self.catch_up.index.is_none() && self.catch_up.ticks >= ASK_TICKS {
@@ -490,6 +510,7 @@ fn raft_config(config: &ReplicaConfig, applied: u64) -> Config {
         max_election_tick: ELECTION_TICKS + RANKS * RANK_TICKS,
         applied,
         max_size_per_msg: MESSAGE_OCTETS,
+        max_inflight_msgs: MESSAGES_IN_FLIGHT,
         max_committed_size_per_ready: ROUND_OCTETS,
         check_quorum: true,
         pre_vote: true,

@@ -171,6 +171,10 @@ pub(super) struct Net {
     pub(super) delay_ms: u64,
     /// Octets of the largest message.
     pub(super) largest: usize,
+    /// How many messages were sent to each node.
+    pub(super) sent_to: BTreeMap<u64, u64>,
+    /// See [`Self::hold_messages`].
+    held_until: BTreeMap<u64, u64>,
     ms: u64,
     sent: u64,
     boots: u64,
@@ -196,6 +200,8 @@ impl Net {
             lost: 0,
             delay_ms: 1,
             largest: 0,
+            sent_to: BTreeMap::new(),
+            held_until: BTreeMap::new(),
             ms: 0,
             sent: 0,
             boots: 0,
@@ -229,6 +235,11 @@ impl Net {
     /// The process ends; its log stays.
     pub(super) fn kill(&mut self, id: u64) {
         self.nodes.remove(&id).expect("it runs");
+    }
+
+    /// The messages for a node queue up for this long, and then arrive together.
+    pub(super) fn hold_messages(&mut self, id: u64, ms: u64) {
+        self.held_until.insert(id, self.ms + ms);
     }
 
     pub(super) fn node(&mut self, id: u64) -> &mut Replica {
@@ -305,6 +316,8 @@ impl Net {
         let sent = std::mem::take(&mut *self.wire.0.lock().expect("one thread"));
         for message in sent {
             self.largest = self.largest.max(message.2.len());
+            *self.sent_to.entry(message.1).or_default() += 1;
+            let earliest = self.held_until.get(&message.1).copied().unwrap_or(0);
             let dice = self.random.below(100);
             let copies = match dice {
                 dice if dice < self.lost => 0,
@@ -320,7 +333,7 @@ impl Net {
                 };
                 self.sent += 1;
                 self.arriving
-                    .insert((self.ms + delay, self.sent), message.clone());
+                    .insert((earliest.max(self.ms + delay), self.sent), message.clone());
             }
         }
     }
