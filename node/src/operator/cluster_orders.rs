@@ -94,15 +94,38 @@ pub(super) async fn move_groups(
     handover::give(shared, members, moves, drained, must_have).await
 }
 
+/// Completes the share of a node that runs for the first time, and returns how many groups have moved. The plan counts all
+/// serving members, whether they run or not, because nodes that start together disagree about that and would take each
+/// other's groups.
+pub(super) async fn move_first_share(shared: &Shared, members: &Members) -> Result<u32, ApiError> {
+    let node = shared.table.published().me();
+    let mut serving = members.group().voters.clone();
+    let is_voter = serving.contains(&node);
+    serving.retain(|voter| !members.is_witness(*voter));
+    let moves = shares(shared).rebalance(&serving).into_iter();
+    let groups: Vec<u32> = moves
+        .filter(|(_, to)| *to == node)
+        .map(|(group, _)| group.get().into())
+        .collect();
+    match (is_voter, groups.is_empty()) {
+        (false, _) => Err(ApiError::new(
+            ErrorCode::Unavailable,
+            "this node is not a voter yet",
+        )),
+        (true, true) => Ok(0),
+        (true, false) => {
+            fit_owners(members, None, Some(node))?;
+            handover::give(shared, members, [(node, groups)].into(), None, Some(node)).await
+        }
+    }
+}
+
 /// The groups that change hands, by their new owner.
 fn plan(
     shared: &Shared,
     members: &Members,
     order: ClusterOrder,
 ) -> Result<BTreeMap<NodeId, Vec<u32>>, ApiError> {
-    let can_own = |node: NodeId| members.can_own(node);
-    let alive = members.alive();
-    let mut owners: Vec<NodeId> = alive.iter().copied().filter(|node| can_own(*node)).collect();
     let (from, to): (Option<NodeId>, Option<NodeId>) = match order {
         ClusterOrder::Drain { node } | ClusterOrder::Remove { node } => {
             (Some(known(shared, members, node)?), None)
@@ -113,6 +136,26 @@ fn plan(
             return Ok(BTreeMap::new());
         }
     };
+    let owners = fit_owners(members, from, to)?;
+    let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
+    let planned = match from {
+        Some(from) => shares(shared).drain(from, &owners),
+        None => shares(shared).rebalance(&owners),
+    };
+    for (group, owner) in planned
+        .into_iter()
+        .filter(|(_, owner)| to.is_none_or(|to| to == *owner))
+    {
+        moves.entry(owner).or_default().push(u32::from(group.get()));
+    }
+    Ok(moves)
+}
+
+/// The nodes that can take groups from `from`. The error says why there is none, or why `to` is not among them.
+fn fit_owners(members: &Members, from: Option<NodeId>, to: Option<NodeId>) -> Result<Vec<NodeId>, ApiError> {
+    let can_own = |node: NodeId| members.can_own(node);
+    let alive = members.alive();
+    let mut owners: Vec<NodeId> = alive.iter().copied().filter(|node| can_own(*node)).collect();
     if let Some(to) = to.filter(|to| !can_own(*to)) {
         let text = format!(
             "node {to} cannot own tunnel groups: it is a witness, is not a voter, is stopping or is \
@@ -145,18 +188,7 @@ fn plan(
         let text = "no other node is available to take over the tunnel groups";
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
-    let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
-    let planned = match from {
-        Some(from) => shares(shared).drain(from, &owners),
-        None => shares(shared).rebalance(&owners),
-    };
-    for (group, owner) in planned
-        .into_iter()
-        .filter(|(_, owner)| to.is_none_or(|to| to == *owner))
-    {
-        moves.entry(owner).or_default().push(u32::from(group.get()));
-    }
-    Ok(moves)
+    Ok(owners)
 }
 
 /// The groups and their owners as this node knows them.

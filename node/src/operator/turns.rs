@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::cluster_orders::move_groups;
+use super::cluster_orders::{move_first_share, move_groups};
 use super::leader_orders;
 use crate::actors::context::Shared;
 use crate::api::{ApiError, ClusterOrder, ErrorCode};
@@ -126,11 +126,15 @@ pub async fn come_back(shared: Arc<Shared>) {
         let _ = fs::write(folder.join(WAITS), "");
         sleep(STEADY).await;
     }
-    take_share(&shared, members).await;
+    take_share_as(&shared, members, shared.table.published().incarnation() == 1).await;
 }
 
 /// Tries until this node has it. Of a member that somebody looks after it is given up some time.
 pub async fn take_share(shared: &Shared, members: &Members) {
+    take_share_as(shared, members, false).await;
+}
+
+async fn take_share_as(shared: &Shared, members: &Members, is_new: bool) {
     let config = shared.config.load_full();
     let (node, folder) = (config.node.id, &config.node.data_dir);
     let until = Instant::now() + PATIENCE;
@@ -142,6 +146,7 @@ pub async fn take_share(shared: &Shared, members: &Members) {
         }
         let moved = match members.is_witness(node) {
             true => Ok(0),
+            false if is_new => move_first_share(shared, members).await,
             false => move_groups(shared, members, ClusterOrder::Undrain { node }).await,
         };
         match moved {

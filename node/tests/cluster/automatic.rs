@@ -42,10 +42,12 @@ fn a_cluster_founds_itself_grows_and_shrinks_by_its_files() {
     });
     let _others = [site.start(2), site.start(3)];
     until_members(&site, 1, &[1, 2, 3]);
+    site.until_even(1, &[1, 2, 3]);
 
     configure(&site, &[4, 1, 2, 3], &[1, 2, 3, 4]);
     let fourth = site.start(4);
     until_members(&site, 1, &[1, 2, 3, 4]);
+    site.until_even(1, &[1, 2, 3, 4]);
 
     configure(&site, &[1, 2, 3], &[1, 2, 3]);
     until_members(&site, 2, &[1, 2, 3]);

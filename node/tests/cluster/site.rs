@@ -214,9 +214,8 @@ impl Site {
             let shares: Vec<_> = serving
                 .map(|id| member(&status, *id, "groups").as_u64())
                 .collect();
-            shares
-                .iter()
-                .all(|share| *share >= Some(256 / shares.len() as u64))
+            let even = Some(256 / shares.len() as u64)..=Some(256_u64.div_ceil(shares.len() as u64));
+            shares.iter().all(|share| even.contains(share))
         });
     }
 

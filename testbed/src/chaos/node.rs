@@ -161,7 +161,8 @@ impl View {
     /// Whether every node other than a witness has its share of the 256 groups.
     pub fn has_even_shares(&self) -> bool {
         let serving = || self.nodes.iter().filter(|member| !member.witness);
-        serving().all(|member| member.groups as usize >= 256 / serving().count())
+        let count = serving().count();
+        serving().all(|member| (256 / count..=256_usize.div_ceil(count)).contains(&(member.groups as usize)))
     }
 
     /// Whether one leads, all live, every group has its owner and nobody is far behind.

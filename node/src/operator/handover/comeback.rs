@@ -12,7 +12,7 @@ use crate::actors::context::Shared;
 use crate::api::ClusterOrder;
 use crate::io::{Pulses, clock};
 use crate::members::Members;
-use crate::operator::cluster_orders::{move_groups, shares};
+use crate::operator::cluster_orders::{move_first_share, move_groups};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Short, so that a new cluster has its shares before the first LACs connect.
@@ -61,18 +61,13 @@ async fn take_first_share(shared: &Shared, members: &Members) {
     if !is_founder || published.incarnation() != 1 {
         return;
     }
-    let node = published.me();
     while Group::all().any(|group| published.owner(group) == NodeId::NONE) {
         tokio::time::sleep(DISTRIBUTION_POLL).await;
     }
     while !members.take_drained() {
-        let groups = missing_groups(shared, members);
-        if groups.is_empty() {
-            return;
-        }
-        let able = members.alive().into_iter().filter(|node| members.can_own(*node));
-        if members.fit(able.collect()).contains(&node) && !members.is_resetting_links() {
-            match super::give(shared, members, [(node, groups)].into(), None, Some(node)).await {
+        if !members.is_resetting_links() {
+            match move_first_share(shared, members).await {
+                Ok(0) => return,
                 Ok(groups) => {
                     tracing::info!(groups, "this node has taken over its share of the tunnel groups");
                     continue;
@@ -82,16 +77,6 @@ async fn take_first_share(shared: &Shared, members: &Members) {
         }
         tokio::time::sleep(INTERVAL).await;
     }
-}
-
-/// The groups that complete this node's share. The plan counts all serving members, whether they run or not, because
-/// nodes that start together disagree about that and would take each other's groups.
-fn missing_groups(shared: &Shared, members: &Members) -> Vec<u32> {
-    let mut serving = members.group().voters.clone();
-    serving.retain(|voter| !members.is_witness(*voter));
-    let moves = shares(shared).rebalance(&serving).into_iter();
-    let own = moves.filter(|(_, to)| *to == shared.table.published().me());
-    own.map(|(group, _)| group.get().into()).collect()
 }
 
 #[derive(Debug, Default)]
