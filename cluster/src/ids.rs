@@ -198,11 +198,11 @@ impl SessionRow {
         let Some(ppp) = &mut self.ppp else {
             return;
         };
-        ppp.addresses.shrink_to_fit();
-        ppp.routes.shrink_to_fit();
-        ppp.classes.shrink_to_fit();
-        ppp.ncps.iter_mut().for_each(|ncp| ncp.dns.shrink_to_fit());
-        ppp.ncps.shrink_to_fit();
+        fit(&mut ppp.addresses);
+        fit(&mut ppp.routes);
+        fit(&mut ppp.classes);
+        ppp.ncps.iter_mut().for_each(|ncp| fit(&mut ncp.dns));
+        fit(&mut ppp.ncps);
     }
 
     /// The authenticated user; `None` where nobody authenticated.
@@ -211,6 +211,15 @@ impl SessionRow {
             .as_ref()
             .map(|ppp| ppp.user.as_slice())
             .filter(|user| !user.is_empty())
+    }
+}
+
+/// Unlike `shrink_to_fit`, this also helps with an allocator that keeps a block unless it shrinks by more than half.
+fn fit<T>(items: &mut Vec<T>) {
+    if items.capacity() > items.len() {
+        let mut exact = Vec::with_capacity(items.len());
+        exact.append(items);
+        *items = exact;
     }
 }
 

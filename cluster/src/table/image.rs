@@ -30,7 +30,7 @@ const SNAPSHOT_VERSION_PLAIN: u32 = 1;
 pub struct TableImage {
     head: snapshot::TableSnapshot,
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
-    releases: Vec<Release>,
+    releases: Vec<Arc<Release>>,
     outbox: Vec<Arc<Owed>>,
 }
 
@@ -73,8 +73,8 @@ impl Table {
         TableImage {
             head,
             tunnels: self.tunnels.clone(),
-            releases: self.spans.releases_by_address(),
-            outbox: self.outbox().cloned().collect(),
+            releases: clone_all(&self.spans.releases_by_address()),
+            outbox: clone_all(&Vec::from_iter(self.outbox())),
         }
     }
 }
@@ -247,6 +247,19 @@ impl<'a> Part<'a> {
             self.parts.push_back(part);
         }
     }
+}
+
+/// After a mass disconnect there are a million, and the table waits. Each clone would wait for its own cache miss, whereas
+/// the misses of plain loads overlap.
+fn clone_all<T>(items: &[&Arc<T>]) -> Vec<Arc<T>> {
+    let mut clones = Vec::with_capacity(items.len());
+    for batch in items.chunks(64) {
+        batch
+            .iter()
+            .for_each(|item| _ = std::hint::black_box(Arc::strong_count(item)));
+        clones.extend(batch.iter().copied().cloned());
+    }
+    clones
 }
 
 fn session_record(id: SessionId, session: &Session) -> snapshot::Session {

@@ -281,7 +281,7 @@ impl Table {
             let single = release.span.first == release.span.last;
             let address = release.span.to_prefix().ip().filter(|_| single)?;
             let rests = (release.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(self.now_ms);
-            Some((address, rests, release.user))
+            Some((address, rests, release.user.clone()))
         })
     }
 
@@ -293,7 +293,7 @@ impl Table {
             .filter(|release| release.span.first != release.span.last);
         prefixes.map(|release| {
             let rests = (release.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(self.now_ms);
-            (release.span.to_prefix(), rests, release.user)
+            (release.span.to_prefix(), rests, release.user.clone())
         })
     }
 

@@ -7,7 +7,7 @@ use prost::Message;
 
 use super::apply::peer_key;
 use super::outbox::Owed;
-use super::spans::{Holder, Release, Span};
+use super::spans::{Holder, Release, Span, Unsorted};
 use super::{Ownership, Session, Table, Tunnel};
 use crate::ids::{Epoch, Initiator, NodeId, session_id, tunnel_id};
 use crate::limits::{COMMAND_VERSION, SNAPSHOT_VERSION};
@@ -48,6 +48,7 @@ pub enum RestoreError {
 #[derive(Debug, Default)]
 pub struct Restore {
     table: Table,
+    spans: Unsorted,
     version: u32,
     /// The tunnel that a part without a tunnel row goes on with.
     last_tunnel: Option<TunnelId>,
@@ -74,7 +75,6 @@ impl Restore {
                 Owed::from_record(record).ok_or(RestoreError::Inconsistent("invalid accounting record"))?;
             self.table.outbox.insert(owed);
         }
-        self.table.spans.commit();
         Ok(())
     }
 
@@ -82,7 +82,10 @@ impl Restore {
     pub fn finish(self) -> Result<Table, RestoreError> {
         match self.version {
             0 => Err(RestoreError::Inconsistent("no version")),
-            _ => Ok(self.table),
+            _ => Ok(Table {
+                spans: self.spans.sort().map_err(RestoreError::Inconsistent)?,
+                ..self.table
+            }),
         }
     }
 
@@ -162,17 +165,16 @@ impl Restore {
     }
 
     fn session(&mut self, tunnel: TunnelId, record: snapshot::Session) -> Result<(), RestoreError> {
-        let row = Arc::new(
-            record
-                .row
-                .ok_or(RestoreError::Inconsistent("session without a row"))?,
-        );
+        let mut row = record
+            .row
+            .ok_or(RestoreError::Inconsistent("session without a row"))?;
+        row.shrink();
+        let row = Arc::new(row);
         let session = row.id().ok_or(RestoreError::Inconsistent("invalid session ID"))?;
         let holder = Holder { tunnel, session };
         for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
             let span = Span::of(prefix).ok_or(RestoreError::Inconsistent("invalid address"))?;
-            let taken = self.table.spans.take(span, holder, None, 0, self.table.version);
-            taken.map_err(|_| RestoreError::Inconsistent("an address is assigned twice"))?;
+            self.spans.hold(span, holder);
         }
         let accounted = match record.accounted {
             true => Some(record.accounted_row.map_or_else(|| Arc::clone(&row), Arc::new)),
@@ -204,9 +206,7 @@ impl Restore {
             since_ms: record.since_ms,
             user: record.user.into(),
         };
-        match self.table.spans.restore(release) {
-            true => Ok(()),
-            false => Err(RestoreError::Inconsistent("a released address is in use")),
-        }
+        self.spans.release(release);
+        Ok(())
     }
 }

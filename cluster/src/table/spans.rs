@@ -35,8 +35,7 @@ impl Span {
             IpAddr::V4(v4) => (MAPPED_FIRST | u128::from(u32::from(v4)), 32),
             IpAddr::V6(v6) => (u128::from(v6), 128),
         };
-        let host_bits = u32::checked_sub(width, prefix.length)?;
-        let host_mask = 1u128.checked_shl(host_bits).map_or(u128::MAX, |size| size - 1);
+        let host_mask = host_mask(u32::checked_sub(width, prefix.length)?);
         let span = Self {
             first: address & !host_mask,
             last: address | host_mask,
@@ -76,17 +75,11 @@ pub(crate) struct Holder {
     pub(crate) session: SessionId,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Use {
-    last: u128,
-    state: State,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum State {
-    Held(Holder),
-    /// When, and by whom (empty: by nobody known).
-    Released(u64, Arc<[u8]>),
+/// Small, because a dual-stack session has three.
+#[derive(Clone, Debug)]
+enum Use {
+    Held { holder: Holder, host_bits: u8 },
+    Released(Arc<Release>),
 }
 
 /// All spans. Changes can be rolled back to the last `commit`.
@@ -106,22 +99,71 @@ pub(crate) struct Spans {
 pub(crate) struct Release {
     pub(crate) span: Span,
     pub(crate) since_ms: u64,
+    /// Empty if the last user is not known.
     pub(crate) user: Arc<[u8]>,
 }
 
-impl Use {
-    fn release(&self, first: u128) -> Option<Release> {
-        let State::Released(since_ms, user) = &self.state else {
-            return None;
-        };
-        Some(Release {
-            span: Span {
-                first,
-                last: self.last,
-            },
-            since_ms: *since_ms,
-            user: Arc::clone(user),
+/// The spans of a snapshot. Sorting them once is several times faster than inserting each, and leaves no gaps in the map.
+#[derive(Debug, Default)]
+pub(crate) struct Unsorted(Vec<(u128, Use)>);
+
+impl Unsorted {
+    pub(crate) fn hold(&mut self, span: Span, holder: Holder) {
+        self.0.push((span.first, Use::held(span, holder)));
+    }
+
+    pub(crate) fn release(&mut self, release: Release) {
+        self.0.push((release.span.first, Use::Released(release.into())));
+    }
+
+    /// The error says what overlaps.
+    pub(crate) fn sort(mut self) -> Result<Spans, &'static str> {
+        self.0.sort_unstable_by_key(|(first, _)| *first);
+        for [(first, one), (next, other)] in self.0.array_windows() {
+            if one.last(*first) >= *next {
+                return Err(match one.holder().and(other.holder()) {
+                    Some(_) => "an address is assigned twice",
+                    None => "a released address is in use",
+                });
+            }
+        }
+        let released = self
+            .0
+            .iter()
+            .filter_map(|(first, found)| Some((found.release()?.since_ms, *first)));
+        Ok(Spans {
+            released: released.collect(),
+            uses: self.0.into_iter().collect(),
+            ..Spans::default()
         })
+    }
+}
+
+impl Use {
+    fn held(span: Span, holder: Holder) -> Self {
+        let host_bits = (span.last - span.first).count_ones() as u8;
+        Self::Held { holder, host_bits }
+    }
+
+    fn last(&self, first: u128) -> u128 {
+        match self {
+            Self::Held { host_bits, .. } => first | host_mask((*host_bits).into()),
+            Self::Released(release) => release.span.last,
+        }
+    }
+
+    fn holder(&self) -> Option<Holder> {
+        match self {
+            Self::Held { holder, .. } => Some(*holder),
+            Self::Released(_) => None,
+        }
+    }
+
+    fn release(&self) -> Option<&Arc<Release>> {
+        match self {
+            Self::Held { .. } => None,
+            Self::Released(release) => Some(release),
+        }
     }
 }
 
@@ -137,17 +179,17 @@ impl Spans {
     ) -> Result<(), AddressRefusal> {
         let mut freed = Vec::new();
         for (&first, found) in self.overlapping(span) {
-            match &found.state {
-                State::Held(_) if self.unchecked => freed.push(first),
-                State::Held(by) => {
+            match found {
+                Use::Held { .. } if self.unchecked => freed.push(first),
+                Use::Held { holder: by, .. } => {
                     return Err(AddressRefusal::Taken {
                         tunnel: by.tunnel,
                         session: by.session,
                     });
                 }
-                State::Released(since, by) => {
-                    let same_user = (first, found.last) == (span.first, span.last) && user == Some(by);
-                    if !same_user && !rested(*since, now_ms) && !self.unchecked {
+                Use::Released(release) => {
+                    let same_user = release.span == span && user == Some(&release.user);
+                    if !same_user && !rested(release.since_ms, now_ms) && !self.unchecked {
                         return Err(AddressRefusal::Resting);
                     }
                     freed.push(first);
@@ -162,48 +204,20 @@ impl Spans {
         if needs_room {
             self.forget_one(now_ms)?;
         }
-        self.set(
-            span.first,
-            Some(Use {
-                last: span.last,
-                state: State::Held(holder),
-            }),
-        );
+        self.set(span.first, Some(Use::held(span, holder)));
         Ok(())
     }
 
     /// Takes `span` from `holder`; it rests from now on. Nothing happens where it is not the holder's.
     pub(crate) fn release(&mut self, span: Span, holder: Holder, user: Option<&[u8]>, now_ms: u64) {
-        if self
-            .uses
-            .get(&span.first)
-            .is_some_and(|found| found.state == State::Held(holder))
-        {
-            let state = State::Released(now_ms, user.unwrap_or_default().into());
-            self.set(
-                span.first,
-                Some(Use {
-                    last: span.last,
-                    state,
-                }),
-            );
+        if self.uses.get(&span.first).and_then(Use::holder) == Some(holder) {
+            let release = Release {
+                span,
+                since_ms: now_ms,
+                user: user.unwrap_or_default().into(),
+            };
+            self.set(span.first, Some(Use::Released(release.into())));
         }
-    }
-
-    /// Puts a release back from a snapshot. `false` where it overlaps anything.
-    pub(crate) fn restore(&mut self, release: Release) -> bool {
-        let free = self.overlapping(release.span).next().is_none();
-        if free {
-            let state = State::Released(release.since_ms, release.user);
-            self.set(
-                release.span.first,
-                Some(Use {
-                    last: release.span.last,
-                    state,
-                }),
-            );
-        }
-        free
     }
 
     /// Makes the changes since the last `commit` final.
@@ -220,32 +234,25 @@ impl Spans {
 
     /// The session that holds an address.
     pub(crate) fn holder(&self, address: IpAddr) -> Option<Holder> {
-        match self.overlapping(Span::of_address(address)).next()?.1.state {
-            State::Held(holder) => Some(holder),
-            State::Released(..) => None,
-        }
+        self.overlapping(Span::of_address(address)).next()?.1.holder()
     }
 
     /// All released spans, the longest released first.
-    pub(crate) fn releases(&self) -> impl Iterator<Item = Release> + '_ {
+    pub(crate) fn releases(&self) -> impl Iterator<Item = &Arc<Release>> {
         self.released
             .iter()
-            .filter_map(|(_, first)| self.uses.get(first)?.release(*first))
+            .filter_map(|(_, first)| self.uses.get(first)?.release())
     }
 
     /// The same, ordered by address. If many spans are released, one pass over all spans is much faster than a lookup for each.
-    pub(crate) fn releases_by_address(&self) -> Vec<Release> {
+    pub(crate) fn releases_by_address(&self) -> Vec<&Arc<Release>> {
         if self.released.len() < self.uses.len() / SPANS_PER_LOOKUP {
             let mut releases: Vec<_> = self.releases().collect();
             releases.sort_unstable_by_key(|release| release.span);
             return releases;
         }
         let mut releases = Vec::with_capacity(self.released.len());
-        releases.extend(
-            self.uses
-                .iter()
-                .filter_map(|(first, found)| found.release(*first)),
-        );
+        releases.extend(self.uses.values().filter_map(Use::release));
         releases
     }
 
@@ -253,12 +260,12 @@ impl Spans {
     /// read the name of such a span, so no verdict changes.
     pub(crate) fn erase_users(&mut self, now_ms: u64, erases: impl Fn(&[u8], u64) -> bool) {
         for found in self.uses.values_mut() {
-            if let State::Released(since_ms, user) = &mut found.state
-                && !user.is_empty()
-                && rested(*since_ms, now_ms)
-                && erases(user, now_ms - *since_ms)
+            if let Use::Released(release) = found
+                && !release.user.is_empty()
+                && rested(release.since_ms, now_ms)
+                && erases(&release.user, now_ms - release.since_ms)
             {
-                *user = Arc::default();
+                Arc::make_mut(release).user = Arc::default();
             }
         }
     }
@@ -283,7 +290,7 @@ impl Spans {
             .uses
             .range(..span.first)
             .next_back()
-            .filter(move |(_, found)| found.last >= span.first);
+            .filter(move |(first, found)| found.last(**first) >= span.first);
         before.into_iter().chain(self.uses.range(span.first..=span.last))
     }
 
@@ -293,29 +300,22 @@ impl Spans {
     }
 
     fn put(&mut self, first: u128, now: Option<Use>) -> Option<Use> {
-        if let Some(Use {
-            state: State::Released(since, _),
-            ..
-        }) = &now
-        {
-            self.released.insert((*since, first));
-        }
-        let before = match now.clone() {
+        let place = |found: &Option<Use>| Some((found.as_ref()?.release()?.since_ms, first));
+        let new_place = place(&now);
+        let before = match now {
             Some(now) => self.uses.insert(first, now),
             None => self.uses.remove(&first),
         };
-        if let Some(Use {
-            state: State::Released(since, _),
-            ..
-        }) = &before
-        {
-            let again = matches!(&now, Some(Use { state: State::Released(now, _), .. }) if now == since);
-            if !again {
-                self.released.remove(&(*since, first));
-            }
+        if let Some(place) = place(&before) {
+            self.released.remove(&place);
         }
+        self.released.extend(new_place);
         before
     }
+}
+
+fn host_mask(host_bits: u32) -> u128 {
+    1u128.checked_shl(host_bits).map_or(u128::MAX, |size| size - 1)
 }
 
 fn rested(since_ms: u64, now_ms: u64) -> bool {
@@ -369,10 +369,11 @@ mod tests {
         for first in 1..=RELEASES_MAX as u128 + 2 {
             spans.put(
                 first,
-                Some(Use {
-                    last: first,
-                    state: State::Released(0, user.clone()),
-                }),
+                Some(Use::Released(Arc::new(Release {
+                    span: Span { first, last: first },
+                    since_ms: 0,
+                    user: user.clone(),
+                }))),
             );
         }
         let mut take = |first, version| {
@@ -382,6 +383,35 @@ mod tests {
         assert_eq!(take(7, MASS_REDIAL_FROM - 1), Err(AddressRefusal::Full));
         assert_eq!(take(7, MASS_REDIAL_FROM), Ok(()));
         assert_eq!(take(0, MASS_REDIAL_FROM), Err(AddressRefusal::Full));
+    }
+
+    #[test]
+    fn a_snapshot_with_overlapping_spans_is_refused() {
+        let holder = Holder {
+            tunnel: TunnelId::new(1).expect("not zero"),
+            session: SessionId::new(1).expect("not zero"),
+        };
+        let span = |address, length| Span::of(&prefix(address, length)).expect("a span");
+        let sorted = |held, released| {
+            let mut spans = Unsorted::default();
+            spans.hold(span(held, 128), holder);
+            spans.release(Release {
+                span: span(released, 64),
+                since_ms: 5,
+                user: Arc::default(),
+            });
+            spans.hold(span("2001:db8::", 56), holder);
+            spans.sort().map(|spans| spans.releases().count())
+        };
+        assert_eq!(sorted("2001:db8:0:100::", "2001:db8:1::"), Ok(1));
+        assert_eq!(
+            sorted("2001:db8:0:ff:ffff:ffff:ffff:ffff", "2001:db8:1::"),
+            Err("an address is assigned twice")
+        );
+        assert_eq!(
+            sorted("2001:db8:0:100::", "2001:db8::"),
+            Err("a released address is in use")
+        );
     }
 
     #[test]
