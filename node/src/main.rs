@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
-/// A hundred thousand sessions are many small, long-lived allocations made and freed on several threads: this allocator keeps them
-/// denser than the C library does, and gives memory back after they are gone.
+use holdfast::io::allocator::Allocator;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 /// The source commit, or "unknown" if the build has no Git checkout. It is read here and not in the library, so
 /// that a new commit rebuilds only this file.

@@ -27,6 +27,7 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use compact_str::CompactString;
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 use holdfast_protocol::Group;
 use holdfast_protocol::SessionIds;
@@ -107,21 +108,23 @@ impl fmt::Debug for Seat<'_> {
 
 #[derive(Debug)]
 struct Holder {
-    user: String,
+    user: CompactString,
     hold: Hold,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Reservation {
+    since: Duration,
+    /// The hold-down that continues if the reservation is cancelled.
+    rest: Rest,
+    /// For which session, if the address was assigned by name.
+    session: Option<SessionIds>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
 enum Hold {
-    /// Not in use yet.
-    Reserved {
-        /// Since when.
-        since: Duration,
-        /// How it rests, should nothing come of it: its last user may have it back sooner than others.
-        rest: Rest,
-        /// For which session, if the address was assigned by name.
-        session: Option<SessionIds>,
-    },
+    /// Not in use yet. Boxed, because few addresses are in this state.
+    Reserved(Box<Reservation>),
     /// By which session, so that the end of a replaced one does not free what its successor has.
     InUse(SessionIds),
 }
@@ -129,7 +132,7 @@ enum Hold {
 #[derive(Debug)]
 struct Released {
     rest: Rest,
-    user: String,
+    user: CompactString,
 }
 
 /// Why there is no address.
@@ -231,7 +234,7 @@ impl Pools {
         self.hold(
             address,
             Holder {
-                user: user.to_owned(),
+                user: user.into(),
                 hold: Hold::InUse(session),
             },
         );
@@ -241,13 +244,13 @@ impl Pools {
     /// it, until then only `user`.
     pub fn restore_released(&mut self, address: Ipv4Addr, user: &str, free_at: Duration, index: u64) {
         if let Entry::Vacant(vacant) = self.held.entry(address) {
-            let user = user.to_owned();
+            let user = user.into();
             let rest = Rest { free_at, index };
-            let hold = Hold::Reserved {
+            let hold = Hold::Reserved(Box::new(Reservation {
                 since: Duration::ZERO,
                 rest,
                 session: None,
-            };
+            }));
             vacant.insert(Holder { user, hold });
             self.free(address, rest);
         }
@@ -335,7 +338,7 @@ impl Pools {
             && rival.is_none_or(|rival| rival.session != claim.session)
             && !claim.may_replace(&self.users, user)
         {
-            let user = user.clone();
+            let user = user.to_string();
             return Err(PickError::Taken { address, user });
         }
         let displaced = rival.and_then(|rival| claim.displace(rival));
@@ -372,18 +375,18 @@ impl Pools {
     /// The proposal came to nothing and the subscriber never had the address: it is free at once. In use, it stays.
     pub fn cancel(&mut self, address: Ipv4Addr) {
         if let Some(Holder {
-            hold: Hold::Reserved { rest, .. },
+            hold: Hold::Reserved(reservation),
             ..
         }) = self.held.get(&address)
         {
-            self.free(address, *rest);
+            self.free(address, reservation.rest);
         }
     }
 
     /// The session table, which has applied `index`, knows better: it is in use, or rests. Nobody gets it before it could have rested.
     pub fn refused(&mut self, now: Duration, index: u64, address: Ipv4Addr) {
         if let Some(Holder {
-            hold: Hold::Reserved { .. },
+            hold: Hold::Reserved(_),
             user,
         }) = self.held.get(&address)
         {
@@ -445,12 +448,12 @@ impl Pools {
         self.hold(
             address,
             Holder {
-                user: user.to_owned(),
-                hold: Hold::Reserved {
+                user: user.into(),
+                hold: Hold::Reserved(Box::new(Reservation {
                     since: now,
                     rest,
                     session,
-                },
+                })),
             },
         );
         self.reservations.insert((now, address));
@@ -471,11 +474,11 @@ impl Pools {
             self.last.remove(&user);
         }
         if let Some(Holder {
-            hold: Hold::Reserved { since, .. },
+            hold: Hold::Reserved(reservation),
             ..
         }) = self.held.insert(address, holder)
         {
-            self.reservations.remove(&(since, address));
+            self.reservations.remove(&(reservation.since, address));
         }
     }
 
@@ -484,8 +487,8 @@ impl Pools {
         let Some(Holder { user, hold }) = self.held.remove(&address) else {
             return;
         };
-        if let Hold::Reserved { since, .. } = hold {
-            self.reservations.remove(&(since, address));
+        if let Hold::Reserved(reservation) = hold {
+            self.reservations.remove(&(reservation.since, address));
         }
         self.last.insert(self.users.key(&user), address);
         self.released.insert(address, Released { rest, user });
@@ -581,9 +584,9 @@ impl Pool {
 impl Holder {
     /// `None` while it is an address of a pool that is only reserved: the table decides between that session and a claim.
     fn rival(&self) -> Option<Rival<'_>> {
-        let (session, is_pending) = match self.hold {
-            Hold::Reserved { session, .. } => (session?, true),
-            Hold::InUse(session) => (session, false),
+        let (session, is_pending) = match &self.hold {
+            Hold::Reserved(reservation) => (reservation.session?, true),
+            Hold::InUse(session) => (*session, false),
         };
         Some(Rival {
             user: &self.user,

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use compact_str::CompactString;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;
@@ -75,7 +76,7 @@ struct Shelf {
 
 #[derive(Debug)]
 struct Holder {
-    user: String,
+    user: CompactString,
     session: SessionIds,
     purpose: Use,
     /// Since when, and how it rests should nothing come of it; `None` once it is in use.
@@ -85,7 +86,7 @@ struct Holder {
 #[derive(Debug)]
 struct Released {
     rest: Rest,
-    user: String,
+    user: CompactString,
 }
 
 /// Why there is no prefix.
@@ -307,7 +308,7 @@ impl Prefixes {
             if let Some(prefix) = prefix {
                 self.resting.end(prefix);
                 let holder = Holder {
-                    user: user.to_owned(),
+                    user: user.into(),
                     session,
                     purpose,
                     reserved: None,
@@ -387,7 +388,7 @@ impl Prefixes {
             self.free(earlier, rest);
         }
         let holder = Holder {
-            user: user.to_owned(),
+            user: user.into(),
             session,
             purpose,
             reserved: Some(Box::new((now, rest))),

@@ -187,7 +187,7 @@ pub struct Session {
     /// Somebody is being asked who he is.
     is_judged: bool,
     /// Why he was refused, or why the session is being ended, where the link knows less of it.
-    reason: Option<Reason>,
+    reason: Option<Box<Reason>>,
     renewals: Pace,
     complaints: Option<Box<Complaints>>,
     /// Rows asked for and not accepted yet.
@@ -458,9 +458,11 @@ impl Session {
             reason,
         } = denial.into();
         self.is_judged = false;
-        self.reason = Some(reason).filter(|reason| reason.why() != Why::Unknown);
+        self.reason = Some(reason)
+            .filter(|reason| reason.why() != Why::Unknown)
+            .map(Box::new);
         // Whoever hears of it may hang up before we do.
-        if let Some(reason) = &self.reason {
+        if let Some(reason) = self.reason.as_deref() {
             let refused = reason::of_user(reason.clone(), &self.name);
             self.commands
                 .push_back(Command::Request(SessionRequest::Refused(Some(refused))));
@@ -529,7 +531,7 @@ impl Session {
 
     /// Says why it is about to be ended, before that is done.
     pub fn give_reason(&mut self, reason: Reason) {
-        self.reason.get_or_insert(reason);
+        self.reason.get_or_insert(reason.into());
     }
 
     /// Ends the link for a reason of ours: LCP Terminate, then the call is cleared.
@@ -553,7 +555,13 @@ impl Session {
 
     /// Why it ends, where the link says `cause`.
     pub fn reason(&self, cause: Cause) -> Reason {
-        let reason = match (self.reason.clone().or_else(|| self.mppe_failure(cause)), cause) {
+        let reason = match (
+            self.reason
+                .as_deref()
+                .cloned()
+                .or_else(|| self.mppe_failure(cause)),
+            cause,
+        ) {
             (Some(reason), _) => reason,
             (None, Cause::AuthTimeout(_)) if self.is_judged => {
                 reason::of(Why::RadiusSilent, "authentication timed out")

@@ -39,17 +39,17 @@ enum Criterion {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted(Vec<Criterion>);
 
-/// What a session is called in one respect, and others perhaps too. Another value could have the same 64 bits, so whoever is found by a name is yet
-/// to be compared.
+/// A digest of one identifier of a session. Other values can have the same digest, so a session that is found by it must
+/// still be compared with the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Name(u64);
+pub struct Name(u32);
 
 impl Name {
     /// `None` if nothing is said.
     fn new(kind: u8, value: &[u8]) -> Option<Self> {
         let mut hasher = DefaultHasher::new();
         (kind, value).hash(&mut hasher);
-        (!value.is_empty()).then(|| Self(hasher.finish()))
+        (!value.is_empty()).then(|| Self(hasher.finish() as u32))
     }
 
     fn of_user(user: &[u8]) -> Option<Self> {

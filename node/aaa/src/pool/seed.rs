@@ -1,4 +1,4 @@
-//! Initialises the address pools from the session table: the addresses that are in use or in hold-down.
+//! Initialises the address pools from the session table: the addresses that were released.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use super::{Pools, Rest};
 use crate::names;
 
 impl Pools {
-    /// Notes which addresses the table's sessions have, and which rest: the table would refuse them to another user.
+    /// Notes which addresses were released, because the table refuses them to another user during the hold-down. Those in use
+    /// follow when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
         for (address, rests_ms, user) in table.released() {
             if let IpAddr::V4(address) = address {
@@ -24,17 +25,6 @@ impl Pools {
                 self.restore_released(address, &user, free_at, index);
                 if rests_ms > 0 {
                     self.resting.begin(now, address, &user, Rest { free_at, index });
-                }
-            }
-        }
-        for (tunnel, entry) in table.tunnels() {
-            for (session, row) in entry.sessions() {
-                let Some(ppp) = &row.ppp else { continue };
-                let user = names::text(&ppp.user);
-                for prefix in &ppp.addresses {
-                    if let (Some(IpAddr::V4(address)), 32) = (prefix.ip(), prefix.length) {
-                        self.restore(address, &user, (tunnel, session));
-                    }
                 }
             }
         }

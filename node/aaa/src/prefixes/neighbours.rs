@@ -46,7 +46,7 @@ impl Prefixes {
             !yields && !self.is_within_another_of_its_own(**net, holder)
         };
         if let Some((_, holder)) = overlapping(&self.held, prefix).find(in_the_way) {
-            let user = holder.user.clone();
+            let user = holder.user.to_string();
             return Some(PrefixError::Taken { prefix, user });
         }
         let rests = |(net, last): &(&Ipv6Net, &Last)| {

@@ -1,4 +1,4 @@
-//! Initialises the prefix pools from the session table: the prefixes that are in use or in hold-down.
+//! Initialises the prefix pools from the session table: the prefixes that were released.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ pub fn of_row(row: &SessionRow) -> Pair {
 }
 
 impl Prefixes {
-    /// Notes which prefixes the table's sessions have, and which rest: the table would refuse them to another user.
+    /// Notes which prefixes were released, because the table refuses them to another user during the hold-down. Those in use
+    /// follow when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
         for (prefix, rests_ms, user) in table.released_prefixes() {
             let Some(prefix) = net(Some(&prefix)) else {
@@ -46,14 +47,13 @@ impl Prefixes {
             shelf.stock.put(rest, prefix);
             let purpose: Use = shelf.purpose;
             self.last.insert((purpose, self.users.key(&user)), prefix);
-            self.released.insert(prefix, Released { rest, user });
-        }
-        for (tunnel, entry) in table.tunnels() {
-            for (session, row) in entry.sessions() {
-                let user = names::text(row.user().unwrap_or_default());
-                let ids = (tunnel, session);
-                self.settle(now, 0, ids, &user, Pair::default(), of_row(row));
-            }
+            self.released.insert(
+                prefix,
+                Released {
+                    rest,
+                    user: user.into(),
+                },
+            );
         }
     }
 }

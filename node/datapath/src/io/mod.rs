@@ -15,6 +15,7 @@
 
 #![allow(unsafe_code)]
 
+pub mod allocator;
 mod allowance;
 mod batch;
 pub mod clock;

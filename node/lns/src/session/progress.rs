@@ -66,7 +66,7 @@ impl Session {
         Progress {
             phase,
             user: self.name.clone(),
-            problem: self.reason.clone(),
+            problem: self.reason.as_deref().cloned(),
         }
     }
 
@@ -77,8 +77,8 @@ impl Session {
             .reason
             .as_ref()
             .is_none_or(|known| known.why() == Why::RadiusSilent);
-        if self.is_judged && is_free && self.reason != overdue {
-            self.reason.clone_from(&overdue);
+        if self.is_judged && is_free && self.reason.as_deref() != overdue.as_ref() {
+            self.reason = overdue.clone().map(Box::new);
             let overdue = overdue.map(|overdue| reason::of_user(overdue, &self.name));
             self.commands
                 .push_back(Command::Request(SessionRequest::Refused(overdue)));

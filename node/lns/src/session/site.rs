@@ -42,7 +42,7 @@ impl Session {
 
     /// The far end does not let us in.
     pub(super) fn on_turned_away(&mut self, text: &[u8]) {
-        self.reason = Some(reason::of(Why::SiteRefused, text));
+        self.reason = Some(reason::of(Why::SiteRefused, text).into());
     }
 
     /// The row has changed: once IPv6 is open, a prefix is asked for.
