@@ -87,6 +87,8 @@ pub(super) struct Queue<T> {
     changes: HashMap<ChangeKey, bool>,
     /// The number of commands at the front that an urgent one does not overtake.
     ahead: usize,
+    /// The weight that one log entry takes.
+    pub(super) capacity: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -107,6 +109,7 @@ impl<T> Default for Queue<T> {
             weight: 0,
             changes: HashMap::new(),
             ahead: 0,
+            capacity: BATCH_COMMANDS_MAX,
         }
     }
 }
@@ -135,7 +138,7 @@ impl<T> Queue<T> {
         if self.waiting.len() >= QUEUE_COMMANDS_MAX || self.octets + octets > QUEUE_OCTETS_MAX {
             return Err(ProposeError::Full);
         }
-        let goes_ahead = self.weight >= BATCH_COMMANDS_MAX && self.is_urgent(&command);
+        let goes_ahead = self.weight >= self.capacity && self.is_urgent(&command);
         self.changes.extend(key.map(|key| (key, goes_ahead)));
         self.octets += octets;
         self.weight += weight;
@@ -165,12 +168,12 @@ impl<T> Queue<T> {
 
     /// Takes as much from the front as one log entry holds.
     pub(super) fn take(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
-        let most = self.waiting.len().min(BATCH_COMMANDS_MAX);
+        let most = self.waiting.len().min(self.capacity);
         let (mut tokens, mut commands) = (Vec::with_capacity(most), Vec::with_capacity(most));
         let (mut room, mut weight) = (BATCH_OCTETS_MAX, 0);
         while let Some((token, command, size)) = self.waiting.pop_front() {
             // The last command may exceed the weight, so that urgent commands cannot hold up a heavy one for ever.
-            let fits = size.octets <= room && weight < BATCH_COMMANDS_MAX;
+            let fits = size.octets <= room && weight < self.capacity;
             if !fits && !commands.is_empty() {
                 self.waiting.push_front((token, command, size));
                 break;
@@ -252,6 +255,19 @@ mod tests {
             [vec![0, 1, 2], vec![3, 4], vec![5]]
         );
         assert_eq!(queue.weight, 0);
+    }
+
+    #[test]
+    fn with_small_entries_an_urgent_command_overtakes_a_short_queue() {
+        let mut queue = Queue {
+            capacity: 2,
+            ..Queue::default()
+        };
+        for token in 1..=3 {
+            queue.push(token, Acknowledge::default().into()).expect("room");
+        }
+        queue.push(0, Tick::default().into()).expect("room");
+        assert_eq!([(); 2].map(|()| queue.take().0), [[0, 1], [2, 3]]);
     }
 
     #[test]

@@ -57,8 +57,8 @@ use self::raft_group::RaftGroup;
 use crate::commands::extended_command::Kind;
 use crate::commands::{Command, ExtendedBatch, ExtendedCommand, Raise, Tick};
 use crate::limits::{
-    BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_MAX, CLOCKS_DIFFER_S, COMMAND_VERSION,
-    MAINTENANCE_TICKS, TABLE_TIME_STEP_MS, UNAPPLIED_MAX,
+    BATCH_COMMANDS_MAX, BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_MAX, CLOCKS_DIFFER_S,
+    COMMAND_VERSION, MAINTENANCE_TICKS, TABLE_TIME_STEP_MS, UNAPPLIED_MAX,
 };
 use crate::log::{LogError, LogSizes, LogStore, Recovery};
 use crate::table::{Effect, Restore, RestoreError, Table, Verdict};
@@ -277,9 +277,10 @@ impl Replica {
             compaction: Compaction::default(),
             sync_error: None,
         };
-        while replica.apply_next()? {}
-        // Whoever opens a replica begins with its table.
-        replica.outputs.clear();
+        while replica.apply_next()? {
+            // The caller begins with the table. Effects that stayed would keep every replaced row in memory.
+            replica.outputs.clear();
+        }
         Ok((replica, recovery))
     }
 
@@ -316,6 +317,12 @@ impl Replica {
     /// that changes the timers. Safety does not depend on Raft's timers.
     pub fn set_needed_timeout(&mut self, timeout: Duration) {
         self.needed_timeout = timeout.min(Timers::TIMEOUT_MAX);
+    }
+
+    /// Limits the log entries that this node proposes to so many commands, up to [`BATCH_COMMANDS_MAX`]. An urgent command
+    /// overtakes those that wait, but not those in an entry.
+    pub fn set_entry_capacity(&mut self, commands: usize) {
+        self.batcher.capacity = commands.clamp(1, BATCH_COMMANDS_MAX);
     }
 
     /// Takes a message from another member. What is undecodable, makes no sense or comes from a node that is no member

@@ -392,7 +392,7 @@ limits! {
         "Queued SCCRQs, in total and per source address (1,024); excess SCCRQs are dropped, and the LAC \
          retransmits them.";
     TableWaiting => "table_waiting", "changes",
-        "Changes queued for the session table; at the limit, SCCRQs are queued.";
+        "Changes queued for the session table (fewer on a slow host); at the limit, SCCRQs are queued.";
     ControlWaiting => "control_waiting", "packets",
         "Packets queued for one control thread; at the limit, SCCRQs are queued.";
     NewTunnels => "new_tunnels", "tunnels",

@@ -36,6 +36,28 @@ fn a_subscriber_comes_online() {
 }
 
 #[test]
+fn after_a_large_takeover_a_subscriber_is_served_before_the_turn_of_its_tunnel() {
+    let mut world = World::new(1);
+    let lacs = Vec::from_iter((1..=40).map(|tunnel| world.add_lac(0x1000 + tunnel, 60)));
+    world.run_for(seconds(10));
+    assert_eq!(world.table().session_count(), 2_400);
+    world.restart(InFlight::Lost);
+    for lac in lacs {
+        let session = world.lacs[lac].line.calls.keys().next().expect("a call").get();
+        world.at_client(lac, session, |client, now| client.hang_up(now));
+    }
+    // Before a CPE repeats its Terminate-Request.
+    world.run_for(Duration::from_millis(900));
+    let rows = world.table().tunnels().flat_map(|(_, tunnel)| tunnel.sessions());
+    assert_eq!(rows.filter(|(_, row)| row.is_open()).count(), 2_360);
+
+    world.run_for(seconds(10));
+    world.restart(InFlight::Lost);
+    world.run_for(seconds(1));
+    assert_eq!(world.sessions().len(), 2_360, "silent tunnels are restored too");
+}
+
+#[test]
 fn a_crash_after_any_input_loses_no_session() {
     let inputs = {
         let mut world = dial_in(None);

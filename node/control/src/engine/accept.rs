@@ -45,9 +45,6 @@ const SERVED_PER_TURN: usize = 16;
 /// timeout.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
-/// No new tunnel is admitted while more changes than this wait for the table. That is one full log entry.
-pub const TABLE_WAITING_MAX: usize = 1_024;
-
 /// A control thread admits no new tunnel while more packets than this wait for it. A longer queue would delay the
 /// HELLOs of established tunnels, and make admitted calls time out.
 pub const CONTROL_WAITING_MAX: usize = 256;
@@ -111,7 +108,8 @@ pub fn serve_waiting(shard: &ShardContext) {
         return;
     }
     let now = shard.now().monotonic;
-    let taken = admission(&shard.shared).take_waiting(now, SERVED_PER_TURN);
+    let most = SERVED_PER_TURN.min(shard.starts.borrow().limits.new_tunnels);
+    let taken = admission(&shard.shared).take_waiting(now, most);
     for request in taken {
         on_admitted(shard, &request);
     }
@@ -155,7 +153,9 @@ pub fn make_room(shard: &ShardContext) {
 /// The limit that the backlog of the table or of this control thread exceeds, if any.
 fn busy(shard: &ShardContext) -> Option<Limit> {
     match () {
-        () if shard.shared.table.waiting() > TABLE_WAITING_MAX => Some(Limit::TableWaiting),
+        () if shard.shared.table.waiting() > shard.starts.borrow().limits.table_waiting => {
+            Some(Limit::TableWaiting)
+        }
         () if shard.backlog.get() > CONTROL_WAITING_MAX => Some(Limit::ControlWaiting),
         () if shard.starts.borrow().delays_tunnels(shard.now().monotonic) => Some(Limit::Negotiations),
         () if !shard.starts.borrow().admits_tunnel(shard.now().monotonic) => Some(Limit::NewTunnels),

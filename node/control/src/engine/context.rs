@@ -11,6 +11,7 @@ use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use super::pseudowires::Pseudowires;
 use super::sites::Sites;
 use super::starts::Starts;
+use super::takeover::Takeover;
 use super::{Mail, Output, SessionInput, ShardEngine, SharedState, TunnelInput, relay, session};
 use crate::lns::Now;
 use crate::lns::early_frames::EarlyFrames;
@@ -39,6 +40,8 @@ pub struct ShardContext {
     pub(super) timers: RefCell<TimerTable<TimerKey>>,
     /// The tunnels that have an actor.
     pub(super) tunnels: RefCell<BTreeSet<TunnelId>>,
+    /// The rows of those whose actor has not been given them yet.
+    pub(super) takeover: RefCell<Takeover>,
     /// The sessions that have an actor, or wait for one in `starts`.
     pub(super) sessions: RefCell<BTreeSet<SessionIds>>,
     pub(super) starts: RefCell<Starts>,
@@ -71,6 +74,7 @@ impl ShardContext {
             index,
             timers: RefCell::default(),
             tunnels: RefCell::default(),
+            takeover: RefCell::default(),
             sessions: RefCell::default(),
             starts: RefCell::default(),
             closing: RefCell::default(),
@@ -98,21 +102,27 @@ impl ShardContext {
 
     /// The earliest time at which a deadline of a tunnel or session can be due.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let turn = self
-            .starts
-            .borrow()
-            .has_waiting()
-            .then(|| self.now().monotonic + ShardEngine::TURN);
+        let has_waiting = self.starts.borrow().has_waiting() || self.takeover.borrow().has_waiting();
+        let turn = has_waiting.then(|| self.now().monotonic + ShardEngine::TURN);
         turn.into_iter().chain(self.timers.borrow().poll_timeout()).min()
     }
 
-    /// Mail for a session that waits for its actor starts the actor.
+    /// Mail for a tunnel or session that waits to be restored ends the wait.
     pub(super) fn emit(&self, output: Output) {
-        if let Output::Deliver(Mail::Session(ids, _)) | Output::Offer(Mail::Session(ids, _)) = &output {
-            let waiting = self.starts.borrow_mut().take(*ids);
-            waiting
-                .into_iter()
-                .for_each(|start| session::start_actor(self, *ids, start));
+        match &output {
+            Output::Deliver(Mail::Tunnel(tunnel, _)) | Output::Offer(Mail::Tunnel(tunnel, _)) => {
+                let image = self.takeover.borrow_mut().take(*tunnel);
+                image
+                    .into_iter()
+                    .for_each(|image| self.tell_tunnel(*tunnel, TunnelInput::Restore(image)));
+            }
+            Output::Deliver(Mail::Session(ids, _)) | Output::Offer(Mail::Session(ids, _)) => {
+                let waiting = self.starts.borrow_mut().take(*ids);
+                waiting
+                    .into_iter()
+                    .for_each(|start| session::start_actor(self, *ids, start));
+            }
+            _ => {}
         }
         self.outputs.borrow_mut().push_back(output);
     }
@@ -122,7 +132,11 @@ impl ShardContext {
     }
 
     pub(super) fn tell_session(&self, ids: SessionIds, input: impl Into<SessionInput>) {
-        self.emit(Output::Deliver(Mail::Session(ids, input.into())));
+        let mail = match self.takeover.borrow().is_waiting(ids.0) {
+            true => Mail::Tunnel(ids.0, TunnelInput::ForSession(ids.1, Box::new(input.into()))),
+            false => Mail::Session(ids, input.into()),
+        };
+        self.emit(Output::Deliver(mail));
     }
 
     pub(super) fn set_timer(&self, key: TimerKey, deadline: Option<Duration>) {

@@ -33,6 +33,7 @@ mod starts;
 mod state;
 pub mod subscriber;
 pub mod supervision;
+mod takeover;
 pub mod traced;
 mod tunnel;
 mod v3;

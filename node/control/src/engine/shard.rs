@@ -14,6 +14,7 @@ use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use super::stale::StalePackets;
 use super::{Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, TunnelInput};
 use super::{accept, pseudowires, relay, session, sites, tunnel};
+use crate::dataplane::probe;
 use crate::io::Inbound;
 use crate::io::inbound::is_terminate_request;
 use crate::lns::kind::SessionKind;
@@ -66,6 +67,8 @@ impl ShardEngine {
     pub fn handle_timeout(&mut self) {
         let (context, now) = (&self.context, self.context.shared.clock.since_boot());
         self.stale.note_running(now);
+        context.starts.borrow_mut().limits = context.shared.follow_speed();
+        tunnel::start_due(context);
         session::start_due(context, now);
         relay::expire(context);
         accept::make_room(context);
@@ -269,6 +272,16 @@ impl ShardEngine {
             }
             return;
         }
+        if self.context.takeover.borrow().is_waiting(tunnel)
+            && facts.as_ref().is_some_and(|facts| facts.row.is_open())
+        {
+            // No actor awaits an Echo-Reply yet, and those to probes would have all tunnels restored at once.
+            if probe::Reply::parse(&frame).is_none() {
+                self.context
+                    .tell_session((tunnel, session), SessionInput::Frame(frame));
+            }
+            return;
+        }
         let (now, is_known) = (self.context.now().monotonic, facts.is_some());
         let mut early = self.context.early.borrow_mut();
         let kept = is_known && early.keep(now, (tunnel, session), frame);
@@ -288,8 +301,13 @@ impl ShardEngine {
         } else {
             self.pass_early_on(group);
         }
+        let first = TunnelId::new((u16::from(group.get()) << 8).max(1)).expect("not zero");
         let tunnels = self.context.tunnels.borrow();
-        let of_group: Vec<_> = tunnels.iter().copied().filter(|id| id.group() == group).collect();
+        let of_group: Vec<_> = tunnels
+            .range(first..)
+            .copied()
+            .take_while(|id| id.group() == group)
+            .collect();
         drop(tunnels);
         for tunnel in of_group {
             tunnel::stop(&self.context, tunnel);

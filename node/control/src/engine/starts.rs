@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster::limits::BATCH_COMMANDS_MAX;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::SessionIds;
 use holdfast_protocol::message::Proxy;
@@ -17,15 +18,17 @@ use super::ShardEngine;
 use crate::lns::kind::SessionKind;
 use crate::lns::mppe;
 
-/// Calls of one shard that negotiate at the same time.
-pub(super) const NEGOTIATIONS_MAX: usize = 512;
+/// The range of [`Limits::negotiations`].
+const NEGOTIATIONS_MIN: usize = 256;
+const NEGOTIATIONS_MAX: usize = 512;
 /// A call that takes longer than this many changes of the table waits for its CPE or for RADIUS, and leaves the window.
 const PATIENCE_CHANGES: u32 = 16;
 const PATIENCE_MIN: Duration = Duration::from_millis(250);
 /// PPP's restart timer (RFC 1661 §4.6).
 const PATIENCE_MAX: Duration = Duration::from_secs(3);
-/// Tunnels that one shard opens while the table makes one change. Their calls reach the window only four changes later.
-pub(super) const NEW_TUNNELS_MAX: usize = 32;
+/// The range of [`Limits::new_tunnels`].
+const NEW_TUNNELS_MIN: usize = 8;
+const NEW_TUNNELS_MAX: usize = 32;
 /// A change that has waited for an election says nothing about the next ones.
 const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
 /// A LAC may place its calls much later than the table has accepted the tunnel. After a full window, the period is at least this long.
@@ -45,9 +48,38 @@ pub(super) struct Start {
     pub(super) is_new: bool,
 }
 
+/// How much one shard begins at a time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// Calls that negotiate at the same time.
+    pub(super) negotiations: usize,
+    /// Tunnels that are opened while the table makes one change. Their calls reach the window only four changes later.
+    pub(super) new_tunnels: usize,
+    /// No tunnel is opened while more changes than this wait for the table.
+    pub(super) table_waiting: usize,
+}
+
+impl Limits {
+    /// A host that applies fewer changes per log entry also begins less.
+    pub(super) fn of(entry_capacity: usize) -> Self {
+        Self {
+            negotiations: (2 * entry_capacity).clamp(NEGOTIATIONS_MIN, NEGOTIATIONS_MAX),
+            new_tunnels: (NEW_TUNNELS_MAX * entry_capacity / BATCH_COMMANDS_MAX).max(NEW_TUNNELS_MIN),
+            table_waiting: (2 * entry_capacity).min(BATCH_COMMANDS_MAX),
+        }
+    }
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self::of(BATCH_COMMANDS_MAX)
+    }
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Starts {
+    pub(super) limits: Limits,
     open: BTreeMap<SessionIds, Start>,
     calls: BTreeMap<SessionIds, Start>,
     /// The order of `calls`. Some may be gone.
@@ -87,7 +119,7 @@ impl Starts {
 
     /// Whether a new call would have to wait.
     fn is_full(&self) -> bool {
-        !self.calls.is_empty() || self.window.len() >= NEGOTIATIONS_MAX
+        !self.calls.is_empty() || self.window.len() >= self.limits.negotiations
     }
 
     /// Whether new tunnels wait for the calls.
@@ -95,9 +127,9 @@ impl Starts {
         self.is_full() && now < self.period_ends + TUNNEL_DELAY_MAX
     }
 
-    /// Whether [`NEW_TUNNELS_MAX`] allows another tunnel.
+    /// Whether [`Limits::new_tunnels`] allows another tunnel.
     pub(super) fn admits_tunnel(&self, now: Duration) -> bool {
-        self.new_tunnels < NEW_TUNNELS_MAX || now >= self.period_ends
+        self.new_tunnels < self.limits.new_tunnels || now >= self.period_ends
     }
 
     /// Counts a tunnel that was opened.
@@ -149,7 +181,7 @@ impl Starts {
         let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first())
             .take(OPEN_PER_TURN)
             .collect();
-        while self.window.len() < NEGOTIATIONS_MAX
+        while self.window.len() < self.limits.negotiations
             && let Some(ids) = self.queue.pop_front()
         {
             if let Some(start) = self.calls.remove(&ids) {
@@ -225,6 +257,26 @@ mod tests {
             "no call overtakes"
         );
         assert_eq!(due(&mut starts, T0, T0), [4, 2].map(ids));
+    }
+
+    #[test]
+    fn a_slow_host_begins_fewer_calls_and_tunnels_until_it_recovers() {
+        let mut starts = Starts {
+            limits: Limits::of(1),
+            ..Starts::default()
+        };
+        assert_eq!(
+            offer(&mut starts, SessionRow::default(), 1..=1_000),
+            NEGOTIATIONS_MIN
+        );
+        (0..NEW_TUNNELS_MIN).for_each(|_| starts.note_tunnel(T0, T0));
+        assert!(!starts.admits_tunnel(T0));
+        starts.limits = Limits::default();
+        assert_eq!(
+            due(&mut starts, T0, T0).len(),
+            NEGOTIATIONS_MAX - NEGOTIATIONS_MIN
+        );
+        assert!(starts.admits_tunnel(T0));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use holdfast_cluster::{Life, Table};
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 
-use super::accept;
+use super::{accept, starts};
 use crate::aaa::{AttributeCounts, Filters, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
 use crate::config::Config;
 use crate::config::networks::OUTSIDE_MAX;
@@ -251,10 +251,7 @@ impl SharedState {
             (Limit::HalfOpenPerSource, l2tp.half_open_per_source),
             (Limit::SccrqRate, l2tp.sccrq_rate as usize),
             (Limit::SccrqWaiting, WAITING_MAX),
-            (Limit::TableWaiting, accept::TABLE_WAITING_MAX),
             (Limit::ControlWaiting, accept::CONTROL_WAITING_MAX),
-            (Limit::NewTunnels, super::starts::NEW_TUNNELS_MAX),
-            (Limit::Negotiations, super::starts::NEGOTIATIONS_MAX),
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, config.max_sessions()),
             (Limit::OutsideNetworks, OUTSIDE_MAX),
@@ -269,6 +266,20 @@ impl SharedState {
         for (limit, bound) in bounds {
             self.metrics.set_limit(limit, bound as u64);
         }
+        self.follow_speed();
+    }
+
+    /// Publishes and returns the limits that depend on the speed of this host.
+    pub(super) fn follow_speed(&self) -> starts::Limits {
+        let limits = starts::Limits::of(self.table.entry_capacity());
+        for (limit, bound) in [
+            (Limit::TableWaiting, limits.table_waiting),
+            (Limit::NewTunnels, limits.new_tunnels),
+            (Limit::Negotiations, limits.negotiations),
+        ] {
+            self.metrics.set_limit(limit, bound as u64);
+        }
+        limits
     }
 
     /// The LAC at the other end of a tunnel.

@@ -22,7 +22,9 @@ use holdfast_protocol::{SessionId, TunnelId};
 use super::goodbye::{self, Goodbye};
 use super::shard::reclaim_tunnel;
 use super::supervision::{PanicHistory, contain};
-use super::{Mail, Output, ShardContext, SharedState, TimerKey, accept, dialler, session, sites};
+use super::{
+    Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, accept, dialler, session, sites,
+};
 use crate::dataplane::TunnelShared;
 use crate::lns::reason::{self, End};
 use crate::lns::tunnel::{Command, SessionRequest, Tunnel};
@@ -61,6 +63,8 @@ pub enum TunnelInput {
     Request(SessionId, SessionRequest),
     /// A command from a session, an operator or another part of the node.
     Order(TunnelOrder),
+    /// Mail for one of the tunnel's sessions, which does not exist here before the tunnel is restored.
+    ForSession(SessionId, Box<SessionInput>),
     /// Send the next Terminate-Requests.
     Goodbye(Box<Goodbye>),
 }
@@ -100,8 +104,22 @@ pub struct TunnelEngine {
 /// Restores a tunnel from its rows, and starts an actor for it if it has none.
 pub(super) fn start(shard: &ShardContext, image: Box<Image>) {
     let Some(id) = image.row.id() else { return };
+    let at_once = match shard.has_tunnel(id) {
+        true => Some(image),
+        false => shard.takeover.borrow_mut().offer(id, image),
+    };
     start_actor(shard, id);
-    shard.tell_tunnel(id, TunnelInput::Restore(image));
+    if let Some(image) = at_once {
+        shard.tell_tunnel(id, TunnelInput::Restore(image));
+    }
+}
+
+/// Restores the tunnels whose turn it is.
+pub(super) fn start_due(shard: &ShardContext) {
+    let due = shard.takeover.borrow_mut().take_due();
+    for (id, image) in due {
+        shard.tell_tunnel(id, TunnelInput::Restore(image));
+    }
 }
 
 /// Starts an actor that asks the table for a new life, until it has one, and restores the tunnel then.
@@ -120,6 +138,7 @@ fn start_actor(shard: &ShardContext, id: TunnelId) {
 pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId) {
     shard.set_timer(TimerKey::Tunnel(tunnel), None);
     shard.tunnels.borrow_mut().remove(&tunnel);
+    shard.takeover.borrow_mut().take(tunnel);
     shard.emit(Output::StopTunnel(tunnel));
     shard.closing.borrow_mut().remove(&tunnel);
     stop_sessions(shard, tunnel, |_| true);
@@ -195,6 +214,7 @@ impl TunnelEngine {
                 self.resume(|core, now| core.handle_request(now, session, request));
             }
             TunnelInput::Order(order) => self.on_order(order),
+            TunnelInput::ForSession(session, input) => self.shard.tell_session((self.id, session), *input),
             TunnelInput::Goodbye(goodbye) => self.say_goodbye(goodbye),
         }
     }

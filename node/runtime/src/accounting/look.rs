@@ -51,7 +51,7 @@ pub(super) async fn page(table: &TableHandle, from: u64) -> Option<Page> {
             next_owed,
         }
     };
-    table.ask(read).await
+    table.peek(read).await
 }
 
 /// A session that is due.
@@ -77,5 +77,5 @@ pub(super) async fn sessions(table: &TableHandle, these: Vec<SessionIds>) -> Vec
         });
         found.collect()
     };
-    table.ask(read).await.unwrap_or_default()
+    table.peek(read).await.unwrap_or_default()
 }

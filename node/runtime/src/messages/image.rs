@@ -25,6 +25,10 @@ impl Image {
     /// Reads the image of a tunnel. `None` if the table does not have the tunnel.
     pub fn of(table: &Table, tunnel: TunnelId) -> Option<Self> {
         let found = table.tunnel(tunnel)?;
+        // These cache misses overlap, and those of the clones would not.
+        found
+            .sessions()
+            .for_each(|(_, row)| _ = std::hint::black_box(Arc::strong_count(row)));
         Some(Self {
             row: found.row().clone(),
             sessions: found.sessions().map(|(_, row)| row.clone()).collect(),

@@ -134,6 +134,11 @@ impl TableHandle {
         self.requests.len() + self.published.waiting.load(Relaxed)
     }
 
+    /// The number of changes that one log entry takes at present. It is lower on a slow or overloaded host.
+    pub fn entry_capacity(&self) -> usize {
+        self.published.entry_capacity.load(Relaxed)
+    }
+
     /// Runs `read` on the table after all earlier proposals. Returns `false` if the query cannot be queued.
     pub fn query(&self, read: impl FnOnce(&Table) + Send + 'static) -> bool {
         self.request(Request::Query(Box::new(read)))
@@ -147,6 +152,14 @@ impl TableHandle {
             let _ = answer.send(read(table));
         });
         if asked { answered.await.ok() } else { None }
+    }
+
+    /// Like [`Self::ask`], but does not wait for earlier proposals, which takes long in a mass redial.
+    pub async fn peek<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Table) -> R + Send + 'static,
+    ) -> Option<R> {
+        self.steer(|replica| read(replica.table())).await
     }
 
     /// Changes or inspects the Raft group on the table thread. `None` if the queue is full or the thread has stopped.

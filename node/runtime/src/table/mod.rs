@@ -19,6 +19,7 @@ pub mod detector;
 pub mod directory;
 pub mod ended;
 pub mod engine;
+mod entry_capacity;
 pub mod filter_sets;
 pub mod forwarding;
 pub mod handle;

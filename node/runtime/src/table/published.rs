@@ -33,6 +33,8 @@ pub struct Published {
     pub(super) version: AtomicU32,
     pub(super) is_leader: AtomicBool,
     pub(super) waiting: AtomicUsize,
+    /// See [`super::TableHandle::entry_capacity`].
+    pub(super) entry_capacity: AtomicUsize,
     pub(super) applied: AtomicU64,
     pub(super) committed: AtomicU64,
     pub(super) log_octets: AtomicU64,
@@ -68,6 +70,7 @@ impl Published {
             version: AtomicU32::new(1),
             is_leader: AtomicBool::new(false),
             waiting: AtomicUsize::new(0),
+            entry_capacity: AtomicUsize::new(holdfast_cluster::limits::BATCH_COMMANDS_MAX),
             applied: AtomicU64::new(0),
             committed: AtomicU64::new(0),
             log_octets: AtomicU64::new(0),

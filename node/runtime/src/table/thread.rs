@@ -9,11 +9,12 @@ use std::thread;
 use std::time::Duration;
 
 use crossbeam_channel::Select;
-use holdfast_cluster::NodeId;
 use holdfast_cluster::replica::{Output, ReplicaError};
+use holdfast_cluster::{Effect, NodeId};
 
 use super::detector::{Membership, Own};
 use super::engine::{Step, TableEngine};
+use super::entry_capacity::{EntryCapacity, Round};
 use super::handle::{ReplyTo, Request, TableEnd};
 use crate::io::{Dataplane, Pulse, Pulses, clock};
 use crate::members::FromPeer;
@@ -36,6 +37,7 @@ pub struct TableThread {
     dataplane: Arc<Dataplane>,
     /// `None` on a standalone node.
     membership: Option<Membership>,
+    capacity: EntryCapacity,
     pulse: Pulse,
     pulses: Arc<Pulses>,
 }
@@ -54,6 +56,7 @@ impl TableThread {
             queues,
             dataplane,
             membership,
+            capacity: EntryCapacity::default(),
             pulse: pulses.sign_on_control("table", PULSE_LIMIT, clock::since_boot()),
             pulses: pulses.clone(),
         };
@@ -83,7 +86,8 @@ impl TableThread {
                 self.engine.update_routes();
             }
             self.engine.replica_mut().exchange()?;
-            self.apply()?;
+            let round = self.apply()?;
+            self.size_entries(round);
             let cluster = self.membership.as_ref().map(Membership::view);
             self.engine.attach_circuits(clock::since_boot(), cluster);
             self.engine.replica_mut().serve_snapshots()?;
@@ -154,18 +158,34 @@ impl TableThread {
     }
 
     /// Applies committed entries and hands out their effects, until none is left or the round's time is over.
-    fn apply(&mut self) -> Result<(), ReplicaError> {
-        let mut now = clock::since_boot();
-        let deadline = now + APPLY_TIME_MAX;
-        while now < deadline {
+    fn apply(&mut self) -> Result<Round, ReplicaError> {
+        let (begun, mut round) = (clock::since_boot(), Round::default());
+        while round.time < APPLY_TIME_MAX {
+            let now = begun + round.time;
             match (self.engine.step(now)?, &mut self.membership) {
-                (Step::Idle, _) => return Ok(()),
+                (Step::Idle, _) => return Ok(round),
                 (Step::Output(Output::Members(group)), Some(membership)) => membership.set_group(now, group),
+                (
+                    Step::Output(Output::Effect(
+                        Effect::TunnelChanged { .. } | Effect::SessionRemoved { .. },
+                    )),
+                    _,
+                ) => round.changes += 1,
                 (Step::Output(_) | Step::Progress, _) => {}
             }
-            now = clock::since_boot();
+            round.time = clock::since_boot().saturating_sub(begun);
         }
         self.queues.metrics.count(Counter::TableRoundsCut);
-        Ok(())
+        Ok(Round {
+            is_cut: true,
+            ..round
+        })
+    }
+
+    fn size_entries(&mut self, round: Round) {
+        let replica = self.engine.replica_mut();
+        let capacity = self.capacity.update(round, replica.table().timers().timeout());
+        replica.set_entry_capacity(capacity);
+        self.queues.published.entry_capacity.store(capacity, Relaxed);
     }
 }
