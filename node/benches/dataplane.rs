@@ -68,6 +68,7 @@ fn table(sessions: u32) -> ForwardingTable {
             name_servers: Arc::default(),
             mtu: 1460,
             mss_clamp: true,
+            is_probed: true,
             sequencing: false,
             mppe: None,
             filters: 0,

@@ -66,6 +66,14 @@ impl Config {
         let own = lac.and_then(|name| self.lac_named(name)?.probe_interval);
         own.unwrap_or(self.quality.probe_interval)
     }
+
+    /// Whether the lines of any LAC are probed.
+    pub fn probes_any_line(&self) -> bool {
+        let of_lacs = self.lacs.iter().filter_map(|lac| lac.probe_interval);
+        std::iter::once(self.quality.probe_interval)
+            .chain(of_lacs)
+            .any(|interval| !interval.is_zero())
+    }
 }
 
 #[cfg(test)]

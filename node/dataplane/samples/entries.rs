@@ -53,6 +53,7 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
         name_servers: Arc::default(),
         mtu: 1400,
         mss_clamp: true,
+        is_probed: true,
         sequencing: false,
         mppe: None,
         filters: NO_FILTERS,

@@ -3,6 +3,10 @@
 //! Every counter has one writer, the shard it belongs to: it is loaded, added to and stored without a locked
 //! instruction. Only some drop counters of a session are shared. Readers on other threads add up the shards; a sum may be a few packets old but never decreases.
 
+mod fast;
+mod shard;
+
+use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
@@ -11,8 +15,11 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
+use self::fast::{Counted, Fast};
+pub use self::fast::{FastSlot, FastSlots};
+pub use self::shard::{ShardCounters, ShardTotals};
 use super::drop_reason::DropReason;
-use super::ledger::{self, Account, CacheLine, Counts};
+use super::ledger::{self, Account, CacheLine};
 use super::path::UNLIMITED;
 use super::probe::{Meter, Plan};
 use super::rate::{Aggregates, Buckets, Direction};
@@ -34,256 +41,7 @@ fn since_boot(noted_ms: u64) -> Option<Duration> {
     (noted_ms != NEVER).then(|| Duration::from_millis(noted_ms))
 }
 
-/// What one shard counts. Only that shard's thread may call the `count_` methods.
-#[derive(Debug)]
-pub struct ShardCounters {
-    received: AtomicU64,
-    sent: AtomicU64,
-    uplink: AtomicU64,
-    downlink: AtomicU64,
-    control: AtomicU64,
-    ppp: AtomicU64,
-    handed_over: AtomicU64,
-    taken_over: AtomicU64,
-    passed_on: AtomicU64,
-    passed_by_stream: AtomicU64,
-    passed_in: AtomicU64,
-    lcp_echoes: AtomicU64,
-    ecn_marks: AtomicU64,
-    probes: AtomicU64,
-    probing_ns: AtomicU64,
-    icmp_errors: AtomicU64,
-    icmp_errors_withheld: AtomicU64,
-    stalls: AtomicU64,
-    fallbacks: AtomicU64,
-    drops: [AtomicU64; DropReason::ALL.len()],
-}
-
-impl Default for ShardCounters {
-    fn default() -> Self {
-        Self {
-            received: AtomicU64::new(0),
-            sent: AtomicU64::new(0),
-            uplink: AtomicU64::new(0),
-            downlink: AtomicU64::new(0),
-            control: AtomicU64::new(0),
-            ppp: AtomicU64::new(0),
-            handed_over: AtomicU64::new(0),
-            taken_over: AtomicU64::new(0),
-            passed_on: AtomicU64::new(0),
-            passed_by_stream: AtomicU64::new(0),
-            passed_in: AtomicU64::new(0),
-            lcp_echoes: AtomicU64::new(0),
-            ecn_marks: AtomicU64::new(0),
-            probes: AtomicU64::new(0),
-            probing_ns: AtomicU64::new(0),
-            icmp_errors: AtomicU64::new(0),
-            icmp_errors_withheld: AtomicU64::new(0),
-            stalls: AtomicU64::new(0),
-            fallbacks: AtomicU64::new(0),
-            drops: [const { AtomicU64::new(0) }; DropReason::ALL.len()],
-        }
-    }
-}
-
-/// Totals of one shard since the process began.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ShardTotals {
-    /// Datagrams read from this shard's sockets.
-    pub received: u64,
-    /// Datagrams that the kernel took.
-    pub sent: u64,
-    /// IP packets from subscribers passed on.
-    pub uplink: u64,
-    /// IP packets to subscribers encapsulated (a fragment counts as one).
-    pub downlink: u64,
-    /// Control messages passed to the control side.
-    pub control: u64,
-    /// PPP frames passed to the control side.
-    pub ppp: u64,
-    /// Datagrams of other shards' tunnels handed to them.
-    pub handed_over: u64,
-    /// Datagrams that other shards handed to this one.
-    pub taken_over: u64,
-    /// Packets of anchored sessions passed to the node or the shard that handles them.
-    pub passed_on: u64,
-    /// Those of them that went over a TLS connection instead of UDP.
-    pub passed_by_stream: u64,
-    /// Packets of anchored sessions that other nodes or shards passed to this one.
-    pub passed_in: u64,
-    /// LCP Echo-Requests answered.
-    pub lcp_echoes: u64,
-    /// Packets that a rate limit marked with ECN instead of dropping them.
-    pub ecn_marks: u64,
-    /// Probes sent; see [`crate::probe`].
-    pub probes: u64,
-    /// The time that probes and their replies have taken.
-    pub probing: Duration,
-    /// ICMP errors sent: too big, unreachable, foreign source.
-    pub icmp_errors: u64,
-    /// The same that were not sent, because there had been too many in that second.
-    pub icmp_errors_withheld: u64,
-    /// Times that the packet thread did not run for more than 200 ms and threw away what had waited.
-    pub stalls: u64,
-    /// Times that the kernel did not do something for many packets at once: an offload or io_uring that it lacks, counted
-    /// by each shard at the start, and a burst that had to be sent datagram by datagram.
-    pub fallbacks: u64,
-    /// Drops by `DropReason as usize`.
-    pub drops: Vec<u64>,
-}
-
-impl ShardTotals {
-    /// How many packets were dropped for `reason`.
-    pub fn dropped(&self, reason: DropReason) -> u64 {
-        self.drops.get(reason as usize).copied().unwrap_or(0)
-    }
-}
-
-impl ShardCounters {
-    pub fn count_received(&self, datagrams: u64) {
-        add(&self.received, datagrams);
-    }
-    pub fn count_sent(&self, datagrams: u64) {
-        add(&self.sent, datagrams);
-    }
-    pub fn count_uplink(&self, packets: u64) {
-        add(&self.uplink, packets);
-    }
-    /// Packets that the TUN took, and those that it refused.
-    pub fn count_to_tun(&self, taken: u64, refused: u64) {
-        self.count_uplink(taken);
-        self.count_drops(DropReason::TunRefused, refused);
-    }
-    pub fn count_downlink(&self) {
-        add(&self.downlink, 1);
-    }
-    pub fn count_control(&self) {
-        add(&self.control, 1);
-    }
-    pub fn count_ppp(&self) {
-        add(&self.ppp, 1);
-    }
-    pub fn count_handed_over(&self, datagrams: u64) {
-        add(&self.handed_over, datagrams);
-    }
-    pub fn count_taken_over(&self, datagrams: u64) {
-        add(&self.taken_over, datagrams);
-    }
-    pub fn count_passed_on(&self, packets: u64) {
-        add(&self.passed_on, packets);
-    }
-    pub fn count_passed_by_stream(&self) {
-        add(&self.passed_by_stream, 1);
-    }
-    pub fn count_passed_in(&self, packets: u64) {
-        add(&self.passed_in, packets);
-    }
-    pub fn count_lcp_echo(&self) {
-        add(&self.lcp_echoes, 1);
-    }
-    pub fn count_ecn_mark(&self) {
-        add(&self.ecn_marks, 1);
-    }
-    pub fn count_probe(&self) {
-        add(&self.probes, 1);
-    }
-    pub fn count_probing(&self, time: Duration) {
-        add(&self.probing_ns, time.as_nanos() as u64);
-    }
-    pub fn count_icmp_error(&self) {
-        add(&self.icmp_errors, 1);
-    }
-    pub fn count_icmp_error_withheld(&self) {
-        add(&self.icmp_errors_withheld, 1);
-    }
-    pub fn count_stall(&self) {
-        add(&self.stalls, 1);
-    }
-    pub fn count_fallbacks(&self, times: u64) {
-        add(&self.fallbacks, times);
-    }
-    pub fn count_drop(&self, reason: DropReason) {
-        self.count_drops(reason, 1);
-    }
-    pub fn count_drops(&self, reason: DropReason, packets: u64) {
-        add(&self.drops[reason as usize], packets);
-    }
-
-    /// The totals now. Any thread may ask.
-    pub fn totals(&self) -> ShardTotals {
-        ShardTotals {
-            received: self.received.load(Relaxed),
-            sent: self.sent.load(Relaxed),
-            uplink: self.uplink.load(Relaxed),
-            downlink: self.downlink.load(Relaxed),
-            control: self.control.load(Relaxed),
-            ppp: self.ppp.load(Relaxed),
-            handed_over: self.handed_over.load(Relaxed),
-            taken_over: self.taken_over.load(Relaxed),
-            passed_on: self.passed_on.load(Relaxed),
-            passed_by_stream: self.passed_by_stream.load(Relaxed),
-            passed_in: self.passed_in.load(Relaxed),
-            lcp_echoes: self.lcp_echoes.load(Relaxed),
-            ecn_marks: self.ecn_marks.load(Relaxed),
-            probes: self.probes.load(Relaxed),
-            probing: Duration::from_nanos(self.probing_ns.load(Relaxed)),
-            icmp_errors: self.icmp_errors.load(Relaxed),
-            icmp_errors_withheld: self.icmp_errors_withheld.load(Relaxed),
-            stalls: self.stalls.load(Relaxed),
-            fallbacks: self.fallbacks.load(Relaxed),
-            drops: self.drops.iter().map(|counter| counter.load(Relaxed)).collect(),
-        }
-    }
-}
-
-/// What moves in a slot of the fast path: one direction of a session.
-#[derive(Debug, Default)]
-#[repr(C)]
-pub struct FastSlot {
-    /// Packets and octets, written by the kernel alone.
-    pub counted: [AtomicU64; 2],
-    /// Of the session's rate: [`super::rate::Bucket`].
-    pub until: AtomicU64,
-}
-
-/// Where the fast path counts for one session.
-#[derive(Clone, Copy, Debug)]
-pub struct FastSlots {
-    /// From the subscriber, and to the subscriber.
-    pub directions: [&'static FastSlot; 2],
-    /// Packets that were dropped at the rate limit, in the same order. The fast path leaves all other drops to the slow path.
-    pub policed: [&'static AtomicU64; 2],
-}
-
-/// What it has counted so far. A session that changes gets other counters.
-#[derive(Debug, Default)]
-struct Fast {
-    before: Counts,
-    policed_before: [u64; 2],
-    now: Vec<FastSlots>,
-}
-
-impl Fast {
-    fn totals(&self) -> Counts {
-        self.now.iter().map(counted).fold(self.before, ledger::sum)
-    }
-
-    fn policed(&self) -> [u64; 2] {
-        [0, 1].map(|direction| {
-            let now = self
-                .now
-                .iter()
-                .map(|slots| slots.policed[direction].load(Relaxed));
-            now.fold(self.policed_before[direction], u64::saturating_add)
-        })
-    }
-}
-
-fn counted(slots: &FastSlots) -> Counts {
-    std::array::from_fn(|at| slots.directions[at / 2].counted[at % 2].load(Relaxed))
-}
-
-/// Where shards count for one session. Each has a cache line of its own, so that they do not fight over it: its [`Counts`], then drops, two
+/// Where shards count for one session. Each has a cache line of its own, so that they do not fight over it: its [`ledger::Counts`], then drops, two
 /// reasons a word, which stop at 2^32 - 1.
 #[derive(Debug)]
 enum Lines {
@@ -341,6 +99,9 @@ impl SessionTotals {
     }
 }
 
+// With the counts of its `Arc`, it fills a size class of the allocator. The next class is 64 bytes larger.
+const _: () = assert!(size_of::<SessionShared>() <= 448 - 2 * size_of::<usize>());
+
 /// Shared, to save each session an allocation.
 static NO_NAME_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
 
@@ -371,8 +132,7 @@ pub struct SessionShared {
     interface_id: AtomicU64,
     /// See [`crate::SessionEntry::name_servers`]; the same.
     name_servers: ArcSwap<Vec<IpAddr>>,
-    /// `None`: all packets have come here.
-    fast: Mutex<Option<Box<Fast>>>,
+    fast: Mutex<Fast>,
     /// Drops for the reasons that do not fit into the shards' lines. They stop at 2^32 - 1.
     more_drops: [AtomicU32; DropReason::OF_SESSIONS - DROPS_IN_LINE],
     /// Loss, latency and traffic that have not been recorded yet.
@@ -414,11 +174,11 @@ impl SessionShared {
     /// Loads into the CPU's cache what a probe and its reply need.
     #[inline]
     pub fn fetch_for_probe(&self) {
-        std::hint::black_box((self.last_received_ms.load(Relaxed), self.onward.load(Relaxed)));
+        black_box((self.last_received_ms.load(Relaxed), self.onward.load(Relaxed)));
         self.meter.fetch();
     }
 
-    fn fast(&self) -> MutexGuard<'_, Option<Box<Fast>>> {
+    fn fast(&self) -> MutexGuard<'_, Fast> {
         self.fast.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -429,28 +189,17 @@ impl SessionShared {
         }
         self.buckets.up.share(&slots.directions[0].until);
         self.buckets.down.share(&slots.directions[1].until);
-        let mut fast = self.fast();
-        let now = &mut fast.get_or_insert_default().now;
-        now.reserve_exact(1);
-        now.push(slots);
+        self.fast().begin(slots);
     }
 
     /// Nothing moves there any more, and the slots are another session's soon.
     pub fn end_fast(&self, pair: u32, slots: FastSlots) {
         self.buckets.up.keep(&slots.directions[0].until);
         self.buckets.down.keep(&slots.directions[1].until);
-        let mut fast = self.fast();
-        let Some(fast) = fast.as_mut() else { return };
-        let is_it = |known: &FastSlots| std::ptr::eq(known.policed[0], slots.policed[0]);
-        if let Some(at) = fast.now.iter().position(is_it) {
-            fast.now.swap_remove(at);
-            fast.before = ledger::sum(fast.before, counted(&slots));
-            for (before, now) in fast.policed_before.iter_mut().zip(slots.policed) {
-                *before += now.load(Relaxed);
-            }
-            if let Lines::InLedger(account) = &self.shards {
-                account.end_pair(pair, fast.before);
-            }
+        if let Some(ended) = self.fast().end(slots)
+            && let Lines::InLedger(account) = &self.shards
+        {
+            account.end_pair(pair, ended);
         }
     }
 
@@ -570,10 +319,30 @@ impl SessionShared {
         since_boot(self.last_received_ms.load(Relaxed))
     }
 
+    /// Loads into the CPU's cache what [`Self::totals`] reads, for a few dozen sessions. The cache misses of one pass overlap,
+    /// whereas those of `totals` follow each other.
+    pub fn fetch_for_totals<'a>(sessions: impl Iterator<Item = &'a Self> + Clone) {
+        for session in sessions.clone() {
+            black_box((
+                session.shards(),
+                session.fast.is_poisoned(),
+                session.more_drops[0].load(Relaxed),
+            ));
+        }
+        for line in sessions.clone().flat_map(|session| session.shards.all()) {
+            black_box(line.0[RECEIVED].load(Relaxed));
+        }
+        // Taking a lock waits for all earlier loads, so the slots are read afterwards.
+        let slots: Vec<_> = sessions.filter_map(|session| session.fast().current).collect();
+        black_box(slots.iter().fold(Counted::default(), Counted::plus));
+    }
+
     /// The totals over all shards now.
     pub fn totals(&self) -> SessionTotals {
-        let of_fast = self.fast().as_ref().map(|fast| (fast.totals(), fast.policed()));
-        let (fast, policed) = of_fast.unwrap_or_default();
+        let Counted {
+            counts: fast,
+            policed,
+        } = self.fast().counted();
         let lines = || self.shards.all().iter();
         let [received_packets, received_octets, sent_packets, sent_octets] =
             lines().map(|line| line.read(0)).fold(fast, ledger::sum);

@@ -90,6 +90,8 @@ pub struct SessionEntry {
     pub mtu: u16,
     /// Whether the MSS of TCP connections is held to what the session carries.
     pub mss_clamp: bool,
+    /// Whether the configuration has the line [probed](crate::probe).
+    pub is_probed: bool,
     /// Whether the LAC required sequence numbers (AVP 39).
     pub sequencing: bool,
     /// Set if the session has negotiated MPPE.

@@ -62,7 +62,6 @@ pub struct Ledger {
 pub struct Account {
     shards: &'static [CacheLine],
     ledger: Arc<Ledger>,
-    number: usize,
 }
 
 impl Shape {
@@ -115,7 +114,6 @@ impl Ledger {
         Some(Account {
             shards: &lines[1..],
             ledger: self.clone(),
-            number,
         })
     }
 }
@@ -128,7 +126,7 @@ impl Account {
 
     /// A pair of slots, which has counted nothing yet, counts for this session from now on.
     pub fn begin_pair(&self, pair: u32) {
-        owner(self.ledger.lines, pair as usize).store(self.number as u64 + 1, Release);
+        owner(self.ledger.lines, pair as usize).store(self.number() as u64 + 1, Release);
     }
 
     /// It does no more; `earlier` is what it and all pairs before it have counted. For one thread at a time, of all accounts.
@@ -138,14 +136,20 @@ impl Account {
         }
     }
 
+    fn number(&self) -> usize {
+        let Ledger { lines, shape, .. } = *self.ledger;
+        let line = (self.shards.as_ptr().addr() - lines.as_ptr().addr()) / size_of::<CacheLine>();
+        (line - 1 - shape.lines(0)) / (1 + shape.shards)
+    }
+
     /// Five words have to change as one. So the journal has them first, and counts instead of them for as long as it names the pair.
     fn steps_to_end(&self, pair: u32, earlier: Counts) -> impl Iterator<Item = (&AtomicU64, u64)> {
         let Ledger { lines, shape, .. } = *self.ledger;
-        let (journal, account) = (&lines[JOURNAL].0, &lines[shape.lines(self.number)].0);
+        let (journal, account) = (&lines[JOURNAL].0, &lines[shape.lines(self.number())].0);
         let noted = journal[COUNTED..].iter().zip(earlier);
         noted
             .chain([
-                (&journal[1], self.number as u64 + 1),
+                (&journal[1], self.number() as u64 + 1),
                 (&journal[0], u64::from(pair) + 1),
             ])
             .chain(account[COUNTED..].iter().zip(earlier))
@@ -156,7 +160,7 @@ impl Account {
 impl Drop for Account {
     fn drop(&mut self) {
         // The other end is the ledger's, which lives as long as this.
-        let _ = self.ledger.close.send(self.number);
+        let _ = self.ledger.close.send(self.number());
     }
 }
 

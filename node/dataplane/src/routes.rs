@@ -50,17 +50,22 @@ pub type AssignedMap<K, V> = HashMap<K, V, Assigned>;
 /// the same.
 pub type Rank = (u32, Reverse<u64>, u32);
 
-/// Who has a prefix.
+/// The session that has a prefix. Packed like [`Network`], because every forwarding table has several for each session.
 #[derive(Clone, Copy, Debug)]
+#[repr(Rust, packed(4))]
 struct Held {
     session: u32,
     rank: Rank,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[repr(Rust, packed(4))]
+struct Network(u128);
+
 /// The prefixes of one family, by length, the longest first. Few lengths are in use, so a lookup is a few probes.
 #[derive(Debug, Default)]
 struct Prefixes {
-    by_length: Vec<(u8, SplitMap<u128, Held>)>,
+    by_length: Vec<(u8, SplitMap<Network, Held>)>,
     /// Who would have a prefix if it were not another's; few are asked for twice.
     rivals: BTreeMap<(u8, u128), Vec<Held>>,
 }
@@ -75,13 +80,13 @@ impl Prefixes {
             }
         };
         let networks = &mut self.by_length[at].1;
-        let loser = match networks.get_mut(&network) {
-            None => networks.insert(network, new),
+        let loser = match networks.get_mut(&Network(network)) {
+            None => networks.insert(Network(network), new),
             Some(held) if held.session == new.session => {
                 *held = new;
                 None
             }
-            Some(held) if new.rank < held.rank => Some(std::mem::replace(held, new)),
+            Some(held) if { new.rank } < { held.rank } => Some(std::mem::replace(held, new)),
             Some(_) => Some(new),
         };
         if let Some(loser) = loser {
@@ -96,14 +101,17 @@ impl Prefixes {
             return;
         };
         let networks = &mut self.by_length[at].1;
-        if networks.get(&network).is_some_and(|held| held.session == session) {
+        if networks
+            .get(&Network(network))
+            .is_some_and(|held| held.session == session)
+        {
             match next {
                 Some(next) => {
-                    networks.insert(network, next);
+                    networks.insert(Network(network), next);
                     self.forget_rival(length, network, next.session);
                 }
                 None => {
-                    networks.remove(&network);
+                    networks.remove(&Network(network));
                 }
             }
         }
@@ -140,7 +148,7 @@ impl Prefixes {
             .take_while(|(length, _)| Some(*length) > than);
         longer.find_map(|(length, networks)| {
             let mask = u128::MAX.checked_shl(u32::from(width - length)).unwrap_or(0);
-            networks.get(&(address & mask)).map(|held| held.session)
+            networks.get(&Network(address & mask)).map(|held| held.session)
         })
     }
 }
@@ -205,7 +213,7 @@ impl Routes {
         };
         let mut lengths = prefixes.by_length.iter();
         let (_, networks) = lengths.find(|(length, _)| *length == prefix.prefix_len())?;
-        networks.get(&network).map(|held| held.session)
+        networks.get(&Network(network)).map(|held| held.session)
     }
 
     /// Whether somebody has `address`, or a longer prefix with it than one of `length`.

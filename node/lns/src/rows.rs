@@ -1,5 +1,6 @@
 //! Rows of the session table from and to the plain structures of `protocol` and `ppp`.
 
+use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +58,38 @@ pub fn snapshot(
             .iter()
             .filter_map(|row| call_snapshot(row, now, connect_timeout))
             .collect(),
+    }
+}
+
+/// Loads some rows into the CPU's cache. Their cache misses overlap here, and would follow each other in the work on each row.
+pub fn fetch<'a>(rows: impl Iterator<Item = &'a Arc<SessionRow>> + Clone) {
+    for row in rows.clone() {
+        let ppp = row.ppp.as_ref().map(|ppp| {
+            (
+                ppp.ncps.len(),
+                ppp.dns6.len(),
+                ppp.service.is_some(),
+                ppp.identity.is_some(),
+                ppp.opened_ms,
+            )
+        });
+        black_box((
+            Arc::strong_count(row),
+            row.session_id,
+            row.line.len(),
+            row.onward.is_some(),
+            row.site.is_some(),
+            ppp,
+        ));
+    }
+    for row in rows {
+        let user = row.user().map(|user| user[0]);
+        black_box((
+            row.is_open(),
+            user,
+            row.acct_session_id.bytes().next(),
+            row.calling_number.first().copied(),
+        ));
     }
 }
 

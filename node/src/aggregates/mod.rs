@@ -29,7 +29,9 @@ pub async fn regroup_after_reloads(common: Common) {
         let config = common.config.load_full();
         let is_same = followed.as_ref().is_some_and(|before| {
             Arc::ptr_eq(before, &config)
-                || (before.aggregates == config.aggregates && before.policies == config.policies)
+                || (before.aggregates == config.aggregates
+                    && before.policies == config.policies
+                    && before.probes_any_line() == config.probes_any_line())
         });
         if is_same || regroup(&common, config.clone()).await.is_some() {
             followed = Some(config);
@@ -53,7 +55,7 @@ async fn regroup(common: &Common, config: Arc<Config>) -> Option<()> {
     Some(())
 }
 
-/// The sessions whose aggregates, weight or rate mode differ from what `config` gives them.
+/// The sessions whose aggregates, weight, rate mode or probing differ from what `config` gives them.
 fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
     let mut lacs = HashMap::new();
     directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));
@@ -61,9 +63,14 @@ fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
     let mut sessions = Vec::new();
     let is_configured =
         !config.aggregates.is_empty() || config.policies.iter().any(|policy| policy.polices());
+    let is_probed = config.probes_any_line();
     directory.for_each_session(|ids, facts| {
-        if is_configured || !facts.membership.is_empty() || facts.is_policed {
-            sessions.push((ids, facts.row.clone(), (facts.membership, facts.is_policed)));
+        if is_configured || !facts.membership.is_empty() || facts.is_policed || facts.is_probed != is_probed {
+            sessions.push((
+                ids,
+                facts.row.clone(),
+                (facts.membership, facts.is_policed, facts.is_probed),
+            ));
         }
     });
     sessions.retain(|((tunnel, _), row, known)| {
@@ -71,6 +78,7 @@ fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
             (
                 directory.aggregates().membership(config, lac, row),
                 is_policed(config, row),
+                is_probed,
             ) != *known
         })
     });

@@ -71,11 +71,14 @@ pub async fn sample_drops(shared: Arc<Shared>) {
         sleep(SAMPLE_INTERVAL).await;
         let shared = shared.clone();
         let sample = move || {
-            for ids in shared.directory.all_sessions() {
-                drops(&shared, ids);
-            }
+            let (times, now) = (&shared.table.published().drop_times, clock::since_boot());
+            shared.directory.walk(|batch| {
+                for session in batch {
+                    times.sample(session.ids, &session.shared.totals(), now);
+                }
+            });
             let is_there = |(tunnel, session)| shared.directory.session(tunnel, session).is_some();
-            shared.table.published().drop_times.retain(is_there);
+            times.retain(is_there);
         };
         // A panic has been reported already.
         let _ = spawn_blocking(sample).await;

@@ -198,9 +198,9 @@ pub async fn lacs(shared: &Shared, quality: &Arc<Quality>) -> Vec<LacInfo> {
         clock::unix().as_secs(),
     );
     let mut sessions = BTreeMap::<TunnelId, u64>::new();
-    shared
-        .directory
-        .for_each_session(|(tunnel, _), _| *sessions.entry(tunnel).or_default() += 1);
+    for ((tunnel, _), count) in shared.directory.census().counts() {
+        *sessions.entry(tunnel).or_default() += count;
+    }
     let info = |((host_name, address), lac): ((Arc<[u8]>, IpAddr), Lac)| {
         let recent = found
             .series

@@ -11,7 +11,7 @@ use crate::accounting::Checkpoint;
 use crate::actors::context::Shared;
 use crate::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo};
 use crate::config;
-use crate::dataplane::rate::{Limit, Medium};
+use crate::dataplane::rate::{Limit, Medium, Membership};
 use crate::lns::kind::SessionKind;
 use crate::lns::line_rate::LineRate;
 use crate::lns::{access_line, granted, mppe, rows};
@@ -32,7 +32,10 @@ pub fn tell(
     let totals = checkpoint.totals(&row.acct_session_id);
     let rate = checkpoint.rate(&row.acct_session_id);
     let mtu = path_mtu::carried(shared, tunnel, row).min(shared.config.load().ppp.mtu);
-    let lac = shared.directory.tunnel(tunnel);
+    let (lac, facts) = (
+        shared.directory.tunnel(tunnel),
+        shared.directory.session(tunnel, session),
+    );
     let ppp = row.ppp.as_ref().filter(|_| row.is_open());
     let ipv6 = rows::has_open(row, Ncp::Ipv6cp);
     let prefixes = if ipv6 { of_row(row) } else { Pair::default() };
@@ -63,13 +66,10 @@ pub fn tell(
         policy: service.policy,
         rate_up_bits_per_second: ip_rate(limits.up, service.rate_up),
         rate_down_bits_per_second: ip_rate(limits.down, service.rate_down),
-        policed: shared
-            .directory
-            .session(tunnel, session)
-            .is_some_and(|facts| facts.is_policed),
+        policed: facts.as_ref().is_some_and(|facts| facts.is_policed),
         line_limit_up: line_limit(row, line_up, speeds.rx, service.rate_up),
         line_limit_down: line_limit(row, line_down, speeds.tx, service.rate_down),
-        aggregates: aggregates(shared, ids),
+        aggregates: aggregates(shared, facts.map(|facts| facts.membership).unwrap_or_default()),
         filters: service.filters,
         filter_rules: service.rules,
         tunnel_id: tunnel.get(),
@@ -111,12 +111,7 @@ pub fn tell(
     }
 }
 
-fn aggregates(shared: &Shared, (tunnel, session): SessionIds) -> Vec<SessionAggregate> {
-    let membership = shared
-        .directory
-        .session(tunnel, session)
-        .map(|facts| facts.membership)
-        .unwrap_or_default();
+fn aggregates(shared: &Shared, membership: Membership) -> Vec<SessionAggregate> {
     let share = |side: AggregateUse| Some(side.share_bits_per_second? * u64::from(membership.weight));
     let known = shared
         .directory

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
-use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Initiator, NodeId};
 use holdfast_protocol::TunnelId;
 
@@ -57,6 +56,7 @@ pub struct Planner {
 }
 
 impl Planner {
+    /// `tunnels` are the established ones.
     pub fn plan(&mut self, quality: &Quality, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) {
         let (common, config) = (&quality.common, quality.common.config.load());
         let (published, members) = (common.table.published(), common.members.as_deref());
@@ -80,10 +80,9 @@ impl Planner {
             let interval = *intervals
                 .entry(profile)
                 .or_insert_with(|| config.probe_interval(profile));
-            let is_on = may_probe && facts.state == TunnelState::Established;
             facts.shared.set_plan(Plan {
                 node: published.me().get() as u32,
-                interval_s: if is_on {
+                interval_s: if may_probe {
                     interval.as_secs() as u16 * status.slowdown
                 } else {
                     0

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use holdfast_cluster::Initiator;
-use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::records::{SessionRow, TunnelState};
 use holdfast_protocol::TunnelId;
 
 use super::memory::Memory;
@@ -16,14 +16,13 @@ use super::{Bin, Key, Quality, Width, lock};
 use crate::dataplane::SessionShared;
 use crate::io::clock;
 use crate::lns::kind::SessionKind;
+use crate::lns::rows;
 use crate::metrics::Counter;
-use crate::table::directory::TunnelFacts;
+use crate::table::directory::{Directory, TunnelFacts, Visited};
 
 /// Sessions that are read per second, on average. More sessions are read less often, down to [`SAMPLE_PERIOD_MAX_S`].
 const SAMPLES_PER_SECOND: usize = 10_000;
 const SAMPLE_PERIOD_MAX_S: u64 = 50;
-/// Sessions that are added while a query may have to wait.
-const SESSIONS_PER_LOCK: usize = 1_024;
 /// A LAC or a profile with fewer sessions gets no series. That of a single remote user would be personal data under another key.
 const LAC_SESSIONS_MIN: usize = 2;
 
@@ -39,16 +38,6 @@ pub struct Totals {
 }
 
 pub type TotalsByLac = BTreeMap<Arc<str>, Totals>;
-
-/// A session that is to be read.
-struct Sample {
-    /// The position of its tunnel among those of the pass.
-    tunnel: usize,
-    row: Arc<SessionRow>,
-    shared: Arc<SessionShared>,
-    /// The owner records that a line was online even if nothing has happened on it.
-    is_own: bool,
-}
 
 impl Totals {
     fn add(&mut self, other: &Self) {
@@ -68,8 +57,7 @@ pub fn run(quality: &Quality, stop: &Receiver<()>) {
     quality.store.memory().rotate(Width::Fine.start(sampled_s));
     directory.ended().take();
     loop {
-        let mut tunnels = BTreeMap::new();
-        directory.for_each_tunnel(|id, facts| _ = tunnels.insert(id, facts.clone()));
+        let tunnels = established(directory);
         match is_last {
             true => tunnels
                 .values()
@@ -101,19 +89,49 @@ pub fn run(quality: &Quality, stop: &Receiver<()>) {
     }
 }
 
+/// The tunnels that can have sessions.
+fn established(directory: &Directory) -> BTreeMap<TunnelId, TunnelFacts> {
+    let ids = directory.tunnels_where(|facts| facts.state == TunnelState::Established);
+    ids.into_iter()
+        .filter_map(|id| Some((id, directory.tunnel(id)?)))
+        .collect()
+}
+
 /// Reads all sessions. `seconds` have passed since the last pass.
 fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: Option<u64>) {
-    let (tunnels, samples) = collect(quality, tunnels);
+    let (directory, published) = (&quality.common.directory, quality.common.table.published());
+    let (ids, mut tunnels): (Vec<_>, Vec<_>) = tunnels.into_iter().unzip();
     // After a suspension or a step of the clock it is not known to which bins the results belong.
     let is_kept = quality.retention().seconds(None) > 0;
     let seconds = seconds.filter(|seconds| is_kept && *seconds <= Width::Fine.seconds());
     quality.store.memory().open.seconds += seconds.unwrap_or(0);
     let mut by_tunnel = vec![Totals::default(); tunnels.len()];
-    for samples in samples.chunks(SESSIONS_PER_LOCK) {
+    directory.walk(|batch| {
+        rows::fetch(batch.iter().map(|session| &session.row));
+        batch.iter().for_each(|session| session.shared.fetch_for_probe());
         let mut memory = quality.store.memory();
-        for sample in samples {
-            by_tunnel[sample.tunnel].add(&read(sample, seconds, &mut memory));
+        for Visited {
+            ids: (tunnel, _),
+            row,
+            shared,
+        } in batch
+        {
+            if let Ok(at) = ids.binary_search(tunnel) {
+                by_tunnel[at].add(&read(row, shared, published.owns(*tunnel), seconds, &mut memory));
+            }
         }
+    });
+    let ended = directory.ended().take();
+    quality.common.metrics.add(Counter::QualityDropped, ended.dropped);
+    for (tunnel, facts) in ended.sessions {
+        by_tunnel.push(read(
+            &facts.row,
+            &facts.shared,
+            false,
+            seconds,
+            &mut quality.store.memory(),
+        ));
+        tunnels.push(tunnel);
     }
     add_groups(quality, &tunnels, &by_tunnel, seconds);
 }
@@ -157,47 +175,27 @@ fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], 
     }
 }
 
-/// The sessions that exist or have just ended, and their tunnels. The table thread waits only for this copying.
-fn collect(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>) -> (Vec<TunnelFacts>, Vec<Sample>) {
-    let (directory, published) = (&quality.common.directory, quality.common.table.published());
-    let (ids, mut tunnels): (Vec<_>, Vec<_>) = tunnels.into_iter().unzip();
-    let mut samples = Vec::with_capacity(directory.sessions());
-    directory.for_each_session(|(id, _), facts| {
-        samples.extend(ids.binary_search(&id).ok().map(|tunnel| Sample {
-            tunnel,
-            row: facts.row.clone(),
-            shared: facts.shared.clone(),
-            is_own: published.owns(id),
-        }));
-    });
-    let ended = directory.ended().take();
-    quality.common.metrics.add(Counter::QualityDropped, ended.dropped);
-    for (tunnel, facts) in ended.sessions {
-        samples.push(Sample {
-            tunnel: tunnels.len(),
-            row: facts.row,
-            shared: facts.shared,
-            is_own: false,
-        });
-        tunnels.push(tunnel);
-    }
-    (tunnels, samples)
-}
-
-/// Takes the results of a session. They go into the open block unless `seconds` is `None`.
-fn read(sample: &Sample, seconds: Option<u64>, memory: &mut Memory) -> Totals {
-    let kind = SessionKind::of(&sample.row);
+/// Takes the results of a session. They go into the open block unless `seconds` is `None`. The owner records that a line
+/// was online even if nothing has happened on it.
+fn read(
+    row: &SessionRow,
+    shared: &SessionShared,
+    is_own: bool,
+    seconds: Option<u64>,
+    memory: &mut Memory,
+) -> Totals {
+    let kind = SessionKind::of(row);
     if !kind.is_listed() {
         return Totals::default();
     }
-    let reading = sample.shared.meter.take(&sample.shared.totals());
-    sample.shared.meter.remember(&reading, seconds.unwrap_or(1));
-    let is_online = sample.row.is_open() || kind.next_lns().is_some();
-    let seconds = seconds.filter(|_| reading != Default::default() || (is_online && sample.is_own));
-    let bin = Bin::of(&reading, seconds.unwrap_or(0), sample.is_own);
+    let reading = shared.meter.take(&shared.totals());
+    shared.meter.remember(&reading, seconds.unwrap_or(1));
+    let is_online = row.is_open() || kind.next_lns().is_some();
+    let seconds = seconds.filter(|_| reading != Default::default() || (is_online && is_own));
+    let bin = Bin::of(&reading, seconds.unwrap_or(0), is_own);
     Totals {
         lines: seconds
-            .map(|_| memory.add_line(Key::of_session(&sample.row), bin))
+            .map(|_| memory.add_line(Key::of_session(row), bin))
             .unwrap_or_default(),
         bin: Bin {
             seconds: 0,

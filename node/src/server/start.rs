@@ -16,7 +16,7 @@ use super::ownership::{self, TakeError};
 use super::{beginning, data_folder, join, shards};
 use crate::aaa::Filters;
 use crate::aaa::radius::client::Settings;
-use crate::accounting::Checkpoint;
+use crate::accounting::{Checkpoint, interim_interval_s};
 use crate::actors::context::{Shared, SystemClock};
 use crate::actors::shard::inbox;
 use crate::anycast::{Leash, Presence};
@@ -192,7 +192,7 @@ impl Node {
         let engine = engine_state(&common, inputs.clone(), &replica, has_tun);
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
         let mut forwarding = engine.forwarding(
-            Box::new(PacketThreads(
+            Box::new(PacketThreads::new(
                 dataplane.clone(),
                 Paths::new(common.config.clone()),
                 common.ipsec.clone(),
@@ -220,6 +220,12 @@ impl Node {
         let membership = members
             .as_ref()
             .map(|members| join::membership(&config, boot, members, &replica, &metrics));
+        // Otherwise the table's thread would plan all interim updates again, and answer no member meanwhile.
+        common
+            .table
+            .published()
+            .accounting
+            .set_interval(interim_interval_s(&config));
         let table = TableEngine::new(&table_end, replica, forwarding, inputs);
         let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &pulses)?;
         let table_thread = watch_table(thread, stop)?;

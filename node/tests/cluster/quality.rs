@@ -85,6 +85,17 @@ fn session(site: &Site, caller: &mut Caller, node: u8, user: u16) -> (SessionInf
 }
 
 #[test]
+fn a_reload_turns_probing_on_for_sessions_that_opened_without_it() {
+    let site = Site::new();
+    site.configure(1, &[1, 2, 3], POOL, "[quality]\nprobe_interval = '0s'\n");
+    let _nodes = site.start_three();
+    let (mut caller, probes) = dial(Caller::new(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
+    site.configure(1, &[1, 2, 3], POOL, "");
+    assert!(ask(&site, &mut caller, 1, "reload").contains("probe_interval"));
+    probed_by(&mut caller, &probes, (1, 1), 2);
+}
+
+#[test]
 fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
     let site = Site::new();
     let [_first, second, _third] = site.start_three();

@@ -102,6 +102,7 @@ impl Lns {
             name_servers: Arc::default(),
             mtu: 1400,
             mss_clamp: true,
+            is_probed: true,
             sequencing: false,
             mppe: None,
             filters: 0,

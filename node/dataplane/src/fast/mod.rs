@@ -87,8 +87,9 @@ pub enum Change {
 
 #[derive(Debug)]
 struct Taken {
-    /// Boxed, because up to half of a hash map is empty.
-    ways: Box<Ways>,
+    pair: u32,
+    /// See [`Ways::digest`].
+    digest: u64,
     shared: Arc<SessionShared>,
 }
 
@@ -100,8 +101,6 @@ pub struct Plan {
     port: u16,
     /// By our ids, who goes the fast way.
     taken: SplitMap<u32, Taken>,
-    addresses: SplitMap<u32, u32>,
-    prefixes: BTreeMap<IpNet, u32>,
     /// What this host takes itself, and its like. The kernel does not route it to a subscriber whose network lies around it.
     ours: BTreeSet<IpNet>,
     lists: Lists,
@@ -117,12 +116,13 @@ pub struct Plan {
     changes: Vec<Change>,
 }
 
-/// What names sessions: it may have to name others after a change.
+/// The keys of the kernel's maps that a change may affect. Each address and prefix has the slot that it led to before the
+/// change, so the plan needs no copy of those maps.
 #[derive(Debug, Default)]
 struct Names {
     sessions: BTreeSet<SessionIds>,
-    addresses: BTreeSet<Ipv4Addr>,
-    prefixes: BTreeSet<IpNet>,
+    addresses: BTreeMap<Ipv4Addr, Option<u32>>,
+    prefixes: BTreeMap<IpNet, Option<u32>>,
 }
 
 impl Plan {
@@ -132,8 +132,6 @@ impl Plan {
             table: ForwardingTable::new(listen),
             port: listen.first().map_or(0, SocketAddr::port),
             taken: SplitMap::default(),
-            addresses: SplitMap::default(),
-            prefixes: BTreeMap::new(),
             ours: BTreeSet::new(),
             lists: Lists::default(),
             circuits: Circuits::default(),
@@ -179,11 +177,7 @@ impl Plan {
 
     /// Takes up to `most` of the sessions that wait for slots.
     pub fn take_waiting(&mut self, most: usize) -> Vec<Change> {
-        let mut names = Names {
-            sessions: self.waiting.iter().take(most).copied().collect(),
-            ..Names::default()
-        };
-        self.note_names(&mut names);
+        let names = self.names_of(self.waiting.iter().take(most).copied().collect());
         self.follow(names)
     }
 
@@ -194,18 +188,18 @@ impl Plan {
 
     /// What is to be done after a change of the table.
     pub fn apply(&mut self, update: TableUpdate) -> Vec<Change> {
-        let mut names = Names {
-            sessions: self.concerned(&update),
-            ..Names::default()
-        };
+        let mut names = self.names_of(self.concerned(&update));
         match &update {
+            TableUpdate::Session(entry) => self.note(
+                &mut names,
+                entry.address,
+                entry.routes.iter().map(|route| route.net),
+            ),
             TableUpdate::Protected(protected) => self.protect(protected, &mut names),
             TableUpdate::Filters(number, set) => self.lists.replace(*number, set, &mut self.changes),
             _ => {}
         }
-        self.note_names(&mut names);
         self.table.apply(update);
-        self.note_names(&mut names);
         self.follow(names)
     }
 
@@ -215,20 +209,18 @@ impl Plan {
             return Vec::new();
         }
         let before = std::mem::replace(&mut self.left_out, sessions.to_vec());
-        let mut names = Names {
-            sessions: before.into_iter().chain(sessions.iter().copied()).collect(),
-            ..Names::default()
-        };
-        self.note_names(&mut names);
+        let names = self.names_of(before.into_iter().chain(sessions.iter().copied()).collect());
         self.follow(names)
     }
 
     fn protect(&mut self, protected: &Arc<Protected>, names: &mut Names) {
         self.changes.push(Change::Protected(protected.clone()));
         for net in self.ours.symmetric_difference(protected.nets()) {
-            names.prefixes.insert(*net);
+            names.prefixes.insert(*net, self.slot_of_prefix(*net));
             if let IpNet::V4(net) = net {
-                names.addresses.insert(net.network());
+                names
+                    .addresses
+                    .insert(net.network(), self.slot_of_address(net.network()));
             }
         }
         self.ours.clone_from(protected.nets());
@@ -240,26 +232,25 @@ impl Plan {
             .iter()
             .filter_map(|session| self.settle(*session))
             .collect();
-        let prefixes = names
-            .prefixes
-            .into_iter()
-            .map(|prefix| (prefix, self.slot_of_prefix(prefix)));
+        let prefixes = names.prefixes.into_iter().filter_map(|(prefix, before)| {
+            let slot = self.slot_of_prefix(prefix);
+            (slot != before).then_some((prefix, slot))
+        });
         let (mut held, mut gone): (Vec<_>, Vec<_>) = prefixes.partition(|(_, slot)| slot.is_some());
         // In this order a packet between two steps finds who had its address before or who has it afterwards, and nobody with a shorter prefix.
         held.sort_by_key(|(prefix, _)| Reverse(prefix.prefix_len()));
         gone.sort_by_key(|(prefix, _)| prefix.prefix_len());
-        for (prefix, slot) in held {
-            self.name_prefix(prefix, slot);
+        let change = |(prefix, slot)| Change::Prefix(prefix, slot);
+        self.changes.extend(held.into_iter().map(change));
+        for (address, before) in names.addresses {
+            let slot = self.slot_of_address(address);
+            self.changes
+                .extend((slot != before).then_some(Change::Address(address, slot)));
         }
-        for address in names.addresses {
-            self.name_address(address);
-        }
-        for (prefix, slot) in gone {
-            self.name_prefix(prefix, slot);
-        }
+        self.changes.extend(gone.into_iter().map(change));
         let retired = retired
             .into_iter()
-            .map(|taken| Change::Retire(taken.ways.pair(), taken.shared));
+            .map(|taken| Change::Retire(taken.pair, taken.shared));
         self.changes.extend(retired);
         std::mem::take(&mut self.changes)
     }
@@ -295,14 +286,24 @@ impl Plan {
         Some(self.table.session(index))
     }
 
-    fn note_names(&self, names: &mut Names) {
-        for session in &names.sessions {
-            let Some(session) = self.find(*session) else {
-                continue;
-            };
-            names.addresses.extend(session.address);
-            names.prefixes.extend(session.address.map(host));
-            names.prefixes.extend(session.routes.iter().map(IpNet::trunc));
+    fn names_of(&self, sessions: BTreeSet<SessionIds>) -> Names {
+        let mut names = Names::default();
+        for session in sessions.iter().filter_map(|ids| self.find(*ids)) {
+            self.note(&mut names, session.address, session.routes.iter().copied());
+        }
+        Names { sessions, ..names }
+    }
+
+    /// Must be called before the table changes.
+    fn note(&self, names: &mut Names, address: Option<Ipv4Addr>, routes: impl Iterator<Item = IpNet>) {
+        names
+            .addresses
+            .extend(address.map(|address| (address, self.slot_of_address(address))));
+        for prefix in routes.map(|net| net.trunc()).chain(address.map(host)) {
+            names
+                .prefixes
+                .entry(prefix)
+                .or_insert_with(|| self.slot_of_prefix(prefix));
         }
     }
 
@@ -319,7 +320,7 @@ impl Plan {
         });
         let known = self.taken.get(&key);
         if let (Some((ways, shared)), Some(known)) = (&wanted, known)
-            && ways.at(known.ways.pair()) == *known.ways
+            && ways.digest() == known.digest
             && Arc::ptr_eq(shared, &known.shared)
         {
             return None;
@@ -332,18 +333,18 @@ impl Plan {
         }
         match wanted.zip(pair) {
             Some(((ways, shared), pair)) => {
-                let ways = Box::new(ways.at(pair));
-                self.changes.push(Change::Write(ways.clone(), shared.clone()));
+                let (digest, ways) = (ways.digest(), ways.at(pair));
+                self.changes.push(Change::Write(Box::new(ways), shared.clone()));
                 self.changes.push(Change::Ids(key.to_be_bytes(), Some(pair * 2)));
                 if let Some(circuit) = self.table.circuits().get(ids) {
                     self.circuits.name(circuit, &ways, &mut self.changes);
                 }
-                self.taken.insert(key, Taken { ways, shared });
+                self.taken.insert(key, Taken { pair, digest, shared });
             }
             None if before.is_some() => self.changes.push(Change::Ids(key.to_be_bytes(), None)),
             None => {}
         }
-        before.inspect(|taken| self.circuits.forget(taken.ways.pair(), &mut self.changes))
+        before.inspect(|taken| self.circuits.forget(taken.pair, &mut self.changes))
     }
 
     fn draw(&mut self) -> Option<u32> {
@@ -365,23 +366,15 @@ impl Plan {
             .taken
             .get(&key((tunnel, session.id)))
             .filter(|_| !self.table.is_ethernet(session))?;
-        Some(taken.ways.pair() * 2 + 1)
+        Some(taken.pair * 2 + 1)
     }
 
-    fn name_address(&mut self, address: Ipv4Addr) {
-        let slot = self
-            .table
+    fn slot_of_address(&self, address: Ipv4Addr) -> Option<u32> {
+        self.table
             .routes()
             .owner(address)
             .filter(|_| !self.ours.contains(&host(address)))
-            .and_then(|index| self.slot_of(index));
-        let before = match slot {
-            Some(slot) => self.addresses.insert(address.to_bits(), slot),
-            None => self.addresses.remove(&address.to_bits()),
-        };
-        if before != slot {
-            self.changes.push(Change::Address(address, slot));
-        }
+            .and_then(|index| self.slot_of(index))
     }
 
     /// A subscriber's own address comes before all prefixes. It stands among them as [`SLOW`] whichever way he goes, since a look for it may miss
@@ -394,16 +387,6 @@ impl Plan {
             _ => routes
                 .holder(prefix)
                 .map(|index| self.slot_of(index).unwrap_or(SLOW)),
-        }
-    }
-
-    fn name_prefix(&mut self, prefix: IpNet, slot: Option<u32>) {
-        let before = match slot {
-            Some(slot) => self.prefixes.insert(prefix, slot),
-            None => self.prefixes.remove(&prefix),
-        };
-        if before != slot {
-            self.changes.push(Change::Prefix(prefix, slot));
         }
     }
 }

@@ -16,10 +16,12 @@ struct Maps {
 }
 
 fn set<K: std::hash::Hash + Eq>(map: &mut HashMap<K, u32>, key: K, slot: Option<u32>) {
-    match slot {
+    let before = match slot {
         Some(slot) => map.insert(key, slot),
         None => map.remove(&key),
     };
+    // The kernel rejects the removal of a key that it does not have.
+    assert_ne!(before, slot, "every change has an effect");
 }
 
 impl Maps {

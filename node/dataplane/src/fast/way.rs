@@ -1,5 +1,6 @@
 //! One session as the fast path has it.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{IpAddr, SocketAddr};
 
 use holdfast_protocol::SessionIds;
@@ -34,7 +35,7 @@ const IS_POLICED: u32 = 1 << 30;
 
 /// One direction of a session, upstream or downstream. Mirrors `struct way` of `node/bpf/fast.h`. Addresses, ports and
 /// IDs are in network byte order.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
 pub struct FlowEntry {
     /// The subscriber's own address, zeros if he has none; or our ids of the session by which all leaves.
@@ -73,7 +74,7 @@ pub struct FlowEntry {
 }
 
 /// Addresses outside that are of IPv6, and the sum of their words in this machine's order.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
 pub struct Ends6 {
     /// The LAC's.
@@ -85,12 +86,12 @@ pub struct Ends6 {
 }
 
 /// The cookie and the sublayer of an L2TPv3 session, upstream and then downstream, as they are on the wire.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
 pub struct Extras(pub [[u8; 12]; 2]);
 
 /// The flow entries of a session: upstream, then downstream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ways {
     /// In the order of their slots.
     pub both: [FlowEntry; 2],
@@ -184,6 +185,13 @@ impl Ways {
             ..entry
         };
         ways(entry)
+    }
+
+    /// Tells whether a session's entries have changed, in a twentieth of the memory that a copy would take.
+    pub(super) fn digest(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.hash(&mut hasher);
+        hasher.finish()
     }
 
     /// The same in a pair of slots.

@@ -32,7 +32,7 @@ impl Direction {
 }
 
 /// The aggregates of a session. Mirrors `struct membership` of `node/bpf/fast.h`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
     /// 0 is none.
     pub numbers: [u8; 3],

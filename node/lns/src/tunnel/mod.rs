@@ -166,6 +166,7 @@ impl Tunnel {
     /// Born from its row: unacknowledged messages are due at once, connected sessions start at once.
     pub fn born(now: Now, settings: Settings, birth: &Birth<'_>) -> Self {
         let id = birth.row.id().expect("a row in the table has a tunnel id");
+        rows::fetch(birth.sessions.iter());
         let mut connection = pseudowires::restore(now, settings, birth);
         connection.report_outgoing_calls();
         let (purpose, dialling) = match birth.row.initiator() {

@@ -28,8 +28,8 @@ use crate::io::clock;
 use crate::metrics::Counter;
 use crate::peers::Frame;
 use crate::table::Common;
-use crate::traffic::figures::{self, FILE, Figures, KEPT_FILE, Sums};
-use crate::traffic::{Reports, Totals, reports};
+use crate::traffic::figures::{self, FILE, Figures, KEPT_FILE};
+use crate::traffic::{Reports, Sums, Totals, reports};
 
 /// How often the totals are written.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -110,7 +110,10 @@ impl Checkpoint {
             read(&folder.join(FILE), figures::parse),
             read(&folder.join(KEPT_FILE), kept),
         ];
-        let inherited = figures::highest(files.into_iter().flatten());
+        let mut inherited = figures::highest(files.into_iter().flatten());
+        // The files also list the sessions for which only other nodes have forwarded.
+        inherited.retain(|_, totals| *totals != Totals::default());
+        inherited.shrink_to_fit();
         if let Some(members) = &common.members {
             read(&folder.join(OTHERS_FILE), |text| {
                 members.reports().restore(text).then_some(())
@@ -179,7 +182,7 @@ impl Checkpoint {
     /// Writes the totals of all sessions now.
     pub async fn write(self: &Arc<Self>) {
         let (writing, checkpoint) = (self.writing.clone().lock_owned().await, self.clone());
-        let Ok(live) = spawn_blocking(move || checkpoint.count_live()).await else {
+        let Ok(mut counted) = spawn_blocking(move || checkpoint.count_live()).await else {
             return;
         };
         // Second, so that a session that ends meanwhile is in one of the two.
@@ -196,7 +199,9 @@ impl Checkpoint {
                     checkpoint.counted((owed.tunnel, owed.session.id()?), name),
                 ))
             });
-            checkpoint.store(live.into_iter().chain(ended.collect::<Vec<_>>()), applied)
+            counted.reserve_exact(stops.len());
+            counted.extend(ended);
+            checkpoint.store(counted.into_iter(), applied)
         });
         if let Ok(Err(error)) = written.await {
             tracing::warn!(
@@ -208,11 +213,16 @@ impl Checkpoint {
 
     fn count_live(&self) -> Vec<(CompactString, Totals)> {
         let mut live = Vec::with_capacity(self.common.directory.entries());
-        self.common.directory.for_each_session(|_, facts| {
-            live.push((
-                facts.row.acct_session_id.as_str().into(),
-                totals(&facts.shared.totals()),
-            ));
+        self.common.directory.walk(|batch| {
+            // In a pass of their own, so that the cache misses overlap.
+            let ids: Vec<CompactString> = batch
+                .iter()
+                .map(|session| session.row.acct_session_id.as_str().into())
+                .collect();
+            live.extend(
+                ids.into_iter()
+                    .zip(batch.iter().map(|session| totals(&session.shared.totals()))),
+            );
         });
         live
     }

@@ -18,7 +18,7 @@ mod servers;
 
 pub use checkpoint::Checkpoint;
 pub use courier::{Courier, Delivery, Outcome};
-pub use servers::Servers;
+pub use servers::{Servers, interim_interval_s};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

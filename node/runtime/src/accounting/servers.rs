@@ -70,6 +70,14 @@ fn patience(request: &Request) -> Duration {
     }
 }
 
+/// Seconds between the interim updates of a session that has no interval of its own; 0: none.
+pub fn interim_interval_s(config: &Config) -> u32 {
+    match config.radius.iter().any(|server| server.acct_port != 0) {
+        true => u32::try_from(config.accounting.interim_interval.as_secs()).unwrap_or(u32::MAX),
+        false => 0,
+    }
+}
+
 impl Courier for Servers {
     fn groups(&self) -> Vec<String> {
         let config = self.config.load();
@@ -91,14 +99,7 @@ impl Courier for Servers {
     }
 
     fn interim_interval_s(&self) -> u32 {
-        let config = self.config.load();
-        let is_wanted = config.radius.iter().any(|server| server.acct_port != 0);
-        let interval = config.accounting.interim_interval.as_secs();
-        if is_wanted {
-            u32::try_from(interval).unwrap_or(u32::MAX)
-        } else {
-            0
-        }
+        interim_interval_s(&self.config.load())
     }
 
     fn deliver(&self, group: &str, request: Request) -> Delivery {

@@ -4,6 +4,10 @@
 //! The table thread writes the indexes, and any thread reads them. They are derived from the table, and are rebuilt
 //! when the process starts.
 
+mod dialled;
+mod reservation;
+mod walk;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -14,6 +18,9 @@ use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
+use self::dialled::Dialled;
+pub use self::reservation::TunnelReservation;
+pub use self::walk::Visited;
 use crate::aaa::coa::identify::{self, Name};
 use crate::dataplane::ipsec::Mode;
 use crate::dataplane::path::UNLIMITED;
@@ -103,18 +110,15 @@ pub struct SessionFacts {
     pub membership: crate::dataplane::rate::Membership,
     /// Whether its policy has `rate_mode = "police"`.
     pub is_policed: bool,
+    /// See [`crate::dataplane::SessionEntry::is_probed`].
+    pub is_probed: bool,
     /// Its row as the table has it; the session's actor shares it.
     pub row: Arc<SessionRow>,
 }
 
 impl SessionFacts {
-    /// Who is online with it; empty while it is not open.
     fn user(&self) -> &[u8] {
-        if self.row.is_open() {
-            self.row.user().unwrap_or_default()
-        } else {
-            &[]
-        }
+        online_user(&self.row)
     }
 }
 
@@ -152,8 +156,6 @@ pub struct Directory {
     departed: DashMap<String, Departed>,
 }
 
-type Dialled = BTreeMap<(Arc<str>, SocketAddr), BTreeMap<TunnelId, usize>>;
-
 /// A session that is gone.
 #[derive(Clone, Debug)]
 struct Departed {
@@ -167,47 +169,6 @@ struct Departed {
 struct ProfileUse {
     tunnels: usize,
     sessions: usize,
-}
-
-/// A slot for a new tunnel on a shard, and the ID drawn for it. Dropping the reservation releases both.
-#[derive(Debug)]
-pub struct TunnelReservation<'a> {
-    directory: &'a Directory,
-    shard: usize,
-    drawn: Option<TunnelId>,
-    kept: bool,
-}
-
-impl TunnelReservation<'_> {
-    /// Which shard.
-    pub fn shard(&self) -> usize {
-        self.shard
-    }
-
-    /// Takes an id for the tunnel; `false` if it is not free.
-    pub fn draw(&mut self, id: TunnelId, now_ms: u64) -> bool {
-        let free = self.directory.ids.take(id, now_ms);
-        if free {
-            self.drawn = Some(id);
-        }
-        free
-    }
-
-    /// The tunnel has claimed its key: from now on its row, or its refusal, keeps the count.
-    pub fn keep(mut self) {
-        self.kept = true;
-    }
-}
-
-impl Drop for TunnelReservation<'_> {
-    fn drop(&mut self) {
-        if !self.kept {
-            self.directory.loads()[self.shard] -= 1;
-            if let Some(id) = self.drawn {
-                self.directory.ids.give_back(id);
-            }
-        }
-    }
 }
 
 impl Directory {
@@ -274,34 +235,9 @@ impl Directory {
         self.profiles.get(profile).map_or(0, |used| used.tunnels)
     }
 
-    /// A place for a new tunnel on the shard with the fewest.
-    pub fn place(&self) -> TunnelReservation<'_> {
-        let mut load = self.loads();
-        let shard = (0..load.len()).min_by_key(|shard| load[*shard]).unwrap_or(0);
-        load[shard] += 1;
-        TunnelReservation {
-            directory: self,
-            shard,
-            drawn: None,
-            kept: false,
-        }
-    }
-
     /// Which tunnel ids are free.
     pub fn ids(&self) -> &TunnelIds {
         &self.ids
-    }
-
-    fn loads(&self) -> MutexGuard<'_, Vec<usize>> {
-        self.load_of_shard
-            .lock()
-            .expect("nothing panics with the loads locked")
-    }
-
-    fn unload(&self, tunnel: TunnelId) {
-        let mut load = self.loads();
-        let shard = tunnel.shard(load.len());
-        load[shard] = load[shard].saturating_sub(1);
     }
 
     /// Every tunnel of the table.
@@ -312,20 +248,6 @@ impl Directory {
     /// Every session of the table.
     pub fn all_sessions(&self) -> Vec<SessionIds> {
         self.sessions.iter().map(|entry| *entry.key()).collect()
-    }
-
-    /// At most `most` sessions of the table that are meant, with their rows. Looks at all of them.
-    pub fn select(
-        &self,
-        most: usize,
-        is_meant: impl Fn(SessionIds, &SessionFacts) -> bool,
-    ) -> Vec<(SessionIds, Arc<SessionRow>)> {
-        let sessions = self.sessions.iter();
-        let meant = sessions.filter(|entry| is_meant(*entry.key(), entry.value()));
-        meant
-            .take(most)
-            .map(|entry| (*entry.key(), entry.row.clone()))
-            .collect()
     }
 
     /// The tunnels that are meant.
@@ -371,33 +293,6 @@ impl Directory {
             .map(|facts| SessionFacts::clone(&facts))
     }
 
-    /// A tunnel that we have opened, or are opening, to this endpoint, which has fewer than `most` calls.
-    pub fn dialled(
-        &self,
-        name: &str,
-        endpoint: SocketAddr,
-        is_ours: impl Fn(TunnelId) -> bool,
-        most: usize,
-    ) -> Option<TunnelId> {
-        let known = self.lock_dialled();
-        let tunnels = known.get(&(name.into(), endpoint))?;
-        let mut free = tunnels
-            .iter()
-            .filter(|(tunnel, calls)| **calls < most && is_ours(**tunnel));
-        free.next().map(|(tunnel, _)| *tunnel)
-    }
-
-    /// All tunnels that we have opened, or are opening, by this name, with their endpoints.
-    pub fn dialled_for(&self, name: &str) -> Vec<(TunnelId, SocketAddr)> {
-        let known = self.lock_dialled();
-        let first = (Arc::from(name), SocketAddr::from(([0, 0, 0, 0], 0)));
-        let of_name = known
-            .range(first..)
-            .take_while(|((known, _), _)| **known == *name);
-        let tunnels = of_name.flat_map(|((_, endpoint), tunnels)| tunnels.keys().map(|id| (*id, *endpoint)));
-        tunnels.collect()
-    }
-
     /// The established tunnels of LACs that answer outgoing calls, by profile and in the order of their IDs. Looks at all tunnels.
     pub fn callable_tunnels(&self) -> BTreeMap<Arc<str>, Vec<TunnelId>> {
         let mut callable = BTreeMap::<_, Vec<_>>::new();
@@ -437,18 +332,6 @@ impl Directory {
         self.lines.sessions(unknown).collect()
     }
 
-    /// The tunnel that we are opening to this address, with our tie breaker.
-    pub fn being_opened(&self, to: IpAddr) -> Option<(TunnelId, u64)> {
-        let known = self.lock_dialled();
-        let there = known.iter().filter(|((_, endpoint), _)| endpoint.ip() == to);
-        let mut tunnels = there.flat_map(|(_, tunnels)| tunnels.keys());
-        tunnels.find_map(|tunnel| {
-            let facts = self.tunnel(*tunnel)?;
-            let is_half_open = facts.state == TunnelState::HalfOpen;
-            Some((*tunnel, facts.tie_breaker.filter(|_| is_half_open)?))
-        })
-    }
-
     /// The status of the site-to-site tunnels.
     pub fn lines(&self) -> &SiteStatuses {
         &self.lines
@@ -467,33 +350,6 @@ impl Directory {
     /// The sessions that have just ended.
     pub fn ended(&self) -> &EndedSessions {
         &self.ended
-    }
-
-    fn lock_dialled(&self) -> MutexGuard<'_, Dialled> {
-        self.dialled.lock().expect("nothing panics with them locked")
-    }
-
-    fn note_dialled(&self, tunnel: TunnelId, facts: &TunnelFacts, is_up: bool) {
-        let key = (facts.profile.clone(), facts.dialled_address());
-        let mut known = self.lock_dialled();
-        if is_up {
-            known.entry(key).or_default().entry(tunnel).or_default();
-        } else if let Some(tunnels) = known.get_mut(&key) {
-            tunnels.remove(&tunnel);
-            if tunnels.is_empty() {
-                known.remove(&key);
-            }
-        }
-    }
-
-    /// A call in a tunnel of ours begins or ends.
-    fn count_brought(&self, tunnel: TunnelId, more: bool) {
-        let Some(facts) = self.tunnel(tunnel) else { return };
-        let mut known = self.lock_dialled();
-        let tunnels = known.get_mut(&(facts.profile.clone(), facts.dialled_address()));
-        if let Some(calls) = tunnels.and_then(|tunnels| tunnels.get_mut(&tunnel)) {
-            *calls = if more { *calls + 1 } else { calls.saturating_sub(1) };
-        }
     }
 
     /// The call by which a session is passed on, or is to be.
@@ -804,13 +660,6 @@ impl Directory {
         }
     }
 
-    /// Every session of the table. The table thread may have to wait for `look`.
-    pub fn for_each_session(&self, mut look: impl FnMut(SessionIds, &SessionFacts)) {
-        for entry in &self.sessions {
-            look(*entry.key(), entry.value());
-        }
-    }
-
     /// Replaces a session's row by an equal one, so that only one copy stays in memory. Returns whether it was equal.
     pub(super) fn share_row(&self, session: SessionIds, row: &Arc<SessionRow>) -> bool {
         let facts = self.sessions.get_mut(&session).filter(|facts| facts.row == *row);
@@ -824,13 +673,6 @@ impl Directory {
             self.reserved
                 .remove_if(&session, |_, reserved| *reserved == address);
         }
-        let was_open = self
-            .sessions
-            .get(&session)
-            .is_some_and(|before| before.row.is_open());
-        if !facts.user().is_empty() {
-            self.users.add(facts.user(), session, !was_open);
-        }
         let (names, row) = (identify::names(&facts.row), facts.row.clone());
         let before = self.sessions.insert(session, Box::new(facts));
         self.census
@@ -838,9 +680,11 @@ impl Directory {
         let names_before = before.as_ref().map(|before| identify::names(&before.row));
         self.names
             .replace(session, &names_before.unwrap_or_default(), &names);
-        match &before {
-            Some(before) => self.forget_user(before.user(), None),
-            None => self.session_count_changed(session.0, &row, true),
+        let user_before = before.as_ref().map(|before| before.user());
+        self.users
+            .replace(session, user_before.unwrap_or_default(), online_user(&row));
+        if before.is_none() {
+            self.session_count_changed(session.0, &row, true);
         }
         before.map(|facts| *facts)
     }
@@ -879,7 +723,7 @@ impl Directory {
         self.session_count_changed(session.0, &before.row, false);
         self.census.replace(session.0, Some(&before.row), None);
         self.names.replace(session, &identify::names(&before.row), &[]);
-        self.forget_user(before.user(), Some(session));
+        self.users.replace(session, before.user(), &[]);
         self.forget_address(session, before.address);
         Some(*before)
     }
@@ -918,11 +762,9 @@ impl Directory {
             self.addresses.remove_if(&address, |_, holder| *holder == session);
         }
     }
+}
 
-    fn forget_user(&self, user: &[u8], over: Option<SessionIds>) {
-        if user.is_empty() {
-            return;
-        }
-        self.users.remove(user, over);
-    }
+/// The user of an open session; empty for any other.
+fn online_user(row: &SessionRow) -> &[u8] {
+    row.user().filter(|_| row.is_open()).unwrap_or_default()
 }

@@ -2,6 +2,7 @@
 //! routes and indexes.
 
 mod ethernet;
+mod rebuild;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::{Reason, SessionRow, TunnelRow, TunnelState};
-use holdfast_cluster::{Effect, Initiator, Table};
+use holdfast_cluster::{Effect, Initiator};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
@@ -160,7 +161,7 @@ impl Forwarding {
         }
     }
 
-    /// Follows the rows of these sessions again, because the configuration has changed their aggregates.
+    /// Follows the rows of these sessions again, because the configuration has changed their aggregates, rate mode or probing.
     pub fn regroup(&mut self, sessions: &[SessionIds]) {
         for (tunnel, session) in sessions {
             if let Some(facts) = self.directory.session(*tunnel, *session) {
@@ -172,56 +173,6 @@ impl Forwarding {
     /// The indexes that are kept up to date here.
     pub fn directory(&self) -> &Directory {
         &self.directory
-    }
-
-    /// Derives everything from the table: data flows before any actor is born.
-    pub fn rebuild(&mut self, now: Duration, table: &Table) {
-        (self.now, self.applied) = (now, table.applied());
-        self.change_holders(|holders, applied| {
-            holders.note_history_lost(applied);
-            Group::all().for_each(|group| holders.set_owner(applied, group, table.ownership(group).owner));
-        });
-        for (tunnel, free_from_ms) in table.resting_tunnels() {
-            self.directory.ids().note_resting(tunnel, free_from_ms);
-        }
-        for (id, tunnel) in table.tunnels() {
-            self.put_tunnel(id, tunnel.row());
-            for (session, row) in tunnel.sessions() {
-                // A snapshot leaves most sessions as they were.
-                match SessionKind::of(row) {
-                    SessionKind::Terminated if self.directory.share_row((id, session), row) => {
-                        self.reach.set_row((id, session), Some(row));
-                    }
-                    _ => self.put_session(id, session, row),
-                }
-            }
-        }
-    }
-
-    /// Another table has taken the place of the one that was followed so far.
-    pub fn replace(&mut self, now: Duration, table: &Table) {
-        (self.now, self.applied) = (now, table.applied());
-        // The new rows may hold blocks that another node has reserved meanwhile.
-        Group::all().for_each(|group| self.set_anchor(group, false));
-        let is_there = |(tunnel, session)| table.session(tunnel, session).is_some();
-        self.directory.lines().retain(is_there);
-        self.directory.circuits().retain_rows(is_there);
-        for caller in self.directory.forget_calls(is_there) {
-            self.packets.update(TableUpdate::Onward(caller, None));
-        }
-        // Sorted, so that the order in which addresses become free does not depend on a hash.
-        for (tunnel, session) in BTreeSet::from_iter(self.directory.all_sessions()) {
-            if table.session(tunnel, session).is_none() {
-                self.remove_session(tunnel, session);
-            }
-        }
-        for tunnel in self.directory.all_tunnels() {
-            if table.tunnel(tunnel).is_none() {
-                // What rests says the new table.
-                self.remove_tunnel(tunnel, 0);
-            }
-        }
-        self.rebuild(now, table);
     }
 
     /// Follows one change of the table, which has applied the log up to `applied`.
@@ -394,10 +345,12 @@ impl Forwarding {
             shared.join(&self.directory.aggregates().packets);
         }
         let is_policed = super::aggregates::is_policed(&config, row);
+        let is_probed = config.probes_any_line();
         let facts = SessionFacts {
             encapsulation,
             membership,
             is_policed,
+            is_probed,
             shared: shared.clone(),
             address: address(row),
             terms: CallTerms::of_call(&super::identity::of_session(row)),
@@ -443,6 +396,7 @@ impl Forwarding {
         self.packets.update(TableUpdate::Session(SessionEntry {
             filters,
             name_servers,
+            is_probed,
             limits: limits.within(membership, SessionKind::of(row).next_lns().is_some()),
             ..entry
         }));
@@ -586,6 +540,7 @@ impl Forwarding {
             mppe: ppp.and_then(mppe::checkpoint).map(Box::new),
             name_servers: Arc::default(),
             filters: NO_FILTERS,
+            is_probed: false,
             limits: limits(row),
             magics: ppp.map_or_else(Magics::default, |ppp| Magics {
                 local: ppp.local_magic,

@@ -15,7 +15,7 @@ const FIRST: SessionIds = (
     SessionId::new(1).expect("not zero"),
 );
 
-/// See the module: 16 octets for each name of a session. One lock, which the table's thread takes for each new session, and an order once.
+/// See the module: 8 bytes for each name of a session. One lock, which the table's thread takes for each new session, and an order once.
 #[derive(Debug, Default)]
 pub(super) struct Names(Mutex<BTreeSet<(Name, SessionIds)>>);
 
@@ -26,10 +26,15 @@ impl Names {
             return;
         }
         let mut entries = self.entries();
-        for name in before {
+        for name in before.iter().filter(|name| !after.contains(name)) {
             entries.remove(&(*name, session));
         }
-        entries.extend(after.iter().map(|name| (*name, session)));
+        entries.extend(
+            after
+                .iter()
+                .filter(|name| !before.contains(name))
+                .map(|name| (*name, session)),
+        );
     }
 
     /// The sessions that have the rarest of these names: whoever has them all is among them. Thousands may have one in common, so the names are

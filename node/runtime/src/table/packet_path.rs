@@ -1,8 +1,11 @@
 //! The destination of forwarding table updates: the packet threads in the daemon, or a plain table in the simulation.
 
+mod loader;
+
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use self::loader::Loader;
 use super::directory::TunnelFacts;
 use super::path_mtu::Paths;
 use crate::dataplane::TableUpdate;
@@ -18,6 +21,12 @@ pub trait PacketPath: Debug + Send {
     /// Changes the forwarding table. A datagram that arrives after this call finds the change made.
     fn update(&self, update: TableUpdate);
 
+    /// Many updates follow, which need not be in effect before [`Self::finish_load`] returns.
+    fn begin_load(&mut self) {}
+
+    /// See [`Self::begin_load`].
+    fn finish_load(&mut self) {}
+
     /// The largest IP packet, in bytes, that reaches the tunnel's peer, if that is known.
     fn path_mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16>;
 
@@ -27,30 +36,65 @@ pub trait PacketPath: Debug + Send {
 
 /// The daemon's packet threads, and the kernel's routes.
 #[derive(Debug)]
-pub struct PacketThreads(pub Arc<Dataplane>, pub Paths, pub Arc<Monitor>);
+pub struct PacketThreads {
+    dataplane: Arc<Dataplane>,
+    paths: Paths,
+    ipsec: Arc<Monitor>,
+    loader: Option<Loader<TableUpdate>>,
+}
+
+impl PacketThreads {
+    pub fn new(dataplane: Arc<Dataplane>, paths: Paths, ipsec: Arc<Monitor>) -> Self {
+        Self {
+            dataplane,
+            paths,
+            ipsec,
+            loader: None,
+        }
+    }
+}
 
 impl PacketPath for PacketThreads {
     fn shards(&self) -> usize {
-        self.0.shards()
+        self.dataplane.shards()
     }
 
     fn update(&self, update: TableUpdate) {
-        let is_session = matches!(update, TableUpdate::Session(_));
-        // The packet threads end only with the node.
-        if self.0.update(update).is_err() {
-            tracing::debug!("the packet threads have exited");
+        match &self.loader {
+            Some(loader) => loader.push(update),
+            None => apply(&self.dataplane, update),
         }
-        if is_session {
-            self.0.tap().note_change();
+    }
+
+    fn begin_load(&mut self) {
+        let dataplane = self.dataplane.clone();
+        // Without the thread, loading only takes longer.
+        self.loader = Loader::start(move |update| apply(&dataplane, update)).ok();
+    }
+
+    fn finish_load(&mut self) {
+        if let Some(loader) = self.loader.take() {
+            loader.finish();
         }
     }
 
     fn path_mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16> {
-        self.1.mtu(tunnel)
+        self.paths.mtu(tunnel)
     }
 
     fn ipsec_interface(&self, tunnel: &TunnelFacts) -> Option<Interface> {
         let local = tunnel.local.map(|local| local.ip());
-        self.2.interface_to(local, tunnel.peer.ip()).ok()?
+        self.ipsec.interface_to(local, tunnel.peer.ip()).ok()?
+    }
+}
+
+fn apply(dataplane: &Dataplane, update: TableUpdate) {
+    let is_session = matches!(update, TableUpdate::Session(_));
+    // The packet threads end only with the node.
+    if dataplane.update(update).is_err() {
+        tracing::debug!("the packet threads have exited");
+    }
+    if is_session {
+        dataplane.tap().note_change();
     }
 }

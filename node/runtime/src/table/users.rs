@@ -2,8 +2,9 @@
 //! them in any case.
 
 use std::collections::VecDeque;
+use std::hash::BuildHasher;
 
-use dashmap::DashMap;
+use dashmap::{DashMap, Entry};
 use holdfast_protocol::SessionIds;
 
 use crate::names;
@@ -11,9 +12,9 @@ use crate::names;
 /// The sessions of one name that are known one by one: the newest. Thousands of lines may share a name.
 const KNOWN_MAX: usize = 64;
 
-/// By name in small letters.
+/// By a digest of the name in lower case. Its key is random, so a subscriber cannot choose a name with the digest of another.
 #[derive(Debug)]
-pub(super) struct Users(DashMap<Box<[u8]>, OfUser>);
+pub(super) struct Users(DashMap<u64, OfUser>);
 
 impl Default for Users {
     fn default() -> Self {
@@ -21,49 +22,85 @@ impl Default for Users {
     }
 }
 
-#[derive(Debug, Default)]
-struct OfUser {
+#[derive(Debug)]
+enum OfUser {
+    /// The usual case, which needs no allocation.
+    One(SessionIds),
+    Several(Box<Several>),
+}
+
+#[derive(Debug)]
+struct Several {
     count: u32,
-    /// The newest last. Some may be gone.
+    /// The newest last.
     known: VecDeque<SessionIds>,
 }
 
 impl Users {
-    /// A session of this user has a row that says open. `is_new`: it did not before.
-    pub(super) fn add(&self, user: &[u8], session: SessionIds, is_new: bool) {
-        let mut of_user = self.0.entry(key(user)).or_default();
-        of_user.count += 1;
-        if is_new {
-            if of_user.known.len() >= KNOWN_MAX {
-                of_user.known.pop_front();
-            }
-            of_user.known.push_back(session);
+    /// A session is open for another user than before. The name is empty while it is not open.
+    pub(super) fn replace(&self, session: SessionIds, before: &[u8], after: &[u8]) {
+        if before == after {
+            return;
         }
-    }
-
-    /// Such a row has gone, or another one has taken its place. `over`: the session whose last one it was.
-    pub(super) fn remove(&self, user: &[u8], over: Option<SessionIds>) {
-        let key = key(user);
-        if let Some(mut of_user) = self.0.get_mut(&key) {
-            of_user.count = of_user.count.saturating_sub(1);
-            of_user.known.retain(|known| Some(*known) != over);
+        if !before.is_empty() {
+            self.remove(before, session);
         }
-        self.0.remove_if(&key, |_, of_user| of_user.count == 0);
+        if !after.is_empty() {
+            self.add(after, session);
+        }
     }
 
     pub(super) fn count(&self, user: &[u8]) -> u32 {
-        self.0.get(&key(user)).map_or(0, |of_user| of_user.count)
+        match self.0.get(&self.key(user)).as_deref() {
+            None => 0,
+            Some(OfUser::One(_)) => 1,
+            Some(OfUser::Several(several)) => several.count,
+        }
     }
 
     /// Those that are known, the newest first.
     pub(super) fn known(&self, user: &[u8]) -> Vec<SessionIds> {
-        let of_user = self.0.get(&key(user));
-        of_user.map_or_else(Vec::new, |of_user| of_user.known.iter().rev().copied().collect())
+        match self.0.get(&self.key(user)).as_deref() {
+            None => Vec::new(),
+            Some(OfUser::One(session)) => vec![*session],
+            Some(OfUser::Several(several)) => several.known.iter().rev().copied().collect(),
+        }
     }
-}
 
-fn key(user: &[u8]) -> Box<[u8]> {
-    names::folded(user).into()
+    fn add(&self, user: &[u8], session: SessionIds) {
+        let mut of_user = match self.0.entry(self.key(user)) {
+            Entry::Vacant(entry) => return drop(entry.insert(OfUser::One(session))),
+            Entry::Occupied(entry) => entry.into_ref(),
+        };
+        match &mut *of_user {
+            OfUser::One(first) => {
+                let known = [*first, session].into();
+                *of_user = OfUser::Several(Box::new(Several { count: 2, known }));
+            }
+            OfUser::Several(several) => {
+                if several.known.len() >= KNOWN_MAX {
+                    several.known.pop_front();
+                }
+                several.known.push_back(session);
+                several.count += 1;
+            }
+        }
+    }
+
+    fn remove(&self, user: &[u8], session: SessionIds) {
+        self.0.remove_if_mut(&self.key(user), |_, of_user| match of_user {
+            OfUser::One(_) => true,
+            OfUser::Several(several) => {
+                several.known.retain(|known| *known != session);
+                several.count -= 1;
+                several.count == 0
+            }
+        });
+    }
+
+    fn key(&self, user: &[u8]) -> u64 {
+        self.0.hasher().hash_one(names::folded(user))
+    }
 }
 
 #[cfg(test)]
@@ -80,21 +117,24 @@ mod tests {
     #[test]
     fn sessions_count_together_whatever_the_letter_case() {
         let users = Users::default();
-        users.add(b"ada@isp", ids(1), true);
-        users.add(b"Ada@ISP", ids(2), true);
-        // A change of the first one: its old row goes after the new one has come.
-        users.add(b"ada@isp", ids(1), false);
-        users.remove(b"ada@isp", None);
-        assert_eq!(
-            (users.count(b"ADA@isp"), users.known(b"ada@isp")),
-            (2, vec![ids(2), ids(1)])
-        );
-        users.remove(b"ada@isp", Some(ids(2)));
+        users.replace(ids(1), b"", b"ada@isp");
         assert_eq!(
             (users.count(b"ADA@isp"), users.known(b"ada@isp")),
             (1, vec![ids(1)])
         );
-        users.remove(b"Ada@ISP", Some(ids(1)));
+        users.replace(ids(2), b"", b"Ada@ISP");
+        users.replace(ids(1), b"ada@isp", b"ada@isp");
+        assert_eq!(
+            (users.count(b"ADA@isp"), users.known(b"ada@isp")),
+            (2, vec![ids(2), ids(1)])
+        );
+        users.replace(ids(2), b"Ada@ISP", b"bob@isp");
+        assert_eq!(users.known(b"bob@isp"), [ids(2)]);
+        assert_eq!(
+            (users.count(b"ADA@isp"), users.known(b"ada@isp")),
+            (1, vec![ids(1)])
+        );
+        users.replace(ids(1), b"ada@isp", b"");
         assert_eq!((users.count(b"ada@isp"), users.known(b"ada@isp")), (0, vec![]));
     }
 }

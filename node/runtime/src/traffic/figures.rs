@@ -3,13 +3,13 @@
 //! The file with a node's own counters has a version line, and then one line per session with its accounting ID and
 //! four totals.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt::Write as _;
 
 use compact_str::CompactString;
 use holdfast_planted_bugs::{Bug, is_planted};
 
-use super::{Reports, Totals, reports};
+use super::{Reports, Sum, Sums, Totals, reports};
 
 /// Its name in the data folder.
 pub const FILE: &str = "counters";
@@ -30,47 +30,6 @@ pub struct Figures {
     pub sums: Sums,
 }
 
-/// The totals of one session.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sum {
-    /// What this node has forwarded itself, in all its processes. To be reported.
-    pub own: Totals,
-    /// The sum over all nodes. To be shown.
-    pub shown: Totals,
-}
-
-/// The totals of all sessions, sorted by accounting ID. They are made anew every few seconds, so they take a single allocation.
-#[derive(Debug, Default)]
-pub struct Sums(Vec<(CompactString, Sum)>);
-
-impl Sums {
-    /// Those of one session.
-    pub fn get(&self, id: &str) -> Option<Sum> {
-        let at = self
-            .0
-            .binary_search_by(|(known, _)| known.as_str().cmp(id))
-            .ok()?;
-        Some(self.0[at].1)
-    }
-
-    /// All IDs. To look up every session, this is faster than [`Self::get`].
-    pub fn ids(&self) -> HashSet<&str> {
-        self.0.iter().map(|(id, _)| id.as_str()).collect()
-    }
-
-    /// This node's own totals, of the sessions for which they differ from `before`.
-    pub fn changed_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, Totals)> {
-        let mut before = before.0.iter().peekable();
-        self.0.iter().filter_map(move |(id, sum)| {
-            while before.next_if(|(earlier, _)| earlier < id).is_some() {}
-            let earlier = before
-                .next_if(|(earlier, _)| earlier == id)
-                .map(|(_, sum)| sum.own);
-            (earlier.unwrap_or_default() != sum.own).then_some((id.as_str(), sum.own))
-        })
-    }
-}
-
 impl Figures {
     /// For these sessions, by accounting id with what this process has counted. `inherited` is what the processes before it left,
     /// `others` what other nodes have reported. Of a session that is listed twice, the higher totals count.
@@ -79,29 +38,22 @@ impl Figures {
         others: &Reports,
         counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>,
     ) -> Self {
-        let mut sums: Vec<(CompactString, Sum)> = counted
-            .map(|(id, own)| (id.into(), Sum { own, shown: own }))
-            .collect();
-        sums.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
-        sums.dedup_by(|(id, sum), (kept_id, kept)| {
-            (id == kept_id)
-                .then(|| kept.own = kept.own.highest(sum.own))
-                .is_some()
+        let mut counted: Vec<(CompactString, Totals)> = counted.map(|(id, own)| (id.into(), own)).collect();
+        counted.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        counted.dedup_by(|(id, own), (kept_id, kept)| {
+            (id == kept_id).then(|| *kept = kept.highest(*own)).is_some()
         });
         let (mut text, mut of_others) = (format!("{HEADER}\n"), format!("{}\n", reports::HEADER));
-        for (id, sum) in &mut sums {
-            sum.own = inherited
-                .get(id.as_str())
-                .copied()
-                .unwrap_or_default()
-                .plus(sum.own);
-            write_line(&mut text, id.as_str(), sum.own);
-            sum.shown = sum.own.plus(others.write_lines(&mut of_others, id));
-        }
+        let sums = Sums::of_sorted(counted.iter().map(|(id, own)| {
+            let own = inherited.get(id.as_str()).copied().unwrap_or_default().plus(*own);
+            write_line(&mut text, id.as_str(), own);
+            let shown = own.plus(others.write_lines(&mut of_others, id));
+            (id.as_str(), Sum { own, shown })
+        }));
         Self {
             text,
             others: of_others,
-            sums: Sums(sums),
+            sums,
         }
     }
 }

@@ -6,7 +6,9 @@
 
 pub mod figures;
 pub mod reports;
+mod sums;
 mod totals;
 
 pub use reports::Reports;
+pub use sums::{Sum, Sums};
 pub use totals::Totals;

@@ -257,6 +257,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             name_servers: Arc::new(vec![SocketAddr::from(LAC).ip()]),
             mtu: MTU,
             mss_clamp: true,
+            is_probed: true,
             sequencing,
             mppe: (session == ENCRYPTED).then(|| Box::new(Checkpoint::new(&MPPE_KEY, &MPPE_KEY))),
             filters: 0,

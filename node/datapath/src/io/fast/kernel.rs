@@ -103,19 +103,11 @@ unsafe impl Pod for Raw<Extras> {}
 // SAFETY: the same.
 unsafe impl Pod for Raw<List> {}
 
-/// A slot as it is read here: the middle of it moves.
-#[repr(C)]
-struct Slot {
-    way: [u8; 32],
-    moving: FastSlot,
-    limit: [u32; 2],
-}
-
 const LINE_WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
 
 /// Where [`FlowEntry`] has its traits.
 const TRAITS: usize = 28;
-const _: () = assert!(size_of::<Slot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
+const _: () = assert!(size_of::<FastSlot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
 
 /// Why there is no fast path.
 #[derive(Debug, thiserror::Error)]
@@ -163,7 +155,7 @@ pub struct Kernel {
     pub(super) maps: Maps,
     /// `None`: [`super::ports::Ports`] has it.
     pub(super) program: Option<Ebpf>,
-    slots: &'static [Slot],
+    slots: &'static [FastSlot],
     /// One word for each slot: see [`FastSlots::policed`].
     policed: &'static [CacheLine],
     pub(super) aggregates: FastAggregates,
@@ -263,27 +255,24 @@ impl Kernel {
 
     /// What moves in a pair of slots.
     pub fn slots(&self, pair: u32) -> FastSlots {
-        let at = pair as usize * 2;
         FastSlots {
-            directions: [&self.slots[at].moving, &self.slots[at + 1].moving],
+            directions: &self.slots.as_chunks().0[pair as usize],
             policed: self.policed(pair),
         }
     }
 
-    fn policed(&self, pair: u32) -> [&'static AtomicU64; 2] {
-        [0, 1].map(|direction| {
-            let slot = pair as usize * 2 + direction;
-            &self.policed[slot / LINE_WORDS].0[slot % LINE_WORDS]
-        })
+    fn policed(&self, pair: u32) -> &'static [AtomicU64; 2] {
+        let slot = pair as usize * 2;
+        &self.policed[slot / LINE_WORDS].0.as_chunks().0[slot % LINE_WORDS / 2]
     }
 
     /// Nobody looks at a pair of slots any more.
     pub fn clear(&mut self, pair: u32) {
-        if self.slots[pair as usize * 2].way[TRAITS] & OUTER6 != 0 {
+        if self.slots[pair as usize * 2].way[TRAITS].load(Relaxed) & OUTER6 != 0 {
             // It may be gone with the program.
             let _ = self.ends6.remove(&pair);
         }
-        if self.slots[pair as usize * 2].way[TRAITS] & VERSION_3 != 0 {
+        if self.slots[pair as usize * 2].way[TRAITS].load(Relaxed) & VERSION_3 != 0 {
             // Not every such session has an entry.
             let _ = self.extras.remove(&pair);
         }
@@ -457,10 +446,10 @@ fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
 }
 
 /// The ways, in place for as long as this process lives.
-fn map_slots(ways: &File, pairs: u32) -> Result<&'static [Slot], FastError> {
+fn map_slots(ways: &File, pairs: u32) -> Result<&'static [FastSlot], FastError> {
     let lines = Mapping::of(ways, 2 * pairs as usize).map_err(refused)?.for_good();
     // SAFETY: a slot has the size of a line. What moves there is read and written by atomic operations alone.
-    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<Slot>(), lines.len()) })
+    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<FastSlot>(), lines.len()) })
 }
 
 /// Returns when no packet is on its way by what was named before: the kernel's RCU grace period.

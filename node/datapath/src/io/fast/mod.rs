@@ -166,7 +166,7 @@ struct State {
     kernel: Kernel,
     plan: Plan,
     /// Pairs of slots that are in use since the last round of [`upkeep`].
-    written: upkeep::Watched,
+    written: Vec<(u32, upkeep::Watch)>,
     /// Pairs of slots that nothing names any more.
     retired: Vec<(u32, Arc<SessionShared>)>,
     /// The same of lists of rules.
@@ -477,7 +477,7 @@ impl Shared {
         let state = State {
             kernel,
             plan: Plan::new(config.listen, config.capacity).with_trunks(config.trunks()),
-            written: upkeep::Watched::new(),
+            written: Vec::new(),
             retired: Vec::new(),
             retired_lists: Vec::new(),
             is_broken: false,
@@ -617,7 +617,7 @@ impl State {
                     let slots = self.kernel.slots(ways.pair());
                     shared.begin_fast(ways.pair(), slots);
                     self.written
-                        .insert(ways.pair(), upkeep::Watch::new(ways.tunnel, shared, slots));
+                        .push((ways.pair(), upkeep::Watch::new(ways.tunnel, shared, slots)));
                 }
                 Change::Retire(pair, shared) => self.retired.push((pair, shared)),
                 Change::RetireList(list) => self.retired_lists.push(list),

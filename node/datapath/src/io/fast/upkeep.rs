@@ -1,7 +1,7 @@
 //! Periodic maintenance of the fast path: renews its lease, reclaims unused slots, and notes which sessions have sent
 //! packets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -19,10 +19,12 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// Sessions that get freed slots in one round, for which the table's thread may have to wait.
 const WAITING_PER_ROUND: usize = 1_024;
+/// The same for the slots that are freed after a mass disconnect.
+const FREED_PER_LOCK: usize = 256;
 
 /// By pair of slots, so that a walk reads the slots in the order of their memory. This thread has a list of its own, since the table's thread waits for
 /// whoever has the [`State`], and a walk through all sessions takes long.
-pub(super) type Watched = BTreeMap<u32, Watch>;
+type Watched = Vec<Option<Watch>>;
 
 /// The session that a pair of slots counts for.
 pub(super) struct Watch {
@@ -92,10 +94,13 @@ fn take_back(state: &Mutex<State>, watched: &mut Watched) {
     let pairs = std::mem::take(&mut lock(state).retired);
     // In this order, all that are retired have been written.
     let written = std::mem::take(&mut lock(state).written);
-    watched.extend(written);
+    for (pair, watch) in written {
+        watched.resize_with(watched.len().max(pair as usize + 1), || None);
+        watched[pair as usize] = Some(watch);
+    }
     let mut retired = pairs
         .iter()
-        .filter_map(|(pair, _)| watched.remove_entry(pair))
+        .map(|(pair, _)| watched[*pair as usize].take())
         .collect();
     note_senders(state, &mut retired, clock::since_boot().as_millis() as u64);
     let lists = std::mem::take(&mut lock(state).retired_lists);
@@ -103,19 +108,25 @@ fn take_back(state: &Mutex<State>, watched: &mut Watched) {
         return;
     }
     wait_for_packets();
-    let mut state = lock(state);
-    for (pair, shared) in pairs {
-        shared.end_fast(pair, state.kernel.slots(pair));
-        state.kernel.clear(pair);
-        state.plan.free(pair);
+    for pairs in pairs.chunks(FREED_PER_LOCK) {
+        SessionShared::fetch_for_totals(pairs.iter().map(|(_, shared)| &**shared));
+        let mut state = lock(state);
+        for (pair, shared) in pairs {
+            shared.end_fast(*pair, state.kernel.slots(*pair));
+            state.kernel.clear(*pair);
+            state.plan.free(*pair);
+        }
     }
-    lists.into_iter().for_each(|list| state.plan.free_list(list));
+    lists
+        .into_iter()
+        .for_each(|list| lock(state).plan.free_list(list));
 }
 
 /// Whoever has sent is alive: the packet threads, which know that of all others, do not see him.
 fn note_senders(state: &Mutex<State>, watched: &mut Watched, now_ms: u64) {
     let tunnels: BTreeSet<_> = watched
-        .values_mut()
+        .iter_mut()
+        .flatten()
         .filter_map(|watch| watch.look(now_ms))
         .collect();
     let state = lock(state);

@@ -63,14 +63,14 @@ impl Probing {
 }
 
 impl Worker {
-    /// Keeps a line for each open session of this shard.
+    /// Keeps a line for each open session of this shard, unless probing is off.
     pub(super) fn follow_lines(&mut self, update: &TableUpdate) {
         let (policy, schedule) = (&self.shard.policy, &mut self.probing.schedule);
         match update {
             TableUpdate::Session(entry) if entry.tunnel.shard(policy.shards) != policy.shard => {}
             TableUpdate::Session(entry) => {
                 let ids = (entry.tunnel, entry.session);
-                match entry.open && self.table.circuits().get(ids).is_none() {
+                match entry.open && entry.is_probed && self.table.circuits().get(ids).is_none() {
                     true => schedule.add(ids),
                     false => schedule.remove(ids),
                 }

@@ -1,0 +1,127 @@
+//! What the fast path has counted for one session.
+
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+
+use crate::ledger::{self, Counts};
+
+/// A [`crate::fast::FlowEntry`] in the kernel's map: one direction of a session.
+#[derive(Debug, Default)]
+#[repr(C)]
+pub struct FastSlot {
+    /// The fields before the counters.
+    pub way: [AtomicU8; 32],
+    /// Packets and octets, written by the kernel alone.
+    pub counted: [AtomicU64; 2],
+    /// Of the session's rate: [`crate::rate::Bucket`].
+    pub until: AtomicU64,
+    _limit: AtomicU64,
+}
+
+/// Where the fast path counts for one session.
+#[derive(Clone, Copy, Debug)]
+pub struct FastSlots {
+    /// From the subscriber, and to the subscriber.
+    pub directions: &'static [FastSlot; 2],
+    /// Packets that were dropped at the rate limit, in the same order. The fast path leaves all other drops to the slow path.
+    pub policed: &'static [AtomicU64; 2],
+}
+
+/// Packets and bytes, and the packets that were dropped at the rate limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counted {
+    pub(super) counts: Counts,
+    pub(super) policed: [u64; 2],
+}
+
+/// A session that changes gets new slots. Most never do once they have traffic, and so need no allocation.
+#[derive(Debug, Default)]
+pub(super) struct Fast {
+    pub(super) current: Option<FastSlots>,
+    earlier: Option<Box<Earlier>>,
+}
+
+#[derive(Debug, Default)]
+struct Earlier {
+    /// Replaced slots, in which packets that are under way may still be counted.
+    retiring: Vec<FastSlots>,
+    ended: Counted,
+}
+
+impl Counted {
+    pub(super) fn plus(self, slots: &FastSlots) -> Self {
+        let more = std::array::from_fn(|at| slots.directions[at / 2].counted[at % 2].load(Relaxed));
+        Self {
+            counts: ledger::sum(self.counts, more),
+            policed: [0, 1].map(|at| self.policed[at].saturating_add(slots.policed[at].load(Relaxed))),
+        }
+    }
+}
+
+impl Fast {
+    pub(super) fn counted(&self) -> Counted {
+        let earlier = self
+            .earlier
+            .as_ref()
+            .map(|earlier| earlier.retiring.iter().fold(earlier.ended, Counted::plus));
+        self.current
+            .iter()
+            .fold(earlier.unwrap_or_default(), Counted::plus)
+    }
+
+    pub(super) fn begin(&mut self, slots: FastSlots) {
+        if let Some(replaced) = self.current.replace(slots) {
+            self.earlier.get_or_insert_default().retiring.push(replaced);
+        }
+    }
+
+    /// Returns the sum over all slots that have ended, or `None` if these slots are not the session's.
+    pub(super) fn end(&mut self, slots: FastSlots) -> Option<Counts> {
+        let is_meant = |known: &mut FastSlots| std::ptr::eq(known.policed, slots.policed);
+        if self.current.take_if(is_meant).is_none() {
+            let retiring = &mut self.earlier.as_mut()?.retiring;
+            retiring.extract_if(.., is_meant).next()?;
+            retiring.shrink_to_fit();
+        }
+        let earlier = self.earlier.get_or_insert_default();
+        earlier.ended = earlier.ended.plus(&slots);
+        let ended = earlier.ended;
+        self.earlier
+            .take_if(|earlier| earlier.retiring.is_empty() && ended == Counted::default());
+        Some(ended.counts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slots(packets: u64) -> FastSlots {
+        let slots = FastSlots {
+            directions: Box::leak(Box::default()),
+            policed: Box::leak(Box::default()),
+        };
+        slots.directions[1].counted[0].store(packets, Relaxed);
+        slots.policed[0].store(2 * packets, Relaxed);
+        slots
+    }
+
+    #[test]
+    fn nothing_is_lost_or_counted_twice_when_slots_end_in_any_order() {
+        let expected = Counted {
+            counts: [0, 0, 12, 0],
+            policed: [24, 0],
+        };
+        for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
+            let (mut fast, all) = (Fast::default(), [0, 5, 7].map(slots));
+            all.into_iter().for_each(|slots| fast.begin(slots));
+            let sums = order.map(|at| {
+                let sum = fast.end(all[at]);
+                // The slots now count for another session.
+                all[at].directions[1].counted[0].store(1_000, Relaxed);
+                assert_eq!((fast.end(all[at]), fast.counted()), (None, expected));
+                sum
+            });
+            assert_eq!(sums[2], Some(expected.counts));
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! The counters of one packet thread.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use super::add;
+use crate::drop_reason::DropReason;
+
+/// What one shard counts. Only that shard's thread may call the `count_` methods.
+#[derive(Debug)]
+pub struct ShardCounters {
+    received: AtomicU64,
+    sent: AtomicU64,
+    uplink: AtomicU64,
+    downlink: AtomicU64,
+    control: AtomicU64,
+    ppp: AtomicU64,
+    handed_over: AtomicU64,
+    taken_over: AtomicU64,
+    passed_on: AtomicU64,
+    passed_by_stream: AtomicU64,
+    passed_in: AtomicU64,
+    lcp_echoes: AtomicU64,
+    ecn_marks: AtomicU64,
+    probes: AtomicU64,
+    probing_ns: AtomicU64,
+    icmp_errors: AtomicU64,
+    icmp_errors_withheld: AtomicU64,
+    stalls: AtomicU64,
+    fallbacks: AtomicU64,
+    drops: [AtomicU64; DropReason::ALL.len()],
+}
+
+impl Default for ShardCounters {
+    fn default() -> Self {
+        Self {
+            received: AtomicU64::new(0),
+            sent: AtomicU64::new(0),
+            uplink: AtomicU64::new(0),
+            downlink: AtomicU64::new(0),
+            control: AtomicU64::new(0),
+            ppp: AtomicU64::new(0),
+            handed_over: AtomicU64::new(0),
+            taken_over: AtomicU64::new(0),
+            passed_on: AtomicU64::new(0),
+            passed_by_stream: AtomicU64::new(0),
+            passed_in: AtomicU64::new(0),
+            lcp_echoes: AtomicU64::new(0),
+            ecn_marks: AtomicU64::new(0),
+            probes: AtomicU64::new(0),
+            probing_ns: AtomicU64::new(0),
+            icmp_errors: AtomicU64::new(0),
+            icmp_errors_withheld: AtomicU64::new(0),
+            stalls: AtomicU64::new(0),
+            fallbacks: AtomicU64::new(0),
+            drops: [const { AtomicU64::new(0) }; DropReason::ALL.len()],
+        }
+    }
+}
+
+/// Totals of one shard since the process began.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShardTotals {
+    /// Datagrams read from this shard's sockets.
+    pub received: u64,
+    /// Datagrams that the kernel took.
+    pub sent: u64,
+    /// IP packets from subscribers passed on.
+    pub uplink: u64,
+    /// IP packets to subscribers encapsulated (a fragment counts as one).
+    pub downlink: u64,
+    /// Control messages passed to the control side.
+    pub control: u64,
+    /// PPP frames passed to the control side.
+    pub ppp: u64,
+    /// Datagrams of other shards' tunnels handed to them.
+    pub handed_over: u64,
+    /// Datagrams that other shards handed to this one.
+    pub taken_over: u64,
+    /// Packets of anchored sessions passed to the node or the shard that handles them.
+    pub passed_on: u64,
+    /// Those of them that went over a TLS connection instead of UDP.
+    pub passed_by_stream: u64,
+    /// Packets of anchored sessions that other nodes or shards passed to this one.
+    pub passed_in: u64,
+    /// LCP Echo-Requests answered.
+    pub lcp_echoes: u64,
+    /// Packets that a rate limit marked with ECN instead of dropping them.
+    pub ecn_marks: u64,
+    /// Probes sent; see [`crate::probe`].
+    pub probes: u64,
+    /// The time that probes and their replies have taken.
+    pub probing: Duration,
+    /// ICMP errors sent: too big, unreachable, foreign source.
+    pub icmp_errors: u64,
+    /// The same that were not sent, because there had been too many in that second.
+    pub icmp_errors_withheld: u64,
+    /// Times that the packet thread did not run for more than 200 ms and threw away what had waited.
+    pub stalls: u64,
+    /// Times that the kernel did not do something for many packets at once: an offload or io_uring that it lacks, counted
+    /// by each shard at the start, and a burst that had to be sent datagram by datagram.
+    pub fallbacks: u64,
+    /// Drops by `DropReason as usize`.
+    pub drops: Vec<u64>,
+}
+
+impl ShardTotals {
+    /// How many packets were dropped for `reason`.
+    pub fn dropped(&self, reason: DropReason) -> u64 {
+        self.drops.get(reason as usize).copied().unwrap_or(0)
+    }
+}
+
+impl ShardCounters {
+    pub fn count_received(&self, datagrams: u64) {
+        add(&self.received, datagrams);
+    }
+    pub fn count_sent(&self, datagrams: u64) {
+        add(&self.sent, datagrams);
+    }
+    pub fn count_uplink(&self, packets: u64) {
+        add(&self.uplink, packets);
+    }
+    /// Packets that the TUN took, and those that it refused.
+    pub fn count_to_tun(&self, taken: u64, refused: u64) {
+        self.count_uplink(taken);
+        self.count_drops(DropReason::TunRefused, refused);
+    }
+    pub fn count_downlink(&self) {
+        add(&self.downlink, 1);
+    }
+    pub fn count_control(&self) {
+        add(&self.control, 1);
+    }
+    pub fn count_ppp(&self) {
+        add(&self.ppp, 1);
+    }
+    pub fn count_handed_over(&self, datagrams: u64) {
+        add(&self.handed_over, datagrams);
+    }
+    pub fn count_taken_over(&self, datagrams: u64) {
+        add(&self.taken_over, datagrams);
+    }
+    pub fn count_passed_on(&self, packets: u64) {
+        add(&self.passed_on, packets);
+    }
+    pub fn count_passed_by_stream(&self) {
+        add(&self.passed_by_stream, 1);
+    }
+    pub fn count_passed_in(&self, packets: u64) {
+        add(&self.passed_in, packets);
+    }
+    pub fn count_lcp_echo(&self) {
+        add(&self.lcp_echoes, 1);
+    }
+    pub fn count_ecn_mark(&self) {
+        add(&self.ecn_marks, 1);
+    }
+    pub fn count_probe(&self) {
+        add(&self.probes, 1);
+    }
+    pub fn count_probing(&self, time: Duration) {
+        add(&self.probing_ns, time.as_nanos() as u64);
+    }
+    pub fn count_icmp_error(&self) {
+        add(&self.icmp_errors, 1);
+    }
+    pub fn count_icmp_error_withheld(&self) {
+        add(&self.icmp_errors_withheld, 1);
+    }
+    pub fn count_stall(&self) {
+        add(&self.stalls, 1);
+    }
+    pub fn count_fallbacks(&self, times: u64) {
+        add(&self.fallbacks, times);
+    }
+    pub fn count_drop(&self, reason: DropReason) {
+        self.count_drops(reason, 1);
+    }
+    pub fn count_drops(&self, reason: DropReason, packets: u64) {
+        add(&self.drops[reason as usize], packets);
+    }
+
+    /// The totals now. Any thread may ask.
+    pub fn totals(&self) -> ShardTotals {
+        ShardTotals {
+            received: self.received.load(Relaxed),
+            sent: self.sent.load(Relaxed),
+            uplink: self.uplink.load(Relaxed),
+            downlink: self.downlink.load(Relaxed),
+            control: self.control.load(Relaxed),
+            ppp: self.ppp.load(Relaxed),
+            handed_over: self.handed_over.load(Relaxed),
+            taken_over: self.taken_over.load(Relaxed),
+            passed_on: self.passed_on.load(Relaxed),
+            passed_by_stream: self.passed_by_stream.load(Relaxed),
+            passed_in: self.passed_in.load(Relaxed),
+            lcp_echoes: self.lcp_echoes.load(Relaxed),
+            ecn_marks: self.ecn_marks.load(Relaxed),
+            probes: self.probes.load(Relaxed),
+            probing: Duration::from_nanos(self.probing_ns.load(Relaxed)),
+            icmp_errors: self.icmp_errors.load(Relaxed),
+            icmp_errors_withheld: self.icmp_errors_withheld.load(Relaxed),
+            stalls: self.stalls.load(Relaxed),
+            fallbacks: self.fallbacks.load(Relaxed),
+            drops: self.drops.iter().map(|counter| counter.load(Relaxed)).collect(),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The index of the tunnels that this side has opened.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, MutexGuard};
+
+use holdfast_cluster::records::TunnelState;
+use holdfast_protocol::TunnelId;
+
+use super::{Directory, TunnelFacts};
+
+pub(super) type Dialled = BTreeMap<(Arc<str>, SocketAddr), BTreeMap<TunnelId, usize>>;
+
+impl Directory {
+    /// A tunnel that we have opened, or are opening, to this endpoint, which has fewer than `most` calls.
+    pub fn dialled(
+        &self,
+        name: &str,
+        endpoint: SocketAddr,
+        is_ours: impl Fn(TunnelId) -> bool,
+        most: usize,
+    ) -> Option<TunnelId> {
+        let known = self.lock_dialled();
+        let tunnels = known.get(&(name.into(), endpoint))?;
+        let mut free = tunnels
+            .iter()
+            .filter(|(tunnel, calls)| **calls < most && is_ours(**tunnel));
+        free.next().map(|(tunnel, _)| *tunnel)
+    }
+
+    /// All tunnels that we have opened, or are opening, by this name, with their endpoints.
+    pub fn dialled_for(&self, name: &str) -> Vec<(TunnelId, SocketAddr)> {
+        let known = self.lock_dialled();
+        let first = (Arc::from(name), SocketAddr::from(([0, 0, 0, 0], 0)));
+        let of_name = known
+            .range(first..)
+            .take_while(|((known, _), _)| **known == *name);
+        let tunnels = of_name.flat_map(|((_, endpoint), tunnels)| tunnels.keys().map(|id| (*id, *endpoint)));
+        tunnels.collect()
+    }
+
+    /// The tunnel that we are opening to this address, with our tie breaker.
+    pub fn being_opened(&self, to: IpAddr) -> Option<(TunnelId, u64)> {
+        let known = self.lock_dialled();
+        let there = known.iter().filter(|((_, endpoint), _)| endpoint.ip() == to);
+        let mut tunnels = there.flat_map(|(_, tunnels)| tunnels.keys());
+        tunnels.find_map(|tunnel| {
+            let facts = self.tunnel(*tunnel)?;
+            let is_half_open = facts.state == TunnelState::HalfOpen;
+            Some((*tunnel, facts.tie_breaker.filter(|_| is_half_open)?))
+        })
+    }
+
+    fn lock_dialled(&self) -> MutexGuard<'_, Dialled> {
+        self.dialled.lock().expect("nothing panics with them locked")
+    }
+
+    pub(super) fn note_dialled(&self, tunnel: TunnelId, facts: &TunnelFacts, is_up: bool) {
+        let key = (facts.profile.clone(), facts.dialled_address());
+        let mut known = self.lock_dialled();
+        if is_up {
+            known.entry(key).or_default().entry(tunnel).or_default();
+        } else if let Some(tunnels) = known.get_mut(&key) {
+            tunnels.remove(&tunnel);
+            if tunnels.is_empty() {
+                known.remove(&key);
+            }
+        }
+    }
+
+    /// A call in a tunnel of ours begins or ends.
+    pub(super) fn count_brought(&self, tunnel: TunnelId, more: bool) {
+        let Some(facts) = self.tunnel(tunnel) else { return };
+        let mut known = self.lock_dialled();
+        let tunnels = known.get_mut(&(facts.profile.clone(), facts.dialled_address()));
+        if let Some(calls) = tunnels.and_then(|tunnels| tunnels.get_mut(&tunnel)) {
+            *calls = if more { *calls + 1 } else { calls.saturating_sub(1) };
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Spreads new tunnels over the shards.
+
+use std::sync::MutexGuard;
+
+use holdfast_protocol::TunnelId;
+
+use super::Directory;
+
+/// A slot for a new tunnel on a shard, and the ID drawn for it. Dropping the reservation releases both.
+#[derive(Debug)]
+pub struct TunnelReservation<'a> {
+    directory: &'a Directory,
+    shard: usize,
+    drawn: Option<TunnelId>,
+    kept: bool,
+}
+
+impl TunnelReservation<'_> {
+    /// Which shard.
+    pub fn shard(&self) -> usize {
+        self.shard
+    }
+
+    /// Takes an id for the tunnel; `false` if it is not free.
+    pub fn draw(&mut self, id: TunnelId, now_ms: u64) -> bool {
+        let free = self.directory.ids.take(id, now_ms);
+        if free {
+            self.drawn = Some(id);
+        }
+        free
+    }
+
+    /// The tunnel has claimed its key: from now on its row, or its refusal, keeps the count.
+    pub fn keep(mut self) {
+        self.kept = true;
+    }
+}
+
+impl Drop for TunnelReservation<'_> {
+    fn drop(&mut self) {
+        if !self.kept {
+            self.directory.loads()[self.shard] -= 1;
+            if let Some(id) = self.drawn {
+                self.directory.ids.give_back(id);
+            }
+        }
+    }
+}
+
+impl Directory {
+    /// A place for a new tunnel on the shard with the fewest.
+    pub fn place(&self) -> TunnelReservation<'_> {
+        let mut load = self.loads();
+        let shard = (0..load.len()).min_by_key(|shard| load[*shard]).unwrap_or(0);
+        load[shard] += 1;
+        TunnelReservation {
+            directory: self,
+            shard,
+            drawn: None,
+            kept: false,
+        }
+    }
+
+    pub(super) fn loads(&self) -> MutexGuard<'_, Vec<usize>> {
+        self.load_of_shard
+            .lock()
+            .expect("nothing panics with the loads locked")
+    }
+
+    pub(super) fn unload(&self, tunnel: TunnelId) {
+        let mut load = self.loads();
+        let shard = tunnel.shard(load.len());
+        load[shard] = load[shard].saturating_sub(1);
+    }
+}

@@ -1,0 +1,83 @@
+//! Derives everything from a whole table: when the process starts, and when a snapshot has replaced the table.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use holdfast_cluster::Table;
+use holdfast_protocol::Group;
+
+use super::{Forwarding, address};
+use crate::aaa::prefixes::of_row;
+use crate::dataplane::TableUpdate;
+use crate::lns::kind::SessionKind;
+use crate::lns::rows;
+
+/// Rows that are loaded into the CPU's cache together.
+const BATCH: usize = 64;
+
+impl Forwarding {
+    /// Derives everything from the table: data flows before any actor is born.
+    pub fn rebuild(&mut self, now: Duration, table: &Table) {
+        (self.now, self.applied) = (now, table.applied());
+        self.change_holders(|holders, applied| {
+            holders.note_history_lost(applied);
+            Group::all().for_each(|group| holders.set_owner(applied, group, table.ownership(group).owner));
+        });
+        for (tunnel, free_from_ms) in table.resting_tunnels() {
+            self.directory.ids().note_resting(tunnel, free_from_ms);
+        }
+        for (id, tunnel) in table.tunnels() {
+            self.put_tunnel(id, tunnel.row());
+        }
+        self.packets.begin_load();
+        self.put_sessions(table);
+        self.packets.finish_load();
+    }
+
+    /// Another table has taken the place of the one that was followed so far.
+    pub fn replace(&mut self, now: Duration, table: &Table) {
+        (self.now, self.applied) = (now, table.applied());
+        // The new rows may hold blocks that another node has reserved meanwhile.
+        Group::all().for_each(|group| self.set_anchor(group, false));
+        let is_there = |(tunnel, session)| table.session(tunnel, session).is_some();
+        self.directory.lines().retain(is_there);
+        self.directory.circuits().retain_rows(is_there);
+        for caller in self.directory.forget_calls(is_there) {
+            self.packets.update(TableUpdate::Onward(caller, None));
+        }
+        // Sorted, so that the order in which addresses become free does not depend on a hash.
+        for (tunnel, session) in BTreeSet::from_iter(self.directory.all_sessions()) {
+            if table.session(tunnel, session).is_none() {
+                self.remove_session(tunnel, session);
+            }
+        }
+        for tunnel in self.directory.all_tunnels() {
+            if table.tunnel(tunnel).is_none() {
+                // What rests says the new table.
+                self.remove_tunnel(tunnel, 0);
+            }
+        }
+        self.rebuild(now, table);
+    }
+
+    /// Goes by address, because the pools and the kernel's tries fill several times faster in that order.
+    fn put_sessions(&mut self, table: &Table) {
+        let mut sessions = Vec::with_capacity(table.session_count());
+        for (id, tunnel) in table.tunnels() {
+            sessions.extend(tunnel.sessions().map(|(session, row)| ((id, session), row)));
+        }
+        sessions.sort_by_cached_key(|(_, row)| (address(row), of_row(row)));
+        for batch in sessions.chunks(BATCH) {
+            rows::fetch(batch.iter().map(|(_, row)| *row));
+            for &(ids, row) in batch {
+                // A snapshot leaves most sessions as they were.
+                match SessionKind::of(row) {
+                    SessionKind::Terminated if self.directory.share_row(ids, row) => {
+                        self.reach.set_row(ids, Some(row))
+                    }
+                    _ => self.put_session(ids.0, ids.1, row),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The totals of all sessions at one moment. A node keeps two or three such moments, so the totals are stored as varints.
+
+use std::collections::HashSet;
+
+use prost::encoding::{decode_varint, encode_varint};
+
+use super::Totals;
+
+/// The totals of one session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sum {
+    /// What this node has forwarded itself, in all its processes. To be reported.
+    pub own: Totals,
+    /// The sum over all nodes. To be shown.
+    pub shown: Totals,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Sums {
+    /// All accounting IDs, without separators.
+    ids: String,
+    numbers: Vec<u8>,
+    /// Sorted by accounting ID.
+    places: Vec<Place>,
+}
+
+/// Offsets into `ids` and `numbers`.
+#[derive(Debug)]
+struct Place {
+    id: [u32; 2],
+    numbers: u32,
+}
+
+impl Sums {
+    /// The IDs must ascend.
+    pub(super) fn of_sorted<'a>(sessions: impl Iterator<Item = (&'a str, Sum)>) -> Self {
+        let offset =
+            |bytes: usize| u32::try_from(bytes).expect("the totals of a full table take less than 4 GiB");
+        let mut sums = Self::default();
+        sums.places.reserve_exact(sessions.size_hint().0);
+        for (id, Sum { own, shown }) in sessions {
+            sums.places.push(Place {
+                id: [sums.ids.len(), sums.ids.len() + id.len()].map(offset),
+                numbers: offset(sums.numbers.len()),
+            });
+            sums.ids.push_str(id);
+            encode(own, &mut sums.numbers);
+            encode(shown, &mut sums.numbers);
+        }
+        sums
+    }
+
+    /// Those of one session.
+    pub fn get(&self, id: &str) -> Option<Sum> {
+        let at = self
+            .places
+            .binary_search_by(|place| self.id(place).cmp(id))
+            .ok()?;
+        Some(self.sum(&self.places[at]))
+    }
+
+    /// All IDs. To look up every session, this is faster than [`Self::get`].
+    pub fn ids(&self) -> HashSet<&str> {
+        self.places.iter().map(|place| self.id(place)).collect()
+    }
+
+    /// This node's own totals, of the sessions for which they differ from `before`.
+    pub fn changed_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, Totals)> {
+        let mut before = before.own().peekable();
+        self.own().filter(move |(id, own)| {
+            while before.next_if(|(earlier, _)| earlier < id).is_some() {}
+            let earlier = before.next_if(|(earlier, _)| earlier == id);
+            earlier.map(|(_, own)| own).unwrap_or_default() != *own
+        })
+    }
+
+    fn own(&self) -> impl Iterator<Item = (&str, Totals)> {
+        self.places
+            .iter()
+            .map(|place| (self.id(place), self.sum(place).own))
+    }
+
+    fn id(&self, place: &Place) -> &str {
+        &self.ids[place.id[0] as usize..place.id[1] as usize]
+    }
+
+    fn sum(&self, place: &Place) -> Sum {
+        let mut bytes = &self.numbers[place.numbers as usize..];
+        Sum {
+            own: decode(&mut bytes),
+            shown: decode(&mut bytes),
+        }
+    }
+}
+
+fn encode(totals: Totals, bytes: &mut Vec<u8>) {
+    for number in [
+        totals.rx_packets,
+        totals.rx_octets,
+        totals.tx_packets,
+        totals.tx_octets,
+        totals.drops,
+    ] {
+        encode_varint(number, bytes);
+    }
+}
+
+fn decode(bytes: &mut &[u8]) -> Totals {
+    let mut next = || decode_varint(bytes).expect("this process has encoded it");
+    Totals {
+        rx_packets: next(),
+        rx_octets: next(),
+        tx_packets: next(),
+        tx_octets: next(),
+        drops: next(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_total_keeps_its_place_and_its_full_range() {
+        let totals = |first: u64| Totals {
+            rx_packets: first,
+            rx_octets: first + 1,
+            tx_packets: first + 2,
+            tx_octets: first + 3,
+            drops: first + 4,
+        };
+        let sessions = [("a", 0), ("ab", u64::MAX - 9), ("b", 125)].map(|(id, first)| {
+            (
+                id,
+                Sum {
+                    own: totals(first),
+                    shown: totals(first + 5),
+                },
+            )
+        });
+        let sums = Sums::of_sorted(sessions.into_iter());
+        for (id, sum) in sessions {
+            assert_eq!(sums.get(id), Some(sum));
+        }
+        assert_eq!(sums.get("aa"), None);
+    }
+}
