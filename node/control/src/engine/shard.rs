@@ -67,7 +67,9 @@ impl ShardEngine {
     pub fn handle_timeout(&mut self) {
         let (context, now) = (&self.context, self.context.shared.clock.since_boot());
         self.stale.note_running(now);
-        context.starts.borrow_mut().limits = context.shared.follow_speed();
+        let capacity = context.shared.table.entry_capacity();
+        let limits = context.starts.borrow_mut().follow_speed(now, capacity);
+        context.shared.publish_start_limits(limits);
         tunnel::start_due(context);
         session::start_due(context, now);
         relay::expire(context);

@@ -21,6 +21,8 @@ use crate::lns::mppe;
 /// The range of [`Limits::negotiations`].
 const NEGOTIATIONS_MIN: usize = 256;
 const NEGOTIATIONS_MAX: usize = 512;
+/// With this many calls in the window, the limits follow the speed of the host.
+const CROWD: usize = NEGOTIATIONS_MIN / 4;
 /// A call that takes longer than this many changes of the table waits for its CPE or for RADIUS, and leaves the window.
 const PATIENCE_CHANGES: u32 = 16;
 const PATIENCE_MIN: Duration = Duration::from_millis(250);
@@ -61,7 +63,7 @@ pub(super) struct Limits {
 
 impl Limits {
     /// A host that applies fewer changes per log entry also begins less.
-    pub(super) fn of(entry_capacity: usize) -> Self {
+    fn of(entry_capacity: usize) -> Self {
         Self {
             negotiations: (2 * entry_capacity).clamp(NEGOTIATIONS_MIN, NEGOTIATIONS_MAX),
             new_tunnels: (NEW_TUNNELS_MAX * entry_capacity / BATCH_COMMANDS_MAX).max(NEW_TUNNELS_MIN),
@@ -91,6 +93,8 @@ pub(super) struct Starts {
     new_tunnels: usize,
     period_ends: Duration,
     busy_until: Duration,
+    /// Until then, new tunnels are expected to bring calls.
+    calls_until: Duration,
     /// The longest time that a change of the table has taken lately.
     slowest: Duration,
     slowest_until: Duration,
@@ -115,6 +119,18 @@ impl Starts {
                 Some(start)
             }
         }
+    }
+
+    /// Sets the limits. Tunnels that bring few calls are cheap, so lower limits would only make their LACs give up.
+    pub(super) fn follow_speed(&mut self, now: Duration, entry_capacity: usize) -> Limits {
+        if self.window.len() >= CROWD {
+            self.calls_until = now + MEMORY;
+        }
+        self.limits = match now < self.calls_until {
+            true => Limits::of(entry_capacity),
+            false => Limits::default(),
+        };
+        self.limits
     }
 
     /// Whether a new call would have to wait.
@@ -260,23 +276,28 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_host_begins_fewer_calls_and_tunnels_until_it_recovers() {
-        let mut starts = Starts {
-            limits: Limits::of(1),
-            ..Starts::default()
-        };
+    fn a_slow_host_begins_fewer_calls_and_tunnels_only_while_many_calls_arrive() {
+        let mut starts = Starts::default();
+        assert_eq!(starts.follow_speed(T0, 1).new_tunnels, NEW_TUNNELS_MAX);
+        offer(&mut starts, SessionRow::default(), 1..=CROWD);
+        starts.follow_speed(T0, 1);
         assert_eq!(
-            offer(&mut starts, SessionRow::default(), 1..=1_000),
-            NEGOTIATIONS_MIN
+            offer(&mut starts, SessionRow::default(), CROWD + 1..=1_000),
+            NEGOTIATIONS_MIN - CROWD
         );
         (0..NEW_TUNNELS_MIN).for_each(|_| starts.note_tunnel(T0, T0));
         assert!(!starts.admits_tunnel(T0));
-        starts.limits = Limits::default();
+        starts.follow_speed(T0, BATCH_COMMANDS_MAX);
         assert_eq!(
             due(&mut starts, T0, T0).len(),
             NEGOTIATIONS_MAX - NEGOTIATIONS_MIN
         );
         assert!(starts.admits_tunnel(T0));
+        (1..=1_000).for_each(|number| starts.finish(ids(number)));
+        assert_eq!(
+            [T0, MEMORY].map(|now| starts.follow_speed(now, 1).new_tunnels),
+            [NEW_TUNNELS_MIN, NEW_TUNNELS_MAX]
+        );
     }
 
     #[test]

@@ -266,12 +266,11 @@ impl SharedState {
         for (limit, bound) in bounds {
             self.metrics.set_limit(limit, bound as u64);
         }
-        self.follow_speed();
+        self.publish_start_limits(starts::Limits::default());
     }
 
-    /// Publishes and returns the limits that depend on the speed of this host.
-    pub(super) fn follow_speed(&self) -> starts::Limits {
-        let limits = starts::Limits::of(self.table.entry_capacity());
+    /// Publishes the limits that change with the load.
+    pub(super) fn publish_start_limits(&self, limits: starts::Limits) {
         for (limit, bound) in [
             (Limit::TableWaiting, limits.table_waiting),
             (Limit::NewTunnels, limits.new_tunnels),
@@ -279,7 +278,6 @@ impl SharedState {
         ] {
             self.metrics.set_limit(limit, bound as u64);
         }
-        limits
     }
 
     /// The LAC at the other end of a tunnel.
