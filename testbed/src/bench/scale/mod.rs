@@ -192,7 +192,9 @@ impl Run {
 
     /// Starts a killed node, and measures the time until the router uses it.
     fn bring_back(&mut self, id: u8, event: &str) -> Result<()> {
-        let (begun, open) = (Instant::now(), self.crowd.report()?.sessions_open);
+        // Both simulators count, so that this also finds sessions whose end their LAC has not noticed.
+        let open = self.crowd.report()?.sessions_open + self.stage.simulator.report()?.sessions_open;
+        let begun = Instant::now();
         self.stage.bed.node(id)?.spawn()?;
         while !self
             .stage
