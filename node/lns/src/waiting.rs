@@ -24,8 +24,12 @@ pub const WAITING_PER_SOURCE_MAX: usize = 1_024;
 /// Octets of a message that may wait: an SCCRQ has some 100 to 300, and so many of the longest would fill the memory.
 pub const WAITING_OCTETS_MAX: usize = 1_024;
 
-/// A message that its LAC has not repeated for so long is forgotten. A LAC repeats after 1, 2, 4 and 8 s.
+/// A message that its LAC has not retransmitted for this long is forgotten. A LAC retransmits after 1, 2, 4 and 8 s.
 pub const WAITING_TIME: Duration = Duration::from_secs(10);
+
+/// After those retransmissions, a LAC may be silent for 16 s before it gives up, 31 s after its first attempt (RFC 2661 §5.8).
+/// In a mass redial all LACs are silent together, and a node that forgot their messages would be idle.
+const LAC_PATIENCE: Duration = Duration::from_secs(30);
 
 /// A message that comes again after this long is repeated; sooner, the network has doubled it.
 const REPEATED_AFTER: Duration = Duration::from_millis(500);
@@ -60,8 +64,8 @@ pub struct Waiting {
 #[derive(Debug)]
 struct Entry {
     waiter: Waiter,
-    /// When it was last heard.
-    heard: Duration,
+    /// When it is forgotten, unless it is retransmitted.
+    expires: Duration,
     is_repeated: bool,
 }
 
@@ -99,9 +103,14 @@ impl Waiting {
             return false;
         }
         let digest = self.waiters.hasher().hash_one(waiter);
-        let is_repeated = now >= self.first_seen(now, digest) + REPEATED_AFTER;
+        let first = self.first_seen(now, digest);
+        let is_repeated = now >= first + REPEATED_AFTER;
+        let expires = match now >= first + WAITING_TIME {
+            true => (now + WAITING_TIME).max(first + LAC_PATIENCE),
+            false => now + WAITING_TIME,
+        };
         if let Some(known) = self.waiters.get_mut(&digest) {
-            known.heard = now;
+            known.expires = expires;
             if known.is_repeated || !is_repeated {
                 return true;
             }
@@ -113,7 +122,7 @@ impl Waiting {
         self.queue(is_repeated).push(waiter.from.ip(), digest);
         let entry = Entry {
             waiter: waiter.clone(),
-            heard: now,
+            expires,
             is_repeated,
         };
         self.waiters.insert(digest, entry);
@@ -195,7 +204,7 @@ impl Waiting {
 
     fn forget_silent(&mut self, now: Duration, source: IpAddr, is_repeated: bool) {
         while let Some(first) = self.queue(is_repeated).first(source)
-            && now.saturating_sub(self.waiters[&first].heard) >= WAITING_TIME
+            && now >= self.waiters[&first].expires
         {
             self.remove(first);
         }
@@ -332,6 +341,17 @@ mod tests {
         waiting.put(at(8), &waiter(1, 2));
         assert_eq!(all(&mut waiting, at(10)), [waiter(1, 2)]);
         assert!(waiting.is_empty());
+    }
+
+    #[test]
+    fn a_message_is_kept_through_the_last_pause_of_its_lac() {
+        for (now, expected) in [(29, 1), (30, 0)] {
+            let mut waiting = Waiting::default();
+            for sent in [0, 1, 3, 7, 15] {
+                waiting.put(at(sent), &waiter(1, 1));
+            }
+            assert_eq!(all(&mut waiting, at(now)).len(), expected);
+        }
     }
 
     #[test]
