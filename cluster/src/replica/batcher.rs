@@ -4,15 +4,15 @@
 //! batches. A repetition of a change that still waits adds nothing and is not taken: when so much waits that owners begin to
 //! repeat, repetitions would be most of what waits.
 //!
-//! When more waits than one entry takes, urgent commands go ahead: failovers, and changes that only acknowledge or send a message such as a
-//! HELLO. Established tunnels then do not wait behind a storm of calls or hang-ups.
+//! When more waits than one entry takes, urgent commands go ahead: failovers, changes that only acknowledge or send a message such as a
+//! HELLO, and the progress of accounting. They then do not wait behind a storm of calls or hang-ups.
 
 use std::collections::{HashMap, VecDeque};
 
 use prost::Message;
 
 use crate::commands::extended_command::Kind;
-use crate::commands::{Command, ExtendedCommand};
+use crate::commands::{ChangeTunnel, Command, ExtendedCommand};
 use crate::ids::tunnel_id;
 use crate::limits::{
     BATCH_COMMANDS_MAX, BATCH_OCTETS_MAX, COMMAND_OCTETS_MAX, QUEUE_COMMANDS_MAX, QUEUE_OCTETS_MAX,
@@ -98,8 +98,15 @@ struct Size {
     weight: usize,
 }
 
-/// What tells a change of a tunnel from every other one: the tunnel's id, life and revision.
-type ChangeKey = (u32, u64, u64);
+/// Identifies a command that its proposer repeats until it has a verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum ChangeKey {
+    Change { tunnel: u32, life: u64, revision: u64 },
+    Removal { tunnel: u32, life: u64 },
+}
+
+/// Updating this many accounting records is about as much work as one ordinary command.
+const RECORDS_PER_WEIGHT: usize = 16;
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
@@ -156,8 +163,14 @@ impl<T> Queue<T> {
     fn is_urgent(&self, command: &ExtendedCommand) -> bool {
         match &command.kind {
             Some(Kind::Assign(_) | Kind::Tick(_) | Kind::SetTimers(_)) => true,
+            // They concern only records that the table already has.
+            Some(Kind::Acknowledge(_) | Kind::Finalize(_)) => true,
             Some(Kind::ChangeTunnel(change)) => {
-                let earlier = (change.tunnel_id, change.life, change.revision.wrapping_sub(1));
+                let earlier = ChangeKey::Change {
+                    tunnel: change.tunnel_id,
+                    life: change.life,
+                    revision: change.revision.wrapping_sub(1),
+                };
                 change.sessions.is_empty()
                     && change.update.is_none()
                     && self.changes.get(&earlier) != Some(&false)
@@ -216,11 +229,18 @@ impl<T> Queue<T> {
     }
 }
 
-/// How many sessions end with a command that closes their tunnel.
-pub(super) fn sessions_closed(table: &Table, command: &ExtendedCommand) -> Option<usize> {
-    let Some(Kind::ChangeTunnel(change)) = &command.kind else {
-        return None;
-    };
+/// The work of applying a command, in ordinary commands.
+pub(super) fn weight(table: &Table, command: &ExtendedCommand) -> usize {
+    1 + match &command.kind {
+        Some(Kind::ChangeTunnel(change)) => sessions_closed(table, change).unwrap_or(0),
+        Some(Kind::Acknowledge(acknowledge)) => acknowledge.sequences.len() / RECORDS_PER_WEIGHT,
+        Some(Kind::Finalize(finalize)) => finalize.records.len() / RECORDS_PER_WEIGHT,
+        _ => 0,
+    }
+}
+
+/// How many sessions end with a change that closes their tunnel.
+fn sessions_closed(table: &Table, change: &ChangeTunnel) -> Option<usize> {
     change
         .update
         .as_ref()?
@@ -231,7 +251,15 @@ pub(super) fn sessions_closed(table: &Table, command: &ExtendedCommand) -> Optio
 
 fn change_key(command: &ExtendedCommand) -> Option<ChangeKey> {
     match &command.kind {
-        Some(Kind::ChangeTunnel(change)) => Some((change.tunnel_id, change.life, change.revision)),
+        Some(Kind::ChangeTunnel(change)) => Some(ChangeKey::Change {
+            tunnel: change.tunnel_id,
+            life: change.life,
+            revision: change.revision,
+        }),
+        Some(Kind::RemoveTunnel(removal)) => Some(ChangeKey::Removal {
+            tunnel: removal.tunnel_id,
+            life: removal.life,
+        }),
         _ => None,
     }
 }
@@ -239,14 +267,14 @@ fn change_key(command: &ExtendedCommand) -> Option<ChangeKey> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::{Acknowledge, ChangeTunnel, Tick, TunnelUpdate};
+    use crate::commands::{Acknowledge, CreateTunnel, Finalize, RemoveTunnel, Tick, TunnelUpdate};
 
     #[test]
     fn heavy_commands_are_spread_over_entries_and_urgent_ones_overtake_them() {
         let mut queue = Queue::default();
         for token in 1..=5 {
             queue
-                .push_weighted(token, Acknowledge::default().into(), BATCH_COMMANDS_MAX / 2)
+                .push_weighted(token, CreateTunnel::default().into(), BATCH_COMMANDS_MAX / 2)
                 .expect("room");
         }
         queue.push(0, Tick::default().into()).expect("room");
@@ -264,7 +292,7 @@ mod tests {
             ..Queue::default()
         };
         for token in 1..=3 {
-            queue.push(token, Acknowledge::default().into()).expect("room");
+            queue.push(token, CreateTunnel::default().into()).expect("room");
         }
         queue.push(0, Tick::default().into()).expect("room");
         assert_eq!([(); 2].map(|()| queue.take().0), [[0, 1], [2, 3]]);
@@ -297,7 +325,7 @@ mod tests {
     fn a_batch_is_bounded_by_count_and_keeps_the_order() {
         let mut batcher = Batcher::default();
         for token in 0..BATCH_COMMANDS_MAX + 1 {
-            batcher.push(token, Acknowledge::default().into()).expect("room");
+            batcher.push(token, CreateTunnel::default().into()).expect("room");
         }
         let (tokens, commands) = batcher.take();
         assert_eq!(
@@ -350,5 +378,21 @@ mod tests {
             batcher.push((), Tick::default().into()).expect("room");
         }
         assert_eq!(batcher.push((), Tick::default().into()), Err(ProposeError::Full));
+    }
+
+    #[test]
+    fn repeated_removals_do_not_pile_up_and_accounting_overtakes_them() {
+        let mut batcher = Batcher::default();
+        for expected in [Ok(()), Err(ProposeError::Repeated)] {
+            for tunnel_id in 1..=2_000 {
+                assert_eq!(
+                    batcher.push(tunnel_id, RemoveTunnel { tunnel_id, life: 1 }.into()),
+                    expected
+                );
+            }
+        }
+        batcher.push(9_001, Finalize::default().into()).expect("room");
+        batcher.push(9_002, Acknowledge::default().into()).expect("room");
+        assert_eq!(batcher.take().0[..3], [9_001, 9_002, 1]);
     }
 }

@@ -295,7 +295,7 @@ impl Replica {
         if matches!(&command.kind, Some(Kind::Assign(assign)) if assign.from == NodeId::NONE.get()) {
             self.raise_version();
         }
-        let weight = 1 + batcher::sessions_closed(&self.table, &command).unwrap_or(0);
+        let weight = batcher::weight(&self.table, &command);
         self.batcher.push_weighted(Some(token), command, weight)
     }
 

@@ -16,6 +16,9 @@ pub const LAST_PACKETS: Duration = Duration::from_millis(500);
 /// How long the owner waits for members that do not say that they have closed a Stop.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
+/// Stops that get their traffic with one command, which must fit into a log entry.
+const FINAL_AT_ONCE: usize = 1_024;
+
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Closing {
@@ -76,7 +79,8 @@ impl Closing {
         self.wanted.retain(|sequence, _| !is_forgotten(*sequence));
     }
 
-    /// Those of which everybody has said all. `members` have closed what is before their numbers. Each is given once.
+    /// Takes the oldest Stops whose counters are final, as many as one command holds. `members` have closed the Stops before
+    /// their numbers.
     pub fn take_final(&mut self, now: Duration, members: &[u64]) -> Vec<u64> {
         let own = self.closed_before();
         let everybody = members.iter().copied().min().unwrap_or(u64::MAX);
@@ -86,7 +90,8 @@ impl Closing {
         let found: Vec<u64> = self
             .wanted
             .iter()
-            .filter(|(sequence, since)| is_final(**sequence, **since))
+            .take(FINAL_AT_ONCE)
+            .take_while(|(sequence, since)| is_final(**sequence, **since))
             .map(|(sequence, _)| *sequence)
             .collect();
         for sequence in &found {
@@ -101,7 +106,7 @@ impl Closing {
         let others = self
             .wanted
             .values()
-            .min()
+            .next()
             .map(|since| *since + LAST_PACKETS + PATIENCE);
         own.into_iter().chain(others).min()
     }
@@ -178,5 +183,21 @@ mod tests {
         closing.close(ms(500));
         closing.forget(|sequence| sequence == 0);
         assert!(closing.take_final(ms(500), &[]).is_empty());
+    }
+
+    #[test]
+    fn a_mass_disconnect_becomes_final_in_portions() {
+        let (mut closing, stops) = (Closing::default(), 0..=2 * FINAL_AT_ONCE as u64);
+        for sequence in stops.clone() {
+            closing.note(ms(0), sequence, true);
+            closing.want(ms(0), sequence);
+        }
+        closing.close(LAST_PACKETS);
+        let portions = [(); 3].map(|()| closing.take_final(LAST_PACKETS, &[]));
+        assert_eq!(
+            portions.each_ref().map(Vec::len),
+            [FINAL_AT_ONCE, FINAL_AT_ONCE, 1]
+        );
+        assert!(stops.eq(portions.concat()));
     }
 }

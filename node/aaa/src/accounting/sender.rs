@@ -42,6 +42,9 @@ pub const INTERIMS_MAX: usize = 65_536;
 /// Records that are acknowledged to the table at once.
 const ACKNOWLEDGE_AT_ONCE: usize = 1_024;
 
+/// No further records are acknowledged while this many await the table's verdict. Their commands overtake those of calls.
+const ACKNOWLEDGING_MAX: usize = 4 * ACKNOWLEDGE_AT_ONCE;
+
 /// How long delivered records wait for others to be acknowledged with.
 const ACKNOWLEDGE_DELAY: Duration = Duration::from_millis(200);
 
@@ -406,17 +409,17 @@ impl Sender {
 
     /// Records of other tunnels are another node's now. What is under way may still arrive, as the other's copy does.
     pub fn retain(&mut self, is_own: impl Fn(TunnelId) -> bool) {
-        self.drop_records(|owed| !is_own(owed.tunnel));
+        let dropped = self.records.values().filter(|record| !is_own(record.owed.tunnel));
+        let dropped: Vec<u64> = dropped.map(|record| record.owed.sequence).collect();
+        for sequence in dropped {
+            self.drop_record(sequence);
+        }
     }
 
     /// The table has no record below this number any more.
     pub fn forget_before(&mut self, first: u64) {
-        if self
-            .records
-            .first_key_value()
-            .is_some_and(|(sequence, _)| *sequence < first)
-        {
-            self.drop_records(|owed| owed.sequence < first);
+        while let Some((&sequence, _)) = self.records.range(..first).next() {
+            self.drop_record(sequence);
         }
     }
 
@@ -484,7 +487,7 @@ impl Sender {
     /// When to poll again, if nothing happens before.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let retries = self.groups.values().filter_map(ServerGroup::retry_at);
-        let acknowledging = self.unasked_since.map(|since| since + ACKNOWLEDGE_DELAY);
+        let acknowledging = self.acknowledge_at();
         let resting = self.groups.values().filter_map(|group| group.resting.first());
         let due = resting.map(|(at, _)| *at);
         retries.chain(acknowledging).chain(due).min()
@@ -582,14 +585,6 @@ impl Sender {
         }
     }
 
-    fn drop_records(&mut self, is_dropped: impl Fn(&Owed) -> bool) {
-        let dropped = self.records.values().filter(|record| is_dropped(&record.owed));
-        let dropped: Vec<u64> = dropped.map(|record| record.owed.sequence).collect();
-        for sequence in dropped {
-            self.drop_record(sequence);
-        }
-    }
-
     fn drop_record(&mut self, sequence: u64) {
         let Some(record) = self.records.remove(&sequence) else {
             return;
@@ -634,9 +629,15 @@ impl Sender {
         self.unasked_since.get_or_insert(now);
     }
 
+    fn acknowledge_at(&self) -> Option<Duration> {
+        let since = self
+            .unasked_since
+            .filter(|_| self.asked.len() < ACKNOWLEDGING_MAX)?;
+        Some(since + ACKNOWLEDGE_DELAY)
+    }
+
     fn acknowledge(&mut self, now: Duration) -> Option<Command> {
-        let since = self.unasked_since?;
-        if now < since + ACKNOWLEDGE_DELAY && self.unasked.len() < ACKNOWLEDGE_AT_ONCE {
+        if now < self.acknowledge_at()? && self.unasked.len() < ACKNOWLEDGE_AT_ONCE {
             return None;
         }
         let rest = match self.unasked.iter().nth(ACKNOWLEDGE_AT_ONCE) {

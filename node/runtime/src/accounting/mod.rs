@@ -57,6 +57,9 @@ const INTERIMS_PER_TURN: usize = 1_024;
 /// How long a verdict of the table is waited for.
 const VERDICT_PATIENCE: Duration = Duration::from_secs(2);
 
+/// `Finalize` commands that await their verdict. They overtake the commands of calls, and must not crowd those out.
+const FINALIZING_MAX: usize = 2;
+
 /// What has come of something that was begun.
 enum Done {
     Sent(Key, Outcome),
@@ -79,6 +82,8 @@ struct DeliveryTask {
     courier: Arc<dyn Courier>,
     sender: Sender,
     closing: Closing,
+    /// See [`FINALIZING_MAX`].
+    finalizing: usize,
     /// Stops that this node has not closed.
     open_stops: BTreeMap<u64, Arc<Owed>>,
     /// The first record that is yet to be looked at.
@@ -106,6 +111,7 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
         courier,
         sender: Sender::default(),
         closing: Closing::default(),
+        finalizing: 0,
         open_stops: BTreeMap::new(),
         cursor: 0,
         looked_at: Duration::ZERO,
@@ -145,7 +151,9 @@ impl DeliveryTask {
         let deadlines = [
             Some(look),
             self.sender.poll_timeout(),
-            self.closing.poll_timeout(),
+            self.closing
+                .poll_timeout()
+                .filter(|_| self.finalizing < FINALIZING_MAX),
         ];
         let next = deadlines.into_iter().flatten().min();
         next.map_or(TURN, |at| {
@@ -302,6 +310,9 @@ impl DeliveryTask {
 
     /// Stops of which every node has said its last word get their traffic, by the table, so that each copy says the same.
     fn finalize_stops(&mut self) {
+        if self.finalizing >= FINALIZING_MAX {
+            return;
+        }
         let members = self.common.members.as_ref().map_or_else(Vec::new, |members| {
             let connected = members.peers().connected();
             connected
@@ -332,12 +343,13 @@ impl DeliveryTask {
         let table = self.common.table.clone();
         let sequences: Vec<u64> = records.iter().map(|last| last.sequence).collect();
         let verdict = self.propose(Finalize { records }.into());
+        self.finalizing += 1;
         self.work.spawn(async move {
             let asked = sequences.clone();
             let told = match verdict.await {
                 true => {
                     table
-                        .ask(move |table| asked.into_iter().map(|sequence| told(table, sequence)).collect())
+                        .peek(move |table| asked.into_iter().map(|sequence| told(table, sequence)).collect())
                         .await
                 }
                 false => None,
@@ -451,12 +463,15 @@ impl DeliveryTask {
                 self.sender.answered(now, key);
             }
             Done::Acknowledged(sequences, accepted) => self.sender.acknowledged(now, &sequences, accepted),
-            Done::Finalized(told) => told.into_iter().for_each(|(sequence, told)| match told {
-                Told::Final(traffic) => self.sender.finalize(sequence, traffic),
-                Told::Nothing if self.sender.wants_traffic(sequence) => self.closing.want(now, sequence),
-                Told::Nothing => {}
-                Told::Gone => self.sender.forget(sequence),
-            }),
+            Done::Finalized(told) => {
+                self.finalizing -= 1;
+                told.into_iter().for_each(|(sequence, told)| match told {
+                    Told::Final(traffic) => self.sender.finalize(sequence, traffic),
+                    Told::Nothing if self.sender.wants_traffic(sequence) => self.closing.want(now, sequence),
+                    Told::Nothing => {}
+                    Told::Gone => self.sender.forget(sequence),
+                });
+            }
         }
     }
 

@@ -115,6 +115,16 @@ fn without_servers_a_record_is_settled() {
 }
 
 #[test]
+fn acknowledgements_wait_for_the_verdicts_on_earlier_ones() {
+    let (mut sender, last) = (Sender::default(), ACKNOWLEDGING_MAX as u64);
+    (0..=last).for_each(|sequence| sender.owe(ms(0), &start(sequence, "a"), None));
+    let asked = acknowledges(&mut sender, ms(900));
+    assert_eq!((asked.len(), sender.poll_timeout()), (ACKNOWLEDGING_MAX, None));
+    sender.acknowledged(ms(900), &asked, true);
+    assert_eq!(acknowledges(&mut sender, ms(900)), [last]);
+}
+
+#[test]
 fn a_stop_waits_for_its_start_and_for_its_traffic() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(7, "a"), GROUP);
