@@ -181,10 +181,39 @@ impl<T> Queue<T> {
 
     /// Takes as much from the front as one log entry holds.
     pub(super) fn take(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
-        let most = self.waiting.len().min(self.capacity);
+        self.take_first(self.waiting.len())
+    }
+
+    /// The same, but only of the commands that have gone ahead.
+    pub(super) fn take_urgent(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
+        self.take_first(self.ahead)
+    }
+
+    /// Whether any command has gone ahead.
+    pub(super) fn has_urgent(&self) -> bool {
+        self.ahead > 0
+    }
+
+    /// Empties the queue.
+    pub(super) fn take_all(&mut self) -> Vec<(T, ExtendedCommand)> {
+        let empty = Self {
+            capacity: self.capacity,
+            ..Self::default()
+        };
+        let waiting = std::mem::replace(self, empty).waiting;
+        waiting
+            .into_iter()
+            .map(|(token, command, _)| (token, command))
+            .collect()
+    }
+
+    fn take_first(&mut self, count: usize) -> (Vec<T>, Vec<ExtendedCommand>) {
+        let most = count.min(self.capacity);
         let (mut tokens, mut commands) = (Vec::with_capacity(most), Vec::with_capacity(most));
         let (mut room, mut weight) = (BATCH_OCTETS_MAX, 0);
-        while let Some((token, command, size)) = self.waiting.pop_front() {
+        while commands.len() < most
+            && let Some((token, command, size)) = self.waiting.pop_front()
+        {
             // The last command may exceed the weight, so that urgent commands cannot hold up a heavy one for ever.
             let fits = size.octets <= room && weight < self.capacity;
             if !fits && !commands.is_empty() {

@@ -2,8 +2,9 @@
 
 use super::test_net::Net;
 use super::{MemberChange, Members, MembersError, TransferError};
+use crate::commands::ChangeTunnel;
 use crate::ids::NodeId;
-use crate::testing::{create, take};
+use crate::testing::{create, first_life, take};
 
 const FAULTS: [u64; 4] = [1, 2, 3, 4];
 
@@ -74,6 +75,28 @@ fn a_dead_leader_is_replaced_by_the_next_rank_without_a_split_vote() {
         assert_eq!(net.leader(), Some(2));
         assert!((250..=310).contains(&ms), "{ms} ms with seed {seed}");
     }
+}
+
+#[test]
+fn changes_that_die_with_the_leader_are_repeated_in_their_order() {
+    let mut net = Net::new(1, &[1, 2, 3]);
+    net.elect();
+    fill(&mut net, 3, 1..2);
+    net.kill(1);
+    // Some go to the dead leader, and the last ones still wait at the election.
+    for revision in 2..=40 {
+        let change = ChangeTunnel {
+            tunnel_id: 1,
+            life: first_life(1),
+            revision,
+            ..ChangeTunnel::default()
+        };
+        net.node(3).propose(100 + revision, change.into()).expect("room");
+        net.run(10);
+    }
+    net.until("all are accepted", |net| {
+        (102..=140).all(|token| net.is_accepted(token))
+    });
 }
 
 #[test]

@@ -14,7 +14,7 @@
 //!
 //! A proposal can vanish (its leader died, or a message was lost). After `limits::BATCH_PATIENCE_TICKS` the next batch
 //! goes out; a verdict that comes late is still given. When it is no longer waited for, [`Output::Unanswered`] says
-//! so. Nothing here resubmits: that is the owner's part.
+//! so. The proposer must then resubmit it. Only after an election does the replica repeat the changes of tunnels by itself.
 
 mod batcher;
 mod compaction;
@@ -23,6 +23,7 @@ mod lineage;
 mod members;
 #[cfg(holdfast_next)]
 mod next;
+mod proposing;
 mod raft_group;
 mod recover;
 mod store;
@@ -53,12 +54,13 @@ pub use recover::{Others, RecoverError, Survivor};
 
 use self::batcher::Queue;
 use self::compaction::Compaction;
+use self::proposing::InFlight;
 use self::raft_group::RaftGroup;
 use crate::commands::extended_command::Kind;
 use crate::commands::{Command, ExtendedBatch, ExtendedCommand, Raise, Tick};
 use crate::limits::{
-    BATCH_COMMANDS_MAX, BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_MAX, CLOCKS_DIFFER_S,
-    COMMAND_VERSION, MAINTENANCE_TICKS, TABLE_TIME_STEP_MS, UNAPPLIED_MAX,
+    BATCH_COMMANDS_MAX, CLOCKS_DIFFER_S, COMMAND_VERSION, MAINTENANCE_TICKS, TABLE_TIME_STEP_MS,
+    UNAPPLIED_MAX,
 };
 use crate::log::{LogError, LogSizes, LogStore, Recovery};
 use crate::table::{Effect, Restore, RestoreError, Table, Verdict};
@@ -179,15 +181,6 @@ pub enum ReplicaError {
         /// The index.
         index: u64,
     },
-}
-
-/// A batch that was proposed and is not judged yet.
-#[derive(Debug)]
-struct InFlight {
-    sequence: u64,
-    term: u64,
-    ticks: u32,
-    tokens: Vec<Option<u64>>,
 }
 
 /// One node's copy of the session table, with consensus and log beneath it.
@@ -489,73 +482,6 @@ impl Replica {
         }
     }
 
-    /// Nothing is in flight, or what is has lasted too long.
-    fn may_propose(&self) -> bool {
-        let newest = self.unjudged.back();
-        newest.is_none_or(|batch| self.is_overdue(batch)) && self.consensus.can_propose()
-    }
-
-    /// A batch whose leader is gone may never come back. While entries wait to be applied, it may be among them.
-    fn is_overdue(&self, batch: &InFlight) -> bool {
-        let Leadership { term, is_self, .. } = self.leadership();
-        batch.ticks > BATCH_PATIENCE_TICKS && !(is_self && batch.term == term) && self.unapplied.is_empty()
-    }
-
-    fn propose_batch(&mut self) {
-        if !self.has_work() {
-            return;
-        }
-        let (tokens, commands) = self.batcher.take();
-        let (tokens, commands) = self.drop_judged_elsewhere(tokens, commands);
-        if commands.is_empty() {
-            return;
-        }
-        self.sequence += 1;
-        #[cfg(holdfast_next)]
-        let commands = next::written_in(self.table.version(), commands);
-        let batch = ExtendedBatch {
-            version: self.table.version(),
-            origin: self.config.node_id.get(),
-            boot: self.config.boot,
-            sequence: self.sequence,
-            commands,
-        };
-        if !self.consensus.propose(batch.encode_to_vec()) {
-            self.batcher.put_back(tokens, batch.commands);
-            return;
-        }
-        self.unjudged.push_back(InFlight {
-            sequence: self.sequence,
-            term: self.leadership().term,
-            ticks: 0,
-            tokens,
-        });
-    }
-
-    /// An Assign of a term that this node does not lead any more is given up.
-    fn drop_judged_elsewhere(
-        &mut self,
-        tokens: Vec<Option<u64>>,
-        commands: Vec<ExtendedCommand>,
-    ) -> (Vec<Option<u64>>, Vec<ExtendedCommand>) {
-        let Leadership { term, is_self, .. } = self.leadership();
-        let stands = |command: &ExtendedCommand| match &command.kind {
-            Some(Kind::Assign(assign)) => assign.term == 0 || (is_self && assign.term == term),
-            _ => true,
-        };
-        if commands.iter().all(stands) {
-            return (tokens, commands);
-        }
-        let (kept, dropped): (Vec<_>, Vec<_>) = tokens
-            .into_iter()
-            .zip(commands)
-            .partition(|(_, command)| stands(command));
-        let unanswered = dropped.into_iter().filter_map(|(token, _)| token);
-        self.outputs
-            .extend(unanswered.map(|token| Output::Unanswered { token }));
-        kept.into_iter().unzip()
-    }
-
     /// The nodes whose groups the leader has reassigned in the last batch that was applied. It has waited for their leases
     /// to end first, which is not so for a planned handover.
     pub fn take_fenced(&mut self) -> Vec<NodeId> {
@@ -594,22 +520,6 @@ impl Replica {
             );
         }
         Ok(())
-    }
-
-    /// No longer waits for verdicts that will hardly come.
-    fn forget_vanished(&mut self) {
-        for batch in &mut self.unjudged {
-            batch.ticks = batch.ticks.saturating_add(1);
-        }
-        while let Some(oldest) = self.unjudged.front()
-            && self.is_overdue(oldest)
-            && (oldest.ticks > BATCH_MEMORY_TICKS || self.unjudged.len() > BATCHES_UNJUDGED_MAX)
-        {
-            let tokens = self.unjudged.pop_front().map(|batch| batch.tokens);
-            let tokens = tokens.into_iter().flatten().flatten();
-            self.outputs
-                .extend(tokens.map(|token| Output::Unanswered { token }));
-        }
     }
 
     /// The leader moves table time on by what its own clock has counted since its last step. Its first tick says how long nobody has led.

@@ -67,6 +67,30 @@ fn one_round_proposes_one_batch() {
 }
 
 #[test]
+fn only_urgent_commands_are_proposed_while_entries_wait_to_be_applied() {
+    let mut replica = single(1, MemoryLog::new());
+    replica.set_entry_capacity(8);
+    for token in 0..16 {
+        replica.propose(token, take([0], 1, 1).into()).expect("room");
+    }
+    replica.exchange().expect("exchanges");
+    replica
+        .propose(99, crate::commands::Acknowledge::default().into())
+        .expect("room");
+    for _ in 0..20 {
+        replica.tick(Duration::ZERO, Duration::ZERO).expect("ticks");
+        replica.exchange().expect("exchanges");
+    }
+    while replica.apply_next().expect("applies") {}
+    let tokens: Vec<_> = verdicts(&drain(&mut replica))
+        .into_iter()
+        .map(|(token, _)| token)
+        .collect();
+    assert_eq!(tokens, [0, 1, 2, 3, 4, 5, 6, 7, 99]);
+    assert!(replica.has_work());
+}
+
+#[test]
 fn table_time_follows_the_leaders_clock() {
     let mut replica = single(1, MemoryLog::new());
     let origin = Duration::from_secs(1_000);

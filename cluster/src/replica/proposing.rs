@@ -1,0 +1,152 @@
+//! Decides when the waiting commands become a log entry, and tracks the entries that await their verdicts.
+
+use prost::Message;
+
+use super::{Leadership, Output, Replica, batcher};
+use crate::commands::extended_command::Kind;
+use crate::commands::{ExtendedBatch, ExtendedCommand};
+use crate::limits::{BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_MAX};
+
+/// Ticks of 10 ms between a batch and an extra one with urgent commands.
+const EXTRA_BATCH_TICKS: u32 = 5;
+
+/// A batch that was proposed and is not judged yet.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    pub(super) sequence: u64,
+    pub(super) tokens: Vec<Option<u64>>,
+    /// Empty once they have been repeated.
+    commands: Vec<ExtendedCommand>,
+    term: u64,
+    ticks: u32,
+    /// See [`Replica::may_propose_extra`].
+    is_extra: bool,
+}
+
+impl Replica {
+    /// Nothing is in flight, or what is has lasted too long.
+    pub(super) fn may_propose(&self) -> bool {
+        let newest = self.unjudged.iter().rfind(|batch| !batch.is_extra);
+        newest.is_none_or(|batch| self.is_overdue(batch)) && self.consensus.can_propose()
+    }
+
+    /// A member that applies entries more slowly than they are committed gets its verdicts late. Without an extra batch, an
+    /// urgent command would wait for that backlog twice: for the verdict on the earlier batch, and for its own.
+    fn may_propose_extra(&self) -> bool {
+        self.batcher.has_urgent()
+            && !self.unapplied.is_empty()
+            && self.unjudged.len() < BATCHES_UNJUDGED_MAX
+            && self
+                .unjudged
+                .back()
+                .is_some_and(|batch| batch.ticks >= EXTRA_BATCH_TICKS)
+            && self.consensus.can_propose()
+    }
+
+    /// A batch whose leader is gone may never come back. While entries wait to be applied, it may be among them.
+    fn is_overdue(&self, batch: &InFlight) -> bool {
+        let Leadership { term, is_self, .. } = self.leadership();
+        batch.ticks > BATCH_PATIENCE_TICKS && !(is_self && batch.term == term) && self.unapplied.is_empty()
+    }
+
+    pub(super) fn propose_batch(&mut self) {
+        self.repeat_after_election();
+        let is_extra = !self.has_work();
+        let (tokens, commands) = match is_extra {
+            false => self.batcher.take(),
+            true if self.may_propose_extra() => self.batcher.take_urgent(),
+            true => return,
+        };
+        let (tokens, commands) = self.drop_judged_elsewhere(tokens, commands);
+        if commands.is_empty() {
+            return;
+        }
+        self.sequence += 1;
+        #[cfg(holdfast_next)]
+        let commands = super::next::written_in(self.table.version(), commands);
+        let batch = ExtendedBatch {
+            version: self.table.version(),
+            origin: self.config.node_id.get(),
+            boot: self.config.boot,
+            sequence: self.sequence,
+            commands,
+        };
+        if !self.consensus.propose(batch.encode_to_vec()) {
+            self.batcher.put_back(tokens, batch.commands);
+            return;
+        }
+        self.unjudged.push_back(InFlight {
+            sequence: self.sequence,
+            term: self.leadership().term,
+            ticks: 0,
+            tokens,
+            commands: batch.commands,
+            is_extra,
+        });
+    }
+
+    /// Queues the changes again that a former leader may have lost. Their proposers would do so too, but only after seconds
+    /// on a busy node. The table accepts a second copy without effect, and the verdict comes from that copy.
+    fn repeat_after_election(&mut self) {
+        let term = self.leadership().term;
+        let mut lost = Vec::new();
+        for batch in self.unjudged.iter_mut().filter(|batch| batch.term < term) {
+            for (token, command) in batch.tokens.iter_mut().zip(batch.commands.drain(..)) {
+                if matches!(command.kind, Some(Kind::ChangeTunnel(_))) {
+                    lost.push((token.take(), command));
+                }
+            }
+        }
+        if lost.is_empty() {
+            return;
+        }
+        // They must precede the later changes of their tunnels.
+        for (token, command) in lost.into_iter().chain(self.batcher.take_all()) {
+            let weight = batcher::weight(&self.table, &command);
+            if self.batcher.push_weighted(token, command, weight).is_err() {
+                self.outputs
+                    .extend(token.map(|token| Output::Unanswered { token }));
+            }
+        }
+    }
+
+    /// An Assign of a term that this node does not lead any more is given up.
+    fn drop_judged_elsewhere(
+        &mut self,
+        tokens: Vec<Option<u64>>,
+        commands: Vec<ExtendedCommand>,
+    ) -> (Vec<Option<u64>>, Vec<ExtendedCommand>) {
+        let Leadership { term, is_self, .. } = self.leadership();
+        let stands = |command: &ExtendedCommand| match &command.kind {
+            Some(Kind::Assign(assign)) => assign.term == 0 || (is_self && assign.term == term),
+            _ => true,
+        };
+        if commands.iter().all(stands) {
+            return (tokens, commands);
+        }
+        let (kept, dropped): (Vec<_>, Vec<_>) = tokens
+            .into_iter()
+            .zip(commands)
+            .partition(|(_, command)| stands(command));
+        let unanswered = dropped.into_iter().filter_map(|(token, _)| token);
+        self.outputs
+            .extend(unanswered.map(|token| Output::Unanswered { token }));
+        kept.into_iter().unzip()
+    }
+
+    /// No longer waits for verdicts that will hardly come.
+    pub(super) fn forget_vanished(&mut self) {
+        for batch in &mut self.unjudged {
+            batch.ticks = batch.ticks.saturating_add(1);
+        }
+        while let Some(oldest) = self.unjudged.front()
+            && self.is_overdue(oldest)
+            && (oldest.ticks > BATCH_MEMORY_TICKS || self.unjudged.len() > BATCHES_UNJUDGED_MAX)
+        {
+            let tokens = self.unjudged.pop_front().map(|batch| batch.tokens);
+            let tokens = tokens.into_iter().flatten().flatten();
+            self.outputs
+                .extend(tokens.map(|token| Output::Unanswered { token }));
+        }
+    }
+}
