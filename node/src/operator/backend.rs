@@ -193,7 +193,7 @@ impl NodeBackend {
         &self,
         read: impl FnOnce(&Table) -> R + Send + 'static,
     ) -> Result<R, ApiError> {
-        let answer = self.shared.table.ask(read).await;
+        let answer = self.shared.table.ask_soon(read).await;
         answer.ok_or_else(|| {
             ApiError::new(
                 ErrorCode::Unavailable,
@@ -245,7 +245,7 @@ impl NodeBackend {
 
 impl Backend for NodeBackend {
     async fn status(&self, with_counters: bool) -> Result<StatusReport, ApiError> {
-        // The answer shows that the table's thread is alive, and that it has handled all earlier changes.
+        // The answer shows that the table's thread is alive.
         self.ask(|_| ()).await?;
         let (shared, node) = (&self.shared, self.shared.clone());
         let census = why::blocking(move || Ok(Census::of(&node.directory))).await?;

@@ -28,7 +28,7 @@ const ALIVE: &str = "alive";
 /// How the cluster is.
 pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Result<ClusterStatus, ApiError> {
     let common = &shared.common;
-    let asked = common.table.ask(|table| (table.version(), owned(table)));
+    let asked = common.table.ask_soon(|table| (table.version(), owned(table)));
     let (table_version, owned) = asked.await.ok_or_else(|| {
         ApiError::new(
             ErrorCode::Unavailable,
@@ -98,7 +98,11 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
         failure_timeout_ms: timing.timers.timeout().as_millis() as u64,
         lease_ms: timing.timers.lease().as_millis() as u64,
         #[cfg(holdfast_next)]
-        rows_of_next_version: common.table.ask(rows_of_next_version).await.unwrap_or_default(),
+        rows_of_next_version: common
+            .table
+            .ask_soon(rows_of_next_version)
+            .await
+            .unwrap_or_default(),
         revoked: members.peers().revoked().iter().map(revoked).collect(),
         groups_without_owner: owned.get(&NodeId::NONE).map_or(0, |(groups, _, _)| *groups),
         groups_moved: 0,

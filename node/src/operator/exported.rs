@@ -34,7 +34,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     table(&mut out, shared);
     members(&mut out, shared);
     let common = shared.common.clone();
-    let load = shared.table.ask(move |table| {
+    let load = shared.table.peek(move |table| {
         let lacs = common.config.load();
         let names = lacs.lacs.iter().map(|lac| lac.name.clone());
         Load::of(table, names, |tunnel| common.table.published().owns(tunnel))

@@ -37,7 +37,7 @@ impl Watched {
 
     /// For how long the table's thread has not answered; `None`: it does.
     async fn table_hangs(&self) -> Option<Duration> {
-        let asked = timeout(SERVING, self.shared.table.ask(|_| ())).await;
+        let asked = timeout(SERVING, self.shared.table.peek(|_| ())).await;
         let mut since = self.hangs_since.lock().unwrap_or_else(PoisonError::into_inner);
         *since = match asked {
             Ok(Some(())) => None,

@@ -172,7 +172,7 @@ async fn must_know_the_table(shared: &Shared, members: &Members, node: NodeId) -
     let knows = peer
         .and_then(|peer| peer.hello.as_ref())
         .map(|hello| hello.newest_version);
-    let needed = shared.table.ask(|table| table.version()).await;
+    let needed = shared.table.ask_soon(|table| table.version()).await;
     match (knows, needed) {
         (Some(knows), Some(needed)) if knows < needed => Err(ApiError::new(
             ErrorCode::NotAllowed,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
 use holdfast_cluster::commands::{Command, Take};
@@ -24,6 +25,9 @@ pub const REQUESTS_MAX: usize = 65_536;
 
 /// How many messages from other members may wait for the table thread. Further messages are dropped, as on any network.
 const PEER_MESSAGES_MAX: usize = 65_536;
+
+/// See [`TableHandle::ask_soon`].
+const PROPOSALS_PATIENCE: Duration = Duration::from_millis(200);
 
 /// Where a verdict goes.
 #[derive(Debug)]
@@ -162,6 +166,16 @@ impl TableHandle {
         self.steer(|replica| read(replica.table())).await
     }
 
+    /// For operators, who expect to see the effect of their last command, but need an answer in a mass redial too: waits only
+    /// briefly for earlier proposals.
+    pub async fn ask_soon<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Table) -> R + Send + 'static,
+    ) -> Option<R> {
+        let _ = tokio::time::timeout(PROPOSALS_PATIENCE, self.ask(|_| ())).await;
+        self.peek(read).await
+    }
+
     /// Changes or inspects the Raft group on the table thread. `None` if the queue is full or the thread has stopped.
     pub async fn steer<R: Send + 'static>(
         &self,
@@ -261,5 +275,31 @@ pub fn take_command(table: &Table, node: NodeId, in_cluster: bool) -> Take {
             true => table.incarnation(node).unwrap_or(1),
             false => table.next_incarnation(node),
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::log::MemoryLog;
+    use holdfast_cluster::replica::ReplicaConfig;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_operator_gets_an_answer_while_earlier_proposals_wait() {
+        let node = NodeId::new(1);
+        let (table, end) = channel(node, Arc::default());
+        std::thread::spawn(move || {
+            let (mut replica, _) =
+                Replica::open(ReplicaConfig::single(node, 1), MemoryLog::new()).expect("opens");
+            let mut deferred = Vec::new();
+            while let Ok(request) = end.requests.recv_timeout(Duration::from_secs(30)) {
+                match request {
+                    Request::Steer(steer) => steer(&mut replica),
+                    request => deferred.push(request),
+                }
+            }
+        });
+        assert_eq!(table.ask_soon(Table::session_count).await, Some(0));
     }
 }
