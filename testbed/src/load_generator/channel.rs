@@ -178,7 +178,8 @@ impl Channel {
                 }
             }
             ahead @ 1..0x8000 => {
-                if ahead < MAX_EARLY {
+                // Before the SCCRP, the message belongs to an earlier tunnel with our ID that the peer has not given up yet.
+                if ahead < MAX_EARLY && self.peer.is_some() {
                     self.early.insert(packet.header.ns, message);
                 }
             }
@@ -310,6 +311,16 @@ mod tests {
     }
 
     #[test]
+    fn a_hello_of_an_earlier_tunnel_with_the_same_id_is_never_delivered() {
+        let mut channel = Channel::new();
+        feed(&mut channel, &from_peer(12, 22, true));
+        for ns in 0..12 {
+            assert_eq!(feed(&mut channel, &from_peer(ns, 0, true)).1, 1, "message {ns}");
+            channel.peer = TunnelId::new(1);
+        }
+    }
+
+    #[test]
     fn the_window_bounds_what_is_outstanding() {
         let mut channel = Channel::new();
         for index in 0..6 {
@@ -365,6 +376,7 @@ mod tests {
     #[test]
     fn order_is_restored_and_repeats_are_acknowledged_only() {
         let mut channel = Channel::new();
+        channel.peer = TunnelId::new(1);
         assert_eq!(feed(&mut channel, &from_peer(1, 0, true)), (vec![], 0));
         assert!(channel.poll_transmit(NOW).is_none(), "a gap is not acknowledged");
         assert_eq!(feed(&mut channel, &from_peer(0, 0, true)), (vec![], 2));

@@ -29,3 +29,4 @@ pub use ppp::{Authentication, PROTOCOL_IPV4, PROTOCOL_MPPE, mppe, mschap, split 
 pub use protocol::{
     Answer, CallIds, Checked, Command, Event, HangUp, Line, Moment, Report, Session, SessionState, SinceMark,
 };
+pub use tunnel::UNANSWERED;

@@ -17,6 +17,9 @@ use holdfast_protocol::{Secret, SessionId, TunnelId};
 use super::channel::{Channel, Departure, Incoming, Outgoing, Tag};
 use super::timers::Reminder;
 
+/// The reason of a failure after the last retransmission.
+pub const UNANSWERED: &str = "control channel unanswered";
+
 /// What befell a tunnel or a call in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Happening {
@@ -295,7 +298,7 @@ impl Tunnel {
             happenings.push(match was {
                 State::Closing => Happening::Closed,
                 _ => Happening::Down {
-                    reason: "control channel unanswered".into(),
+                    reason: UNANSWERED.into(),
                     stuck: true,
                 },
             });

@@ -11,6 +11,18 @@ const SESSIONS_PER_TUNNEL: u32 = 10;
 const REDIALS: u32 = 2;
 /// The HELLOs are measured in periods of at least this length.
 const PERIOD: Duration = Duration::from_millis(500);
+/// `holdfast status` runs once in this many periods.
+const PERIODS_PER_STATUS: usize = 10;
+/// A slower answer to a HELLO is printed at once, so that it can be found in the nodes' logs.
+const SLOW_HELLO_MS: f64 = 700.0;
+
+/// What was measured during one wave, in milliseconds.
+#[derive(Default)]
+struct Waits {
+    /// The longest of each period.
+    hellos: Vec<f64>,
+    status: Vec<f64>,
+}
 
 pub fn redial(setting: &Setting, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
     let mut run = Run::start(
@@ -39,8 +51,8 @@ impl Run {
         );
         let nodes = self.stage.bed.nodes.iter();
         let mut logs: BTreeMap<_, _> = nodes.map(|(id, node)| (*id, node.printed_since(0).1)).collect();
-        let mut hellos = Vec::new();
-        self.dial_until(all / 5, &mut hellos)?;
+        let mut waits = Waits::default();
+        self.dial_until(all / 5, &mut waits)?;
         let victim = kills.then(|| self.stage.leader()).transpose()?;
         if let Some(victim) = victim {
             logs.remove(&victim);
@@ -53,13 +65,22 @@ impl Run {
                 "ms",
             );
         }
-        let report = self.dial_until(all, &mut hellos)?;
+        let report = self.dial_until(all, &mut waits)?;
         self.note(
             format!("{name}: until all sessions are up"),
             begun.elapsed().as_secs_f64(),
             "s",
         );
-        self.note(format!("{name}: longest wait of a HELLO"), longest(hellos), "ms");
+        self.note(
+            format!("{name}: longest wait of a HELLO"),
+            longest(waits.hellos),
+            "ms",
+        );
+        self.note(
+            format!("{name}: slowest \"holdfast status\""),
+            longest(waits.status),
+            "ms",
+        );
         for (reason, count) in &report.failures {
             let count = count - before.failures.get(reason).unwrap_or(&0);
             self.note(format!("{name}: dialled again ({reason})"), count as f64, "calls");
@@ -77,12 +98,11 @@ impl Run {
     }
 
     /// Like a CPE, a subscriber whose call has failed dials again.
-    fn dial_until(&mut self, open: u64, hellos: &mut Vec<f64>) -> Result<Report> {
+    fn dial_until(&mut self, open: u64, waits: &mut Waits) -> Result<Report> {
         let begun = Instant::now();
         loop {
             self.crowd.dial(self.result.sessions, None)?;
-            self.stage.simulator.ask(&Command::Mark)?;
-            hellos.extend(self.observe(PERIOD)?.control_gaps_ms.into_iter().flatten());
+            self.watch_period(waits)?;
             let report = self.crowd.report()?;
             if report.sessions_open >= open {
                 return Ok(report);
@@ -91,5 +111,23 @@ impl Run {
                 return Err(format!("not all calls got in: {report:?}").into());
             }
         }
+    }
+
+    fn watch_period(&mut self, waits: &mut Waits) -> Result<()> {
+        self.stage.simulator.ask(&Command::Mark)?;
+        let running = self.stage.bed.nodes.values().filter(|node| node.pid().is_some());
+        if waits.hellos.len().is_multiple_of(PERIODS_PER_STATUS)
+            && let Some(node) = running.cycle().nth(waits.status.len())
+        {
+            let begun = Instant::now();
+            node.ask(&["status"])?;
+            waits.status.push(begun.elapsed().as_secs_f64() * 1e3);
+        }
+        let wait = longest(self.observe(PERIOD)?.control_gaps_ms.into_iter().flatten());
+        if wait > SLOW_HELLO_MS {
+            eprintln!("  a HELLO has waited {wait:.0} ms");
+        }
+        waits.hellos.push(wait);
+        Ok(())
     }
 }

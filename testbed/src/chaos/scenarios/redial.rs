@@ -7,7 +7,7 @@ use super::super::error::{Error, Result};
 use super::super::stage::Stage;
 use super::sick::recover;
 use crate::lab::process::own_program;
-use crate::load_generator::{Command, Plan, Report, Simulator};
+use crate::load_generator::{Command, Plan, Report, Simulator, UNANSWERED};
 
 /// Three waves of them leave less than every tenth id free.
 const TUNNELS: u32 = 20_000;
@@ -21,7 +21,12 @@ const CLOSED: Duration = Duration::from_secs(60);
 
 /// No LAC is given an id that still rests, so none is refused, and the sessions that are there notice nothing.
 pub fn waves(stage: &mut Stage) -> Result<()> {
-    (1..=WAVES).try_for_each(|number| wave(stage, number, TUNNELS))?;
+    for number in 1..=WAVES {
+        // A node without a free ID does not answer.
+        if let redialled @ 1.. = wave(stage, number, TUNNELS)? {
+            stage.breach(format!("in wave {number}, {redialled} tunnels got no answer"));
+        }
+    }
     recover(stage)
 }
 
@@ -40,7 +45,8 @@ pub fn storm(stage: &mut Stage) -> Result<()> {
     recover(stage)
 }
 
-fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<()> {
+/// Returns how many tunnels were dialled again because their LAC had given up.
+fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
     // Their 20,000 pings a second would take the processors that the waves need.
     stage.simulator.ask(&Command::Ping {
         interval_ms: 1_000,
@@ -66,48 +72,53 @@ fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<()> {
     // Each time others with the same addresses: one process would be busy with the tunnels that it has closed.
     let mut lacs = Simulator::spawn_by(stage.bed.lac.command(own_program()), &plan)?;
     let begun = Instant::now();
-    lacs.dial(tunnels, None)?;
-    let report = watch_until(stage, &mut lacs, "all tunnels are up", DIALLED, |report| {
-        report.sessions_open + report.sessions_failed >= u64::from(tunnels)
+    // How many get in before their LAC gives up depends on the machine's speed, so the others dial again.
+    let report = watch_until(stage, "all tunnels are up", DIALLED, || {
+        lacs.dial(tunnels, None)?;
+        let report = lacs.report()?;
+        Ok((report.sessions_open >= u64::from(tunnels), report))
     })?;
+    let redialled = report.failures.get(UNANSWERED).copied().unwrap_or(0);
     let took = begun.elapsed().as_secs_f64();
     // Tunnels that the table did not take, and calls that did not come up.
-    let refused = stage.bed.counted(|name| name == "tunnels_not_born_total")? + report.sessions_failed;
+    let refused = stage.bed.counted(|name| name == "tunnels_not_born_total")? + report.sessions_failed
+        - redialled
+        + report.tunnels_lost;
     if refused > 0 {
         stage.breach(format!(
-            "until wave {number} {refused} tunnels were refused or given up: {:?}",
+            "until wave {number} {refused} tunnels were refused or lost: {:?}",
             report.failures
         ));
     }
     lacs.ask(&Command::Close)?;
-    watch_until(stage, &mut lacs, "all tunnels are closed", CLOSED, |report| {
-        report.tunnels_open == 0
+    watch_until(stage, "all tunnels are closed", CLOSED, || {
+        let report = lacs.report()?;
+        Ok((report.tunnels_open == 0, report))
     })?;
     stage.note(format!(
-        "wave {number}: {} of {tunnels} tunnels up in {took:.0} s, {} messages retransmitted, {} relayed, {} failovers",
+        "wave {number}: {} of {tunnels} tunnels up in {took:.0} s, {redialled} dialled again, {} messages retransmitted, {} relayed, {} failovers",
         report.sessions_open,
         report.retransmitted,
         relayed(stage)? - before.0,
         takeovers(stage)? - before.1
     ));
-    Ok(())
+    Ok(redialled)
 }
 
-/// Measures again and again how long the HELLOs of the established tunnels wait, until the LACs of the wave are done.
+/// Measures again and again how long the HELLOs of the established tunnels wait, until `poll` says that the wave is done.
 fn watch_until(
     stage: &mut Stage,
-    lacs: &mut Simulator,
     what: &str,
     limit: Duration,
-    is_done: impl Fn(&Report) -> bool,
+    mut poll: impl FnMut() -> Result<(bool, Report)>,
 ) -> Result<Report> {
     let (deadline, mut longest) = (Instant::now() + limit, 0.0);
     loop {
         stage.simulator.ask(&Command::Mark)?;
         let gaps = stage.observe(Duration::from_millis(500), limit)?.control_gaps_ms;
         longest = gaps.into_iter().flatten().fold(longest, f64::max);
-        let report = lacs.report()?;
-        if is_done(&report) {
+        let (is_done, report) = poll()?;
+        if is_done {
             stage.note(format!("until {what}, a HELLO waited at most {longest:.0} ms"));
             return Ok(report);
         }
