@@ -41,7 +41,6 @@ pub use shares::Shares;
 pub use verdict::{AddressRefusal, Effect, Refusal, Verdict};
 
 use crate::ids::{Epoch, Life, NodeId};
-use crate::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 use crate::records::{Prefix, SessionRow, TunnelRow};
 use crate::timers::Timers;
 
@@ -280,8 +279,7 @@ impl Table {
         self.spans.releases().filter_map(|release| {
             let single = release.span.first == release.span.last;
             let address = release.span.to_prefix().ip().filter(|_| single)?;
-            let rests = (release.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(self.now_ms);
-            Some((address, rests, release.user.clone()))
+            Some((address, release.rest_left_ms(self.now_ms), release.user.clone()))
         })
     }
 
@@ -292,8 +290,11 @@ impl Table {
             .releases()
             .filter(|release| release.span.first != release.span.last);
         prefixes.map(|release| {
-            let rests = (release.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(self.now_ms);
-            (release.span.to_prefix(), rests, release.user.clone())
+            (
+                release.span.to_prefix(),
+                release.rest_left_ms(self.now_ms),
+                release.user.clone(),
+            )
         })
     }
 

@@ -103,6 +103,13 @@ pub(crate) struct Release {
     pub(crate) user: Arc<[u8]>,
 }
 
+impl Release {
+    /// For how much longer only its last user can have the span.
+    pub(crate) fn rest_left_ms(&self, now_ms: u64) -> u64 {
+        (self.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(now_ms)
+    }
+}
+
 /// The spans of a snapshot. Sorting them once is several times faster than inserting each, and leaves no gaps in the map.
 #[derive(Debug, Default)]
 pub(crate) struct Unsorted(Vec<(u128, Use)>);

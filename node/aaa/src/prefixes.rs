@@ -20,6 +20,7 @@ use super::pool::{RESERVATION_LIFE, REST, Seat};
 use super::resting::Resting;
 use crate::api::PrefixPoolStatus;
 use crate::config::{LINK_LENGTH, PoolConfig, UserConfig};
+use crate::dataplane::split_map::SplitMap;
 
 mod neighbours;
 mod seed;
@@ -46,7 +47,7 @@ pub struct Prefixes {
     /// Kept for users who always have the same ones.
     fixed: BTreeMap<Ipv6Net, String>,
     held: BTreeMap<Ipv6Net, Holder>,
-    of_session: BTreeMap<SessionIds, Pair>,
+    of_session: SplitMap<SessionIds, Pair>,
     /// Those of `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv6Net)>,
     released: BTreeMap<Ipv6Net, Released>,

@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use super::bins::Rest;
 
+/// Expired entries that one release removes. Removing all those of a mass disconnect at once would stall the table's thread.
+const EXPIRED_PER_RELEASE: usize = 16;
+
 /// Who had a network last, and how it rests.
 #[derive(Clone, Debug)]
 pub(super) struct Last {
@@ -16,7 +19,7 @@ pub(super) struct Last {
     pub(super) rest: Rest,
 }
 
-/// Forgets what has rested, so there are never more than sessions that ended in the last 32 s.
+/// It grows only while none of its entries has expired.
 #[derive(Debug)]
 pub(super) struct Resting<N> {
     last: BTreeMap<N, Last>,
@@ -36,10 +39,11 @@ impl<N> Default for Resting<N> {
 impl<N: Copy + Ord> Resting<N> {
     /// The table has released it.
     pub(super) fn begin(&mut self, now: Duration, network: N, user: &str, rest: Rest) {
-        while let Some((free_at, rested)) = self.order.first().copied()
-            && free_at <= now
-        {
-            self.end(rested);
+        for _ in 0..EXPIRED_PER_RELEASE {
+            match self.order.first() {
+                Some(&(free_at, rested)) if free_at <= now => self.end(rested),
+                _ => break,
+            }
         }
         self.end(network);
         let user = user.to_owned();
@@ -54,7 +58,7 @@ impl<N: Copy + Ord> Resting<N> {
         }
     }
 
-    /// All, those too that have rested since anything was released.
+    /// All entries, some of which may have expired.
     pub(super) fn all(&self) -> &BTreeMap<N, Last> {
         &self.last
     }
@@ -69,5 +73,34 @@ impl Last {
     /// is the last one's no more. He takes it over in the last user's name (`lns::inherited`), so that has to be known to the letter.
     pub(super) fn may_be_succeeded(&self, horizon: u64) -> bool {
         !self.user.is_empty() && self.rest.index <= horizon
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_entries_of_a_mass_disconnect_expire_a_few_at_a_time() {
+        let (mut resting, period) = (Resting::default(), Duration::from_secs(30));
+        let mut release = |now, network| {
+            resting.begin(
+                now,
+                network,
+                "ada",
+                Rest {
+                    free_at: now + period,
+                    index: 0,
+                },
+            );
+            resting.all().len()
+        };
+        for network in 1..=2 * EXPIRED_PER_RELEASE {
+            assert_eq!(release(Duration::ZERO, network), network);
+        }
+        assert_eq!(
+            [901, 902, 903].map(|network| release(period, network)),
+            [EXPIRED_PER_RELEASE + 1, 2, 3]
+        );
     }
 }

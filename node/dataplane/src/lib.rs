@@ -45,7 +45,7 @@ pub mod rate;
 pub mod routes;
 pub mod sequence;
 pub mod slab;
-mod split_map;
+pub mod split_map;
 pub mod table;
 pub mod uplink;
 

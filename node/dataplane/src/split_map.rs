@@ -3,6 +3,7 @@
 //! A plain hash map moves all entries when it doubles. The maps of all nodes would do so at the same number of sessions, and
 //! stop forwarding for tenths of a second. This one has parts of different sizes, which double at different times.
 
+use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher, Hash};
 
 use super::routes::{Assigned, AssignedMap};
@@ -11,7 +12,7 @@ const PARTS: usize = 48;
 
 /// See the module. The keys must be assigned, as for [`AssignedMap`].
 #[derive(Debug)]
-pub(crate) struct SplitMap<K, V>([AssignedMap<K, V>; PARTS]);
+pub struct SplitMap<K, V>([AssignedMap<K, V>; PARTS]);
 
 impl<K, V> Default for SplitMap<K, V> {
     fn default() -> Self {
@@ -21,27 +22,31 @@ impl<K, V> Default for SplitMap<K, V> {
 
 impl<K: Hash + Eq, V> SplitMap<K, V> {
     #[inline]
-    pub(crate) fn get(&self, key: &K) -> Option<&V> {
+    pub fn get(&self, key: &K) -> Option<&V> {
         self.0[part(key)].get(key)
     }
 
-    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.0[part(key)].get_mut(key)
     }
 
-    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
+        self.0[part(&key)].entry(key)
+    }
+
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.0[part(&key)].insert(key, value)
     }
 
-    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+    pub fn remove(&mut self, key: &K) -> Option<V> {
         self.0[part(key)].remove(key)
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.0.iter().map(AssignedMap::len).sum()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.iter().all(AssignedMap::is_empty)
     }
 }

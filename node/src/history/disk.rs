@@ -107,7 +107,7 @@ impl Disk {
             let (now, later) = records.split_at(count);
             let oldest_ms = self.oldest_ms.entry(self.number).or_default();
             *oldest_ms = now.iter().map(|record| record.over_ms).chain(*oldest_ms).min();
-            let octets: Vec<u8> = now.iter().flat_map(framed).collect();
+            let octets = now.iter().map(framed).collect::<Vec<_>>().concat();
             self.octets += octets.len() as u64;
             self.file.write_all(&octets)?;
             records = later;

@@ -158,13 +158,17 @@ impl Kept {
         let parse = |file: &File| figures::parse(&text_of(file).ok()?);
         let mut files = self.all(BEFORE).map(|(_, file)| parse(file).unwrap_or_default());
         let mut sums = files.next().unwrap_or_default();
-        let before = figures::highest(std::iter::once(sums.clone()).chain(files));
-        sums.iter_mut()
-            .for_each(|(id, sum)| *sum = before.get(id).copied().unwrap_or(*sum));
+        let before = figures::highest(files);
+        for (id, totals) in &before {
+            if let Some(sum) = sums.get_mut(id) {
+                *sum = sum.highest(*totals);
+            }
+        }
         for (process, ledger) in self.all(LEDGER) {
             for (id, [rx_packets, rx_octets, tx_packets, tx_octets]) in self.counted(process, ledger)? {
-                let earlier = before.get(&id).copied().unwrap_or_default();
-                let sum = sums.entry(id).or_insert(earlier);
+                let sum = sums
+                    .entry(id)
+                    .or_insert_with_key(|id| before.get(id).copied().unwrap_or_default());
                 *sum = sum.plus(Totals {
                     rx_packets,
                     rx_octets,

@@ -4,9 +4,11 @@
 //! sessions that opened together over half an interval. Every node therefore knows every session's schedule, and a new
 //! owner continues it after a failover at no cost. Each poll visits only the sessions that are due.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use holdfast_protocol::SessionIds;
+
+use crate::dataplane::split_map::SplitMap;
 
 /// Seconds: a shorter interval is raised to it (RFC 2869 §5.16, S-156).
 pub const INTERVAL_MIN_S: u32 = 60;
@@ -66,7 +68,7 @@ fn spread(name: &str) -> u64 {
 pub struct Interims {
     /// Seconds, for sessions that have no interval of their own; 0: they have no interims.
     default_s: u32,
-    plans: BTreeMap<SessionIds, Plan>,
+    plans: SplitMap<SessionIds, Plan>,
     due: BTreeSet<(u64, SessionIds)>,
 }
 
@@ -110,7 +112,7 @@ impl Interims {
 
     /// Nothing is known.
     pub fn clear(&mut self) {
-        self.plans.clear();
+        self.plans = SplitMap::default();
         self.due.clear();
     }
 

@@ -41,7 +41,7 @@ pub struct Wanted(Vec<Criterion>);
 
 /// A digest of one identifier of a session. Other values can have the same digest, so a session that is found by it must
 /// still be compared with the request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(u32);
 
 impl Name {

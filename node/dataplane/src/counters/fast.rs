@@ -14,7 +14,25 @@ pub struct FastSlot {
     pub counted: [AtomicU64; 2],
     /// Of the session's rate: [`crate::rate::Bucket`].
     pub until: AtomicU64,
-    _limit: AtomicU64,
+    limit: AtomicU64,
+}
+
+impl FastSlot {
+    /// Overwrites an unused slot with the bytes of a [`crate::fast::FlowEntry`].
+    pub fn fill(&self, bytes: [u8; 64]) {
+        let (way, rest) = bytes.split_at(self.way.len());
+        for (field, byte) in self.way.iter().zip(way) {
+            field.store(*byte, Relaxed);
+        }
+        for (field, word) in self
+            .counted
+            .iter()
+            .chain([&self.until, &self.limit])
+            .zip(rest.as_chunks().0)
+        {
+            field.store(u64::from_ne_bytes(*word), Relaxed);
+        }
+    }
 }
 
 /// Where the fast path counts for one session.

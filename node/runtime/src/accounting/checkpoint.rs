@@ -186,7 +186,7 @@ impl Checkpoint {
             return;
         };
         // Second, so that a session that ends meanwhile is in one of the two.
-        let Some((stops, applied)) = self.common.table.ask(open_stops).await else {
+        let Some((stops, applied)) = self.common.table.peek(open_stops).await else {
             return;
         };
         let checkpoint = self.clone();
@@ -264,8 +264,7 @@ impl Checkpoint {
         let Some(members) = &self.common.members else {
             return;
         };
-        let ids = sums.ids();
-        let unknown = members.reports().retain(move |id| ids.contains(id));
+        let unknown = members.reports().retain(|id| sums.get(id).is_some());
         self.common.metrics.add(Counter::ReportsUnknown, unknown);
         let mut reported = lock(&self.reported);
         if members.has_newcomer() {

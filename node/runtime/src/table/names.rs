@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::sync::{Mutex, MutexGuard};
 
+use dashmap::DashMap;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use crate::aaa::coa::identify::Name;
@@ -15,9 +16,22 @@ const FIRST: SessionIds = (
     SessionId::new(1).expect("not zero"),
 );
 
-/// See the module: 8 bytes for each name of a session. One lock, which the table's thread takes for each new session, and an order once.
-#[derive(Debug, Default)]
-pub(super) struct Names(Mutex<BTreeSet<(Name, SessionIds)>>);
+/// See the module. Each name of a session is in one of the two collections, and takes 8 bytes.
+#[derive(Debug)]
+pub(super) struct Names {
+    /// One session for each name. Most names are unique, and a hash map finds them with fewer cache misses than a tree.
+    first: DashMap<Name, SessionIds>,
+    others: Mutex<BTreeSet<(Name, SessionIds)>>,
+}
+
+impl Default for Names {
+    fn default() -> Self {
+        Self {
+            first: DashMap::with_shard_amount(super::directory::LOCKS),
+            others: Mutex::default(),
+        }
+    }
+}
 
 impl Names {
     /// A session has other names than before. A new one had none, and one that is gone has none.
@@ -25,32 +39,35 @@ impl Names {
         if before == after {
             return;
         }
-        let mut entries = self.entries();
+        let mut others = self.others();
         for name in before.iter().filter(|name| !after.contains(name)) {
-            entries.remove(&(*name, session));
+            if self.first.remove_if(name, |_, first| *first == session).is_none() {
+                others.remove(&(*name, session));
+            }
         }
-        entries.extend(
-            after
-                .iter()
-                .filter(|name| !before.contains(name))
-                .map(|name| (*name, session)),
-        );
+        for name in after.iter().filter(|name| !before.contains(name)) {
+            if *self.first.entry(*name).or_insert(session) != session {
+                others.insert((*name, session));
+            }
+        }
     }
 
     /// The sessions that have the rarest of these names: whoever has them all is among them. Thousands may have one in common, so the names are
     /// followed side by side, as far as the rarest one goes.
     pub(super) fn rarest(&self, names: &[Name]) -> Vec<SessionIds> {
-        let entries = self.entries();
+        let others = self.others();
         let named = |name: Name| {
-            entries
+            let first = self.first.get(&name).map(|first| *first);
+            let others = others
                 .range((name, FIRST)..)
-                .take_while(move |entry| entry.0 == name)
+                .map_while(move |entry| (entry.0 == name).then_some(entry.1));
+            first.into_iter().chain(others)
         };
         let mut all: Vec<_> = names.iter().map(|name| (named(*name), Vec::new())).collect();
         while !all.is_empty() {
             for (others, found) in &mut all {
                 match others.next() {
-                    Some((_, session)) => found.push(*session),
+                    Some(session) => found.push(session),
                     None => return mem::take(found),
                 }
             }
@@ -58,8 +75,8 @@ impl Names {
         Vec::new()
     }
 
-    fn entries(&self) -> MutexGuard<'_, BTreeSet<(Name, SessionIds)>> {
-        self.0.lock().expect("nothing panics with the names locked")
+    fn others(&self) -> MutexGuard<'_, BTreeSet<(Name, SessionIds)>> {
+        self.others.lock().expect("nothing panics with the names locked")
     }
 }
 
@@ -108,7 +125,10 @@ mod tests {
         sessions.replace(ids(1, 1), &[], &early);
         sessions.replace(ids(1, 1), &early, &late);
         assert_eq!(sessions.rarest(&named("ada", "")), [ids(1, 1)]);
+        sessions.replace(ids(1, 2), &[], &late);
         sessions.replace(ids(1, 1), &late, &[]);
-        assert!(sessions.entries().is_empty());
+        assert_eq!(sessions.rarest(&late), [ids(1, 2)]);
+        sessions.replace(ids(1, 2), &late, &[]);
+        assert!(sessions.first.is_empty() && sessions.others().is_empty());
     }
 }

@@ -107,13 +107,12 @@ pub fn parse(text: &str) -> Option<HashMap<String, Totals>> {
     if lines.next()? != HEADER {
         return None;
     }
-    lines
-        .filter(|_| !is_planted(Bug::CountersForgotten))
-        .map(|line| {
-            let mut words = line.split(' ');
-            Some((words.next()?.to_owned(), read_totals(&mut words)?))
-        })
-        .collect()
+    let mut all = HashMap::with_capacity(lines.clone().count());
+    for line in lines.filter(|_| !is_planted(Bug::CountersForgotten)) {
+        let mut words = line.split(' ');
+        all.insert(words.next()?.to_owned(), read_totals(&mut words)?);
+    }
+    Some(all)
 }
 
 #[cfg(test)]

@@ -43,6 +43,8 @@ struct Session {
     by_node: Vec<(NodeId, Totals)>,
     /// The table here has or had it.
     found: bool,
+    /// It was written to the file since the last sweep, which then need not look it up.
+    is_written: bool,
 }
 
 /// A report that was taken.
@@ -138,9 +140,10 @@ impl Reports {
 
     /// Writes one line for each node that has reported a session: the accounting id, the node and four totals. Returns their sum.
     pub(super) fn write_lines(&self, text: &mut String, id: &str) -> Totals {
-        let Some(session) = self.known.get(id) else {
+        let Some(mut session) = self.known.get_mut(id) else {
             return Totals::default();
         };
+        session.is_written = true;
         for (node, totals) in &session.by_node {
             write_line(text, format_args!("{id} {node}"), *totals);
         }
@@ -175,11 +178,11 @@ impl Reports {
             .unwrap_or_default()
     }
 
-    /// Forgets the sessions for which `lives` does not hold. Gives how many of them never did.
+    /// Forgets the sessions that were not just written and for which `lives` is false. Returns how many of them never lived.
     pub fn retain(&self, lives: impl Fn(&str) -> bool) -> u64 {
         let mut never = 0;
         self.known.retain(|id, session| {
-            let lives = lives(id);
+            let lives = std::mem::take(&mut session.is_written) || lives(id);
             never += u64::from(!lives && !session.found);
             session.found |= lives;
             lives

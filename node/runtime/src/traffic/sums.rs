@@ -1,7 +1,5 @@
 //! The totals of all sessions at one moment. A node keeps two or three such moments, so the totals are stored as varints.
 
-use std::collections::HashSet;
-
 use prost::encoding::{decode_varint, encode_varint};
 
 use super::Totals;
@@ -58,11 +56,6 @@ impl Sums {
             .binary_search_by(|place| self.id(place).cmp(id))
             .ok()?;
         Some(self.sum(&self.places[at]))
-    }
-
-    /// All IDs. To look up every session, this is faster than [`Self::get`].
-    pub fn ids(&self) -> HashSet<&str> {
-        self.places.iter().map(|place| self.id(place)).collect()
     }
 
     /// This node's own totals, of the sessions for which they differ from `before`.

@@ -95,8 +95,6 @@ impl Counted {
 struct Raw<T>(T);
 
 // SAFETY: integers without padding, valid for any octets.
-unsafe impl Pod for Raw<FlowEntry> {}
-// SAFETY: the same.
 unsafe impl Pod for Raw<Ends6> {}
 // SAFETY: the same.
 unsafe impl Pod for Raw<Extras> {}
@@ -162,7 +160,6 @@ pub struct Kernel {
     /// Until the rings are opened.
     pub(super) rings: Option<Rings>,
     memberships: Array<MapData, u32>,
-    ways: Array<MapData, Raw<FlowEntry>>,
     ends6: HashMap<MapData, u32, Raw<Ends6>>,
     extras: HashMap<MapData, u32, Raw<Extras>>,
     lists: Array<MapData, Raw<List>>,
@@ -228,7 +225,6 @@ impl Kernel {
             aggregates,
             rings: Some(Rings::new(rings, &readers)?),
             memberships: memberships.try_into().map_err(refused)?,
-            ways: ways.try_into().map_err(refused)?,
             ends6: ends6.try_into().map_err(refused)?,
             extras: extras.try_into().map_err(refused)?,
             lists: lists.try_into().map_err(refused)?,
@@ -351,10 +347,12 @@ impl Kernel {
         for policed in self.policed(ways.pair()) {
             policed.store(0, Relaxed);
         }
-        let at = ways.pair() * 2;
-        (at..)
-            .zip(ways.both)
-            .try_for_each(|(at, way)| self.ways.set(at, Raw(way), 0))
+        // No map leads to these slots yet, and the system call that adds them orders these stores before its own.
+        for (slot, way) in self.slots(ways.pair()).directions.iter().zip(ways.both) {
+            // SAFETY: it consists of integers without padding.
+            slot.fill(unsafe { std::mem::transmute::<FlowEntry, [u8; 64]>(way) });
+        }
+        Ok(())
     }
 
     /// Has the program judge a packet as if it had come by this interface: what it returns, and the packet then.
