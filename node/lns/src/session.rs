@@ -53,6 +53,9 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a subscriber who is asked for a sign of life may take.
 pub const SILENCE: Duration = Duration::from_secs(2);
 
+/// How long IPCP and IPV6CP wait for each other. Opening both at once saves a change on every node and an Interim-Update.
+const SECOND_PROTOCOL_PATIENCE: Duration = Duration::from_millis(500);
+
 /// Our interface identifier: fe80::1 on every link.
 const INTERFACE_ID: InterfaceId = [0, 0, 0, 0, 0, 0, 0, 1];
 
@@ -228,12 +231,14 @@ impl Session {
                 }
                 link
             }
-            None => Link::start(
-                now.monotonic,
-                config,
-                proxy.map(rows::ppp_proxy).as_ref(),
-                entropy.seed(),
-            ),
+            None => {
+                let (proxy, is_server) = (proxy.map(rows::ppp_proxy), config.calling.is_none());
+                let mut link = Link::start(now.monotonic, config, proxy.as_ref(), entropy.seed());
+                if is_server {
+                    link.open_together(SECOND_PROTOCOL_PATIENCE);
+                }
+                link
+            }
         };
         let mut session = Self {
             id,

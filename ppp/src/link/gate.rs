@@ -24,6 +24,26 @@ pub(super) struct InFlight {
     row: Option<Box<OpenLink>>,
 }
 
+/// Whether the first commit waits for a second network protocol. See [`super::Link::open_together`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Together {
+    #[default]
+    No,
+    /// It may wait for this long.
+    Within(Duration),
+    /// It waits until this time.
+    Until(Duration),
+}
+
+impl Together {
+    pub(super) fn deadline(self) -> Option<Duration> {
+        match self {
+            Self::No | Self::Within(_) => None,
+            Self::Until(until) => Some(until),
+        }
+    }
+}
+
 impl Machine {
     /// The table holds what was proposed; [`Self::settle`] sees what may happen now.
     pub(super) fn handle_accepted(&mut self, serial: u32, shared: &mut Shared) {
@@ -35,12 +55,18 @@ impl Machine {
 
     /// Brings the row and the machine together. Each turn of the loop consumes something that waited.
     pub(super) fn settle(&mut self, now: Duration, shared: &mut Shared) {
+        if self.together.deadline().is_some_and(|until| now >= until) {
+            self.together = Together::No;
+        }
         while !shared.finished && self.in_flight.is_none() {
             let desired = self.desired_row(shared);
             if desired.as_ref() != shared.row.as_deref() {
                 // What the table holds of one protocol does not wait for what it is to hold of another.
                 if desired.is_some() && self.release_ncp(now, shared) {
                     continue;
+                }
+                if desired.as_ref().is_some_and(|row| self.awaits_second(now, row)) {
+                    return;
                 }
                 return self.commit(desired.map(Box::new), shared);
             }
@@ -50,7 +76,20 @@ impl Machine {
         }
     }
 
+    /// Whether the commit of `row` waits for a protocol that the peer is about to open too. Starts that wait.
+    fn awaits_second(&mut self, now: Duration, row: &OpenLink) -> bool {
+        let is_missing = |layer: &&NcpLayer| row.ncps.iter().all(|open| open.ncp() != layer.ncp());
+        if !self.ncps.iter().filter(is_missing).any(NcpLayer::is_half_agreed) {
+            return false;
+        }
+        if let Together::Within(patience) = self.together {
+            self.together = Together::Until(now + patience);
+        }
+        self.together.deadline().is_some()
+    }
+
     fn commit(&mut self, row: Option<Box<OpenLink>>, shared: &mut Shared) {
+        self.together = Together::No;
         let serial = shared.next_serial();
         let leave = Transition::Leave {
             ending: self.leaving.as_ref().and_then(|leaving| self.end_by(leaving)),

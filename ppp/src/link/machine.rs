@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::encryption::Ccp;
-use super::gate::InFlight;
+use super::gate::{InFlight, Together};
 use super::network::NcpLayer;
 use super::{Counter, Output, Shared};
 use crate::auth::{Authenticator, Supplicant};
@@ -59,6 +59,7 @@ pub(super) struct Machine {
     pub(super) ncps: Vec<NcpLayer>,
     pub(super) leaving: Option<Leaving>,
     pub(super) in_flight: Option<InFlight>,
+    pub(super) together: Together,
     pub(super) setup_deadline: Option<Duration>,
     close_deadline: Option<Duration>,
     /// Why the link is ending.
@@ -84,6 +85,7 @@ impl Machine {
             ncps: Vec::new(),
             leaving: None,
             in_flight: None,
+            together: Together::No,
             setup_deadline: None,
             close_deadline: None,
             ending: None,
@@ -172,7 +174,12 @@ impl Machine {
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        let own = [self.lcp.deadline(), self.setup_deadline, self.close_deadline];
+        let own = [
+            self.lcp.deadline(),
+            self.setup_deadline,
+            self.close_deadline,
+            self.together.deadline(),
+        ];
         let auth = self.auth.as_ref().and_then(Authenticator::deadline);
         let proof = self.supplicant.as_ref().and_then(Supplicant::deadline);
         own.into_iter()

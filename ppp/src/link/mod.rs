@@ -48,6 +48,7 @@ use crate::random::{Random, Seed};
 
 pub use config::{Calling, LinkConfig};
 use encryption::Encryption;
+use gate::Together;
 use machine::{Machine, Phase};
 use output::Outputs;
 use rejections::Rejections;
@@ -119,6 +120,14 @@ impl Link {
         Self {
             shared,
             machine: None,
+        }
+    }
+
+    /// Lets the first network protocol that is agreed wait up to `patience` for the other one, so that one commit opens both.
+    /// It waits only if the peer is negotiating the other one too. Call this right after [`Self::start`].
+    pub fn open_together(&mut self, patience: Duration) {
+        if let Some(machine) = self.machine.as_mut().filter(|_| self.shared.row.is_none()) {
+            machine.together = Together::Within(patience);
         }
     }
 

@@ -118,6 +118,11 @@ impl NcpLayer {
             && self.refused.deadline().is_none()
     }
 
+    /// Whether one of the two directions is agreed, which shows that the peer runs this protocol.
+    pub(super) fn is_half_agreed(&self) -> bool {
+        self.is_active() && self.held.is_none() && (self.state() == State::AckRcvd || self.withheld.is_some())
+    }
+
     /// Whether it is open or may yet be.
     fn is_active(&self) -> bool {
         match self.state() {

@@ -1,5 +1,7 @@
 //! IPCP and IPV6CP on one link: each opens, fails and closes by itself.
 
+use std::time::Duration;
+
 use holdfast_ppp::{Cause, Counter, Ncp, NcpConfig, OpenLink};
 
 use crate::bench::*;
@@ -74,6 +76,53 @@ fn the_second_does_not_hold_up_the_first() {
     let (serial, row) = proposal(&said);
     assert_eq!(row.ncps.len(), 2);
     assert_eq!(bench.accepted(serial), opened(1));
+}
+
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// A link on which `first` is agreed and waits for the other protocol, of which the peer has acknowledged our request.
+fn waiting_for_second(first: usize) -> Bench {
+    let (mut bench, requests) = granted();
+    bench.link.open_together(PATIENCE);
+    for ((_, protocol, _), (id, options)) in BOTH.into_iter().zip(&requests) {
+        assert_eq!(bench.input(protocol, ACK, *id, options), []);
+    }
+    assert_eq!(bench.input(BOTH[first].1, REQUEST, 7, BOTH[first].2), []);
+    bench
+}
+
+#[test]
+fn one_commit_opens_both_if_they_may_wait_for_each_other() {
+    for (first, second) in [(0, 1), (1, 0)] {
+        let mut bench = waiting_for_second(first);
+        let (serial, row) = proposal(&bench.input(BOTH[second].1, REQUEST, 7, BOTH[second].2));
+        assert_eq!(names(&row), (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![]));
+        let expected: Vec<_> = [0, 1].into_iter().flat_map(opened).collect();
+        assert_eq!(bench.accepted(serial), expected);
+    }
+}
+
+#[test]
+fn the_wait_for_the_second_ends_in_time_or_with_its_rejection() {
+    for is_rejected in [false, true] {
+        let mut bench = waiting_for_second(0);
+        let (begun, [high, low]) = (bench.now, IPV6CP.to_be_bytes());
+        let (serial, row) = proposal(&match is_rejected {
+            true => bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]),
+            false => bench.next_timer(),
+        });
+        assert_eq!(bench.now - begun, PATIENCE * u32::from(!is_rejected));
+        assert_eq!(names(&row).0, [Ncp::Ipcp]);
+        assert_eq!(bench.accepted(serial), opened(0));
+    }
+}
+
+#[test]
+fn a_protocol_that_the_peer_ignores_is_not_waited_for() {
+    let (mut bench, requests) = granted();
+    bench.link.open_together(PATIENCE);
+    let (serial, _) = agree(&mut bench, 0, &requests[0]);
+    assert_eq!(bench.accepted(serial), opened(0));
 }
 
 #[test]
