@@ -7,7 +7,7 @@ use std::io;
 use holdfast_cluster::log::LOCK_FILE;
 
 use super::connection::{ATTENDED, KeeperConnection, NAME, SHOW};
-use super::kept::{self, BEFORE, Kept, LEASE, LEDGER, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::kept::{self, BEFORE, Kept, LEASE, LEDGER, LOOKUP, PLACE, SLOTS, SOCKET, SUMS, TUN};
 use super::network_setup::NetworkSetup;
 use crate::config::Config;
 use crate::io::fast::{Hook, Succession};
@@ -131,7 +131,7 @@ fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> 
         is_at_work: queue.is_some(),
         ..Succession::default()
     };
-    kept.retain(&[LEASE, LEDGER, SLOTS, BEFORE, SUMS]);
+    kept.retain(&[LEASE, LEDGER, SLOTS, LOOKUP, BEFORE, SUMS]);
     if !succession.is_at_work {
         // Other members give away what this one says it has seen released, and those maps see nothing any more.
         close(&std::mem::take(&mut kept));
@@ -154,4 +154,5 @@ pub(super) fn close(earlier: &Kept) {
             "session counters are missing the traffic since the last checkpoint of the previous process"
         );
     }
+    crate::io::fast::dispose_of(earlier.all(LOOKUP).map(|(_, map)| map.clone()).collect());
 }

@@ -13,7 +13,7 @@ use holdfast_cluster::log::LOCK_FILE;
 
 use super::claim::{self, Claim};
 use super::connection::{DONE, END, KEEP, KeeperConnection, NAME};
-use super::kept::{BEFORE, HOLD, Kept, LEASE, LEDGER, LOCK, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::kept::{BEFORE, HOLD, Kept, LEASE, LEDGER, LOCK, LOOKUP, PLACE, SLOTS, SOCKET, SUMS, TUN};
 use super::network_setup::NetworkSetup;
 use super::process;
 use crate::config::Config;
@@ -279,6 +279,7 @@ impl State {
         if let Some(maps) = fast.maps() {
             kept.add(LEASE, maps.lease);
             kept.add(format!("{SLOTS} {}", self.own.number), maps.slots);
+            maps.lookups.into_iter().for_each(|map| kept.add(LOOKUP, map));
         }
         if fast.is_broken() || !kept.hooks().iter().any(|hook| hook.is_open) {
             if kept.links().is_empty() {

@@ -33,6 +33,8 @@ pub const LEASE: &str = "lease";
 /// Both with the number of their process.
 pub const LEDGER: &str = "ledger";
 pub const SLOTS: &str = "slots";
+/// A map in which the program looks up sessions. The next process [disposes](crate::io::fast::dispose_of) of it.
+pub const LOOKUP: &str = "lookup";
 /// The files of counters as they were before the first of those processes counted, the checkpoint first.
 pub const BEFORE: &str = "before";
 /// The file that gets the sums in the end.

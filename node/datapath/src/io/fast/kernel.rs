@@ -146,6 +146,8 @@ pub struct Maps {
     pub lease: Arc<File>,
     /// As [`crate::dataplane::ledger::read`] takes them.
     pub slots: Arc<File>,
+    /// The maps that find sessions by ID, address and prefix, for [`super::dispose_of`].
+    pub lookups: Vec<Arc<File>>,
 }
 
 /// See the module.
@@ -202,6 +204,10 @@ impl Kernel {
         let maps = Maps {
             lease: descriptor(&lease)?,
             slots: descriptor(&ways)?,
+            lookups: [&by_id, &by_address, &by_prefix4, &by_prefix6]
+                .into_iter()
+                .map(descriptor)
+                .collect::<Result<_, _>>()?,
         };
         let slots = map_slots(&maps.slots, pairs)?;
         // The program refers to the map by this descriptor, which must stay open until the program is loaded.
@@ -435,9 +441,9 @@ pub(super) fn mapped(array: &Map, lines: usize) -> Result<&'static [CacheLine], 
     Ok(mapping.for_good())
 }
 
-fn descriptor(array: &Map) -> Result<Arc<File>, FastError> {
-    let Map::Array(data) = array else {
-        unreachable!("the object has it as an array");
+fn descriptor(map: &Map) -> Result<Arc<File>, FastError> {
+    let (Map::Array(data) | Map::HashMap(data) | Map::LpmTrie(data)) = map else {
+        unreachable!("the object has it as one of these kinds");
     };
     let descriptor = data.fd().as_fd().try_clone_to_owned().map_err(refused)?;
     Ok(Arc::new(descriptor.into()))

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use backlog::Backlog;
 use callers::Callers;
+pub use disposal::dispose_of;
 pub use expected::Expected;
 use follow::Follower;
 pub use hook::Hook;
@@ -41,6 +42,7 @@ pub use kernel::{Counted, FastError, Maps, OUTCOMES, wait_for_packets};
 mod backlog;
 mod callers;
 mod cards;
+mod disposal;
 mod expected;
 mod features;
 mod follow;

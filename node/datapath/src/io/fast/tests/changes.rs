@@ -24,6 +24,21 @@ fn subscribers() -> [SessionEntry; 3] {
     all
 }
 
+#[test]
+fn the_lookup_maps_of_an_earlier_process_are_emptied() {
+    let mut sessions = subscribers();
+    sessions[0].routes = vec!["2001:db8:7::/56".parse().expect("a network")];
+    let bed = Bed::new(&[tunnel(4)], &sessions);
+    let deleted = || {
+        let maps = bed.kernel.maps.lookups.iter();
+        maps.map(|map| crate::io::fast::disposal::empty(map).expect("a map"))
+            .collect::<Vec<_>>()
+    };
+    // The IPv4 prefixes are the three addresses and a route.
+    assert_eq!(deleted(), [3, 3, 4, 1]);
+    assert_eq!(deleted(), [0; 4]);
+}
+
 /// Sends packets from the core to the first session while `change` runs repeatedly. Every packet that leaves must be in
 /// that session, and be counted for it.
 fn under_load(mut change: impl FnMut(&mut Bed, &[SessionEntry])) {

@@ -1,0 +1,62 @@
+//! Disposes of the maps in which the program of an earlier process looked up its sessions.
+//!
+//! The kernel frees such a map without yielding its CPU, which takes most of a second for 500,000 sessions. A packet thread that
+//! waits for that CPU would get its node withdrawn. Deleting the entries one by one takes longer, but delays nothing.
+
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+
+use aya::Pod;
+use aya::maps::lpm_trie::LpmTrie;
+use aya::maps::{HashMap, Map, MapData, MapError, MapType};
+
+/// The lowest priority of an ordinary thread.
+const NICEST: libc::c_int = 19;
+/// The prefix length and an IPv4 address.
+const PREFIX4_KEY_BYTES: u32 = 8;
+
+/// Empties maps that no program uses any more, with CPU time that nothing else needs. A failure only leaves the work to the kernel.
+pub fn dispose_of(maps: Vec<Arc<File>>) {
+    if maps.is_empty() {
+        return;
+    }
+    let work = move || {
+        // SAFETY: it takes only integers. On Linux, it changes only the calling thread.
+        unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICEST) };
+        for error in maps.iter().filter_map(|map| empty(map).err()) {
+            tracing::debug!(%error, "cannot empty a BPF map of the previous process");
+        }
+    };
+    let _ = super::spawn("fast-path-free", work);
+}
+
+/// Returns the number of deleted entries.
+pub(super) fn empty(map: &File) -> io::Result<usize> {
+    let deleted = MapData::from_fd(map.try_clone()?.into()).and_then(|data| {
+        let info = data.info()?;
+        match (info.map_type()?, info.key_size()) {
+            (MapType::LpmTrie, PREFIX4_KEY_BYTES) => empty_trie::<[u8; 4]>(data),
+            (MapType::LpmTrie, _) => empty_trie::<[u8; 16]>(data),
+            _ => empty_hash(data),
+        }
+    });
+    deleted.map_err(io::Error::other)
+}
+
+fn empty_trie<K: Pod>(data: MapData) -> Result<usize, MapError> {
+    let (mut trie, mut deleted) = (LpmTrie::<_, K, u32>::try_from(Map::LpmTrie(data))?, 0);
+    while let Some(key) = trie.keys().next().transpose()? {
+        trie.remove(&key)?;
+        deleted += 1;
+    }
+    Ok(deleted)
+}
+
+/// Lists the keys first, because the kernel finds the first key by scanning all empty buckets before it.
+fn empty_hash(data: MapData) -> Result<usize, MapError> {
+    let mut map = HashMap::<_, [u8; 4], u32>::try_from(Map::HashMap(data))?;
+    let keys = map.keys().collect::<Result<Vec<_>, _>>()?;
+    keys.iter().try_for_each(|key| map.remove(key))?;
+    Ok(keys.len())
+}
