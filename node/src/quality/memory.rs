@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use super::packed::Packed;
 use super::{Bin, Key};
 
 /// Finished blocks that may wait for a slow disk. The oldest is dropped beyond that.
@@ -16,7 +17,7 @@ pub struct Block {
     pub start: u64,
     /// How much of the period has been recorded.
     pub seconds: u64,
-    pub bins: BTreeMap<Key, Bin>,
+    pub bins: BTreeMap<Key, Packed>,
 }
 
 /// See the module.
@@ -33,23 +34,25 @@ impl Block {
     /// Adds to a line's bin. Returns by how much that changes the numbers of measured and of lossy lines.
     pub fn add_line(&mut self, key: Key, more: Bin) -> [i64; 2] {
         let counts = |bin: &Bin| [i64::from(bin.probes > 0), i64::from(bin.is_lossy())];
-        let bin = self.bins.entry(key).or_default();
-        let before = counts(bin);
-        *bin = bin.then(more);
+        let packed = self.bins.entry(key).or_default();
+        let before = packed.bin();
+        let mut bin = before.then(more);
         // Several sessions can have the same key.
         bin.seconds = bin.seconds.min(self.seconds.max(more.seconds));
         bin.foreign_seconds = bin.foreign_seconds.min(bin.seconds);
-        [0, 1].map(|at| counts(bin)[at] - before[at])
+        *packed = Packed::of(bin);
+        [0, 1].map(|at| counts(&bin)[at] - counts(&before)[at])
     }
 
     /// Adds to the bin of a LAC or a profile. `lines` is the sum of what [`Self::add_line`] has returned for its lines.
     pub fn add_group(&mut self, key: Key, more: Bin, lines: [i64; 2]) {
-        let bin = self.bins.entry(key).or_default();
-        *bin = Bin {
+        let packed = self.bins.entry(key).or_default();
+        let bin = packed.bin();
+        *packed = Packed::of(Bin {
             lines: bin.lines.saturating_add_signed(lines[0]),
             lossy_lines: bin.lossy_lines.saturating_add_signed(lines[1]),
             ..bin.then(more)
-        };
+        });
     }
 }
 

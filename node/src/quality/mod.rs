@@ -17,6 +17,7 @@ mod file;
 mod key;
 mod memory;
 mod messages;
+mod packed;
 mod planner;
 mod query;
 mod recorder;

@@ -138,13 +138,13 @@ fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: 
 
 /// Adds the sums of the tunnels to their LACs and profiles.
 fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], seconds: Option<u64>) {
-    let (mut lacs, mut profiles) = (BTreeMap::<Key, Totals>::new(), TotalsByLac::new());
+    let (mut lacs, mut profiles) = (BTreeMap::<_, Totals>::new(), TotalsByLac::new());
     for (facts, totals) in tunnels
         .iter()
         .zip(by_tunnel)
         .filter(|(facts, _)| facts.initiator == Initiator::Peer)
     {
-        lacs.entry(Key::of_lac(facts.peer.ip(), &facts.host_name))
+        lacs.entry((facts.peer.ip().to_canonical(), &*facts.host_name))
             .or_default()
             .add(totals);
         profiles.entry(facts.profile.clone()).or_default().add(totals);
@@ -154,6 +154,9 @@ fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], 
         .iter()
         .for_each(|(name, totals)| all.entry(name.clone()).or_default().add(totals));
     drop(all);
+    let lacs = lacs
+        .into_iter()
+        .map(|((address, host_name), totals)| (Key::of_lac(address, host_name), totals));
     let profiles = profiles
         .into_iter()
         .map(|(name, totals)| (Key::of_profile(&name), totals));
@@ -161,7 +164,6 @@ fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], 
     memory.end_pass();
     let Some(seconds) = seconds else { return };
     for (key, totals) in lacs
-        .into_iter()
         .chain(profiles)
         .filter(|(_, totals)| totals.sessions >= LAC_SESSIONS_MIN)
     {

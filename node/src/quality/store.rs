@@ -119,7 +119,7 @@ impl Store {
         }
         for block in self.memory().blocks() {
             let _ = block.bins.range(range.keys.clone()).try_for_each(|(key, bin)| {
-                admit(&mut held, range, *key, self.me)?.add(width.start(block.start), *bin, Bin::then);
+                admit(&mut held, range, *key, self.me)?.add(width.start(block.start), bin.bin(), Bin::then);
                 ControlFlow::Continue(())
             });
         }
@@ -150,7 +150,7 @@ impl Store {
         let (mut writer, mut bytes) = (Writer::create(&self.unfinished(self.me))?, Vec::new());
         for (key, bin) in &block.bins {
             bytes.clear();
-            Series([(block.start, *bin)].into()).encode(slice.hour, &mut bytes);
+            Series([(block.start, bin.bin())].into()).encode(slice.hour, &mut bytes);
             writer.add(*key, &bytes)?;
         }
         let entry = Entry {

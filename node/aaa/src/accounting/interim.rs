@@ -26,32 +26,35 @@ pub struct Session<'a> {
     pub families: usize,
 }
 
+/// Packed, because every node has one for every session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(Rust, packed(2))]
 struct Plan {
     first_ms: u64,
-    interval_ms: u64,
     next_ms: u64,
-    families: usize,
+    interval_s: u32,
+    families: u8,
 }
 
 impl Plan {
     fn of(session: &Session, interval_s: u32) -> Self {
-        let interval_ms = u64::from(interval_s.max(INTERVAL_MIN_S)) * 1_000;
-        let spread_ms = interval_ms / 2;
+        let interval_s = interval_s.max(INTERVAL_MIN_S);
+        let spread_ms = u64::from(interval_s) * 1_000 / 2;
         let first_ms = session.opened_ms + spread_ms + spread(session.name) % spread_ms;
         Self {
             first_ms,
-            interval_ms,
             next_ms: first_ms,
-            families: session.families,
+            interval_s,
+            families: u8::try_from(session.families).unwrap_or(u8::MAX),
         }
     }
 
     /// The first time of the schedule that is yet to come.
     fn after(&self, now_ms: u64) -> u64 {
+        let interval_ms = u64::from(self.interval_s) * 1_000;
         match now_ms.checked_sub(self.first_ms) {
             None => self.first_ms,
-            Some(late_ms) => self.first_ms + (late_ms / self.interval_ms + 1) * self.interval_ms,
+            Some(late_ms) => self.first_ms + (late_ms / interval_ms + 1) * interval_ms,
         }
     }
 }
@@ -90,8 +93,8 @@ impl Interims {
         let mut plan = Plan::of(session, interval_s);
         plan.next_ms = plan.after(now_ms);
         if let Some(before) = self.plans.get(&ids) {
-            let is_same = (before.first_ms, before.interval_ms) == (plan.first_ms, plan.interval_ms);
-            let has_more = before.families > 0 && session.families > before.families;
+            let is_same = (before.first_ms, before.interval_s) == (plan.first_ms, plan.interval_s);
+            let has_more = before.families > 0 && plan.families > before.families;
             match (is_same, has_more) {
                 (_, true) => plan.next_ms = now_ms,
                 (true, false) => plan.next_ms = before.next_ms,

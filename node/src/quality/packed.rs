@@ -1,0 +1,105 @@
+//! A bin as it waits in memory. A node has one for every line, so its fields are varints. Unlike the stored form, it is exact.
+
+use prost::encoding::{decode_varint, encode_varint};
+use smallvec::SmallVec;
+
+use super::Bin;
+
+const FIELDS: usize = 15;
+const VARINT_BYTES_MAX: usize = 10;
+/// The bin of a usual line fits, and needs no allocation.
+const INLINE_BYTES: usize = 31;
+
+/// See the module. The default is an empty bin.
+#[derive(Clone, Debug, Default)]
+pub struct Packed(SmallVec<[u8; INLINE_BYTES]>);
+
+impl Packed {
+    pub fn of(bin: Bin) -> Self {
+        let fields: [u64; FIELDS] = [
+            bin.seconds,
+            bin.foreign_seconds,
+            bin.probes,
+            bin.lost,
+            bin.replies,
+            bin.round_trip_sum_us,
+            bin.round_trip_min_us,
+            bin.round_trip_max_us,
+            bin.bytes[0],
+            bin.bytes[1],
+            bin.drops[0],
+            bin.drops[1],
+            bin.lines,
+            bin.lossy_lines,
+            u64::from(bin.ignores_echoes) | u64::from(bin.limits_echoes) << 1,
+        ];
+        let mut bytes = [0; FIELDS * VARINT_BYTES_MAX];
+        let mut unused = &mut bytes[..];
+        fields
+            .into_iter()
+            .for_each(|field| encode_varint(field, &mut unused));
+        let length = FIELDS * VARINT_BYTES_MAX - unused.len();
+        Self(SmallVec::from_slice(&bytes[..length]))
+    }
+
+    pub fn bin(&self) -> Bin {
+        if self.0.is_empty() {
+            return Bin::default();
+        }
+        let mut bytes = &self.0[..];
+        let mut next = || decode_varint(&mut bytes).expect("this process has encoded it");
+        let bin = Bin {
+            seconds: next(),
+            foreign_seconds: next(),
+            probes: next(),
+            lost: next(),
+            replies: next(),
+            round_trip_sum_us: next(),
+            round_trip_min_us: next(),
+            round_trip_max_us: next(),
+            bytes: [next(), next()],
+            drops: [next(), next()],
+            lines: next(),
+            lossy_lines: next(),
+            ignores_echoes: false,
+            limits_echoes: false,
+        };
+        let echoes = next();
+        Bin {
+            ignores_echoes: echoes & 1 != 0,
+            limits_echoes: echoes & 2 != 0,
+            ..bin
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::bin::tests::bin;
+    use super::*;
+
+    #[test]
+    fn every_field_is_kept_exactly_and_a_usual_bin_needs_no_allocation() {
+        for (base, ignores_echoes) in [(0, true), (u64::MAX - 14, false)] {
+            let full = Bin {
+                seconds: base + 1,
+                foreign_seconds: base + 2,
+                probes: base + 3,
+                lost: base + 4,
+                replies: base + 5,
+                round_trip_sum_us: base + 6,
+                round_trip_min_us: base + 7,
+                round_trip_max_us: base + 8,
+                bytes: [base + 9, base + 10],
+                drops: [base + 11, base + 12],
+                lines: base + 13,
+                lossy_lines: base + 14,
+                ignores_echoes,
+                limits_echoes: !ignores_echoes,
+            };
+            assert_eq!(Packed::of(full).bin(), full);
+        }
+        assert_eq!(Packed::default().bin(), Bin::default());
+        assert!(!Packed::of(bin(3, 40)).0.spilled());
+    }
+}
