@@ -12,6 +12,7 @@ use crate::load_generator::Command;
 const SESSIONS_PER_TUNNEL: u32 = 250;
 /// Until accounting and snapshots have caught up, and again for the idle CPU time. It includes a write of the counters.
 const REST: Duration = Duration::from_secs(22);
+const IDLE_SAMPLES: u32 = 9;
 /// How long the subscribers are watched after a kill, and before it for comparison.
 const WATCH: Duration = Duration::from_secs(4);
 const PINGS_PER_MS: u64 = 10;
@@ -60,11 +61,8 @@ impl Run {
         );
         self.ping_all()?;
         std::thread::sleep(REST);
-        let rested = self.usage()?;
-        std::thread::sleep(REST);
-        let full = self.usage()?;
-        let idle = full.cpu.saturating_sub(rested.cpu).div_duration_f64(REST) / 3.0;
-        self.note("idle CPU per node", 100.0 * idle, "% of a core");
+        let (idle, full) = self.idle_usage()?;
+        self.note("idle CPU per node", 100.0 * idle / 3.0, "% of a core");
         for (name, before, after) in [
             ("daemon", empty.memory_bytes, full.memory_bytes),
             ("BPF maps", empty.map_bytes, full.map_bytes),
@@ -81,6 +79,18 @@ impl Run {
             );
         }
         Ok(())
+    }
+
+    /// The cores that the nodes use, and the sample with the median memory. A write of the counters needs more for a moment.
+    fn idle_usage(&self) -> Result<(f64, Usage)> {
+        let (first, begun, mut samples) = (self.usage()?, Instant::now(), Vec::new());
+        for _ in 0..IDLE_SAMPLES {
+            std::thread::sleep(REST / IDLE_SAMPLES);
+            samples.push(self.usage()?);
+        }
+        let cpu = samples.last().map_or(first.cpu, |last| last.cpu) - first.cpu;
+        samples.sort_by_key(|usage| usage.memory_bytes);
+        Ok((cpu.div_duration_f64(begun.elapsed()), samples[samples.len() / 2]))
     }
 
     /// Shows that the core reaches the fixed addresses, and gives every session counters to store and report.
@@ -157,6 +167,7 @@ impl Run {
     }
 
     fn kill(&mut self, victim: u8, event: &str) -> Result<()> {
+        let logs = self.log_ends();
         self.stage.begin()?;
         self.stage.simulator.ask(&Command::Mark)?;
         let before = self.observe(WATCH)?;
@@ -179,7 +190,10 @@ impl Run {
             "ms",
         );
         self.stop_pings()?;
-        self.bring_back(victim, event)
+        self.bring_back(victim, event)?;
+        // The kernel frees the killed process's maps a moment later.
+        std::thread::sleep(WATCH);
+        self.expect_no_withdrawal(logs, event)
     }
 }
 

@@ -1,6 +1,5 @@
 //! `bench --redial`: all LACs close their tunnels and all subscribers dial again at once, while the leader is killed.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::{PATIENCE, Result, Run, ScaleResult, longest};
@@ -49,13 +48,10 @@ impl Run {
             self.crowd.report()?,
             Instant::now(),
         );
-        let nodes = self.stage.bed.nodes.iter();
-        let mut logs: BTreeMap<_, _> = nodes.map(|(id, node)| (*id, node.printed_since(0).1)).collect();
-        let mut waits = Waits::default();
+        let (logs, mut waits) = (self.log_ends(), Waits::default());
         self.dial_until(all / 5, &mut waits)?;
         let victim = kills.then(|| self.stage.leader()).transpose()?;
         if let Some(victim) = victim {
-            logs.remove(&victim);
             self.stage.simulator.ask(&Command::Mark)?;
             self.stage.bed.node(victim)?.kill()?;
             let gaps = self.observe(PERIOD)?.control_gaps_ms;
@@ -85,16 +81,10 @@ impl Run {
             let count = count - before.failures.get(reason).unwrap_or(&0);
             self.note(format!("{name}: dialled again ({reason})"), count as f64, "calls");
         }
-        for (id, offset) in logs {
-            let (log, _) = self.stage.bed.node(id)?.printed_since(offset);
-            let withdrawals = log
-                .matches("has been silent")
-                .chain(log.matches("withdrawn"))
-                .count();
-            self.expect_none(withdrawals as u64, &format!("withdrawals of node {id} in {name}"));
+        if let Some(victim) = victim {
+            self.bring_back(victim, &format!("{name}, former leader"))?;
         }
-        let Some(victim) = victim else { return Ok(()) };
-        self.bring_back(victim, &format!("{name}, former leader"))
+        self.expect_no_withdrawal(logs, name)
     }
 
     /// Like a CPE, a subscriber whose call has failed dials again.
