@@ -423,6 +423,22 @@ impl Bed {
         if self.common.mppe { mppe::OPTIONS } else { &[] }
     }
 
+    /// Where the log of each node ends now.
+    pub fn log_ends(&self) -> Vec<usize> {
+        self.nodes.values().map(|node| node.printed_since(0).1).collect()
+    }
+
+    /// A complaint for each node that has withdrawn its routes since [`Self::log_ends`]. A killed process logs no withdrawal.
+    pub fn withdrawals(&self, log_ends: Vec<usize>) -> Vec<String> {
+        let withdrew = self.nodes.values().zip(log_ends).filter(|(node, end)| {
+            let (printed, _) = node.printed_since(*end);
+            printed.contains("has been silent") || printed.contains("withdrawn")
+        });
+        withdrew
+            .map(|(node, _)| format!("node {} withdrew its routes", node.id))
+            .collect()
+    }
+
     /// The sum over all nodes of the counters whose names are wanted.
     pub fn counted(&self, is_wanted: impl Fn(&str) -> bool) -> Result<u64> {
         let mut sum = 0;

@@ -167,7 +167,7 @@ impl Run {
     }
 
     fn kill(&mut self, victim: u8, event: &str) -> Result<()> {
-        let logs = self.log_ends();
+        let logs = self.stage.bed.log_ends();
         self.stage.begin()?;
         self.stage.simulator.ask(&Command::Mark)?;
         let before = self.observe(WATCH)?;
@@ -193,7 +193,8 @@ impl Run {
         self.bring_back(victim, event)?;
         // The kernel frees the killed process's maps a moment later.
         std::thread::sleep(WATCH);
-        self.expect_no_withdrawal(logs, event)
+        self.expect_no_withdrawal(logs, event);
+        Ok(())
     }
 }
 

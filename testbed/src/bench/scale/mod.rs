@@ -179,23 +179,10 @@ impl Run {
         Ok(seen)
     }
 
-    /// Where each node's log ends now.
-    fn log_ends(&self) -> Vec<(u8, usize)> {
-        let nodes = self.stage.bed.nodes.iter();
-        nodes.map(|(id, node)| (*id, node.printed_since(0).1)).collect()
-    }
-
-    /// A killed process logs nothing, so any withdrawal since [`Self::log_ends`] is that of a living node.
-    fn expect_no_withdrawal(&mut self, log_ends: Vec<(u8, usize)>, event: &str) -> Result<()> {
-        for (id, offset) in log_ends {
-            let (log, _) = self.stage.bed.node(id)?.printed_since(offset);
-            let count = log
-                .matches("has been silent")
-                .chain(log.matches("withdrawn"))
-                .count();
-            self.expect_none(count as u64, &format!("withdrawals of node {id} ({event})"));
+    fn expect_no_withdrawal(&mut self, log_ends: Vec<usize>, event: &str) {
+        for withdrawal in self.stage.bed.withdrawals(log_ends) {
+            self.result.violations.push(format!("{event}: {withdrawal}"));
         }
-        Ok(())
     }
 
     /// The stage's pings would take a third of a core.

@@ -48,7 +48,7 @@ impl Run {
             self.crowd.report()?,
             Instant::now(),
         );
-        let (logs, mut waits) = (self.log_ends(), Waits::default());
+        let (logs, mut waits) = (self.stage.bed.log_ends(), Waits::default());
         self.dial_until(all / 5, &mut waits)?;
         let victim = kills.then(|| self.stage.leader()).transpose()?;
         if let Some(victim) = victim {
@@ -84,7 +84,8 @@ impl Run {
         if let Some(victim) = victim {
             self.bring_back(victim, &format!("{name}, former leader"))?;
         }
-        self.expect_no_withdrawal(logs, name)
+        self.expect_no_withdrawal(logs, name);
+        Ok(())
     }
 
     /// Like a CPE, a subscriber whose call has failed dials again.

@@ -32,15 +32,10 @@ pub fn waves(stage: &mut Stage) -> Result<()> {
 
 /// The nodes stay announced, and keep answering the HELLOs of the established tunnels.
 pub fn storm(stage: &mut Stage) -> Result<()> {
-    let ends = stage.bed.nodes.values().map(|node| node.printed_since(0).1);
-    let ends: Vec<usize> = ends.collect();
+    let log_ends = stage.bed.log_ends();
     wave(stage, 1, STORM_TUNNELS)?;
-    let withdrew = stage.bed.nodes.values().zip(ends).filter(|(node, end)| {
-        let (printed, _) = node.printed_since(*end);
-        printed.contains("has been silent") || printed.contains("withdrawn")
-    });
-    for node in withdrew.map(|(node, _)| node.id).collect::<Vec<_>>() {
-        stage.breach(format!("node {node} withdrew its routes"));
+    for withdrawal in stage.bed.withdrawals(log_ends) {
+        stage.breach(withdrawal);
     }
     recover(stage)
 }
