@@ -6,11 +6,12 @@
 /// knows a session's orders; version 6 knows for how long nobody led; version 7 drops accounting records of whoever owes most; version 8
 /// adds outbound tunnels and switched sessions; version 9 adds site-to-site tunnels; version 10 stores the timers of
 /// failure detection, outgoing calls, the IPsec mode of a tunnel, MPPE keys, L2TPv3 and rates from the line; version 11 gives
-/// the nodes even shares of the groups, and has room for the addresses and accounting records of a larger mass redial.
+/// the nodes even shares of the groups, and has room for the addresses and accounting records of a larger mass redial;
+/// version 12 adds the extension lists of rows, and ride-through.
 ///
 /// A build with `--cfg holdfast_next` stands for a later release: one version more, and rows with one field more, which is
 /// written from that version on (`replica::next`). It exists to test upgrades, and no release is built so.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 12 } else { 11 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 13 } else { 12 };
 
 /// From this version on a tunnel is changed by its owner's node alone: an older program would accept what this one refuses.
 pub const PROPOSER_CHECKED_FROM: u32 = 3;
@@ -62,6 +63,10 @@ pub const EVEN_SHARES_FROM: u32 = 11;
 
 /// From this version on [`outbox_max`] is higher, and [`RELEASES_MAX`] refuses no address that was released before.
 pub const MASS_REDIAL_FROM: u32 = 11;
+
+/// From this version on a node without a quorum may acknowledge and discard control messages, because every possible
+/// owner of a tunnel can skip the resulting gap in the sequence numbers.
+pub const RIDE_THROUGH_FROM: u32 = 12;
 
 /// What seems to have passed between the last tick of one leader and the first one of the next, in seconds, where it may as well be the
 /// difference of two clocks. Elections take less.
