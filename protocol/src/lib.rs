@@ -13,6 +13,7 @@
 //! or change a public item, and add no variant or field to a public type that is exhaustive. Extensions go into new
 //! `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
 
+mod acknowledger;
 pub mod avp;
 mod call;
 pub mod challenge;
@@ -26,6 +27,7 @@ mod secret;
 mod sequence;
 pub mod v3;
 
+pub use acknowledger::{Acknowledger, Sequenced};
 pub use call::{CallRole, CallSnapshot, CallState, Dial};
 pub use channel::{DropReason, Progress, QueueFull};
 pub use connection::{

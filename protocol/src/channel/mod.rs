@@ -186,6 +186,10 @@ impl Channel {
         self.receiver.receive(ns, session, body)
     }
 
+    pub(crate) fn skip_to(&mut self, ns: u16) {
+        self.receiver.skip_to(ns);
+    }
+
     pub(crate) fn next_early(&mut self) -> Option<Early> {
         self.receiver.next_early()
     }

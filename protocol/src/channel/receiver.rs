@@ -17,6 +17,8 @@ pub(crate) struct Early {
 pub(super) struct Receiver {
     received: u16,
     accepted: u16,
+    /// The highest Nr that the peer can have seen: `accepted`, or the target of a skip that is not accepted yet.
+    window_start: u16,
     /// The last Nr that left.
     acknowledged: u16,
     /// An acknowledgement is owed although it says nothing new.
@@ -31,6 +33,7 @@ impl Receiver {
         Self {
             received,
             accepted: received,
+            window_start: received,
             acknowledged: received,
             repeat: false,
             window: window.max(1),
@@ -59,7 +62,7 @@ impl Receiver {
         }
         let ahead = distance(ns, self.received);
         // Counted from what the peer can know to be acknowledged, nobody sends further ahead than our window.
-        if distance(ns, self.accepted) >= self.window {
+        if distance(ns, self.window_start) >= self.window {
             return Err(DropReason::OutOfWindow {
                 ns,
                 expected: self.received,
@@ -90,6 +93,18 @@ impl Receiver {
     pub(super) fn accept(&mut self, nr: u16) {
         if distance(nr, self.accepted) <= distance(self.received, self.accepted) {
             self.accepted = nr;
+            if is_before(self.window_start, nr) {
+                self.window_start = nr;
+            }
+        }
+    }
+
+    /// Expects `ns` next, if that is ahead.
+    pub(super) fn skip_to(&mut self, ns: u16) {
+        if is_before(self.received, ns) && !is_before(ns, self.accepted) {
+            (self.received, self.window_start) = (ns, ns);
+            // A skipped message that stayed here would be delivered after the sequence numbers have wrapped.
+            self.early.retain(|early| is_before(ns, early.ns));
         }
     }
 
@@ -111,6 +126,20 @@ impl Receiver {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_skip_moves_the_window_at_once_and_the_acknowledgement_after_the_commit() {
+        let mut receiver = Receiver::new(4, 65_530);
+        assert_eq!(receiver.receive(65_531, None, &[1]), Ok(Delivery::Early));
+        receiver.skip_to(100);
+        receiver.accept(65_530);
+        assert_eq!(receiver.receive(100, None, &[2]), Ok(Delivery::Deliver));
+        assert_eq!(receiver.receive(65_531, None, &[1]), Ok(Delivery::Duplicate));
+        assert_eq!((receiver.accepted(), receiver.early.len()), (65_530, 0));
+        receiver.accept(101);
+        receiver.skip_to(99);
+        assert_eq!((receiver.accepted(), receiver.received()), (101, 101));
+    }
 
     #[test]
     fn s_31_an_early_message_is_kept_once_however_often_it_comes() {

@@ -18,6 +18,7 @@ mod messages;
 mod outgoing;
 mod refusal;
 mod settings;
+mod skip;
 mod snapshot;
 mod speed;
 mod state;

@@ -29,7 +29,7 @@ use crate::v3::{
 #[derive(Debug)]
 pub(super) struct V3 {
     pub(super) control: Control,
-    secrets: Secrets,
+    pub(super) secrets: Secrets,
     /// The key for hidden AVPs, from the secret that has signed the last message.
     pub(super) hiding: Option<Secret>,
     pub(super) wires: Wires,
