@@ -70,11 +70,27 @@ pub enum Bug {
     FormerOwnerEncrypts,
     /// A new owner uses the trunk for a pseudowire without waiting for the former one
     TrunkShared,
+    /// A node that rides through takes the Ns of its acknowledgements only from its outdated row
+    NsOnlyFromRow,
+    /// Tunnels keep their timers and their output while the node rides through
+    TunnelsNotPaused,
+    /// An owner skips a gap at the first message that is ahead
+    SkipOnFirstCopy,
+    /// Sessions are not checked after control messages were discarded
+    NoAudit,
     /// All nodes allocate addresses from the same slice, which is harmless because the session table checks them
     SliceShared,
 }
 
 impl Bug {
+    /// Whether it matters only where the quorum is lost for long.
+    pub fn is_of_ride_through(self) -> bool {
+        matches!(
+            self,
+            Self::NsOnlyFromRow | Self::TunnelsNotPaused | Self::SkipOnFirstCopy | Self::NoAudit
+        )
+    }
+
     /// Whether it matters only where links fail.
     pub fn is_of_ways(self) -> bool {
         matches!(

@@ -36,6 +36,7 @@ pub mod proposals;
 pub mod reason;
 pub mod redials;
 pub mod repeats;
+pub mod ride_through;
 pub mod rows;
 pub mod session;
 pub mod terminate_cause;

@@ -1,0 +1,312 @@
+//! Decides whether this node rides through, and whether any member may be doing so.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use holdfast_cluster::limits::RIDE_THROUGH_FROM;
+use holdfast_cluster::liveness::Health;
+use holdfast_cluster::ways::{Extent, Ways};
+
+/// Ride-through begins this long after the lease has ended. An election takes less, and LACs wait much longer.
+pub const DELAY: Duration = Duration::from_secs(5);
+
+/// A process that was suspended needs this long to hear the other members again.
+const LISTEN: Duration = Duration::from_secs(1);
+
+/// Ride-through sends neither Router Advertisements nor DHCPv6 replies, and their lifetimes last at least this long.
+pub const DURATION_MAX: Duration = Duration::from_secs(2 * 3_600);
+
+/// Upstream traffic without any downstream traffic for this long suggests that the core prefers a working majority.
+pub const UPSTREAM_ONLY_MAX: Duration = Duration::from_secs(30);
+
+/// The inputs of the decision. Times are since boot.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Observation {
+    /// `[cluster] ride_through`.
+    pub is_configured: bool,
+    /// The version of the session table.
+    pub table_version: u32,
+    /// The end of this node's lease.
+    pub lease_until: Duration,
+    /// When this node reaches its isolation limit; zero if this process has never been in sync with a leader.
+    pub forward_until: Duration,
+    /// This node's routes.
+    pub routes: Ways,
+    /// This node's health.
+    pub health: Health,
+    /// The reachability of the best other node that is healthy and has a leader.
+    pub best_other: Option<Extent>,
+    /// Whether some member does not answer this node.
+    pub is_member_missing: bool,
+    /// Whether the members that this node cannot reach could have a quorum among themselves.
+    pub is_majority_possible: bool,
+}
+
+/// The subscriber packets that this node has forwarded so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Forwarded {
+    /// From subscribers.
+    pub upstream: u64,
+    /// To subscribers.
+    pub downstream: u64,
+}
+
+/// What this node does with control messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// The node has a quorum, has only just lost it, or hears a node that can serve in its place.
+    #[default]
+    Normal,
+    /// The node acknowledges and discards them.
+    Riding {
+        /// The deadline, since boot.
+        until: Duration,
+    },
+    /// The node would have to ride through, and cannot.
+    Unable(Obstacle),
+}
+
+/// Why a node without a quorum does not ride through.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// `[cluster] ride_through` is `false`.
+    SwitchedOff,
+    /// An owner of the previous release could not skip the gap.
+    NotFinalized,
+    /// The isolation limit or [`DURATION_MAX`] has passed.
+    Expired,
+    /// The node has no route to the LACs or to the core.
+    NoRoute,
+    /// See [`UPSTREAM_ONLY_MAX`].
+    UpstreamOnly,
+}
+
+impl Mode {
+    /// Whether this node's tunnels must stay silent. Their outdated Nr would undo the acknowledgements of this node or of
+    /// another survivor, and their retransmission timers would close them.
+    pub const fn pauses_tunnels(self) -> bool {
+        !matches!(
+            self,
+            Self::Normal | Self::Unable(Obstacle::SwitchedOff | Obstacle::NotFinalized)
+        )
+    }
+}
+
+/// The result of one observation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decision {
+    /// What this node does.
+    pub mode: Mode,
+    /// Whether the configuration and the table version allow ride-through.
+    pub is_enabled: bool,
+    /// The latest period in which some member may have been riding through.
+    pub doubt: Range<Duration>,
+}
+
+/// Turns a series of observations into decisions.
+#[derive(Debug, Default)]
+pub struct Decider {
+    /// The last time at which this node was seen to have a lease.
+    leased_at: Duration,
+    /// Since when this node has had neither a lease nor a better member.
+    alone_since: Option<Duration>,
+    forwarded: Forwarded,
+    /// From the first to the last upstream packet since the last downstream packet.
+    upstream_only: Option<Range<Duration>>,
+    doubt: Range<Duration>,
+    is_in_doubt: bool,
+}
+
+impl Decider {
+    /// Call this several times per second. `forwarded` is called only while the node is on its own.
+    pub fn decide(
+        &mut self,
+        now: Duration,
+        seen: &Observation,
+        forwarded: impl FnOnce() -> Forwarded,
+    ) -> Decision {
+        let has_lease = now < seen.lease_until;
+        self.leased_at = self.leased_at.max(seen.lease_until.min(now));
+        // A member that hears a faultless node with a leader does not ride through.
+        let is_faultless = has_lease && !seen.health.is_sick() && seen.routes.surely() == Extent::Whole;
+        self.note_doubt(now, seen.is_member_missing || !is_faultless);
+        if has_lease || seen.forward_until.is_zero() || seen.best_other >= Some(seen.routes.now()) {
+            (self.alone_since, self.upstream_only) = (None, None);
+        } else {
+            self.alone_since.get_or_insert(now);
+            self.note_traffic(now, forwarded());
+        }
+        Decision {
+            mode: self.mode(now, seen),
+            is_enabled: seen.is_configured && seen.table_version >= RIDE_THROUGH_FROM,
+            doubt: self.doubt.clone(),
+        }
+    }
+
+    fn mode(&self, now: Duration, seen: &Observation) -> Mode {
+        if self.alone_since.is_none_or(|since| now < since + LISTEN) || now < self.leased_at + DELAY {
+            return Mode::Normal;
+        }
+        let until = seen.forward_until.min(self.leased_at + DURATION_MAX);
+        let upstream_only = self
+            .upstream_only
+            .as_ref()
+            .map(|period| period.end - period.start);
+        Mode::Unable(match () {
+            () if !seen.is_configured => Obstacle::SwitchedOff,
+            () if seen.table_version < RIDE_THROUGH_FROM => Obstacle::NotFinalized,
+            () if now >= until => Obstacle::Expired,
+            () if seen.routes.perhaps() < Extent::Whole => Obstacle::NoRoute,
+            () if seen.is_majority_possible && upstream_only >= Some(UPSTREAM_ONLY_MAX) => {
+                Obstacle::UpstreamOnly
+            }
+            () => return Mode::Riding { until },
+        })
+    }
+
+    fn note_doubt(&mut self, now: Duration, is_in_doubt: bool) {
+        match (std::mem::replace(&mut self.is_in_doubt, is_in_doubt), is_in_doubt) {
+            (false, true) => self.doubt = now..now,
+            (true, _) => self.doubt.end = now,
+            (false, false) => {}
+        }
+    }
+
+    fn note_traffic(&mut self, now: Duration, forwarded: Forwarded) {
+        let before = std::mem::replace(&mut self.forwarded, forwarded);
+        // A stray packet now and then is no evidence.
+        self.upstream_only
+            .take_if(|period| now >= period.end + UPSTREAM_ONLY_MAX);
+        if forwarded.downstream != before.downstream {
+            self.upstream_only = None;
+        } else if forwarded.upstream != before.upstream {
+            self.upstream_only.get_or_insert(now..now).end = now;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::ways::Way;
+
+    use super::*;
+
+    const fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    const RIDING: Mode = Mode::Riding { until: at(700) };
+
+    /// A node that loses its lease at second 100.
+    fn survivor() -> Observation {
+        Observation {
+            is_configured: true,
+            table_version: RIDE_THROUGH_FROM,
+            lease_until: at(100),
+            forward_until: at(700),
+            is_majority_possible: true,
+            ..Observation::default()
+        }
+    }
+
+    /// The mode at second `end`, with the upstream and downstream packet counts of each second.
+    fn mode_with(seen: Observation, end: u64, packets: fn(u64) -> (u64, u64)) -> Mode {
+        let mut decider = Decider::default();
+        (99..=end).fold(Mode::Normal, |_, second| {
+            let (upstream, downstream) = packets(second);
+            decider
+                .decide(at(second), &seen, || Forwarded { upstream, downstream })
+                .mode
+        })
+    }
+
+    fn mode(end: u64, change: impl FnOnce(&mut Observation)) -> Mode {
+        let mut seen = survivor();
+        change(&mut seen);
+        mode_with(seen, end, |second| (second, second))
+    }
+
+    #[test]
+    fn a_survivor_rides_through_from_five_seconds_until_its_isolation_limit() {
+        let modes = [104, 105, 699, 700].map(|end| mode(end, |_| ()));
+        assert_eq!(
+            modes,
+            [Mode::Normal, RIDING, RIDING, Mode::Unable(Obstacle::Expired)]
+        );
+        let until = at(100) + DURATION_MAX;
+        assert_eq!(
+            mode(105, |seen| seen.forward_until = at(86_400)),
+            Mode::Riding { until }
+        );
+    }
+
+    #[test]
+    fn each_condition_prevents_it() {
+        assert_eq!(
+            mode(110, |seen| seen.is_configured = false),
+            Mode::Unable(Obstacle::SwitchedOff)
+        );
+        assert_eq!(
+            mode(110, |seen| seen.table_version = 11),
+            Mode::Unable(Obstacle::NotFinalized)
+        );
+        assert_eq!(
+            mode(110, |seen| seen.routes.core = Way::Lost),
+            Mode::Unable(Obstacle::NoRoute)
+        );
+        assert_eq!(
+            mode(110, |seen| seen.forward_until = Duration::ZERO),
+            Mode::Normal
+        );
+        assert_eq!(
+            mode(110, |seen| seen.best_other = Some(Extent::Whole)),
+            Mode::Normal
+        );
+        assert_eq!(mode(110, |seen| seen.best_other = Some(Extent::Part)), RIDING);
+    }
+
+    #[test]
+    fn one_way_traffic_ends_it_only_if_a_majority_may_be_working() {
+        let one_way = |second| (second, 0);
+        assert_eq!(mode_with(survivor(), 129, one_way), RIDING);
+        assert_eq!(
+            mode_with(survivor(), 130, one_way),
+            Mode::Unable(Obstacle::UpstreamOnly)
+        );
+        assert_eq!(
+            mode_with(survivor(), 150, |second| (second, second / 150)),
+            RIDING
+        );
+        assert_eq!(mode_with(survivor(), 400, |second| (second / 40, 0)), RIDING);
+        let of_pair = Observation {
+            is_majority_possible: false,
+            ..survivor()
+        };
+        assert_eq!(mode_with(of_pair, 200, one_way), RIDING);
+    }
+
+    #[test]
+    fn a_resumed_process_first_listens_for_the_other_members() {
+        let mut decider = Decider::default();
+        let modes =
+            [99, 130, 131].map(|second| decider.decide(at(second), &survivor(), Forwarded::default).mode);
+        assert_eq!(modes, [Mode::Normal, Mode::Normal, RIDING]);
+    }
+
+    #[test]
+    fn doubt_lasts_while_a_member_is_missing() {
+        let mut decider = Decider::default();
+        for second in 1..50 {
+            let is_member_missing = (10..20).contains(&second);
+            decider.decide(
+                at(second),
+                &Observation {
+                    is_member_missing,
+                    ..survivor()
+                },
+                Forwarded::default,
+            );
+        }
+        assert_eq!(decider.doubt, at(10)..at(20));
+    }
+}

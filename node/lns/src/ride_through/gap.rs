@@ -1,0 +1,182 @@
+//! Decides when a tunnel's owner skips the messages that a node without a quorum has acknowledged and discarded.
+//!
+//! A peer retransmits its oldest unacknowledged message. If it keeps retransmitting one that is ahead, and none before it,
+//! the earlier ones were almost certainly acknowledged. Heavy loss can look the same, so the owner skips only while the
+//! tunnel is *in doubt*: after a restore, and after a time in which some member may have been riding through.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::Progress;
+
+use super::responder::{DISCARDED_MAX, is_plausible};
+
+/// A message that arrives in order this long after the last cause for doubt ends the doubt.
+pub const DOUBT: Duration = Duration::from_secs(60);
+
+/// A skip needs this many copies of a message, over at least this time.
+const COPIES: u8 = 3;
+const COPIES_OVER: Duration = Duration::from_secs(2);
+
+/// Messages that arrive closer together than this belong to one burst.
+const BURST: Duration = Duration::from_millis(100);
+
+/// How many earlier messages are watched. That covers the bursts between the first copy of a message and its third.
+const CANDIDATES_MAX: usize = 256;
+
+/// Watches the sequence numbers of one tunnel's peer.
+#[derive(Debug)]
+pub struct GapDetector {
+    restored_at: Duration,
+    in_order_at: Duration,
+    /// `None` where no member can ride through.
+    doubt: Option<Range<Duration>>,
+    /// When the last message arrived that was ahead, and by how much.
+    previous: Option<(Duration, u16)>,
+    /// By ascending Ns. The lowest is not enough: if routes flap, another node may have acknowledged it since.
+    candidates: Vec<Candidate>,
+}
+
+/// A message that is ahead. Only the copies since the last arrival of any earlier message count.
+#[derive(Debug)]
+struct Candidate {
+    ahead: u16,
+    copies: u8,
+    first_at: Duration,
+}
+
+impl GapDetector {
+    /// For a tunnel that has just been restored from its row.
+    pub const fn new(now: Duration) -> Self {
+        Self {
+            restored_at: now,
+            in_order_at: now,
+            doubt: None,
+            previous: None,
+            candidates: Vec::new(),
+        }
+    }
+
+    /// Sets the latest period in which a member may have been riding through; `None` if no member can.
+    pub fn set_doubt(&mut self, doubt: Option<Range<Duration>>) {
+        self.doubt = doubt;
+    }
+
+    /// The earliest time at which messages may have been discarded; `None` unless the tunnel is in doubt.
+    pub fn in_doubt_since(&self) -> Option<Duration> {
+        let doubt = self.doubt.as_ref()?;
+        (self.in_order_at < doubt.end.max(self.restored_at) + DOUBT)
+            .then(|| self.in_order_at.max(doubt.start))
+    }
+
+    /// The expected message has arrived.
+    pub fn note_in_order(&mut self, now: Duration) {
+        (self.in_order_at, self.candidates) = (now, Vec::new());
+    }
+
+    /// An authentic message has arrived out of order. Returns whether to skip to it.
+    pub fn handle_input(&mut self, now: Duration, own: Progress, ns: u16, nr: u16) -> bool {
+        let ahead = ns.wrapping_sub(own.received);
+        if ahead >= 0x8000 {
+            // The peer still retransmits a message that the owner has.
+            self.candidates.clear();
+        }
+        if !(1..=DISCARDED_MAX).contains(&ahead) || !is_plausible(own, nr) || self.in_doubt_since().is_none()
+        {
+            return false;
+        }
+        self.candidates.retain(|candidate| candidate.ahead <= ahead);
+        let previous = self.previous.replace((now, ahead));
+        match self.candidates.last_mut().filter(|last| last.ahead == ahead) {
+            Some(candidate) => {
+                candidate.copies = candidate.copies.saturating_add(1);
+                candidate.copies >= COPIES && now >= candidate.first_at + COPIES_OVER
+            }
+            None => {
+                // A message that follows its predecessor in a burst is not the oldest.
+                let is_in_burst = previous.is_some_and(|(at, before)| before < ahead && now < at + BURST);
+                if !is_in_burst {
+                    self.candidates
+                        .drain(..self.candidates.len().saturating_sub(CANDIDATES_MAX));
+                    self.candidates.push(Candidate {
+                        ahead,
+                        copies: 1,
+                        first_at: now,
+                    });
+                }
+                is_planted(Bug::SkipOnFirstCopy)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: Progress = Progress {
+        received: 65_530,
+        queued: 5,
+        acknowledged: 5,
+    };
+
+    const fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    fn restored() -> GapDetector {
+        let mut detector = GapDetector::new(at(0));
+        detector.set_doubt(Some(at(0)..at(0)));
+        detector
+    }
+
+    /// The first of these arrivals, as second and Ns, that causes a skip.
+    fn skip(detector: &mut GapDetector, arrivals: &[(u64, u16)]) -> Option<(u64, u16)> {
+        let mut arrivals = arrivals.iter().copied();
+        arrivals.find(|(second, ns)| detector.handle_input(at(*second), OWN, *ns, 5))
+    }
+
+    #[test]
+    fn the_third_copy_of_the_oldest_message_causes_a_skip() {
+        let arrivals = [(0, 21), (0, 20), (1, 21), (1, 20), (3, 21), (3, 20)];
+        assert_eq!(skip(&mut restored(), &arrivals), Some((3, 20)));
+    }
+
+    #[test]
+    fn a_peer_that_ignores_the_window_is_resynchronized_too() {
+        let arrivals: Vec<_> = [0, 1, 3]
+            .into_iter()
+            .flat_map(|second| (20..400).map(move |ns| (second, ns)))
+            .collect();
+        assert_eq!(skip(&mut restored(), &arrivals), Some((3, 20)));
+    }
+
+    #[test]
+    fn duplicates_of_the_network_and_retransmissions_of_older_messages_do_not() {
+        assert_eq!(skip(&mut restored(), &[(0, 20), (0, 20), (1, 20), (1, 20)]), None);
+        assert_eq!(
+            skip(&mut restored(), &[(0, 20), (1, 20), (2, 65_529), (3, 20)]),
+            None
+        );
+    }
+
+    #[test]
+    fn a_message_that_another_node_has_acknowledged_since_does_not_block_the_skip() {
+        let arrivals = [(0, 20), (1, 20), (5, 21), (9, 22), (10, 22), (12, 22)];
+        assert_eq!(skip(&mut restored(), &arrivals), Some((12, 22)));
+    }
+
+    #[test]
+    fn a_skip_needs_doubt_and_plausible_numbers() {
+        let copies = [(100, 20), (101, 20), (103, 20)];
+        assert_eq!(skip(&mut GapDetector::new(at(0)), &copies), None);
+        let mut detector = restored();
+        assert!((0..9).all(|second| !detector.handle_input(at(second), OWN, 20, 500)));
+        detector.note_in_order(at(60));
+        assert_eq!(skip(&mut detector, &copies), None);
+        detector.set_doubt(Some(at(70)..at(80)));
+        assert_eq!(skip(&mut detector, &copies), Some((103, 20)));
+        assert_eq!(detector.in_doubt_since(), Some(at(70)));
+    }
+}

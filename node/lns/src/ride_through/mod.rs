@@ -1,0 +1,12 @@
+//! Ride-through: a node without a quorum keeps established tunnels alive by acknowledging their control messages and
+//! discarding them. `docs/design/ride-through.md` has the reasons for the design.
+//!
+//! 1. [`decision`] decides whether this node rides through, and whether any member may be doing so.
+//! 2. [`responder`] makes the acknowledgements.
+//! 3. [`gap`] lets the tunnel's owner skip the discarded messages afterwards.
+//! 4. [`audit`] finds the sessions whose CDN was among them.
+
+pub mod audit;
+pub mod decision;
+pub mod gap;
+pub mod responder;
