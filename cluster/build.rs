@@ -9,13 +9,17 @@ const NEXT_FIELD: &str =
 
 /// Public messages and `oneof`s that may gain fields or variants. The names have no leading dot, because a fully
 /// qualified name would also match the types nested in it.
-const EXTENSIBLE: [&str; 11] = [
+const EXTENSIBLE: &[&str] = &[
     "commands.ExtendedBatch",
     "commands.ExtendedCommand",
     "commands.ExtendedCommand.kind",
+    "commands.ExtensionChange",
+    "commands.ExtensionChange.action",
     "commands.TunnelAnswer",
+    "records.AuditDue",
     "records.ControlRow",
     "records.EthernetRow",
+    "records.ExtensionEntry",
     "records.FormatRow",
     "records.LineRateRow",
     "records.LineRatesRow",
@@ -46,8 +50,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config
         // Few rows have one, and a table has many rows.
         .boxed(".holdfast.records.SessionRow.site")
-        // It can hold keys; see `src/ids.rs`.
-        .skip_debug([".holdfast.records.NcpRow"])
+        // They can hold keys.
+        .skip_debug([".holdfast.records.NcpRow", ".holdfast.records.ExtensionEntry"])
         .compile_fds(files)?;
     Ok(())
 }

@@ -4,7 +4,7 @@
 //! commands go into [`ExtendedCommand`] only. Both have the same encoding for the commands that they share.
 
 use crate::commands::{
-    self, Command, CommandBatch, ExtendedBatch, ExtendedCommand, command, extended_command,
+    self, Command, CommandBatch, ExtendedBatch, ExtendedCommand, ExtensionChange, command, extended_command,
 };
 
 macro_rules! shared_commands {
@@ -14,7 +14,7 @@ macro_rules! shared_commands {
                 let kind = command.kind.map(|kind| match kind {
                     $(command::Kind::$name(inner) => extended_command::Kind::$name(inner),)*
                 });
-                Self { kind }
+                Self { kind, extensions: Vec::new() }
             }
         }
 
@@ -31,7 +31,7 @@ macro_rules! shared_commands {
 
         $(impl From<commands::$name> for ExtendedCommand {
             fn from(command: commands::$name) -> Self {
-                Self { kind: Some(extended_command::Kind::$name(command)) }
+                Self { kind: Some(extended_command::Kind::$name(command)), extensions: Vec::new() }
             }
         })*
 
@@ -55,6 +55,13 @@ shared_commands!(
     Raise,
     Finalize
 );
+
+impl ExtendedCommand {
+    /// The same `CreateTunnel` or `ChangeTunnel`, with these changes of extension lists.
+    pub fn with_extensions(self, extensions: Vec<ExtensionChange>) -> Self {
+        Self { extensions, ..self }
+    }
+}
 
 impl From<CommandBatch> for ExtendedBatch {
     fn from(batch: CommandBatch) -> Self {

@@ -4,7 +4,6 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::num::ParseIntError;
 use std::str::FromStr;
-use std::time::Duration;
 
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use serde::{Deserialize, Serialize};
@@ -201,8 +200,7 @@ impl SessionRow {
         fit(&mut ppp.addresses);
         fit(&mut ppp.routes);
         fit(&mut ppp.classes);
-        ppp.ncps.iter_mut().for_each(|ncp| fit(&mut ncp.dns));
-        fit(&mut ppp.ncps);
+        ppp.shrink_protocols();
     }
 
     /// The authenticated user; `None` where nobody authenticated.
@@ -215,48 +213,11 @@ impl SessionRow {
 }
 
 /// Unlike `shrink_to_fit`, this also helps with an allocator that keeps a block unless it shrinks by more than half.
-fn fit<T>(items: &mut Vec<T>) {
+pub(crate) fn fit<T>(items: &mut Vec<T>) {
     if items.capacity() > items.len() {
         let mut exact = Vec::with_capacity(items.len());
         exact.append(items);
         *items = exact;
-    }
-}
-
-/// Leaves out the MPPE keys, so that no log line or panic message with a row shows them.
-impl std::fmt::Debug for crate::records::NcpRow {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        const CCP: u32 = 0x80fd;
-        let mut row = f.debug_struct("NcpRow");
-        row.field("protocol", &self.protocol).field("open", &self.open);
-        if self.protocol == CCP {
-            return row.finish_non_exhaustive();
-        }
-        row.field("request_id", &self.request_id)
-            .field("request_hash", &self.request_hash)
-            .field("local", &self.local)
-            .field("peer", &self.peer)
-            .field("dns", &self.dns)
-            .field("fixed", &self.fixed)
-            .finish()
-    }
-}
-
-impl PppRow {
-    /// Whether any network protocol is open.
-    pub fn is_open(&self) -> bool {
-        self.ncps.iter().any(|ncp| ncp.open)
-    }
-
-    /// How long it has been open, at this elapsed time of the table.
-    pub fn lasted(&self, elapsed_ms: u64) -> Duration {
-        let opened_ms = match self.opened_elapsed_ms {
-            // A session that opened at table time 0 has 1 there, since 0 means "never".
-            0 if self.opened_ms == 1 => 0,
-            0 => self.opened_ms,
-            opened_ms => opened_ms,
-        };
-        Duration::from_millis(elapsed_ms.saturating_sub(opened_ms))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The replicated session table.
 //!
 //! * [`records`] and [`commands`]: what the table holds and what may be proposed to it.
+//! * [`extensions`] and [`overloaded`]: the state of a row for which its generated type has no field.
 //! * [`table`]: the deterministic state machine. `apply` judges, rows and effects come out.
 //! * [`replica`]: the driver of consensus: proposals in, verdicts and effects out, in order.
 //! * [`log`]: the durable log and snapshots beneath it.
@@ -22,18 +23,19 @@
 //! new probe fields into the private `proto/datagrams.proto`. `build.rs` lists the messages that are `non_exhaustive`.
 //! [`legacy`] keeps items of earlier versions.
 
+pub mod extensions;
 pub mod hold;
 pub mod legacy;
 pub mod limits;
 pub mod liveness;
 pub mod log;
+pub mod overloaded;
 pub mod replica;
 pub mod table;
 pub mod ways;
 
 mod extended;
 mod ids;
-mod row_extensions;
 #[cfg(test)]
 mod testing;
 mod timers;

@@ -68,6 +68,9 @@ pub const MASS_REDIAL_FROM: u32 = 11;
 /// owner of a tunnel can skip the resulting gap in the sequence numbers.
 pub const RIDE_THROUGH_FROM: u32 = 12;
 
+/// From this version on rows have [extension lists](crate::extensions).
+pub const EXTENSIONS_FROM: u32 = 12;
+
 /// What seems to have passed between the last tick of one leader and the first one of the next, in seconds, where it may as well be the
 /// difference of two clocks. Elections take less.
 pub const CLOCKS_DIFFER_S: u64 = 10;
@@ -104,6 +107,12 @@ pub const SESSIONS_MAX: usize = 1_000_000;
 
 /// Octets of an encoded tunnel row without its queued messages. A larger one is refused.
 pub const TUNNEL_ROW_OCTETS_MAX: usize = 16 * 1024;
+
+/// Entries in the extension list of one row. A change that would exceed it is refused.
+pub const EXTENSIONS_PER_ROW_MAX: usize = 32;
+
+/// Bytes of all values in the extension list of one row. A change that would exceed it is refused.
+pub const EXTENSION_OCTETS_MAX: usize = 16 * 1024;
 
 /// Octets of an encoded session row. A larger one is refused.
 pub const SESSION_ROW_OCTETS_MAX: usize = 16 * 1024;

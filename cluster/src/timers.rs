@@ -159,6 +159,7 @@ impl From<Timers> for ExtendedCommand {
     fn from(timers: Timers) -> Self {
         Self {
             kind: Some(Kind::SetTimers(timers.to_row())),
+            extensions: Vec::new(),
         }
     }
 }

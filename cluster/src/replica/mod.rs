@@ -284,6 +284,12 @@ impl Replica {
 
     /// Like [`Self::propose`], for a command of any table version.
     pub fn propose_extended(&mut self, token: u64, command: ExtendedCommand) -> Result<(), ProposeError> {
+        // A member of an earlier release would skip the extensions and accept the rest, so they must not enter the log.
+        if let Err(refusal) = self.table.check_extensions(&command) {
+            let verdict = Verdict::Refused(refusal);
+            self.outputs.push_back(Output::Verdict { token, verdict });
+            return Ok(());
+        }
         // A new cluster gets even shares only if its table has left version 1 by then.
         if matches!(&command.kind, Some(Kind::Assign(assign)) if assign.from == NodeId::NONE.get()) {
             self.raise_version();

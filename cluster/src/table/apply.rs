@@ -10,13 +10,15 @@ use super::verdict::{Effect, Refusal, Verdict};
 use super::{PeerKey, Table, Tunnel};
 use crate::commands::extended_command::Kind;
 use crate::commands::{
-    Acknowledge, CommandBatch, CreateTunnel, ExtendedBatch, ExtendedCommand, Finalize, Raise, Reclaim,
-    RemoveTunnel, Tick,
+    Acknowledge, CommandBatch, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange, Finalize,
+    Raise, Reclaim, RemoveTunnel, Tick,
 };
+use crate::extensions::Extensions;
 use crate::ids::{Initiator, Life, NodeId, tunnel_id};
 use crate::limits::{
-    COMMAND_VERSION, ELAPSED_FROM, ID_REST_MS, L2TPV3_FROM, ONWARD_FROM, PROPOSER_CHECKED_FROM,
-    TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM, TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
+    COMMAND_VERSION, ELAPSED_FROM, EXTENSIONS_FROM, ID_REST_MS, L2TPV3_FROM, ONWARD_FROM,
+    PROPOSER_CHECKED_FROM, TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM, TRAFFIC_FINAL_FROM,
+    TUNNEL_ROW_OCTETS_MAX,
 };
 use crate::records::{TimersRow, TunnelRow, TunnelState};
 
@@ -58,12 +60,13 @@ impl Table {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         self.check_proposer(origin, &command)?;
+        self.check_extensions(&command)?;
         match command.kind {
             Some(Kind::Take(take)) => self.take(&take, effects),
             Some(Kind::Assign(assign)) => self.assign(&assign, effects),
             Some(Kind::Move(groups)) => self.move_groups(&groups, effects),
-            Some(Kind::CreateTunnel(create)) => self.create_tunnel(create, effects),
-            Some(Kind::ChangeTunnel(change)) => self.change_tunnel(change, effects),
+            Some(Kind::CreateTunnel(create)) => self.create_tunnel(create, &command.extensions, effects),
+            Some(Kind::ChangeTunnel(change)) => self.change_tunnel(change, &command.extensions, effects),
             Some(Kind::Reclaim(reclaim)) => self.reclaim(&reclaim, effects),
             Some(Kind::RemoveTunnel(remove)) => self.remove_tunnel(&remove, effects),
             Some(Kind::Tick(tick)) => {
@@ -81,7 +84,24 @@ impl Table {
         }
     }
 
-    fn create_tunnel(&mut self, create: CreateTunnel, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
+    /// Whether the command may carry the extension changes that it has.
+    pub(crate) fn check_extensions(&self, command: &ExtendedCommand) -> Result<(), Refusal> {
+        match command.kind {
+            _ if command.extensions.is_empty() => Ok(()),
+            _ if self.version < EXTENSIONS_FROM => Err(Refusal::Malformed(
+                "extensions need a newer session table version",
+            )),
+            Some(Kind::CreateTunnel(_) | Kind::ChangeTunnel(_)) => Ok(()),
+            _ => Err(Refusal::Malformed("this command takes no extensions")),
+        }
+    }
+
+    fn create_tunnel(
+        &mut self,
+        create: CreateTunnel,
+        extensions: &[ExtensionChange],
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Refusal> {
         let Some(mut row) = create.row else {
             return Err(Refusal::Malformed("no row"));
         };
@@ -111,6 +131,7 @@ impl Table {
         let row = Arc::new(row);
         let tunnel = Tunnel {
             row: Arc::clone(&row),
+            extensions: tunnel_extensions(&Extensions::default(), extensions)?,
             sessions: Default::default(),
             resting: Default::default(),
         };
@@ -291,13 +312,22 @@ fn already_created(row: &TunnelRow, asked: &TunnelRow, life: u64) -> Result<(), 
     let same = row.life == life
         && row.created_ms == asked.created_ms
         && row.peer_tunnel_id == asked.peer_tunnel_id
-        && row.sccrq_hash == asked.sccrq_hash
+        && row.has_same_origin(asked)
         && row.challenge == asked.challenge;
     match (same, row.id()) {
         (true, _) => Ok(()),
         (false, Some(id)) => Err(Refusal::TunnelIdTaken(id)),
         (false, None) => Err(Refusal::Malformed("no tunnel ID")),
     }
+}
+
+/// The tunnel's own list after a command's extension changes.
+pub(super) fn tunnel_extensions(
+    before: &Extensions,
+    changes: &[ExtensionChange],
+) -> Result<Extensions, Refusal> {
+    let mut own = changes.iter().filter(|change| change.session_id == 0);
+    own.try_fold(before.clone(), |list, change| list.after(change))
 }
 
 fn check_new_row(row: &TunnelRow) -> Result<(), Refusal> {

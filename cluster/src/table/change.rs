@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::Table;
-use super::apply::{check_row_size, peer_key};
+use super::apply::{check_row_size, peer_key, tunnel_extensions};
 use super::stage::Stage;
 use super::verdict::{Effect, Refusal};
-use crate::commands::{ChangeTunnel, TunnelUpdate};
-use crate::ids::{Initiator, Life};
+use crate::commands::{ChangeTunnel, ExtensionChange, TunnelUpdate};
+use crate::ids::Life;
 use crate::limits::SESSION_CHANGES_MAX;
 use crate::records::{TunnelRow, TunnelState};
 
@@ -19,6 +19,7 @@ impl Table {
     pub(super) fn change_tunnel(
         &mut self,
         mut change: ChangeTunnel,
+        extensions: &[ExtensionChange],
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         let (id, tunnel) = self.find(change.tunnel_id)?;
@@ -28,8 +29,9 @@ impl Table {
         }
         let before = Arc::clone(&tunnel.row);
         let row = Arc::new(self.successor(&before, &mut change)?);
+        let list = tunnel_extensions(&tunnel.extensions, extensions)?;
         let mut stage = Stage::new(self, id, Arc::clone(&row));
-        if let Err(refusal) = stage.run(change) {
+        if let Err(refusal) = stage.run(change, extensions) {
             self.spans.rollback();
             return Err(refusal);
         }
@@ -39,7 +41,7 @@ impl Table {
             tunnel: id,
             row: Arc::clone(&row),
         });
-        self.commit(id, row, staged, effects);
+        self.commit(id, row, list, staged, effects);
         Ok(())
     }
 
@@ -72,19 +74,10 @@ impl Table {
         if let Some(deadline_ms) = update.deadline_ms {
             row.deadline_ms = deadline_ms;
         }
+        row.take_answer(&update)
+            .map_err(|_| Refusal::Malformed("unreadable answer of the peer"))?;
         if let Some(reason) = update.close_reason {
             row.close_reason = Some(reason);
-        }
-        if let Some(window) = update.peer_window {
-            row.peer_window = window;
-        }
-        let is_outbound = row.initiator() == Initiator::Local;
-        if let Some(peer_tunnel) = update.peer_tunnel_id.filter(|_| is_outbound) {
-            row.peer_tunnel_id = peer_tunnel;
-        }
-        if let Some(host_name) = update.host_name.filter(|_| is_outbound) {
-            row.take_answer(host_name)
-                .map_err(|_| Refusal::Malformed("unreadable answer of the peer"))?;
         }
         if let Some(peer) = update.peer {
             let moved = row.peer.as_ref() != Some(&peer);

@@ -206,7 +206,8 @@ impl<'a> Part<'a> {
     /// The row goes first; sessions that no longer fit in the part go on in the next one, without the row.
     fn tunnel(&mut self, tunnel: &Tunnel) {
         let row = TunnelRow::clone(&tunnel.row);
-        let octets = row.encoded_len();
+        let extensions = tunnel.extensions.entries().to_vec();
+        let octets = row.encoded_len() + extensions.iter().map(Message::encoded_len).sum::<usize>();
         let resting = tunnel
             .resting
             .iter()
@@ -216,6 +217,7 @@ impl<'a> Part<'a> {
             row: Some(row),
             sessions: Vec::new(),
             resting,
+            extensions,
         };
         self.add(octets, |snapshot| snapshot.tunnels.push(record));
         for (id, session) in &tunnel.sessions {
@@ -275,6 +277,7 @@ fn session_record(id: SessionId, session: &Session) -> snapshot::Session {
             .filter(|row| **row != session.row)
             .map(|row| SessionRow::clone(row)),
         replaced: session.replaced,
+        extensions: session.extensions.entries().to_vec(),
     }
 }
 

@@ -40,6 +40,7 @@ pub use restore::{Restore, RestoreError};
 pub use shares::Shares;
 pub use verdict::{AddressRefusal, Effect, Refusal, Verdict};
 
+use crate::extensions::Extensions;
 use crate::ids::{Epoch, Life, NodeId};
 use crate::records::{Prefix, SessionRow, TunnelRow};
 use crate::timers::Timers;
@@ -59,6 +60,7 @@ pub struct Ownership {
 #[derive(Clone, Debug)]
 pub struct Tunnel {
     pub(crate) row: Arc<TunnelRow>,
+    pub(crate) extensions: Extensions,
     pub(crate) sessions: BTreeMap<SessionId, Session>,
     /// Session ids given back, with the table time of that.
     pub(crate) resting: BTreeMap<SessionId, u64>,
@@ -68,6 +70,7 @@ pub struct Tunnel {
 #[derive(Clone, Debug)]
 pub struct Session {
     pub(crate) row: Arc<SessionRow>,
+    pub(crate) extensions: Extensions,
     /// The row as it was when last open, while a Start is not yet followed by its Stop.
     pub(crate) accounted: Option<Arc<SessionRow>>,
     pub(crate) replaced: bool,
@@ -345,6 +348,23 @@ impl Tunnel {
     /// A session row.
     pub fn session(&self, session: SessionId) -> Option<&Arc<SessionRow>> {
         self.sessions.get(&session).map(|session| &session.row)
+    }
+
+    /// The extension list of the tunnel's row. [`Effect::TunnelChanged`] announces its changes.
+    pub fn extensions(&self) -> &Extensions {
+        &self.extensions
+    }
+
+    /// The extension list of a session's row. [`Effect::SessionChanged`] announces its changes.
+    pub fn session_extensions(&self, session: SessionId) -> Option<&Extensions> {
+        self.sessions.get(&session).map(|session| &session.extensions)
+    }
+
+    /// All session rows with their extension lists, by ID.
+    pub fn extended_sessions(&self) -> impl Iterator<Item = (SessionId, &Arc<SessionRow>, &Extensions)> {
+        self.sessions
+            .iter()
+            .map(|(id, session)| (*id, &session.row, &session.extensions))
     }
 
     /// All session rows, by id.

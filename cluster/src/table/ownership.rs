@@ -16,7 +16,7 @@ use super::{Ownership, Shares, Table, rendezvous};
 use crate::commands::{Assign, Move, Take};
 use crate::ids::NodeId;
 use crate::limits::EVEN_SHARES_FROM;
-use crate::records::TunnelRow;
+use crate::overloaded::IpsecMode;
 
 /// A node and the process that acts for it.
 type Owner = (NodeId, u64);
@@ -26,7 +26,7 @@ impl Table {
     pub fn shares(&self) -> Shares {
         let tied = self
             .tunnels()
-            .filter(|(_, tunnel)| tunnel.row.protocol_version & TunnelRow::IPSEC_TRANSPORT != 0);
+            .filter(|(_, tunnel)| tunnel.row.ipsec_mode() == Some(IpsecMode::Transport));
         Shares::new(
             |group| self.ownership(group).owner,
             tied.map(|(id, _)| id.group()),

@@ -9,9 +9,10 @@ use super::apply::peer_key;
 use super::outbox::Owed;
 use super::spans::{Holder, Release, Span, Unsorted};
 use super::{Ownership, Session, Table, Tunnel};
+use crate::extensions::Extensions;
 use crate::ids::{Epoch, Initiator, NodeId, session_id, tunnel_id};
 use crate::limits::{COMMAND_VERSION, SNAPSHOT_VERSION};
-use crate::records::TunnelState;
+use crate::records::{ExtensionEntry, TunnelState};
 use crate::snapshot;
 use crate::timers::Timers;
 
@@ -145,6 +146,7 @@ impl Restore {
             }
             let tunnel = Tunnel {
                 row: Arc::new(row),
+                extensions: extensions(record.extensions)?,
                 sessions: Default::default(),
                 resting: Default::default(),
             };
@@ -182,6 +184,7 @@ impl Restore {
         };
         let value = Session {
             row,
+            extensions: extensions(record.extensions)?,
             accounted,
             replaced: record.replaced,
         };
@@ -209,4 +212,8 @@ impl Restore {
         self.spans.release(release);
         Ok(())
     }
+}
+
+fn extensions(entries: Vec<ExtensionEntry>) -> Result<Extensions, RestoreError> {
+    Extensions::from_entries(entries).map_err(|_| RestoreError::Inconsistent("invalid extension list"))
 }

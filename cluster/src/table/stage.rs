@@ -14,7 +14,8 @@ use super::spans::{Holder, Span};
 use super::verdict::{AddressRefusal, Effect, Refusal};
 use super::{Session, Table};
 use crate::commands::session_change::Change;
-use crate::commands::{ChangeTunnel, PutSession, RemoveSession, SessionKey};
+use crate::commands::{ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionKey};
+use crate::extensions::Extensions;
 use crate::ids::{session_id, tunnel_id};
 use crate::limits::{
     ADDRESSES_PER_SESSION_MAX, ELAPSED_FROM, REPLACE_ANY_FROM, SESSION_ROW_OCTETS_MAX, SESSIONS_MAX,
@@ -62,7 +63,11 @@ impl<'a> Stage<'a> {
     }
 
     /// Works out all session changes in order. After an error the caller rolls the addresses back.
-    pub(super) fn run(&mut self, change: ChangeTunnel) -> Result<(), Refusal> {
+    pub(super) fn run(
+        &mut self,
+        change: ChangeTunnel,
+        extensions: &[ExtensionChange],
+    ) -> Result<(), Refusal> {
         for session in change.sessions {
             let id = session.id();
             let judged = match session.change {
@@ -75,7 +80,8 @@ impl<'a> Stage<'a> {
         if matches!(self.row.state(), TunnelState::Closing | TunnelState::Closed) {
             self.remove_all(change.terminate_cause, change.reason.map(Arc::new));
         }
-        Ok(())
+        let mut of_sessions = extensions.iter().filter(|change| change.session_id != 0);
+        of_sessions.try_for_each(|change| self.extend(change))
     }
 
     pub(super) fn finish(self) -> Staged {
@@ -103,7 +109,10 @@ impl<'a> Stage<'a> {
         let row = Arc::new(row);
         let before_open = before.as_ref().is_some_and(|session| session.row.is_open());
         let replaced = before.as_ref().is_some_and(|session| session.replaced);
-        let accounted = self.account(before.and_then(|session| session.accounted), &row);
+        let (accounted, extensions) = before
+            .map(|session| (session.accounted, session.extensions))
+            .unwrap_or_default();
+        let accounted = self.account(accounted, &row);
         self.staged.effects.push(Effect::SessionChanged {
             tunnel: self.tunnel,
             session: id,
@@ -113,10 +122,40 @@ impl<'a> Stage<'a> {
         });
         let after = Session {
             row,
+            extensions,
             accounted,
             replaced,
         };
         self.staged.overlay.insert((self.tunnel, id), Some(after));
+        Ok(())
+    }
+
+    /// Changes a session's extension list. The session may have ended in this very change.
+    fn extend(&mut self, change: &ExtensionChange) -> Result<(), Refusal> {
+        let id = change.session().ok_or(Refusal::Malformed("no session ID"))?;
+        let Some(mut session) = self.get(self.tunnel, id).cloned() else {
+            return Ok(());
+        };
+        session.extensions = session
+            .extensions
+            .after(change)
+            .map_err(|refusal| refusal.of_session(Some(id)))?;
+        let row = Arc::clone(&session.row);
+        // A session that is already staged has its effect.
+        if self
+            .staged
+            .overlay
+            .insert((self.tunnel, id), Some(session))
+            .is_none()
+        {
+            self.staged.effects.push(Effect::SessionChanged {
+                tunnel: self.tunnel,
+                session: id,
+                before_open: row.is_open(),
+                after_open: row.is_open(),
+                row,
+            });
+        }
         Ok(())
     }
 
@@ -220,6 +259,7 @@ impl<'a> Stage<'a> {
         });
         let after = Session {
             row: after,
+            extensions: stale.extensions,
             accounted: None,
             replaced: true,
         };
@@ -355,12 +395,14 @@ impl Table {
         &mut self,
         id: TunnelId,
         row: Arc<TunnelRow>,
+        extensions: Extensions,
         staged: Staged,
         effects: &mut Vec<Effect>,
     ) {
         let now_ms = self.now_ms;
         self.spans.commit();
-        self.tunnel_mut(id).row = row;
+        let changed = self.tunnel_mut(id);
+        (changed.row, changed.extensions) = (row, extensions);
         for ((tunnel, session), after) in staged.overlay {
             let entry = self.tunnel_mut(tunnel);
             let count_before = entry.sessions.len();

@@ -256,6 +256,9 @@ counters! {
     ReportsUnknown => "reports_unknown_total",
         "Entries in other nodes' traffic reports that were discarded because this node's session table never \
          had the session.";
+    RowsUndecodable => "rows_undecodable_total",
+        "Tunnels and sessions with stored state that this node cannot decode; it does not serve them unless that \
+         state is optional.";
     LedgerFull => "ledger_full_total",
         "Sessions whose traffic counters did not fit in the keeper's shared memory; if the daemon is killed, \
          their counts since the last checkpoint are lost.";

@@ -265,13 +265,14 @@ pub fn first_row(
     if candidate.offers_ecn {
         connection.offer_ecn();
     }
-    Ok(TunnelRow {
+    let mut row = TunnelRow {
         local: Some(to.into()),
         peer: Some(from.into()),
         profile: candidate.profile.name.clone(),
-        sccrq_hash: candidate.hash.to_be_bytes().to_vec(),
         ..rows::first_tunnel_row(&connection, now)
-    })
+    };
+    row.set_request_hash(candidate.hash);
+    Ok(row)
 }
 
 /// Why a tunnel is refused although nothing is wrong with it (S-83).

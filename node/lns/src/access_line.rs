@@ -44,15 +44,14 @@ pub fn speeds(row: &SessionRow) -> Speeds {
 
 /// Writes the known speeds of a CSUN into the row. They also replace the actual data rates, which a LAC cannot update.
 pub(crate) fn update(row: &mut SessionRow, speeds: Speeds) {
-    let directions = [
-        (&mut row.tx_speed, ACTUAL_RATE_DOWN, speeds.tx),
-        (&mut row.rx_speed, ACTUAL_RATE_UP, speeds.rx),
-    ];
-    for (connect, number, speed) in directions.into_iter().filter(|(_, _, speed)| *speed > 0) {
-        *connect = speed;
-        let actual = row.line.iter_mut().find(|attribute| attribute.number == number);
-        if let Some(actual) = actual.filter(|_| speed != u64::from(u32::MAX)) {
-            actual.value = speed.to_be_bytes().to_vec();
+    for (connect, speed) in [(&mut row.tx_speed, speeds.tx), (&mut row.rx_speed, speeds.rx)] {
+        if speed > 0 {
+            *connect = speed;
+        }
+    }
+    for (number, speed) in [(ACTUAL_RATE_DOWN, speeds.tx), (ACTUAL_RATE_UP, speeds.rx)] {
+        if speed > 0 && speed != u64::from(u32::MAX) && row.line_attribute(number).is_some() {
+            row.set_line_attribute(number as u16, speed.to_be_bytes().to_vec());
         }
     }
 }
@@ -63,8 +62,7 @@ pub(crate) fn encapsulation(row: &SessionRow) -> Option<[u8; 3]> {
 }
 
 fn value<const BYTES: usize>(row: &SessionRow, number: u32) -> Option<[u8; BYTES]> {
-    let attribute = row.line.iter().find(|attribute| attribute.number == number)?;
-    attribute.value.first_chunk().copied()
+    row.line_attribute(number)?.first_chunk().copied()
 }
 
 /// Octets of the value of each attribute that is kept (RFC 5515 §5).

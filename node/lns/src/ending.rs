@@ -1,11 +1,7 @@
 //! A session whose end is decided says so in its row, from when it leaves open until it is removed. Whoever owns it next ends it for the
 //! same reason instead of negotiating anew: who ordered the end may have been told that it is done.
-//!
-//! It stands there as an entry of LCP among the network protocols, with the Acct-Terminate-Cause as its identifier. Such an entry is never
-//! open, and a program that does not know it takes the link for one that has left open.
 
-use holdfast_cluster::records::{NcpRow, PppRow, SessionRow};
-use holdfast_ppp::iana::protocol;
+use holdfast_cluster::records::SessionRow;
 use holdfast_ppp::{Cause, Direction};
 
 use super::{rows, terminate_cause};
@@ -14,24 +10,16 @@ use super::{rows, terminate_cause};
 /// second, where nothing ends it.
 pub fn leave_open(row: &mut SessionRow, ending: Option<Cause>) {
     let Some(ppp) = &mut row.ppp else { return };
-    for ncp in &mut ppp.ncps {
-        ncp.open = false;
-    }
+    ppp.close_protocols();
     if let Some(cause) = ending {
         let (_, terminate_cause) = rows::cdn(cause);
-        ppp.ncps.retain(|ncp| !is_mark(ncp));
-        ppp.ncps.push(NcpRow {
-            protocol: protocol::LCP.into(),
-            request_id: terminate_cause,
-            ..NcpRow::default()
-        });
+        ppp.set_terminate_cause(terminate_cause);
     }
 }
 
 /// The Acct-Terminate-Cause of a session that is being ended.
 pub fn terminate_cause(row: &SessionRow) -> Option<u32> {
-    let PppRow { ncps, .. } = row.ppp.as_ref()?;
-    ncps.iter().find(|ncp| is_mark(ncp)).map(|mark| mark.request_id)
+    row.ppp.as_ref()?.terminate_cause()
 }
 
 /// Why the session is being ended, as far as accounting tells causes apart.
@@ -48,12 +36,9 @@ pub fn cause(row: &SessionRow) -> Option<Cause> {
     })
 }
 
-fn is_mark(ncp: &NcpRow) -> bool {
-    ncp.protocol == u32::from(protocol::LCP)
-}
-
 #[cfg(test)]
 mod tests {
+    use holdfast_cluster::records::{NcpRow, PppRow};
     use holdfast_ppp::Ncp;
 
     use super::*;

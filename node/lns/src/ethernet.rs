@@ -5,8 +5,9 @@
 
 use std::net::SocketAddr;
 
+use holdfast_cluster::overloaded::Opened;
 use holdfast_cluster::records::{
-    ControlRow, EthernetRow, Identity, NcpRow, PppRow, Service, SessionRow, TunnelRow, TunnelState,
+    ControlRow, EthernetRow, Identity, PppRow, Service, SessionRow, TunnelRow, TunnelState,
 };
 use holdfast_dataplane::ethernet::{Attachment, Vlan};
 use holdfast_protocol::TunnelId;
@@ -20,9 +21,6 @@ pub const PREFIX: &str = "pseudowire:";
 
 /// The profile of a static pseudowire's tunnel is its name with this prefix.
 pub const STATIC_PREFIX: &str = "static:";
-
-/// The protocol of the row's only NCP: that of PPP's bridging.
-const BRIDGING: u32 = 0x8031;
 
 /// What the configuration says about a pseudowire.
 #[derive(Clone, Debug, PartialEq)]
@@ -94,11 +92,11 @@ pub fn static_tunnel(
         peer: Some(peer.into()),
         // The connection needs a peer's ID and a window, although it uses neither.
         peer_tunnel_id: 1,
-        peer_window: 1,
         profile: format!("{STATIC_PREFIX}{name}"),
         dialled: true,
         ..TunnelRow::default()
     };
+    row.set_receive_window(1);
     let mut control = ControlRow::default();
     control.is_static = true;
     row.set_control(Some(control));
@@ -113,10 +111,8 @@ pub fn is_static(row: &TunnelRow) -> bool {
 /// Marks the row of a connected pseudowire as open.
 pub(crate) fn open(now: Now, row: &mut SessionRow) {
     let ppp = row.ppp.get_or_insert_default();
-    (ppp.opened_ms, ppp.opened_elapsed_ms) = (now.table_ms, now.elapsed_ms);
-    ppp.ncps = vec![NcpRow {
-        protocol: BRIDGING,
-        open: true,
-        ..NcpRow::default()
-    }];
+    ppp.open_as_ethernet(Opened {
+        table_ms: now.table_ms,
+        elapsed_ms: now.elapsed_ms,
+    });
 }

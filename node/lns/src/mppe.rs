@@ -1,11 +1,9 @@
 //! The MPPE state in a session's row, and the detection of a peer that can no longer decrypt.
-//!
-//! The state is an entry of CCP among the network protocols, because the row cannot gain a field. The entry is never
-//! marked as open, so it does not open the session. `local` and `peer` are the positions in the keys of both directions.
 
 use std::time::Duration;
 
-use holdfast_cluster::records::{NcpRow, PppRow};
+use holdfast_cluster::overloaded::MppeKeys;
+use holdfast_cluster::records::PppRow;
 use holdfast_dataplane::mppe::{Chain, Checkpoint, OVERHEAD};
 use holdfast_ppp::Direction;
 use holdfast_ppp::frame::Frame;
@@ -34,7 +32,7 @@ pub fn lacks_keys(profile: &Profile) -> bool {
 
 /// Whether the session has negotiated MPPE.
 pub fn is_on(ppp: &PppRow) -> bool {
-    ppp.ncps.iter().any(is_entry)
+    ppp.has_mppe()
 }
 
 /// The bytes that MPPE adds to each packet of this session.
@@ -45,24 +43,24 @@ pub fn overhead(ppp: &PppRow) -> u16 {
 /// The stored state, if the session has negotiated MPPE.
 ///
 /// # Panics
-/// If the entry was not written by [`store`]. Going on without it would send clear text.
+/// If the keys are undecodable. Continuing without them would send clear text.
 pub fn checkpoint(ppp: &PppRow) -> Option<Checkpoint> {
-    let entry = ppp.ncps.iter().find(|ncp| is_entry(ncp))?;
-    let chain = |bytes| Chain::from_bytes(bytes).expect("only this module writes a row's CCP entry");
+    let keys = ppp
+        .mppe_keys()
+        .expect("a session with undecodable keys is not served")?;
+    let chain = |bytes| Chain::from_bytes(bytes).expect("a chain has 40 bytes");
     Some(Checkpoint {
-        send: chain(&entry.local),
-        receive: chain(&entry.peer),
+        send: chain(&keys.send),
+        receive: chain(&keys.receive),
     })
 }
 
 /// Replaces the stored state.
 pub fn store(ppp: &mut PppRow, checkpoint: &Checkpoint) {
-    ppp.ncps.retain(|ncp| !is_entry(ncp));
-    ppp.ncps.push(NcpRow {
-        protocol: protocol::CCP.into(),
-        local: checkpoint.send.to_bytes(),
-        peer: checkpoint.receive.to_bytes(),
-        ..NcpRow::default()
+    let bytes = |chain: &Chain| chain.to_bytes().try_into().expect("a chain has 40 bytes");
+    ppp.set_mppe_keys(&MppeKeys {
+        send: bytes(&checkpoint.send),
+        receive: bytes(&checkpoint.receive),
     });
 }
 
@@ -75,10 +73,6 @@ pub fn refused() -> DisconnectCause {
         direction: Direction::Peer as u8,
         text: Vec::new(),
     }
-}
-
-fn is_entry(ncp: &NcpRow) -> bool {
-    ncp.protocol == u32::from(protocol::CCP)
 }
 
 /// Whether the peer says that it could not use a packet. Linux answers a count that seems late with a Reset-Request, and

@@ -8,7 +8,8 @@
 //! | proxy LCP and authentication | unless switched off, and only to who shares a secret with us: the password is hidden by it |
 //! | sequencing required | never: it is about the data between the LAC and us |
 
-use holdfast_cluster::records::{NcpRow, Onward, PppRow, Reason, SessionRow, Why};
+use holdfast_cluster::overloaded::Opened;
+use holdfast_cluster::records::{Onward, PppRow, Reason, SessionRow, Why};
 use holdfast_ppp::{AuthRequest, Cause, Credential, Direction, Handed};
 use holdfast_protocol::avp::{Context, ResultCode, VendorAvp};
 use holdfast_protocol::header::CONTROL_HEADER_LEN;
@@ -43,7 +44,7 @@ pub struct Told {
 pub fn dial(row: &SessionRow, told: Told, proxy: Option<&Proxy>, random_vector: [u8; 16]) -> Dial {
     let proxy = proxy.filter(|_| told.proxy);
     let text = |text: &[u8]| (told.numbers && !text.is_empty()).then(|| text.to_vec());
-    let line = row.line.iter().filter(|_| told.line);
+    let line = row.line_attributes().filter(|_| told.line);
     let line = line.filter_map(|line| {
         Some(VendorAvp {
             vendor: VENDOR_ADSL_FORUM,
@@ -99,24 +100,22 @@ pub fn proxy(request: &AuthRequest, handed: Handed) -> Option<Proxy> {
 
 /// The row of a session once another LNS has taken it. To accounting, and to whoever looks for him, he is online.
 pub fn row(before: &SessionRow, onward: Onward, user: &[u8], terms: &Terms, now: Now) -> SessionRow {
-    let served_elsewhere = NcpRow {
-        open: true,
-        ..NcpRow::default()
+    let mut ppp = PppRow {
+        user: user.to_vec(),
+        classes: terms.identity.classes.clone(),
+        identity: identity_row(&terms.identity),
+        interim_interval: terms.interim_interval_s,
+        session_timeout: terms.session_timeout_s,
+        idle_timeout: terms.idle_timeout_s,
+        ..PppRow::default()
     };
+    ppp.open_as_switched(Opened {
+        table_ms: now.table_ms,
+        elapsed_ms: now.elapsed_ms,
+    });
     SessionRow {
         onward: Some(onward),
-        ppp: Some(PppRow {
-            user: user.to_vec(),
-            ncps: vec![served_elsewhere],
-            opened_ms: now.table_ms,
-            opened_elapsed_ms: now.elapsed_ms,
-            classes: terms.identity.classes.clone(),
-            identity: identity_row(&terms.identity),
-            interim_interval: terms.interim_interval_s,
-            session_timeout: terms.session_timeout_s,
-            idle_timeout: terms.idle_timeout_s,
-            ..PppRow::default()
-        }),
+        ppp: Some(ppp),
         ..before.clone()
     }
 }

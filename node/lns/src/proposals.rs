@@ -128,6 +128,11 @@ impl<C, A> Proposals<C, A> {
         self.in_flight.iter().map(|in_flight| &in_flight.change)
     }
 
+    /// What waits for the acceptance of each unanswered change, in order.
+    pub fn pending(&self) -> impl Iterator<Item = &A> {
+        self.in_flight.iter().map(|in_flight| &in_flight.on_accept)
+    }
+
     /// How many changes the table has not answered.
     pub fn len(&self) -> usize {
         self.in_flight.len()

@@ -57,7 +57,7 @@ impl Redials {
         name: &[u8],
     ) -> (Call, Duration) {
         // Of the line itself only what names it: its speed changes with the weather.
-        let circuit = row.line.iter().filter(|attribute| attribute.number <= 2);
+        let circuit = row.line_attributes().filter(|attribute| attribute.number <= 2);
         let circuit: Vec<&[u8]> = circuit.map(|attribute| &attribute.value[..]).collect();
         self.dial_by((lac, &row.calling_number, circuit, name), now)
     }

@@ -71,7 +71,7 @@ impl Known {
 
     /// A tunnel as the table has it.
     pub fn of_row(tunnel: TunnelId, row: &TunnelRow) -> Self {
-        let sccrq_hash = row.sccrq_hash.as_slice().try_into().map_or(0, u64::from_be_bytes);
+        let sccrq_hash = row.request_hash().unwrap_or(0);
         Self {
             established: row.state() == TunnelState::Established,
             ..Self::claimed(tunnel, sccrq_hash, row.created_ms)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Initiator;
+use holdfast_cluster::overloaded::Opened;
 use holdfast_cluster::records::{
     CloseReason as CloseReasonRow, NcpRow, PppRow, QueuedMessage, SessionRow, SessionState, TunnelRow,
     TunnelState,
@@ -42,7 +43,7 @@ pub fn snapshot(
             firmware: u16::try_from(row.firmware).ok(),
             framing: row.framing,
             bearer: Some(row.bearer),
-            receive_window: row.peer_window as u16,
+            receive_window: row.receive_window(),
         },
         state: connection_state(row),
         deadline: (row.deadline_ms > 0).then(|| left(row.deadline_ms)),
@@ -66,17 +67,17 @@ pub fn fetch<'a>(rows: impl Iterator<Item = &'a Arc<SessionRow>> + Clone) {
     for row in rows.clone() {
         let ppp = row.ppp.as_ref().map(|ppp| {
             (
-                ppp.ncps.len(),
+                ppp.network_protocols().size_hint(),
                 ppp.dns6.len(),
                 ppp.service.is_some(),
                 ppp.identity.is_some(),
-                ppp.opened_ms,
+                ppp.opened(),
             )
         });
         black_box((
             Arc::strong_count(row),
             row.session_id,
-            row.line.len(),
+            row.line_attributes().size_hint(),
             row.onward.is_some(),
             row.site.is_some(),
             ppp,
@@ -126,10 +127,8 @@ pub fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
         host_name: snapshot.peer.host_name,
         vendor_name: snapshot.peer.vendor_name.unwrap_or_default(),
         firmware: snapshot.peer.firmware.map_or(0, u32::from),
-        protocol_version: 0x0100,
         framing: snapshot.peer.framing,
         bearer: snapshot.peer.bearer.unwrap_or_default(),
-        peer_window: u32::from(snapshot.peer.receive_window),
         challenge: snapshot
             .challenge
             .map(|challenge| challenge.to_vec())
@@ -146,6 +145,8 @@ pub fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
             .collect(),
         ..TunnelRow::default()
     };
+    row.set_protocol_version(0x0100);
+    row.set_receive_window(snapshot.peer.receive_window);
     row.set_control(connection.control().map(v3::control_row));
     row
 }
@@ -209,7 +210,7 @@ pub fn session_from_icrq(
     acct_session_id: String,
     now_ms: u64,
 ) -> SessionRow {
-    SessionRow {
+    let mut row = SessionRow {
         session_id: u32::from(session.get()),
         peer_session_id: u32::from(icrq.assigned_session_id.get()),
         state: SessionState::WaitConnect.into(),
@@ -220,11 +221,12 @@ pub fn session_from_icrq(
         sub_address: icrq.sub_address.clone().unwrap_or_default(),
         bearer_type: icrq.bearer_type.unwrap_or_default(),
         physical_channel: icrq.physical_channel,
-        line: access_line::of_icrq(icrq),
         acct_session_id,
         nas_port: u32::from(tunnel.get()) << 16 | u32::from(session.get()),
         ..SessionRow::default()
-    }
+    };
+    row.set_line_attributes(access_line::of_icrq(icrq));
+    row
 }
 
 /// What the ICCN adds. It is acknowledged and never resent, so all of it is kept, but for the proxy AVPs: they hold passwords.
@@ -247,7 +249,7 @@ pub fn ppp_row(
     before: Option<&PppRow>,
     opened: (u64, u64),
 ) -> PppRow {
-    let (opened_ms, opened_elapsed_ms) = opened;
+    let (table_ms, elapsed_ms) = opened;
     let mut row = PppRow {
         local_magic: link.local_magic,
         peer_magic: link.peer_magic,
@@ -257,16 +259,15 @@ pub fn ppp_row(
         peer_acfc: link.peer_acfc,
         auth_method: link.auth.map_or(0, auth_number),
         user: link.user.clone(),
-        ncps: link
-            .ncps
-            .iter()
-            .map(ncp_row)
-            .chain(link.granted.iter().map(granted_row))
-            .collect(),
-        opened_ms,
-        opened_elapsed_ms,
         ..PppRow::default()
     };
+    row.set_network_protocols(
+        link.ncps
+            .iter()
+            .map(ncp_row)
+            .chain(link.granted.iter().map(granted_row)),
+    );
+    row.set_opened(Opened { table_ms, elapsed_ms });
     match (grant, before) {
         (Some(grant), _) => granted::write(&mut row, grant),
         (None, Some(before)) => granted::keep(&mut row, before),
@@ -296,14 +297,12 @@ pub fn open_link(ppp: &PppRow) -> OpenLink {
         auth: auth_method(ppp.auth_method),
         user: ppp.user.clone(),
         ncps: ppp
-            .ncps
-            .iter()
+            .network_protocols()
             .filter(|ncp| ncp.open)
             .filter_map(open_ncp)
             .collect(),
         granted: ppp
-            .ncps
-            .iter()
+            .network_protocols()
             .filter(|ncp| !ncp.open)
             .filter_map(ncp_config)
             .collect(),
@@ -365,7 +364,10 @@ fn ncp_config(row: &NcpRow) -> Option<NcpConfig> {
 /// The name servers that the subscriber was given, of either family.
 pub fn name_servers(row: &SessionRow) -> Vec<IpAddr> {
     let ppp = row.ppp.iter();
-    let v4 = ppp.clone().flat_map(|ppp| &ppp.ncps).flat_map(|ncp| &ncp.dns);
+    let v4 = ppp
+        .clone()
+        .flat_map(PppRow::network_protocols)
+        .flat_map(|ncp| &ncp.dns);
     let v6 = ppp.flat_map(|ppp| &ppp.dns6);
     let v4 = v4.filter_map(|octets| Some(ipv4(octets)?.into()));
     let v6 = v6.filter_map(|octets| Some(<[u8; 16]>::try_from(octets.as_slice()).ok()?.into()));
@@ -375,7 +377,7 @@ pub fn name_servers(row: &SessionRow) -> Vec<IpAddr> {
 /// The IPv4 addresses of the link, ours and the other end's, as far as they were told.
 pub fn ends(row: &SessionRow) -> [Option<Ipv4Addr>; 2] {
     let ipcp = u32::from(Ncp::Ipcp.protocol());
-    let ncps = row.ppp.iter().flat_map(|ppp| &ppp.ncps);
+    let ncps = row.ppp.iter().flat_map(PppRow::network_protocols);
     let open = ncps.into_iter().find(|ncp| ncp.open && ncp.protocol == ipcp);
     let address = |octets: &Vec<u8>| ipv4(octets).filter(|address| !address.is_unspecified());
     open.map_or([None; 2], |ncp| [address(&ncp.local), address(&ncp.peer)])
@@ -384,7 +386,7 @@ pub fn ends(row: &SessionRow) -> [Option<Ipv4Addr>; 2] {
 /// Whether a protocol is open in the row.
 pub fn has_open(row: &SessionRow, ncp: Ncp) -> bool {
     let protocol = u32::from(ncp.protocol());
-    let ncps = row.ppp.iter().flat_map(|ppp| &ppp.ncps);
+    let ncps = row.ppp.iter().flat_map(PppRow::network_protocols);
     ncps.into_iter().any(|row| row.open && row.protocol == protocol)
 }
 
@@ -462,21 +464,9 @@ pub fn cdn(cause: Cause) -> (Cdn, u32) {
     (cdn, terminate_cause)
 }
 
-/// Where the peer of a tunnel is. An LNS that we dialled may answer from another port than the one in `peer` (RFC 2661 §8.1). The table
-/// refuses to change `peer` in such a row, and all releases in a cluster must apply a change alike, so that port is kept in the upper
-/// 16 bits of `peer_window`.
+/// Where the peer of a tunnel is.
 pub fn peer(row: &TunnelRow) -> Option<std::net::SocketAddr> {
-    let mut peer = row.peer.as_ref()?.to_std()?;
-    let port = (row.peer_window >> u16::BITS) as u16;
-    if row.initiator() == Initiator::Local && port != 0 {
-        peer.set_port(port);
-    }
-    Some(peer)
-}
-
-/// The value of `peer_window` that [`peer`] reads.
-pub(crate) fn window_and_port(window: u16, other_port: Option<u16>) -> u32 {
-    u32::from(other_port.unwrap_or(0)) << u16::BITS | u32::from(window)
+    row.peer_address()
 }
 
 const fn low16(value: u32) -> u16 {

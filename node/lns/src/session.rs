@@ -664,10 +664,8 @@ impl Session {
                 if row.ppp.as_ref().is_some_and(|ppp| !ppp.is_open()) {
                     self.commands.push_back(Command::Renegotiated);
                 }
-                let opened = row.ppp.as_ref().filter(|ppp| ppp.opened_ms > 0);
-                let opened = opened.map_or((now.table_ms, now.elapsed_ms), |ppp| {
-                    (ppp.opened_ms, ppp.opened_elapsed_ms)
-                });
+                let opened = row.ppp.as_ref().and_then(|ppp| ppp.opened());
+                let opened = opened.map_or((now.table_ms, now.elapsed_ms), |at| (at.table_ms, at.elapsed_ms));
                 let mut ppp = rows::ppp_row(&link, self.grant.as_deref(), row.ppp.as_ref(), opened);
                 self.write_mppe(&mut ppp, row.ppp.as_ref());
                 row.ppp = Some(ppp);

@@ -39,7 +39,7 @@ impl Timeouts {
         };
         let seconds = |seconds: u32| (seconds > 0).then(|| Duration::from_secs(seconds.into()));
         self.ends_at = seconds(ppp.session_timeout).map(|limit| {
-            let lasted = Duration::from_millis(now.table_ms.saturating_sub(ppp.opened_ms));
+            let lasted = Duration::from_millis(now.table_ms.saturating_sub(ppp.opened_table_ms()));
             now.monotonic + limit.saturating_sub(lasted)
         });
         self.idle = seconds(ppp.idle_timeout).map(|limit| {

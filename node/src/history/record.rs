@@ -78,7 +78,10 @@ pub struct Record {
 impl Record {
     /// Of a session that has left the table.
     pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
-        let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened_ms > 0 || ppp.is_open());
+        let ppp = row
+            .ppp
+            .as_ref()
+            .filter(|ppp| ppp.opened().is_some() || ppp.is_open());
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
         let [link_prefix, delegated_prefix] =
             of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));

@@ -1,6 +1,7 @@
 //! A test for each rule of `apply`.
 
 mod accounting;
+mod extensions;
 mod ownership;
 mod sessions;
 mod snapshots;

@@ -34,9 +34,6 @@ mod authentic {
     pub(super) const REMOTE: u32 = 3;
 }
 
-/// PPP protocol number of IPV6CP.
-const IPV6CP: u32 = 0x8057;
-
 /// Who speaks: the same for all nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nas {
@@ -174,7 +171,7 @@ fn write_subscriber(packet: &mut Builder, ppp: &PppRow, onward: Option<&Onward>)
             Some(IpAddr::V4(_) | IpAddr::V6(_)) | None => {}
         }
     }
-    let ipv6cp = ppp.ncps.iter().find(|ncp| ncp.open && ncp.protocol == IPV6CP);
+    let ipv6cp = ppp.ipv6cp().filter(|ncp| ncp.open);
     if let Some(ipv6cp) = ipv6cp {
         packet.octets(attribute::FRAMED_INTERFACE_ID, &ipv6cp.peer);
     }

@@ -15,9 +15,6 @@ use crate::radius::error::name;
 use crate::radius::request::NasIdentity;
 use crate::radius::{Packet, WrongValue};
 
-/// The protocol number of IPV6CP (RFC 5072 §4).
-const IPV6CP: u32 = 0x8057;
-
 /// One thing that a session must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Criterion {
@@ -82,9 +79,7 @@ pub fn names(row: &SessionRow) -> Vec<Name> {
 
 /// The subscriber's, which IPV6CP has settled.
 fn interface_id(row: &SessionRow) -> Option<&[u8]> {
-    let mut ncps = row.ppp.as_ref()?.ncps.iter();
-    ncps.find(|ncp| ncp.protocol == IPV6CP)
-        .map(|ncp| ncp.peer.as_slice())
+    Some(&row.ppp.as_ref()?.ipv6cp()?.peer)
 }
 
 /// Whether the attribute says whom a request means, and so changes nothing.
@@ -292,7 +287,7 @@ mod tests {
 
     fn row() -> SessionRow {
         let ncp = NcpRow {
-            protocol: IPV6CP,
+            protocol: 0x8057,
             open: true,
             peer: vec![1; 8],
             ..NcpRow::default()

@@ -11,7 +11,7 @@ const ENCAPSULATION: u32 = 144;
 const INTERWORKED: u32 = 254;
 
 /// Appends them.
-pub fn attributes(packet: &mut Builder, line: &[LineAttribute]) {
+pub fn attributes<'a>(packet: &mut Builder, line: impl IntoIterator<Item = &'a LineAttribute>) {
     for LineAttribute { number, value } in line {
         let Ok(kind) = u8::try_from(*number) else { continue };
         match (*number, &value[..]) {

@@ -99,7 +99,7 @@ pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &Sessi
             &format!("{}/{}", row.tx_speed, row.rx_speed),
         );
     }
-    access_line::attributes(packet, &row.line);
+    access_line::attributes(packet, row.line_attributes());
     tunnel_attributes(packet, facts);
 }
 

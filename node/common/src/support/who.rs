@@ -125,7 +125,7 @@ impl<'a> LineIds<'a> {
     /// Those of a session.
     pub fn of(row: &'a SessionRow) -> Self {
         let attribute = |number| {
-            let found = row.line.iter().find(|attribute| attribute.number == number);
+            let found = row.line_attributes().find(|attribute| attribute.number == number);
             found.map_or(&[][..], |attribute| &attribute.value)
         };
         Self {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::Reclaim;
-use holdfast_cluster::records::{Reason, TunnelState};
+use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Refusal, Table};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
@@ -137,9 +137,17 @@ impl ShardEngine {
         }
     }
 
-    /// An Ethernet pseudowire has no actor, so its tunnel ends it.
+    /// An Ethernet pseudowire and a session with an undecodable row have no actor, so their tunnel ends them.
     fn order_session(&self, ids: SessionIds, order: SessionOrder) {
+        let is_served = || self.context.shared.directory.undecodable().serves(ids);
+        let clear = |why| {
+            self.context
+                .tell_tunnel(ids.0, TunnelOrder::ClearUndecodable(ids.1, why))
+        };
         match order {
+            SessionOrder::Close(why) if !is_served() => clear(why),
+            // The subscriber is redialling, and must not be locked out by a session that does not work.
+            SessionOrder::Probe if !is_served() => clear(Why::Replaced),
             SessionOrder::Close(why) if self.is_ethernet(ids) => self
                 .context
                 .tell_tunnel(ids.0, TunnelOrder::ClearCircuit(ids.1, why, "")),

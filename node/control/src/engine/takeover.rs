@@ -82,6 +82,7 @@ mod tests {
                 row: Arc::default(),
                 sessions: vec![Arc::default(); sessions],
                 life: Life::new(1),
+                extensions: Default::default(),
                 resting: Vec::new(),
                 replaced: Vec::new(),
             };

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use holdfast_cluster::commands::{ChangeTunnel, RemoveTunnel};
+use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, RemoveTunnel};
 use holdfast_cluster::records::{Caller, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -288,11 +288,23 @@ impl TunnelEngine {
     fn carry_out(&mut self, command: Command) {
         match command {
             Command::Transmit(datagram) => self.transmit(datagram),
-            Command::Propose(change) => self.propose(Arc::unwrap_or_clone(change)),
+            Command::Propose(change) => self.propose(Arc::unwrap_or_clone(change), Vec::new()),
+            Command::ProposeExtended(change, extensions) => {
+                self.propose(Arc::unwrap_or_clone(change), extensions)
+            }
             Command::ProposeRemoval => self.propose_removal(),
             Command::StartSession { session, row, proxy } => {
                 let begins = !self.begun.remove(&session);
-                session::start(&self.shard, (self.id, session), row, proxy, begins);
+                match self
+                    .shard
+                    .shared
+                    .directory
+                    .undecodable()
+                    .serves((self.id, session))
+                {
+                    true => session::start(&self.shard, (self.id, session), row, proxy, begins),
+                    false => session::stop(&self.shard, self.id, session),
+                }
             }
             Command::StopSession(session) => session::stop(&self.shard, self.id, session),
             Command::SessionAccepted { session, serial } => {
@@ -336,7 +348,7 @@ impl TunnelEngine {
         });
     }
 
-    fn propose(&self, mut change: ChangeTunnel) {
+    fn propose(&self, mut change: ChangeTunnel, extensions: Vec<ExtensionChange>) {
         if is_planted(Bug::NrNotReplicated) {
             change.received = None;
         }
@@ -346,7 +358,8 @@ impl TunnelEngine {
             life,
             revision,
         };
-        self.shard.shared.table.propose(reply, change);
+        let command = ExtendedCommand::from(change).with_extensions(extensions);
+        self.shard.shared.table.propose_extended(reply, command);
         if is_planted(Bug::OutputBeforeAcceptance) {
             let refusal = None;
             self.shard.tell_tunnel(
@@ -459,6 +472,14 @@ impl TunnelEngine {
             TunnelOrder::GiveUpSession(session) => {
                 self.shard.shared.metrics.count(Counter::PanicLoops);
                 self.clear(session, "internal error", terminate_cause::NAS_ERROR.into());
+            }
+            TunnelOrder::ClearUndecodable(session, why) => {
+                let text = "cannot decode the session's stored state";
+                let end = End {
+                    terminate_cause: terminate_cause::ADMIN_RESET,
+                    reason: reason::of(why, text),
+                };
+                self.clear(session, text, end);
             }
             TunnelOrder::ClearRefused(session, user) => {
                 let text = "no address available";

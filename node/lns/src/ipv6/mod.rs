@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use holdfast_cluster::records::{PppRow, Prefix};
 use holdfast_ppp::iana::protocol;
-use holdfast_ppp::{Ncp, Seed, frame};
+use holdfast_ppp::{Seed, frame};
 use ipnet::Ipv6Net;
 
 use self::dhcp6::Duid;
@@ -144,9 +144,7 @@ fn local(ppp: &PppRow) -> Ipv6Addr {
 
 /// Our interface identifier on the link.
 pub fn interface_id(ppp: &PppRow) -> u64 {
-    let ipv6cp = u32::from(Ncp::Ipv6cp.protocol());
-    let row = ppp.ncps.iter().find(|ncp| ncp.protocol == ipv6cp);
-    let id = row.and_then(|row| row.local.as_slice().try_into().ok());
+    let id = ppp.ipv6cp().and_then(|row| row.local.as_slice().try_into().ok());
     u64::from_be_bytes(id.unwrap_or_default())
 }
 

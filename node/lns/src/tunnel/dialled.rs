@@ -79,10 +79,9 @@ impl Dialling {
     }
 }
 
-/// Records in a first row which endpoint is dialled, since `peer` does not tell a DNS name. A dialled tunnel has no other use for the
-/// field, and members of earlier releases keep it.
+/// Records in a first row which endpoint is dialled, since `peer` does not tell a DNS name.
 pub fn note_endpoint(row: &mut TunnelRow, endpoint: &Endpoint) {
-    row.sccrq_hash = endpoint.to_string().into_bytes();
+    row.set_dialled_endpoint(endpoint.to_string());
 }
 
 /// What [`note_endpoint`] recorded; the peer for a row of an earlier release. `None` for the tunnel of a LAC.
@@ -92,9 +91,7 @@ pub fn dialled_endpoint(row: &TunnelRow) -> Option<Endpoint> {
         .as_ref()
         .filter(|_| row.initiator() == Initiator::Local)?
         .to_std()?;
-    let noted = std::str::from_utf8(&row.sccrq_hash)
-        .ok()
-        .and_then(|text| text.parse().ok());
+    let noted = row.dialled_endpoint().and_then(|text| text.parse().ok());
     Some(noted.unwrap_or(Endpoint::Address(peer)))
 }
 
@@ -411,15 +408,13 @@ impl Tunnel {
             .map(|peer| peer.port());
         let mut update = TunnelUpdate {
             peer_tunnel_id: Some(id),
-            host_name: Some(peer.host_name.clone()),
-            peer_window: Some(rows::window_and_port(peer.receive_window, other_port)),
             ..TunnelUpdate::default()
         };
-        if dialling.offered_v3 {
-            update.set_v3_answer(
-                peer.host_name.clone(),
-                self.connection.control().map(v3::control_row),
-            );
+        update.set_window_and_port(peer.receive_window, other_port);
+        let host_name = peer.host_name.clone();
+        match dialling.offered_v3 {
+            true => update.set_v3_answer(host_name, self.connection.control().map(v3::control_row)),
+            false => update.set_v2_answer(host_name),
         }
         update
     }

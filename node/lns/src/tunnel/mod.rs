@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::{
-    ChangeTunnel, PutSession, RemoveSession, SessionChange, SessionKey, TunnelUpdate,
+    ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey, TunnelUpdate,
 };
 use holdfast_cluster::limits::{ID_REST_MS, SESSION_CHANGES_MAX, TABLE_TIME_STEP_MS, TOMBSTONE_MS};
 use holdfast_cluster::records::{
@@ -36,6 +36,7 @@ use super::{Now, ending, ethernet, rows, terminate_cause};
 mod calls;
 mod circuits;
 mod dialled;
+mod extensions;
 mod outgoing;
 mod pseudowires;
 mod refused;
@@ -48,6 +49,7 @@ mod vocabulary;
 pub use circuits::CircuitPolicy;
 use dialled::Dialling;
 pub use dialled::{Bring, dialled_endpoint, first_row, note_endpoint, tie_breaker};
+pub use extensions::ExtensionLists;
 pub use outgoing::NumberPolicy;
 use pseudowires::Pseudowires;
 pub use pseudowires::V3Settings;
@@ -79,6 +81,8 @@ enum Purpose {
 struct Release {
     progress: Progress,
     effects: Vec<Command>,
+    /// Proposed together with the change.
+    extensions: Vec<ExtensionChange>,
 }
 
 /// The tunnel's own part of a row's life that the connection does not know.
@@ -116,6 +120,10 @@ pub struct Tunnel {
     /// Sessions that are to be born again. What their earlier cores ask for builds upon what was refused.
     beginning_anew: BTreeSet<SessionId>,
     changes: VecDeque<SessionChange>,
+    /// As the table has accepted them.
+    extensions: ExtensionLists,
+    /// Not proposed yet.
+    extension_changes: Vec<ExtensionChange>,
     held: Vec<Command>,
     /// Rows of calls that wait for their ICCN.
     waiting: BTreeMap<SessionId, SessionRow>,
@@ -190,6 +198,8 @@ impl Tunnel {
             interruption: None,
             beginning_anew: BTreeSet::new(),
             changes: VecDeque::new(),
+            extensions: ExtensionLists::new(),
+            extension_changes: Vec::new(),
             held: Vec::new(),
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
@@ -342,6 +352,7 @@ impl Tunnel {
     fn release(&mut self, now: Now, revision: u64) {
         while let Some(accepted) = self.proposals.pop_accepted(now.monotonic, revision) {
             self.connection.accept(now.monotonic, accepted.on_accept.progress);
+            self.accept_extensions(&accepted.on_accept.extensions);
             self.commands.extend(accepted.on_accept.effects);
         }
     }
@@ -618,6 +629,7 @@ impl Tunnel {
         self.refusals.remove(&session);
         self.site_calls.remove(&session);
         self.speeds.remove(&session);
+        self.extensions.remove(&Some(session));
         self.forget_circuit(session);
         if self.sessions.remove(&session) {
             self.resting.insert(session, now.monotonic + SESSION_ID_REST);
@@ -653,17 +665,21 @@ impl Tunnel {
                 self.proposed
             };
             let change = Arc::new(self.next_change(now, progress));
+            let (effects, extensions) = match last {
+                true => (
+                    std::mem::take(&mut self.held),
+                    std::mem::take(&mut self.extension_changes),
+                ),
+                false => Default::default(),
+            };
             let release = Release {
                 progress,
-                effects: if last {
-                    std::mem::take(&mut self.held)
-                } else {
-                    Vec::new()
-                },
+                effects,
+                extensions,
             };
             self.proposed = progress;
-            self.proposals.push(now.monotonic, change.clone(), release);
-            self.commands.push_back(Command::Propose(change));
+            self.commands.push_back(release.proposal(change.clone()));
+            self.proposals.push(now.monotonic, change, release);
         }
     }
 
@@ -672,6 +688,7 @@ impl Tunnel {
         progress.received != self.proposed.received
             || progress.queued != self.proposed.queued
             || !self.changes.is_empty()
+            || !self.extension_changes.is_empty()
             || self.state_now() != self.state
     }
 

@@ -60,7 +60,8 @@ pub(super) fn restore(now: Now, mut settings: Settings, birth: &Birth<'_>) -> Co
 impl Pseudowires {
     /// The table has this row.
     pub(super) fn adopt(&mut self, session: SessionId, row: &Arc<SessionRow>) {
-        if row.pseudowire().is_some() {
+        // Rewriting an undecodable row would turn the substituted defaults into valid state.
+        if row.pseudowire().is_some() && row.check_encoding().is_ok() {
             self.rows.insert(session, row.clone());
         }
     }

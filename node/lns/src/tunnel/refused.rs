@@ -16,7 +16,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::commands::{SessionChange, session_change};
+use holdfast_cluster::commands::{ExtensionChange, SessionChange, session_change};
 use holdfast_cluster::records::{SessionRow, SessionState, TunnelRow};
 use holdfast_cluster::{Life, Refusal};
 use holdfast_protocol::SessionId;
@@ -24,7 +24,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 
-use super::{Command, RefusedSession, Tunnel};
+use super::{Command, RefusedSession, Tunnel, extensions};
 use crate::{Now, terminate_cause};
 
 /// A new life that is not given within this time is asked for again: a proposal can vanish.
@@ -72,8 +72,7 @@ impl Tunnel {
         }
         for under_way in self.proposals.renew(now.monotonic) {
             Arc::make_mut(&mut under_way.change).life = life.get();
-            self.commands
-                .push_back(Command::Propose(under_way.change.clone()));
+            self.commands.push_back(extensions::repeat(under_way));
         }
         self.settle(now);
     }
@@ -127,6 +126,7 @@ impl Tunnel {
             }
             !goes
         };
+        let is_of_other = |change: &ExtensionChange| change.session() != Some(session);
         let goes_on = |effect: &Command| {
             !matches!(effect, Command::SessionAccepted { session: whose, .. }
                 | Command::StartSession { session: whose, .. } if *whose == session)
@@ -134,8 +134,10 @@ impl Tunnel {
         for under_way in self.proposals.renew(now.monotonic) {
             Arc::make_mut(&mut under_way.change).sessions.retain(&mut stays);
             under_way.on_accept.effects.retain(goes_on);
+            under_way.on_accept.extensions.retain(is_of_other);
         }
         self.changes.retain(stays);
+        self.extension_changes.retain(is_of_other);
         self.held.retain(goes_on);
         user
     }
@@ -150,7 +152,7 @@ impl Tunnel {
             Some(_) => {}
             None => {
                 let again = self.proposals.due(now.monotonic);
-                let again = again.map(|under_way| Command::Propose(under_way.change.clone()));
+                let again = again.map(extensions::repeat);
                 self.commands.extend(again);
             }
         }
@@ -303,6 +305,32 @@ mod tests {
             !commands
                 .iter()
                 .any(|command| matches!(command, Command::Refused(_)))
+        );
+    }
+
+    #[test]
+    fn extension_changes_are_proposed_again_except_those_of_the_refused_session() {
+        let mark = holdfast_cluster::records::AuditDue::new(7, 8);
+        let set = ExtensionChange::set(&mark);
+        let mut tunnel = with_calls(&[1]);
+        tunnel.handle_verdict(NOW, 2, None);
+        tunnel.change_extension(set.clone());
+        tunnel.change_extension(set.clone().of_session(id(1)));
+        tunnel.settle(NOW);
+        assert!(matches!(&drain(&mut tunnel)[..], [Command::ProposeExtended(_, both)] if both.len() == 2));
+        assert_eq!(tunnel.extension(Some(id(1))), Some(mark));
+
+        tunnel.handle_verdict(NOW, 3, refusal(1));
+        tunnel.take_life(NOW, Life::new(5), &row(2), &[Arc::new(call(1))]);
+        let repeated = drain(&mut tunnel).into_iter().find_map(|command| match command {
+            Command::ProposeExtended(change, extensions) => Some((change.life, extensions)),
+            _ => None,
+        });
+        assert_eq!(repeated, Some((5, vec![set])));
+        tunnel.handle_verdict(NOW, 3, None);
+        assert_eq!(
+            [None, Some(id(1))].map(|row| tunnel.extension(row)),
+            [Some(mark), None]
         );
     }
 

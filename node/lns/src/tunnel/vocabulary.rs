@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_cluster::Refusal;
-use holdfast_cluster::commands::{ChangeTunnel, SessionKey};
+use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange, SessionKey};
 use holdfast_cluster::records::{Caller, Reason, SessionRow};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
@@ -22,6 +22,8 @@ pub enum Command {
     Transmit(Vec<u8>),
     /// Propose this change; the answer comes back through [`Tunnel::handle_verdict`].
     Propose(Arc<ChangeTunnel>),
+    /// The same, together with these changes of extension lists.
+    ProposeExtended(Arc<ChangeTunnel>, Vec<ExtensionChange>),
     /// Propose to remove the tombstone; the answer comes back through [`Tunnel::handle_removal`].
     ProposeRemoval,
     /// The row of a connected call is accepted: its actor is born from it.

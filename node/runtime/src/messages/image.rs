@@ -6,6 +6,8 @@ use holdfast_cluster::records::{SessionRow, TunnelRow};
 use holdfast_cluster::{Life, Table};
 use holdfast_protocol::{SessionId, TunnelId};
 
+use crate::lns::tunnel::ExtensionLists;
+
 /// A copy of the table's state for one tunnel and its sessions.
 #[derive(Clone, Debug)]
 pub struct Image {
@@ -13,6 +15,8 @@ pub struct Image {
     pub row: Arc<TunnelRow>,
     /// The rows of its sessions, sorted by ID.
     pub sessions: Vec<Arc<SessionRow>>,
+    /// The extension lists of these rows.
+    pub extensions: ExtensionLists,
     /// The life (a fencing token) under which the table now accepts changes.
     pub life: Life,
     /// Session IDs in hold-down, each with the table time of its release.
@@ -29,7 +33,12 @@ impl Image {
         found
             .sessions()
             .for_each(|(_, row)| _ = std::hint::black_box(Arc::strong_count(row)));
+        let lists = found.extended_sessions().map(|(id, _, list)| (Some(id), list));
+        let lists = lists
+            .chain([(None, found.extensions())])
+            .filter(|(_, list)| !list.is_empty());
         Some(Self {
+            extensions: lists.map(|(id, list)| (id, list.clone())).collect(),
             row: found.row().clone(),
             sessions: found.sessions().map(|(_, row)| row.clone()).collect(),
             life: table.current_life(found.row()),

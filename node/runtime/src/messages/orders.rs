@@ -36,6 +36,8 @@ pub enum TunnelOrder {
     BearSession(SessionId),
     /// Clear a session whose core keeps panicking.
     GiveUpSession(SessionId),
+    /// Clear a session that has no actor because this node cannot decode its row.
+    ClearUndecodable(SessionId, Why),
     /// Clear a session whose changes the table keeps rejecting. The second field is the user name for the log.
     ClearRefused(SessionId, Vec<u8>),
     /// Place the outbound call of a switched session.

@@ -130,9 +130,9 @@ fn put(interims: &mut Interims, now_ms: u64, ids: SessionIds, row: &SessionRow) 
     let Some(ppp) = &row.ppp else { return };
     let session = Session {
         name: &row.acct_session_id,
-        opened_ms: ppp.opened_ms,
+        opened_ms: ppp.opened_table_ms(),
         interval_s: ppp.interim_interval,
-        families: ppp.ncps.iter().filter(|ncp| ncp.open).count(),
+        families: ppp.open_protocols(),
     };
     interims.put(now_ms, ids, &session);
 }

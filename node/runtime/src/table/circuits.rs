@@ -172,7 +172,7 @@ impl CircuitIndex {
         let Some(row) = session.ethernet() else { return };
         self.note_change();
         let mut known = self.lock();
-        if row.is_dialled && session.ppp.as_ref().is_none_or(|ppp| ppp.opened_ms == 0) {
+        if row.is_dialled && session.ppp.as_ref().is_none_or(|ppp| ppp.opened().is_none()) {
             known.refusing.insert(ids.0);
         }
         if let Some(status) = known.by_name.get_mut(&row.name) {

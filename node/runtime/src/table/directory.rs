@@ -42,6 +42,7 @@ use crate::table::lines::SiteStatuses;
 use crate::table::names::Names;
 use crate::table::passes::Passes;
 use crate::table::tunnel_ids::TunnelIds;
+use crate::table::undecodable::UndecodableRows;
 use crate::table::users::Users;
 
 /// The sessions are split over this many locks, so that neither a search nor the map's growth holds up the table's thread for long.
@@ -114,6 +115,8 @@ pub struct SessionFacts {
     pub is_probed: bool,
     /// Its row as the table has it; the session's actor shares it.
     pub row: Arc<SessionRow>,
+    /// Whether the packet threads have the session; see [`UndecodableRows`].
+    pub is_served: bool,
 }
 
 impl SessionFacts {
@@ -152,6 +155,7 @@ pub struct Directory {
     circuits: CircuitIndex,
     aggregates: AggregateState,
     ended: EndedSessions,
+    undecodable: UndecodableRows,
     /// By accounting id: sessions that are gone and whose traffic is yet to be told.
     departed: DashMap<String, Departed>,
 }
@@ -197,6 +201,7 @@ impl Directory {
             circuits: CircuitIndex::default(),
             aggregates: AggregateState::new(shards),
             ended: EndedSessions::default(),
+            undecodable: UndecodableRows::default(),
             departed: DashMap::new(),
         }
     }
@@ -263,6 +268,9 @@ impl Directory {
 
     /// Where the PPP frames of a session go.
     pub fn route(&self, (tunnel, session): SessionIds) -> Option<PppRoute> {
+        if !self.undecodable.serves((tunnel, session)) {
+            return None;
+        }
         let (local, peer) = self.tunnels.view(&tunnel, |_, lac| (lac.local, lac.peer))?;
         let call = self.sessions.get(&(tunnel, session))?;
         Some(PppRoute {
@@ -345,6 +353,11 @@ impl Directory {
     /// The Ethernet pseudowires.
     pub fn circuits(&self) -> &CircuitIndex {
         &self.circuits
+    }
+
+    /// The rows that this release cannot decode.
+    pub fn undecodable(&self) -> &UndecodableRows {
+        &self.undecodable
     }
 
     /// The sessions that have just ended.
@@ -526,6 +539,7 @@ impl Directory {
 
     /// A tombstone is gone. Its id may be given again from this table time on, in milliseconds.
     pub(super) fn remove_tunnel(&self, tunnel: TunnelId, free_from_ms: u64) {
+        self.undecodable.set((tunnel, None), None);
         self.ids.note_resting(tunnel, free_from_ms);
         if let Some((_, facts)) = self.tunnels.remove(&tunnel) {
             if facts.initiator == Initiator::Local {
@@ -719,7 +733,9 @@ impl Directory {
 
     /// A session is gone; gives what was known of it.
     pub(super) fn remove_session(&self, session: SessionIds) -> Option<SessionFacts> {
-        let (_, before) = self.sessions.remove(&session)?;
+        let removed = self.sessions.remove(&session);
+        self.undecodable.set((session.0, Some(session.1)), None);
+        let (_, before) = removed?;
         self.session_count_changed(session.0, &before.row, false);
         self.census.replace(session.0, Some(&before.row), None);
         self.names.replace(session, &identify::names(&before.row), &[]);

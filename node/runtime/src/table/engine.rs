@@ -135,7 +135,7 @@ impl TableEngine {
         match request {
             Request::Query(query) => defer(Some(query)),
             Request::Stop => defer(None),
-            Request::Propose(reply, command) => self.propose(reply, (*command).into()),
+            Request::Propose(reply, command) => self.propose(reply, *command),
             Request::Steer(steer) => steer(&mut self.replica),
             Request::Filters(filters) => self.forwarding.set_filters(filters),
             Request::Regroup(sessions) => self.forwarding.regroup(&sessions),
@@ -175,6 +175,8 @@ impl TableEngine {
             return Ok(Step::Output(output));
         }
         self.handed_out = self.replica.table().applied();
+        self.metrics
+            .add(Counter::RowsUndecodable, self.forwarding.take_undecodable());
         for node in self.replica.take_fenced() {
             self.forwarding.note_fenced(node);
         }
@@ -319,7 +321,7 @@ impl TableEngine {
             self.on_table_replaced(now);
         }
         self.tell_other_end(effect);
-        self.forwarding.apply(now, effect, self.replica.table().applied());
+        self.forwarding.follow(now, effect, self.replica.table());
         self.drop_stale_tunnels();
         self.published.accounting.follow(self.replica.table(), effect);
         if let Effect::SessionRemoved {

@@ -1,6 +1,7 @@
 //! Turns each change of the session table into an update of the packet threads' forwarding tables, and of the pools,
 //! routes and indexes.
 
+mod decoding;
 mod ethernet;
 mod rebuild;
 
@@ -84,6 +85,8 @@ pub struct Forwarding {
     /// The sequenced sessions of all groups.
     sequenced: BTreeMap<SessionIds, Arc<SessionShared>>,
     holders: Holders,
+    /// See [`Self::take_undecodable`].
+    undecodable: u64,
 }
 
 impl Forwarding {
@@ -109,6 +112,7 @@ impl Forwarding {
             reach,
             combinations,
             name_servers: NameServers::default(),
+            undecodable: 0,
             applied: 0,
             now: Duration::ZERO,
             established: Vec::new(),
@@ -315,7 +319,11 @@ impl Forwarding {
     fn put_session(&mut self, tunnel: TunnelId, session: SessionId, row: &Arc<SessionRow>) {
         let ids = (tunnel, session);
         self.follow_call(ids, row);
-        self.put_circuit(ids, row);
+        let is_served = self.directory.undecodable().serves(ids);
+        match is_served {
+            true => self.put_circuit(ids, row),
+            false => self.stop_forwarding(ids),
+        }
         // Before the peer has answered, so that a number that still rings is not called a second time.
         if let Some(site) = SessionKind::of(row).site() {
             self.directory.lines().put(&site.name, ids);
@@ -349,6 +357,7 @@ impl Forwarding {
         let facts = SessionFacts {
             encapsulation,
             membership,
+            is_served,
             is_policed,
             is_probed,
             shared: shared.clone(),
@@ -362,6 +371,7 @@ impl Forwarding {
         // The ICCN of an ordinary call changes nothing for the packet threads.
         let is_same = |before: &SessionFacts| {
             is_plain_call(&before.row)
+                && before.is_served
                 && (before.encapsulation, before.membership) == (encapsulation, membership)
         };
         if is_plain_call(row) && before.as_ref().is_some_and(is_same) {
@@ -385,6 +395,9 @@ impl Forwarding {
         let before = before.and_then(|before| before.address);
         if is_renamed || before != now_held {
             self.settle_addresses(ids, before, now_held, row);
+        }
+        if !is_served {
+            return;
         }
         // From the ICRQ on: what the subscriber says first may come before the ICCN is accepted.
         let name_servers = self.name_servers.of(row);

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
-use holdfast_cluster::commands::{Command, Take};
+use holdfast_cluster::commands::{Command, ExtendedCommand, Take};
 use holdfast_cluster::replica::Replica;
 use holdfast_cluster::{Life, NodeId, Table, Verdict};
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -70,7 +70,7 @@ pub type Steer = Box<dyn FnOnce(&mut Replica) + Send>;
 /// An input of the [`super::engine::TableEngine`].
 pub enum Request {
     /// See [`TableHandle::propose`].
-    Propose(ReplyTo, Box<Command>),
+    Propose(ReplyTo, Box<ExtendedCommand>),
     /// See [`TableHandle::query`].
     Query(Query),
     /// See [`TableHandle::steer`].
@@ -125,8 +125,13 @@ impl TableHandle {
     /// Proposes a command. Returns `false` if the queue is full. The proposal is then lost, as it can be in a cluster,
     /// and the proposer repeats it.
     pub fn propose(&self, reply: ReplyTo, command: impl Into<Command>) -> bool {
+        self.propose_extended(reply, command.into().into())
+    }
+
+    /// Like [`Self::propose`], for a command of any table version.
+    pub fn propose_extended(&self, reply: ReplyTo, command: ExtendedCommand) -> bool {
         self.metrics.count(Counter::Proposals);
-        let taken = self.request(Request::Propose(reply, Box::new(command.into())));
+        let taken = self.request(Request::Propose(reply, Box::new(command)));
         if !taken {
             self.metrics.count(Counter::ProposalsDropped);
         }

@@ -43,6 +43,7 @@ pub mod signs;
 pub mod thread;
 pub mod trunk_moves;
 mod tunnel_ids;
+pub mod undecodable;
 mod users;
 
 pub use common::Common;

@@ -162,7 +162,7 @@ pub(super) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
         .map(|(net, metric)| SessionRoute {
             net,
             metric,
-            opened_ms: ppp.opened_ms,
+            opened_ms: ppp.opened_table_ms(),
         })
         .collect()
 }

@@ -33,7 +33,7 @@ fn of_host(last: u8) -> Option<SocketAddress> {
 
 fn session() -> SessionRow {
     let ipv6cp = NcpRow {
-        protocol: IPV6CP,
+        protocol: 0x8057,
         open: true,
         peer: vec![0, 0, 0, 0, 0, 0, 0, 9],
         ..NcpRow::default()

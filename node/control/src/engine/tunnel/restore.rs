@@ -37,7 +37,8 @@ struct DirectoryRows {
 
 impl StoredRows for DirectoryRows {
     fn row(&self, session: SessionId) -> Option<Arc<SessionRow>> {
-        Some(self.directory.session(self.tunnel, session)?.row)
+        let facts = self.directory.session(self.tunnel, session)?;
+        facts.is_served.then_some(facts.row)
     }
 }
 
@@ -137,6 +138,7 @@ impl TunnelEngine {
                     let shared = shared.clone();
                     core.set_circuit_policy(Box::new(ConfiguredCircuits { shared, tunnel }));
                 }
+                core.restore_extensions(image.extensions.clone());
                 core.set_stored_rows(Box::new(DirectoryRows {
                     directory: shared.directory.clone(),
                     tunnel,
@@ -156,6 +158,10 @@ impl TunnelEngine {
 
     /// Repeats the orders that may have been lost with the previous core, and carries out those that have waited.
     fn begin_life(&mut self, image: &Image) {
+        if let Some(what) = self.shard.shared.directory.undecodable().of_tunnel(self.id) {
+            // Only the owner can keep the tunnel alive, so leaving it would only hold its addresses and accounting open.
+            return self.run(|core, now| core.abandon_undecodable(now, what));
+        }
         if self.shard.shared.directory.is_superseded(self.id) {
             // The order to abandon this tunnel was lost with the previous process.
             self.run(|core, now| core.abandon(now));

@@ -27,6 +27,7 @@ impl Forwarding {
             self.directory.ids().note_resting(tunnel, free_from_ms);
         }
         for (id, tunnel) in table.tunnels() {
+            self.check_tunnel(id, tunnel.row(), table);
             self.put_tunnel(id, tunnel.row());
         }
         self.packets.begin_load();
@@ -57,6 +58,7 @@ impl Forwarding {
                 self.remove_tunnel(tunnel, 0);
             }
         }
+        self.forget_undecodable(table);
         self.rebuild(now, table);
     }
 
@@ -64,15 +66,20 @@ impl Forwarding {
     fn put_sessions(&mut self, table: &Table) {
         let mut sessions = Vec::with_capacity(table.session_count());
         for (id, tunnel) in table.tunnels() {
-            sessions.extend(tunnel.sessions().map(|(session, row)| ((id, session), row)));
+            sessions.extend(
+                tunnel
+                    .extended_sessions()
+                    .map(|(session, row, list)| ((id, session), row, list)),
+            );
         }
-        sessions.sort_by_cached_key(|(_, row)| (address(row), of_row(row)));
+        sessions.sort_by_cached_key(|(_, row, _)| (address(row), of_row(row)));
         for batch in sessions.chunks(BATCH) {
-            rows::fetch(batch.iter().map(|(_, row)| *row));
-            for &(ids, row) in batch {
+            rows::fetch(batch.iter().map(|(_, row, _)| *row));
+            for &(ids, row, list) in batch {
+                let has_changed = self.check_session(ids, row, Some(list));
                 // A snapshot leaves most sessions as they were.
                 match SessionKind::of(row) {
-                    SessionKind::Terminated if self.directory.share_row(ids, row) => {
+                    SessionKind::Terminated if !has_changed && self.directory.share_row(ids, row) => {
                         self.reach.set_row(ids, Some(row))
                     }
                     _ => self.put_session(ids.0, ids.1, row),

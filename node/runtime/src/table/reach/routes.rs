@@ -111,7 +111,7 @@ impl Routes {
             self.outside.set(net, None, is_gained);
             self.are_slices_changed |= self.slices.set(net, ids.0.group(), is_gained);
         }
-        let opened = Reverse(row.ppp.as_ref().map_or(0, |ppp| ppp.opened_ms));
+        let opened = Reverse(row.ppp.as_ref().map_or(0, |ppp| ppp.opened_table_ms()));
         let address = address
             .filter(|_| rows::has_open(row, Ncp::Ipcp))
             .map(|net| (net, 0));

@@ -1,0 +1,191 @@
+//! The extension list of a tunnel row or a session row, which holds all state that is added from table version 12 on.
+//!
+//! The generated row types are public and exhaustive, so the list is stored beside the row. A command sets or clears
+//! single entries ([`ExtensionChange`]) and never replaces the list, so an owner preserves the entries that it does not
+//! know. `apply` does not decode the values, so members that know different tags still hold the same table.
+//!
+//! To add an entry, define a message in `proto/records.proto`, list it in `build.rs`, and give it a tag in `known!`.
+
+use std::sync::Arc;
+
+use holdfast_protocol::SessionId;
+use prost::Message;
+
+use crate::commands::{ExtensionChange, extension_change::Action};
+use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
+use crate::records::{AuditDue, ExtensionEntry};
+use crate::table::Refusal;
+
+/// The value of an entry.
+pub trait Extension: Message + Default {
+    /// Identifies the entry. Tunnels and sessions share one range of tags. A tag is not 0 and is never reused.
+    const TAG: u32;
+    /// Whether a node that cannot decode the entry must not serve the row. Use `true` if ignoring the entry would lift
+    /// a restriction or send wrong packets.
+    const MANDATORY: bool;
+}
+
+/// The entries of one row, sorted by tag. An empty list is a null pointer, and a clone shares the entries.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Extensions(Option<Arc<Vec<ExtensionEntry>>>);
+
+/// Stored state that this release cannot decode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Undecodable {
+    /// A mandatory entry with this tag is unknown or invalid.
+    #[error("mandatory extension {0}")]
+    Mandatory(u32),
+    /// An optional entry with this known tag is invalid. It counts as absent.
+    #[error("optional extension {0}")]
+    Optional(u32),
+    /// The named value in one of the [overloaded fields](crate::overloaded) is invalid.
+    #[error("{0}")]
+    Field(&'static str),
+}
+
+macro_rules! known {
+    ($($tag:literal => $name:ident, mandatory: $mandatory:literal;)*) => {
+        $(impl Extension for $name {
+            const TAG: u32 = $tag;
+            const MANDATORY: bool = $mandatory;
+        })*
+
+        /// `None` if the tag is unknown.
+        #[deny(unreachable_patterns, reason = "a tag must not be used twice")]
+        fn is_valid(entry: &ExtensionEntry) -> Option<bool> {
+            match entry.tag {
+                $($tag => Some($name::decode(entry.value.as_slice()).is_ok()),)*
+                _ => None,
+            }
+        }
+    };
+}
+
+known! {
+    1 => AuditDue, mandatory: false;
+}
+
+impl AuditDue {
+    /// The mark for an outage and an audit that began at these elapsed times of the table.
+    pub fn new(since_ms: u64, begun_ms: u64) -> Self {
+        Self { since_ms, begun_ms }
+    }
+}
+
+impl Undecodable {
+    /// Whether the node must not serve the row.
+    pub fn prevents_service(self) -> bool {
+        !matches!(self, Self::Optional(_))
+    }
+}
+
+impl Extensions {
+    /// `None` if the entry is absent or invalid. [`Self::check`] reports the latter.
+    pub fn get<E: Extension>(&self) -> Option<E> {
+        let entry = self.entries().iter().find(|entry| entry.tag == E::TAG)?;
+        E::decode(entry.value.as_slice()).ok()
+    }
+
+    /// All entries, including unknown ones.
+    pub fn entries(&self) -> &[ExtensionEntry] {
+        self.0.as_deref().map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether the list has no entry.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Reports an entry that this release cannot decode, a mandatory one first. An unknown optional entry is no error.
+    pub fn check(&self) -> Result<(), Undecodable> {
+        let mut result = Ok(());
+        for entry in self.entries() {
+            match (is_valid(entry), entry.mandatory) {
+                (Some(true), _) | (None, false) => {}
+                (Some(false) | None, true) => return Err(Undecodable::Mandatory(entry.tag)),
+                (Some(false), false) => result = Err(Undecodable::Optional(entry.tag)),
+            }
+        }
+        result
+    }
+
+    /// The list after a change, as `apply` computes it.
+    pub fn after(&self, change: &ExtensionChange) -> Result<Self, Refusal> {
+        let mut entries = self.entries().to_vec();
+        match &change.action {
+            Some(Action::Set(new)) => match entries.binary_search_by_key(&new.tag, |entry| entry.tag) {
+                Ok(at) => entries[at] = new.clone(),
+                Err(at) => entries.insert(at, new.clone()),
+            },
+            Some(Action::Clear(tag)) => entries.retain(|entry| entry.tag != *tag),
+            None => return Err(Refusal::Malformed("unknown extension change")),
+        }
+        Self::from_entries(entries)
+    }
+
+    pub(crate) fn from_entries(mut entries: Vec<ExtensionEntry>) -> Result<Self, Refusal> {
+        let Some(first) = entries.first() else {
+            return Ok(Self(None));
+        };
+        if first.tag == 0 || !entries.is_sorted_by(|a, b| a.tag < b.tag) {
+            return Err(Refusal::Malformed("invalid extension tag"));
+        }
+        let octets: usize = entries.iter().map(|entry| entry.value.len()).sum();
+        if entries.len() > EXTENSIONS_PER_ROW_MAX || octets > EXTENSION_OCTETS_MAX {
+            return Err(Refusal::Full("extensions of a row"));
+        }
+        entries.shrink_to_fit();
+        Ok(Self(Some(Arc::new(entries))))
+    }
+}
+
+impl ExtensionChange {
+    /// Adds or replaces an entry of the command's tunnel.
+    pub fn set<E: Extension>(value: &E) -> Self {
+        Self::set_encoded(E::TAG, E::MANDATORY, value.encode_to_vec())
+    }
+
+    /// Like [`Self::set`], for a value that is already encoded.
+    pub fn set_encoded(tag: u32, mandatory: bool, value: Vec<u8>) -> Self {
+        Self {
+            session_id: 0,
+            action: Some(Action::Set(ExtensionEntry {
+                tag,
+                mandatory,
+                value,
+            })),
+        }
+    }
+
+    /// Removes the entry with this tag from the command's tunnel, if there is one.
+    pub fn clear(tag: u32) -> Self {
+        Self {
+            session_id: 0,
+            action: Some(Action::Clear(tag)),
+        }
+    }
+
+    /// The same change for a session of that tunnel.
+    pub fn of_session(self, session: SessionId) -> Self {
+        Self {
+            session_id: session.get().into(),
+            ..self
+        }
+    }
+
+    /// The session whose list changes; `None` for the tunnel's own list.
+    pub fn session(&self) -> Option<SessionId> {
+        crate::ids::session_id(self.session_id)
+    }
+}
+
+/// Leaves out the value, which may be a key or personal data.
+impl std::fmt::Debug for ExtensionEntry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ExtensionEntry")
+            .field("tag", &self.tag)
+            .field("mandatory", &self.mandatory)
+            .finish_non_exhaustive()
+    }
+}

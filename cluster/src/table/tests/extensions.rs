@@ -1,0 +1,201 @@
+//! The extension lists of rows.
+
+use super::*;
+
+use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession, Raise, Tick};
+use crate::extensions::{Extension, Extensions, Undecodable};
+use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_FROM, EXTENSIONS_PER_ROW_MAX};
+use crate::records::AuditDue;
+use crate::table::{Effect, Restore};
+use crate::testing::{address, connected, create, open};
+
+const TUNNEL: u16 = 0x0301;
+const UNKNOWN: u32 = 9_000;
+
+fn bench_at(version: u32) -> Bench {
+    let mut bench = Bench::with_tunnel(TUNNEL);
+    assert!(bench.run(Raise { version }).is_accepted());
+    assert!(bench.put(TUNNEL, open(1, "alice", address(1))).is_accepted());
+    bench
+}
+
+fn unknown() -> ExtensionChange {
+    ExtensionChange::set_encoded(UNKNOWN, false, vec![1, 2, 3])
+}
+
+fn extend(bench: &mut Bench, changes: Vec<ExtensionChange>) -> Verdict {
+    bench.run(ExtendedCommand::from(bench.next(TUNNEL)).with_extensions(changes))
+}
+
+/// The tags of the tunnel's list and of the list of session 1.
+fn tags(bench: &Bench) -> [Vec<u32>; 2] {
+    let tunnel = bench.table.tunnel(tunnel(TUNNEL)).expect("it exists");
+    [Some(tunnel.extensions()), tunnel.session_extensions(session(1))].map(|list| {
+        list.into_iter()
+            .flat_map(Extensions::entries)
+            .map(|entry| entry.tag)
+            .collect()
+    })
+}
+
+#[test]
+fn version_11_refuses_extensions() {
+    let mut bench = bench_at(EXTENSIONS_FROM - 1);
+    assert!(matches!(
+        refusal(extend(&mut bench, vec![unknown()])),
+        Refusal::Malformed(_)
+    ));
+    assert!(bench.effects.is_empty());
+}
+
+#[test]
+fn unknown_entries_survive_other_changes_and_a_snapshot() {
+    let mut bench = bench_at(EXTENSIONS_FROM);
+    assert!(extend(&mut bench, vec![unknown(), unknown().of_session(session(1))]).is_accepted());
+    assert!(matches!(
+        bench.effects[..],
+        [
+            Effect::TunnelChanged { .. },
+            Effect::SessionChanged {
+                before_open: true,
+                after_open: true,
+                ..
+            }
+        ]
+    ));
+    assert!(extend(&mut bench, vec![ExtensionChange::set(&AuditDue::new(7, 8))]).is_accepted());
+    assert!(bench.put(TUNNEL, open(1, "alice", address(2))).is_accepted());
+    assert!(
+        bench
+            .put_replacing(TUNNEL, open(2, "alice", address(2)), Some((TUNNEL, 1)))
+            .is_accepted()
+    );
+
+    let mut restore = Restore::default();
+    bench
+        .table
+        .image()
+        .encode(|part| restore.part(part))
+        .expect("it decodes");
+    bench.table = restore.finish().expect("it is complete");
+    assert_eq!(tags(&bench), [vec![AuditDue::TAG, UNKNOWN], vec![UNKNOWN]]);
+    let list = bench
+        .table
+        .tunnel(tunnel(TUNNEL))
+        .expect("it exists")
+        .extensions();
+    assert_eq!((list.get(), list.check()), (Some(AuditDue::new(7, 8)), Ok(())));
+}
+
+#[test]
+fn the_digest_covers_the_lists_and_a_cleared_entry_leaves_nothing() {
+    let digest = |changes| {
+        let mut bench = bench_at(EXTENSIONS_FROM);
+        assert!(extend(&mut bench, changes).is_accepted());
+        bench.table.digest()
+    };
+    let plain = digest(Vec::new());
+    assert_ne!(digest(vec![unknown()]), plain);
+    assert_ne!(digest(vec![unknown().of_session(session(1))]), plain);
+    assert_eq!(digest(vec![unknown(), ExtensionChange::clear(UNKNOWN)]), plain);
+    assert_eq!(size_of::<Extensions>(), size_of::<usize>());
+}
+
+#[test]
+fn a_full_list_refuses_the_whole_change_and_names_its_session() {
+    let entry =
+        |tag, octets| ExtensionChange::set_encoded(tag, false, vec![0; octets]).of_session(session(2));
+    let too_many = (0..=EXTENSIONS_PER_ROW_MAX as u32)
+        .map(|n| entry(UNKNOWN + n, 0))
+        .collect();
+    for mut changes in [
+        too_many,
+        vec![entry(UNKNOWN, EXTENSION_OCTETS_MAX), entry(UNKNOWN + 1, 1)],
+    ] {
+        let mut bench = bench_at(EXTENSIONS_FROM);
+        let put = PutSession {
+            row: Some(open(2, "bob", address(2))),
+            replaces: None,
+        };
+        let change = ExtendedCommand::from(ChangeTunnel {
+            sessions: vec![put.into()],
+            ..bench.next(TUNNEL)
+        });
+        changes.insert(0, unknown());
+        let verdict = bench.run(change.clone().with_extensions(changes.clone()));
+        assert!(matches!(verdict, Verdict::Refused(why) if why.session() == Some(session(2))));
+        assert!(tags(&bench)[0].is_empty() && bench.table.holder(address(2).into()).is_none());
+        changes.pop();
+        assert!(bench.run(change.with_extensions(changes)).is_accepted());
+    }
+}
+
+#[test]
+fn a_list_ends_with_its_session_and_a_repeated_change_has_no_effect() {
+    let mut bench = bench_at(EXTENSIONS_FROM);
+    let of_session = unknown().of_session(session(1));
+    let first =
+        ExtendedCommand::from(bench.next(TUNNEL)).with_extensions(vec![unknown(), of_session.clone()]);
+    assert!(bench.run(first.clone()).is_accepted());
+    assert!(bench.remove(TUNNEL, 1).is_accepted());
+    assert!(extend(&mut bench, vec![ExtensionChange::clear(UNKNOWN), of_session]).is_accepted());
+    bench.pass(600);
+    assert!(bench.put(TUNNEL, connected(1)).is_accepted());
+    assert!(bench.run(first).is_accepted());
+    assert!(tags(&bench).iter().all(Vec::is_empty));
+}
+
+#[test]
+fn only_commands_that_write_a_tunnel_take_extensions() {
+    let mut bench = bench_at(EXTENSIONS_FROM);
+    assert!(
+        bench
+            .run(ExtendedCommand::from(create(7)).with_extensions(vec![unknown()]))
+            .is_accepted()
+    );
+    assert!(
+        !bench
+            .table
+            .tunnel(tunnel(7))
+            .expect("it was created")
+            .extensions()
+            .is_empty()
+    );
+    assert!(
+        !bench
+            .run(ExtendedCommand::from(Tick::default()).with_extensions(vec![unknown()]))
+            .is_accepted()
+    );
+    for invalid in [
+        ExtensionChange::default(),
+        ExtensionChange::set_encoded(0, false, Vec::new()),
+        ExtensionChange {
+            session_id: 1 << 16,
+            ..unknown()
+        },
+    ] {
+        assert!(matches!(
+            refusal(extend(&mut bench, vec![invalid])),
+            Refusal::Malformed(_)
+        ));
+    }
+}
+
+#[test]
+fn an_undecodable_mandatory_entry_is_reported_before_an_optional_one() {
+    let add = |list: &Extensions, tag, mandatory| {
+        list.after(&ExtensionChange::set_encoded(tag, mandatory, vec![0xff]))
+            .expect("it fits")
+    };
+    let optional = add(&Extensions::default(), AuditDue::TAG, false);
+    assert_eq!(
+        (optional.check(), optional.get::<AuditDue>()),
+        (Err(Undecodable::Optional(1)), None)
+    );
+    for tag in [AuditDue::TAG, UNKNOWN] {
+        assert_eq!(
+            add(&optional, tag, true).check(),
+            Err(Undecodable::Mandatory(tag))
+        );
+    }
+}

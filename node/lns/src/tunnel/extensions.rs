@@ -1,0 +1,81 @@
+//! Reads and changes the extension lists of the tunnel's row and of its sessions' rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange};
+use holdfast_cluster::extensions::{Extension, Extensions, Undecodable};
+use holdfast_cluster::records::{TunnelState, Why};
+use holdfast_protocol::SessionId;
+
+use super::{Command, Release, Tunnel};
+use crate::proposals::InFlight;
+use crate::reason::{self, End};
+use crate::{Now, terminate_cause};
+
+/// The extension lists of a tunnel (under `None`) and of its sessions. Empty lists may be absent.
+pub type ExtensionLists = BTreeMap<Option<SessionId>, Extensions>;
+
+impl Tunnel {
+    /// Takes over the stored lists, directly after [`Self::born`].
+    pub fn restore_extensions(&mut self, lists: ExtensionLists) {
+        self.extensions = lists;
+    }
+
+    /// An entry of a session, or of the tunnel itself, as the table has it or is about to have it.
+    pub fn extension<E: Extension>(&self, session: Option<SessionId>) -> Option<E> {
+        let stored = self.extensions.get(&session).cloned().unwrap_or_default();
+        let proposed = self.proposals.pending().flat_map(|release| &release.extensions);
+        proposed
+            .chain(&self.extension_changes)
+            .filter(|change| change.session() == session)
+            .fold(stored, |list, change| list.after(change).unwrap_or(list))
+            .get()
+    }
+
+    /// Adds a change to the next proposal, so that it is committed together with the current or next input. The table
+    /// must have reached [`holdfast_cluster::limits::EXTENSIONS_FROM`].
+    pub fn change_extension(&mut self, change: ExtensionChange) {
+        self.extension_changes.push(change);
+    }
+
+    /// Ends a tunnel that was just restored from a row that this release cannot decode. Nothing is sent, because the
+    /// row may require a protection that this release would leave out.
+    pub fn abandon_undecodable(&mut self, now: Now, what: Undecodable) {
+        self.commands
+            .retain(|command| matches!(command, Command::Propose(_)));
+        self.abandoned = true;
+        if self.state != TunnelState::Closed {
+            self.end = End {
+                terminate_cause: terminate_cause::NAS_ERROR,
+                reason: reason::of(Why::Internal, format!("cannot decode the tunnel's {what}")),
+            };
+            self.drop_sessions();
+        }
+        self.settle(now);
+    }
+
+    pub(super) fn accept_extensions(&mut self, changes: &[ExtensionChange]) {
+        let exists =
+            |change: &&ExtensionChange| change.session().is_none_or(|id| self.sessions.contains(&id));
+        for change in changes.iter().filter(exists) {
+            let list = self.extensions.entry(change.session()).or_default();
+            *list = list.after(change).expect("the table has accepted the change");
+        }
+    }
+}
+
+impl Release {
+    /// The command that proposes the change to which this belongs.
+    pub(super) fn proposal(&self, change: Arc<ChangeTunnel>) -> Command {
+        match self.extensions.is_empty() {
+            true => Command::Propose(change),
+            false => Command::ProposeExtended(change, self.extensions.clone()),
+        }
+    }
+}
+
+/// The command that proposes a change again.
+pub(super) fn repeat(pending: &InFlight<Arc<ChangeTunnel>, Release>) -> Command {
+    pending.on_accept.proposal(pending.change.clone())
+}

@@ -1,0 +1,100 @@
+//! Checks that a row can be decoded before anything is derived from it. See [`crate::table::undecodable`].
+
+use std::time::Duration;
+
+use holdfast_cluster::extensions::{Extensions, Undecodable};
+use holdfast_cluster::records::{SessionRow, TunnelRow};
+use holdfast_cluster::table::Tunnel;
+use holdfast_cluster::{Effect, Table};
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+
+use super::Forwarding;
+use crate::dataplane::TableUpdate;
+use crate::table::undecodable::RowId;
+use crate::throttled;
+
+impl Forwarding {
+    /// Checks the row of an effect, and then applies the effect.
+    ///
+    /// Effects carry no extension lists, so those are read from `table`, as they are at the end of the log entry.
+    pub fn follow(&mut self, now: Duration, effect: &Effect, table: &Table) {
+        (self.now, self.applied) = (now, table.applied());
+        match effect {
+            Effect::TunnelChanged { tunnel, row } => self.check_tunnel(*tunnel, row, table),
+            Effect::SessionChanged {
+                tunnel, session, row, ..
+            } => {
+                let list = table
+                    .tunnel(*tunnel)
+                    .and_then(|found| found.session_extensions(*session));
+                self.check_session((*tunnel, *session), row, list);
+            }
+            _ => {}
+        }
+        self.apply(now, effect, table.applied());
+    }
+
+    /// How many undecodable rows were found since the last call.
+    pub fn take_undecodable(&mut self) -> u64 {
+        std::mem::take(&mut self.undecodable)
+    }
+
+    pub(super) fn check_tunnel(&mut self, id: TunnelId, row: &TunnelRow, table: &Table) {
+        let tunnel = table.tunnel(id);
+        if self.record((id, None), row.check_encoding(), tunnel.map(Tunnel::extensions)) {
+            let sessions = tunnel.into_iter().flat_map(Tunnel::sessions);
+            self.regroup(&Vec::from_iter(sessions.map(|(session, _)| (id, session))));
+        }
+    }
+
+    /// Returns whether the result differs from the last one.
+    pub(super) fn check_session(
+        &mut self,
+        ids: SessionIds,
+        row: &SessionRow,
+        list: Option<&Extensions>,
+    ) -> bool {
+        self.record((ids.0, Some(ids.1)), row.check_encoding(), list)
+    }
+
+    /// Takes a session out of the packet path and off its trunk.
+    pub(super) fn stop_forwarding(&mut self, ids: SessionIds) {
+        self.change_holders(|holders, applied| holders.remove(applied, ids));
+        self.packets.update(TableUpdate::RemoveSession(ids.0, ids.1));
+    }
+
+    /// Forgets the rows that a new table does not have.
+    pub(super) fn forget_undecodable(&self, table: &Table) {
+        let index = self.directory.undecodable();
+        for (tunnel, session) in index.rows() {
+            let has_row = |found: &Tunnel| session.is_none_or(|id| found.session(id).is_some());
+            if !table.tunnel(tunnel).is_some_and(has_row) {
+                index.set((tunnel, session), None);
+            }
+        }
+    }
+
+    fn record(&mut self, row: RowId, fields: Result<(), Undecodable>, list: Option<&Extensions>) -> bool {
+        // A row that the same log entry removes has no list any more, and must not be served in between.
+        if list.is_none() && fields.is_ok() {
+            return false;
+        }
+        let what = fields.err().or_else(|| list?.check().err());
+        let has_changed = self.directory.undecodable().set(row, what);
+        if let Some(what) = what.filter(|_| has_changed) {
+            self.undecodable += 1;
+            log(row, what);
+        }
+        has_changed
+    }
+}
+
+fn log((tunnel, session): RowId, what: Undecodable) {
+    let session = session.map(SessionId::get);
+    if what.prevents_service() {
+        throttled!(error, %tunnel, session, %what, "cannot decode a row of the session table, so this node does \
+            not serve it; upgrade this node if another member runs a newer release, or else disconnect the session");
+    } else {
+        throttled!(warn, %tunnel, session, %what, "ignoring an invalid optional extension in the session table");
+    }
+}
