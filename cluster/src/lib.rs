@@ -8,6 +8,7 @@
 //! * [`liveness`]: who is alive, who may act, and whose groups need a new owner.
 //! * [`Timers`]: the failure timeout and the lease, which the table stores for all members.
 //! * [`ways`]: whether a node reaches the LACs and the core.
+//! * [`panics`]: what the table was doing when it panicked.
 //! * [`hold`]: the queue of relays that wait for an owner.
 //!
 //! There are no clocks, sockets or tasks here. The disk is behind [`log::Disk`], peers are behind
@@ -30,6 +31,7 @@ pub mod limits;
 pub mod liveness;
 pub mod log;
 pub mod overloaded;
+pub mod panics;
 pub mod replica;
 pub mod table;
 pub mod ways;

@@ -3,6 +3,8 @@
 //! Each bug is an `if` on [`is_planted`] where the mistake would be made. Without the feature `enabled`, that function is the constant
 //! `false`. With it, a bug is active only on a thread that has called `plant`, which the daemon never does.
 
+pub mod table_panic;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 

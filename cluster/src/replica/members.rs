@@ -55,7 +55,7 @@ impl Members {
     }
 
     /// Whether these are enough to decide: more than half of the voters, and of those before an exchange that is under way.
-    pub(super) fn is_quorum(&self, nodes: &BTreeSet<NodeId>) -> bool {
+    pub fn is_quorum(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let majority = |voters: &Vec<NodeId>| {
             let there = voters.iter().filter(|voter| nodes.contains(voter)).count();
             voters.is_empty() || there * 2 > voters.len()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_planted_bugs::{Bug, is_planted, table_panic};
 use holdfast_protocol::TunnelId;
 use prost::Message;
 
@@ -20,6 +20,7 @@ use crate::limits::{
     PROPOSER_CHECKED_FROM, TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM, TRAFFIC_FINAL_FROM,
     TUNNEL_ROW_OCTETS_MAX,
 };
+use crate::panics;
 use crate::records::{TimersRow, TunnelRow, TunnelState};
 
 impl Table {
@@ -36,14 +37,19 @@ impl Table {
         effects: &mut Vec<Effect>,
     ) -> Vec<Verdict> {
         let origin = batch.origin;
+        panics::note_entry(effects.len());
         let verdicts = batch
             .commands
             .into_iter()
-            .map(|command| match self.judge(origin, command, effects) {
-                Ok(()) => Verdict::Accepted { index },
-                Err(refusal) => Verdict::Refused(refusal),
+            .map(|command| {
+                let first = effects.len();
+                panics::note_command(index, &command, first);
+                let judged = self.judge(origin, command, effects);
+                table_panic::strike("apply", effects[first..].iter().filter_map(changed_user));
+                judged.map_or_else(Verdict::Refused, |()| Verdict::Accepted { index })
             })
             .collect();
+        panics::note_done();
         self.skip_to(index);
         verdicts
     }
@@ -304,6 +310,13 @@ impl Table {
             }),
             None => Ok(()),
         }
+    }
+}
+
+fn changed_user(effect: &Effect) -> Option<&[u8]> {
+    match effect {
+        Effect::SessionChanged { row, .. } => row.user(),
+        _ => None,
     }
 }
 

@@ -36,6 +36,7 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     let uptime = human::duration(report.uptime_seconds);
     let leadership = match (table.role.as_str(), table.leader_id.get()) {
         ("leader", _) => "this node is the leader".to_owned(),
+        ("frozen", _) => "failed, this node is frozen".to_owned(),
         (role, 0) => format!("{role}, no leader"),
         (role, leader) => format!("{role}, node {leader} is the leader"),
     };

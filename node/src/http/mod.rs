@@ -26,7 +26,7 @@ use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
@@ -56,6 +56,11 @@ pub trait Pages: Send + Sync + 'static {
 
     /// Why a subscriber who dials here would not be served; empty: he would.
     fn unready(&self) -> impl Future<Output = Vec<String>> + Send;
+
+    /// Whether the node can become ready only if a rolling update goes on to the next member.
+    fn awaits_next_restart(&self) -> bool {
+        false
+    }
 
     /// All figures, as [`exposition`] writes them.
     fn metrics(&self) -> impl Future<Output = String> + Send;
@@ -139,7 +144,7 @@ struct Server<P> {
 impl<P: Pages> Server<P> {
     async fn speak(&self, stream: Box<dyn Stream>, slot: &Slot) {
         let service = service_fn(move |request: Request<Incoming>| async move {
-            let mut response = self.answer(request.method(), request.uri().path(), slot).await;
+            let mut response = self.answer(request.method(), request.uri(), slot).await;
             match slot.may_keep_alive() {
                 // Pipelined requests take turns with those of other connections.
                 true => yield_now().await,
@@ -160,7 +165,7 @@ impl<P: Pages> Server<P> {
         }
     }
 
-    async fn answer(&self, method: &Method, path: &str, slot: &Slot) -> Response<Full<Bytes>> {
+    async fn answer(&self, method: &Method, uri: &Uri, slot: &Slot) -> Response<Full<Bytes>> {
         if method != Method::GET && method != Method::HEAD {
             let mut refusal = page(
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -172,8 +177,12 @@ impl<P: Pages> Server<P> {
                 .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             return refusal;
         }
-        match path {
+        match uri.path() {
             "/live" => verdict("live", &slot.protecting(self.pages.unwell()).await),
+            // A query, because older releases ignore it, and the chart must work with their images too.
+            "/ready" if uri.query() == Some("rollout") && self.pages.awaits_next_restart() => {
+                verdict("waiting for the restart of a frozen member", &[])
+            }
             "/ready" => verdict("ready", &slot.protecting(self.pages.unready()).await),
             "/metrics" => page(StatusCode::OK, exposition::CONTENT_TYPE, self.scrape().await),
             "/" => page(StatusCode::OK, TEXT, OVERVIEW.to_owned()),

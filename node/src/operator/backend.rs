@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 
 use super::search::There;
 use super::{
-    ConfigSource, Stop, cluster_orders, conditions, counters, disconnect, fast_path, ipsec, quality, reload,
-    session_info, sites, trace, why,
+    ConfigSource, Stop, cluster_orders, conditions, counters, disconnect, fast_path, frozen, ipsec, quality,
+    reload, session_info, sites, trace, why,
 };
 use crate::aaa::Filters;
 use crate::aaa::radius::client::ServerState;
@@ -163,6 +163,7 @@ impl NodeBackend {
     /// # Errors
     /// The mistakes in the file; nothing has changed then.
     pub async fn reload_now(&self) -> Result<ReloadReport, ApiError> {
+        frozen::refuse(&self.shared)?;
         let read = self.source.read.clone();
         let read = tokio::task::spawn_blocking(move || read()).await;
         let read = read.unwrap_or_else(|_| Err("cannot read the configuration file".into()));
@@ -193,7 +194,10 @@ impl NodeBackend {
         &self,
         read: impl FnOnce(&Table) -> R + Send + 'static,
     ) -> Result<R, ApiError> {
-        let answer = self.shared.table.ask_soon(read).await;
+        let answer = frozen::unless_hung(&self.process, self.shared.table.ask_soon(read))
+            .await
+            .flatten();
+        frozen::refuse(&self.shared)?;
         answer.ok_or_else(|| {
             ApiError::new(
                 ErrorCode::Unavailable,
@@ -202,12 +206,22 @@ impl NodeBackend {
         })
     }
 
+    /// The table's time and its elapsed time, in milliseconds. A table that does not answer has its last published times.
+    async fn table_time(&self) -> (u64, u64) {
+        let published = self.shared.table.published();
+        let asked = self.ask(|table| (table.now_ms(), table.elapsed_ms())).await;
+        asked.unwrap_or_else(|_| (published.table_ms(), published.elapsed_ms()))
+    }
+
     /// Brings the sessions' traffic counters up to date.
     pub(super) async fn update_counters(&self) {
-        match self.counters {
-            Counters::Exact => self.process.checkpoint.update().await,
-            Counters::Recent => self.process.checkpoint.refresh().await,
-        }
+        let update = async {
+            match self.counters {
+                Counters::Exact => self.process.checkpoint.update().await,
+                Counters::Recent => self.process.checkpoint.refresh().await,
+            }
+        };
+        frozen::unless_hung(&self.process, update).await;
     }
 
     /// `now` is the table's time and its elapsed time, in milliseconds.
@@ -245,8 +259,8 @@ impl NodeBackend {
 
 impl Backend for NodeBackend {
     async fn status(&self, with_counters: bool) -> Result<StatusReport, ApiError> {
-        // The answer shows that the table's thread is alive.
-        self.ask(|_| ()).await?;
+        // So that the report includes the effect of the operator's last command.
+        self.table_time().await;
         let (shared, node) = (&self.shared, self.shared.clone());
         let census = why::blocking(move || Ok(Census::of(&node.directory))).await?;
         note_current(shared);
@@ -325,12 +339,12 @@ impl Backend for NodeBackend {
     }
 
     async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
-        let elapsed_ms = self.ask(Table::elapsed_ms).await?;
+        let (_, elapsed_ms) = self.table_time().await;
         Ok(sites::tell(&self.shared, elapsed_ms))
     }
 
     async fn pseudowires(&self) -> Result<Vec<EthernetInfo>, ApiError> {
-        let elapsed_ms = self.ask(Table::elapsed_ms).await?;
+        let (_, elapsed_ms) = self.table_time().await;
         Ok(super::pseudowires::all(
             &self.shared,
             &self.process.checkpoint,
@@ -348,14 +362,18 @@ impl Backend for NodeBackend {
             self.update_counters().await;
         }
         let (shared, user) = (self.shared.clone(), user.map(names::bytes));
-        let rows = match user {
-            None => self.ask(move |table| rows_after(table, after, limit)).await?,
-            Some(user) => {
-                self.ask(|_| ()).await?;
-                why::blocking(move || Ok(page_of(listed(&shared, Some(&user)), after, limit))).await?
+        let of_table = match user {
+            None => self.ask(move |table| rows_after(table, after, limit)).await.ok(),
+            Some(_) => None,
+        };
+        let rows = match of_table {
+            Some(rows) => rows,
+            None => {
+                self.table_time().await;
+                why::blocking(move || Ok(page_of(listed(&shared, user.as_deref()), after, limit))).await?
             }
         };
-        let now = self.ask(|table| (table.now_ms(), table.elapsed_ms())).await?;
+        let now = self.table_time().await;
         Ok(self.page(&rows, limit, now))
     }
 
@@ -399,6 +417,7 @@ impl Backend for NodeBackend {
 
     async fn disconnect(&self, id: Target) -> Result<u64, ApiError> {
         let shared = &self.shared;
+        frozen::refuse(shared)?;
         let missing = || {
             ApiError::new(
                 ErrorCode::NotFound,
@@ -422,6 +441,9 @@ impl Backend for NodeBackend {
     }
 
     async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {
+        if disconnect {
+            frozen::refuse(&self.shared)?;
+        }
         // A member of a cluster that keeps its sessions hands its groups over; until then calls are taken.
         if disconnect || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, timeout};
 
 use super::backend::Process;
-use super::{cluster_status, handover, leader_orders, turns};
+use super::{cluster_status, frozen, handover, leader_orders, turns};
 use crate::actors::context::Shared;
 use crate::api::{ApiError, ClusterOrder, ClusterStatus, Condition, ConditionCode, ErrorCode};
 use crate::dataplane::ipsec::Mode;
@@ -34,6 +34,9 @@ pub async fn carry_out(
             "this is a standalone node: its configuration has no [cluster] section",
         ));
     };
+    if !matches!(order, ClusterOrder::Show | ClusterOrder::TakeTurn { .. }) {
+        frozen::refuse(shared)?;
+    }
     let groups_moved = match order {
         ClusterOrder::Show => 0,
         ClusterOrder::TakeTurn { .. } => turns::take(shared, members).await.map(|()| 0)?,

@@ -11,10 +11,9 @@ use holdfast_protocol::Group;
 
 use super::backend::Process;
 use super::conditions::{self, Scope};
+use super::frozen;
 use crate::actors::context::Shared;
-use crate::api::{
-    ApiError, ClusterStatus, Condition, ConditionCode as Code, ErrorCode, NodeStatus, RevokedCertificate,
-};
+use crate::api::{ApiError, ClusterStatus, Condition, ConditionCode as Code, NodeStatus, RevokedCertificate};
 use crate::config::{Config, MemberConfig};
 use crate::members::Members;
 use crate::peers::revoked::Revocation;
@@ -29,12 +28,9 @@ const ALIVE: &str = "alive";
 pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Result<ClusterStatus, ApiError> {
     let common = &shared.common;
     let asked = common.table.ask_soon(|table| (table.version(), owned(table)));
-    let (table_version, owned) = asked.await.ok_or_else(|| {
-        ApiError::new(
-            ErrorCode::Unavailable,
-            "the session table is not responding; try again",
-        )
-    })?;
+    let answer = frozen::unless_hung(process, asked).await.flatten();
+    let (table_version, owned) =
+        answer.unwrap_or_else(|| (common.table.published().version(), frozen::owned(common)));
     let config = common.config.load();
     let table = common.table.published().status();
     let group = members.group();
@@ -78,7 +74,8 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
         node.no_way_to_lacs = !ways.lacs.is_sure();
         node.no_way_to_core = !ways.core.is_sure();
     }
-    let mut conditions = of_members(&config, members, &group, table_version, &nodes);
+    let mut conditions = frozen::mark(common, &mut nodes);
+    conditions.extend(of_members(&config, members, &group, table_version, &nodes));
     conditions.extend(of_this_node(shared, members, process));
     let warnings = conditions.iter().map(|it| it.text.clone()).collect();
     conditions.extend(nodes.iter().flat_map(|node| {
@@ -194,6 +191,9 @@ fn of_members(
     if members.is_removed(config.node.id) {
         return Vec::new();
     }
+    let is_frozen = nodes
+        .iter()
+        .any(|node| node.id == config.node.id && node.table_failure.is_some());
     let each = |code: Code, text: &dyn Fn(&NodeStatus) -> Option<String>| {
         Vec::from_iter(
             nodes
@@ -204,7 +204,7 @@ fn of_members(
     warnings(config, group)
         .chain(held_back(table_version, nodes).map(|text| Code::TableVersionHeld.with(text)))
         .chain(each(Code::MemberNoRoute, &without_way))
-        .chain(silent(nodes, members.is_lonely()))
+        .chain(silent(nodes, members.is_lonely() || is_frozen))
         .chain(each(Code::MemberDiskFull, &|node| {
             members.is_full(node.id).then(|| full(node))
         }))
@@ -368,7 +368,7 @@ fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<Condition> {
     };
     let silent = nodes
         .iter()
-        .filter(|node| node.membership != "none" && node.state != ALIVE && !is_lonely);
+        .filter(|node| node.membership != "none" && node.state == "silent" && !is_lonely);
     silent
         .map(|node| {
             let id = node.id;

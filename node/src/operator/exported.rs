@@ -10,7 +10,7 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::TunnelId;
 
 use super::backend::{Process, note_current};
-use super::counters;
+use super::{counters, frozen};
 use crate::aaa::radius::client::{Health, ServerState};
 use crate::actors::context::Shared;
 use crate::api::{PoolStatus, PrefixPoolStatus};
@@ -39,7 +39,8 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
         let names = lacs.lacs.iter().map(|lac| lac.name.clone());
         Load::of(table, names, |tunnel| common.table.published().owns(tunnel))
     });
-    for (lac, load) in load.await.unwrap_or_default() {
+    let load = frozen::unless_hung(process, load).await.flatten();
+    for (lac, load) in load.unwrap_or_else(|| Load::without_table(shared)) {
         let labels = [("lac", lac.as_str())];
         out.gauge("tunnels", "Tunnels that this node owns.", &labels, load.tunnels);
         out.gauge(
@@ -138,7 +139,7 @@ fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
 }
 
 /// What keeps a node from serving, by name.
-const REASONS: [&str; 7] = [
+const REASONS: [&str; 8] = [
     "isolated",
     "no_quorum",
     "no_way_to_lacs",
@@ -146,6 +147,7 @@ const REASONS: [&str; 7] = [
     "not_announced",
     "stalling",
     "hung",
+    "table_failed",
 ];
 
 const fn reason(one: &Hindrance) -> &'static str {
@@ -157,6 +159,7 @@ const fn reason(one: &Hindrance) -> &'static str {
         Hindrance::NotAnnounced(_) => REASONS[4],
         Hindrance::Stalling => REASONS[5],
         Hindrance::Hung => REASONS[6],
+        Hindrance::Frozen(_) => REASONS[7],
     }
 }
 
@@ -172,6 +175,7 @@ fn hindrances(out: &mut Exposition, present: &[Hindrance]) {
 fn table(out: &mut Exposition, shared: &Shared) {
     let published = shared.table.published();
     let status = published.status();
+    frozen::metrics(out, status.failure.as_ref());
     let has_leader = u8::from(status.leader_id != holdfast_cluster::NodeId::NONE);
     out.gauge(
         "table_has_leader",
@@ -270,6 +274,19 @@ struct Load {
 }
 
 impl Load {
+    /// Without these figures, a frozen cluster would seem to have lost all its sessions.
+    fn without_table(shared: &Shared) -> BTreeMap<String, Self> {
+        let mut all: BTreeMap<String, Self> = BTreeMap::new();
+        for (id, facts, sessions) in frozen::tunnels(shared) {
+            if facts.state != TunnelState::Closed && shared.table.published().owns(id) {
+                let load = all.entry(facts.profile.to_string()).or_default();
+                load.tunnels += 1;
+                load.sessions += sessions;
+            }
+        }
+        all
+    }
+
     /// By the name of the LAC's profile, those of which nobody is there too: whoever watches is to see them fall to nothing. One step a
     /// tunnel, whatever is in it.
     fn of(

@@ -11,6 +11,7 @@ use crate::actors::context::Shared;
 use crate::http::Pages;
 use crate::io::clock;
 use crate::lns::tunnel::CallRefusal;
+use crate::watchers::frozen;
 use crate::watchers::serving::Hindrance;
 
 /// The table's thread answers within milliseconds. One that does not for so long serves nobody. Who asks waits a second, as a rule.
@@ -98,6 +99,9 @@ impl Pages for Watched {
     }
 
     async fn unready(&self) -> Vec<String> {
+        if let Some(failure) = self.shared.table.published().frozen() {
+            return vec![frozen::text(failure)];
+        }
         match self.table_hangs().await {
             Some(hangs) => vec![hanging(hangs)],
             None => self

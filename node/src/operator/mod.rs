@@ -22,6 +22,7 @@ mod diagnosis;
 mod disconnect;
 mod exported;
 mod fast_path;
+pub mod frozen;
 pub mod handover;
 mod health;
 mod holder;
@@ -78,6 +79,6 @@ pub enum Stop {
     Keep,
     /// End all sessions properly first.
     Disconnect,
-    /// The session table's disk failed: nothing more may be promised.
+    /// The session table or a packet thread has failed.
     Broken(String),
 }

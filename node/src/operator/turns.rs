@@ -40,6 +40,9 @@ pub async fn take(shared: &Shared, members: &Members) -> Result<(), ApiError> {
         return Ok(());
     }
     leave_mark(shared, members);
+    if shared.table.published().frozen().is_some() {
+        return members.freeze().take_turn(clock::since_boot()).map_err(not_yet);
+    }
     let leader = match leader_orders::leader(shared).await {
         Ok(leader) => leader,
         // Nobody needs a node that forwards nothing any more.

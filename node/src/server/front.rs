@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::http::exposition::Exposition;
 use crate::http::{self, Pages};
 use crate::metrics::{Limit, Metrics};
-use crate::operator::Watched;
+use crate::operator::{Watched, frozen};
 use crate::web;
 
 /// Both, and what is said there as long as nobody else answers.
@@ -124,12 +124,17 @@ impl Pages for Answers {
         }
     }
 
+    fn awaits_next_restart(&self) -> bool {
+        self.watched.get().is_none() && self.waits.is_for_frozen()
+    }
+
     async fn metrics(&self) -> String {
         if let Some(watched) = self.watched.get() {
             return watched.metrics().await;
         }
         let mut out = Exposition::default();
         out.gauge("ready", "1 if this node is ready to accept calls.", &[], 0);
+        frozen::metrics(&mut out, self.waits.failure());
         out.text()
     }
 }

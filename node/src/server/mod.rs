@@ -48,7 +48,7 @@ use crate::operator::{
 use crate::watchers::health::HealthMonitor;
 use crate::watchers::own_files::Seen;
 use crate::watchers::ways::Device;
-use crate::watchers::{certificate, disk_space, ipsec, path_mtu, removed, serving, too_early, ways};
+use crate::watchers::{certificate, disk_space, frozen, ipsec, path_mtu, removed, serving, too_early, ways};
 
 /// Runs a node until it is told to stop. `leash` leads to the parent process, if there is one.
 ///
@@ -105,6 +105,7 @@ pub fn run(
         shared.radius.sign_on(&process.pulses);
         let health = HealthMonitor::start(process.sources(&shared), node.presence.clone())?;
         let mut watchers = watch(&node);
+        watchers.push(tokio::spawn(frozen::keep(process.sources(&shared), stop.clone())));
         watchers.extend(node.protecting.take());
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
         let all_members = AllMembers::start(backend.for_frequent_requests());

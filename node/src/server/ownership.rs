@@ -40,7 +40,7 @@ pub async fn take(table: &TableHandle, config: &Config, members: Option<&Members
     let (node, in_cluster) = (config.node.id, members.is_some());
     let (started, mut said) = (Instant::now(), Instant::now());
     loop {
-        if table.published().stopped() {
+        if table.published().stopped() || table.published().failure().is_some() {
             let why = table.published().failure();
             return Err(TakeError::NotReady(
                 why.unwrap_or("the session table thread has exited").into(),

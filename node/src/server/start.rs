@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::log::{DiskLog, LogError};
+use holdfast_cluster::panics::{self, Panic};
 use holdfast_cluster::replica::{Lineage, Replica, ReplicaConfig, ReplicaError, is_fresh};
 use tokio::sync::mpsc;
 
@@ -95,6 +96,9 @@ pub enum StartError {
     /// The log does not take entries.
     #[error("the session table in {0} did not become ready: {1}")]
     NotReady(String, String),
+    /// The report, with its remedy.
+    #[error("{0}")]
+    TablePanicked(String),
 }
 
 /// A running node.
@@ -209,7 +213,8 @@ impl Node {
             forwarding.count_in(own.ledger.clone(), metrics.clone());
         }
         protect::before_sessions(&common, replica.table()).await;
-        forwarding.rebuild(clock::since_boot(), replica.table());
+        let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
+        front.during(report_panic(&front, rebuild)).await?;
         let deposit = own.map(|own| Deposit::start(own, claim, dataplane.clone()));
         let deposit = deposit.transpose().map_err(StartError::Keeper)?;
         // Before the table's thread runs: until then this node does not vote, own groups or announce routes.
@@ -226,11 +231,12 @@ impl Node {
             .published()
             .accounting
             .set_interval(interim_interval_s(&config));
-        let table = TableEngine::new(&table_end, replica, forwarding, inputs);
+        let table = || TableEngine::new(&table_end, replica, forwarding, inputs);
+        let table = front.during(report_panic(&front, table)).await?;
         let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &pulses)?;
         let table_thread = watch_table(thread, stop)?;
         front
-            .during(take_groups(&config, &common.table, members.as_ref()))
+            .during(take_groups(&config, &common.table, members.as_ref(), &front))
             .await?;
         let outlook = Arc::default();
         let protecting = protect::start(common.clone(), Arc::clone(&outlook)).await;
@@ -337,11 +343,15 @@ async fn take_groups(
     config: &Config,
     table: &TableHandle,
     members: Option<&Arc<Members>>,
+    front: &Front,
 ) -> Result<(), StartError> {
     let taken = tokio::select! {
         taken = ownership::take(table, config, members.map(Arc::as_ref)) => taken,
         never = beginning::knock(config, members) => match never {},
     };
+    if let Some(failure) = table.published().table_failure().filter(|failure| failure.panic) {
+        return Err(front.waits.fail(failure.clone()).await);
+    }
     let incarnation = taken.map_err(|error| match error {
         TakeError::NotReady(why) => StartError::NotReady(config.node.data_dir.display().to_string(), why),
         TakeError::Disagrees(why) => StartError::Disagrees(why),
@@ -400,7 +410,7 @@ async fn enter_cluster(
     // The others hear of it before they hear anything else.
     let lineage = Lineage::of(&log, joins)?;
     let transport = PeersTransport::default();
-    let replica = open_table(config, boot, joins, log, transport.clone())?;
+    let replica = report_panic(front, || open_table(config, boot, joins, log, transport.clone())).await??;
     let remembered = past(&replica);
     data_folder::check_folder(config, &remembered).map_err(StartError::WrongFolder)?;
     let members = join::join(config, boot, remembered.clone(), table, shards, lineage, metrics)?;
@@ -413,6 +423,14 @@ async fn enter_cluster(
             .map_err(StartError::WrongFolder)?;
     }
     Ok((replica, members))
+}
+
+/// Runs a step that replays the log or derives state from the table.
+async fn report_panic<T>(front: &Front, step: impl FnOnce() -> T) -> Result<T, StartError> {
+    match panics::catch(step) {
+        Ok(done) => Ok(done),
+        Err(panic) => Err(front.waits.fail(panic.into()).await),
+    }
 }
 
 fn open_table(
@@ -480,7 +498,10 @@ fn watch_table(
             let why = match thread.join() {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => "the session table thread panicked".to_owned(),
+                Err(payload) => payload.downcast_ref().map_or_else(
+                    || "the session table thread panicked".to_owned(),
+                    Panic::to_string,
+                ),
             };
             // A node that is already stopping needs no second reason.
             let _ = stop.blocking_send(Stop::Broken(why));

@@ -42,7 +42,13 @@ impl Node {
             Some(presence) => drop(tokio::task::spawn_blocking(move || presence.withdraw()).await),
             None => {}
         }
-        if let Some(members) = self.shared.members.as_ref().filter(|_| keeps) {
+        let failure = self.shared.table.published().table_failure();
+        if let Some(members) = self
+            .shared
+            .members
+            .as_ref()
+            .filter(|_| keeps && failure.is_none())
+        {
             handover::leave(&self.shared, members).await;
             self.shared.engine.gate.closing.store(true, Relaxed);
         }
@@ -61,9 +67,10 @@ impl Node {
                 ExitCode::SUCCESS
             }
             Stop::Broken(why) => {
+                let remedy = failure.cloned().unwrap_or_default().remedy();
                 tracing::error!(
                     "the session table cannot go on: {why}; the node is exiting, and sessions are kept as \
-                     last written to disk; fix the cause and restart the node"
+                     last written to disk. {remedy}"
                 );
                 ExitCode::FAILURE
             }

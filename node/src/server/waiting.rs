@@ -11,9 +11,10 @@ use holdfast_cluster::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+use super::StartError;
 use crate::api::{
     self, ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, Fault, Listener, Page, ReloadReport,
-    Reply, SessionInfo, SiteInfo, StatusReport, Target, TraceLine, TunnelInfo, WhyReport,
+    Reply, SessionInfo, SiteInfo, StatusReport, TableFailure, Target, TraceLine, TunnelInfo, WhyReport,
 };
 use crate::io::service_manager;
 use crate::members::Members;
@@ -22,12 +23,16 @@ use crate::metrics::Metrics;
 /// A node that hears the others is ready by then.
 const START_PATIENCE: Duration = Duration::from_secs(5);
 
+/// A node whose table has panicked during start-up reports that for this long before it exits.
+const FAILURE_SHOWN: Duration = Duration::from_secs(5);
+
 /// What a node that starts waits for, as far as it is known.
 #[derive(Debug)]
 pub struct Waits {
     node: NodeId,
     said: ArcSwapOption<String>,
     members: OnceLock<Arc<Members>>,
+    failure: OnceLock<TableFailure>,
 }
 
 impl Waits {
@@ -36,6 +41,7 @@ impl Waits {
             node,
             said: ArcSwapOption::empty(),
             members: OnceLock::new(),
+            failure: OnceLock::new(),
         }
     }
 
@@ -52,6 +58,37 @@ impl Waits {
 
     pub fn know(&self, members: Arc<Members>) {
         let _ = self.members.set(members);
+    }
+
+    /// Ends the start after a panic of the table. The delay lets operators and monitoring see the report in a restart loop.
+    pub async fn fail(&self, failure: TableFailure) -> StartError {
+        let text = format!(
+            "the session table has failed: {}. The node cannot start. {}",
+            failure.cause,
+            failure.remedy()
+        );
+        tracing::error!(
+            log_index = failure.log_index,
+            command = failure.command,
+            tunnel = failure.tunnel_id,
+            "{text}"
+        );
+        service_manager::status(&text);
+        self.said.store(Some(Arc::new(text.clone())));
+        let _ = self.failure.set(failure);
+        sleep(FAILURE_SHOWN).await;
+        StartError::TablePanicked(text)
+    }
+
+    /// See [`Self::fail`].
+    pub fn failure(&self) -> Option<&TableFailure> {
+        self.failure.get()
+    }
+
+    /// Whether the node has loaded its table, and can get no further until a frozen member is restarted.
+    pub fn is_for_frozen(&self) -> bool {
+        let members = self.members.get().filter(|_| self.failure().is_none());
+        members.is_some_and(|members| members.waits_for_frozen(self.node))
     }
 
     pub fn text(&self) -> String {
@@ -103,6 +140,14 @@ pub fn waits_for(node: NodeId, members: Option<&Members>) -> String {
             format!(
                 "waiting to be added to the cluster: run \"holdfast cluster add {node}\" on an existing \
                  member"
+            )
+        }
+        Some(members) if members.waits_for_frozen(node) => {
+            let frozen: Vec<_> = members.frozen().keys().map(ToString::to_string).collect();
+            format!(
+                "waiting for a quorum of the cluster: this node has loaded its session table; restart the next \
+                 frozen member with a working binary (frozen: {})",
+                frozen.join(", ")
             )
         }
         _ => {

@@ -15,7 +15,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::ways::{Outlook, SpeakerSays};
 use crate::anycast::Standing;
-use crate::api::{Condition, ConditionCode};
+use crate::api::{Condition, ConditionCode, TableFailure};
 use crate::config::Config;
 use crate::engine::Gate;
 use crate::io::Pulses;
@@ -37,6 +37,8 @@ pub const FORBIDDEN: &str = "no permission to open BIRD's control socket, so thi
 pub struct Facts {
     /// It is being stopped, or its table has ended.
     pub ends: bool,
+    /// Its table has failed, and it only forwards.
+    pub frozen: Option<TableFailure>,
     /// It was removed from the cluster.
     pub is_removed: bool,
     /// It has not followed the group for too long, or not yet, and forwards nothing.
@@ -91,6 +93,8 @@ pub enum Hindrance {
     Stalling,
     /// One of its threads has stopped.
     Hung,
+    /// See [`Facts::frozen`].
+    Frozen(TableFailure),
 }
 
 /// Where the [`Facts`] come from.
@@ -123,6 +127,7 @@ fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
     let says = |what: &dyn Fn(&crate::members::Members) -> bool| members.is_some_and(|members| what(members));
     Facts {
         ends: gate.closing.load(Relaxed) || common.table.published().stopped(),
+        frozen: common.table.published().frozen().cloned(),
         is_removed: says(&|members| members.is_removed(node)),
         is_isolated: says(&|members| members.is_isolated()),
         is_loading: common.dataplane.fast().is_some_and(|fast| !fast.has_caught_up())
@@ -171,6 +176,7 @@ impl Facts {
             () if self.ends || self.is_isolated || self.is_removed => Standing::Withdrawn,
             // The slow path could not carry the node's share of the traffic.
             () if self.awaits_fast_path() => Standing::Withdrawn,
+            () if self.frozen.is_some() => Standing::LastResort,
             // A witness does not look after its ways.
             () if self.is_lonely || self.is_witness => Standing::LastResort,
             () if is_planted(Bug::AnnouncedRegardless) => Standing::Ready,
@@ -195,6 +201,7 @@ impl Facts {
         }
         let ways = self.ways.unwrap_or_default();
         let all = [
+            self.frozen.clone().map(Hindrance::Frozen),
             self.is_isolated.then_some(Hindrance::Isolated),
             (self.health == Health::Hung).then_some(Hindrance::Hung),
             self.is_lonely.then_some(Hindrance::NoQuorum),
@@ -226,6 +233,7 @@ impl Hindrance {
             Self::NotAnnounced(_) => ConditionCode::NotAnnounced,
             Self::Stalling => ConditionCode::Stalling,
             Self::Hung => ConditionCode::Hung,
+            Self::Frozen(_) => ConditionCode::TableFailed,
         };
         code.with(self.text())
     }
@@ -255,6 +263,7 @@ impl Hindrance {
                     .into()
             }
             Self::NotAnnounced(silence) => silence.text(),
+            Self::Frozen(failure) => super::frozen::text(failure),
             Self::Stalling => {
                 "the threads of this node stall repeatedly, which delays packets and calls; in \
                                a cluster, a healthy node takes over its tunnels until it recovers. Check the \

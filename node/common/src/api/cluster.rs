@@ -99,8 +99,10 @@ pub struct NodeStatus {
     pub id: NodeId,
     /// Address at which the other members reach this member.
     pub address: String,
-    /// `alive`, or `silent` if the member does not answer the responding node.
+    /// `alive`, `silent` if the member does not answer the responding node, or `frozen` if its session table has failed.
     pub state: String,
+    /// Why the member is frozen; null if it is not.
+    pub table_failure: Option<super::TableFailure>,
     /// True if the member has lost its route to the LACs, or regained it only a few seconds ago.
     pub no_way_to_lacs: bool,
     /// True if the member has lost its route to the core network, or regained it only a few seconds ago.

@@ -50,6 +50,7 @@ codes! {
     NotAnnounced => "not_announced", "BIRD does not announce the node's routes.";
     Stalling => "stalling", "The node's threads stall repeatedly.";
     Hung => "hung", "A thread of the node has stopped.";
+    TableFailed => "table_failed", "The node's session table has failed, and the node is frozen.";
     Ipsec => "ipsec", "IPsec cannot be set up or enforced.";
     NoIpTransport => "no_ip_transport", "L2TPv3 over IP protocol 115 does not work.";
     TrunkDown => "trunk_down", "A trunk for pseudowires cannot be used.";
@@ -68,6 +69,7 @@ codes! {
     MemberNoRoute => "member_no_route", "A member has no route to the LACs or to the core.";
     MemberDiskFull => "member_disk_full", "A member's volume is full.";
     MemberUnhealthy => "member_unhealthy", "A member stalls, or has a hung thread.";
+    MemberFrozen => "member_frozen", "A member's session table has failed.";
     MemberNoUdp => "member_no_udp", "No UDP arrives from a member.";
     MemberDisagrees => "member_disagrees", "A member's configuration differs from that of the node that answers.";
     TableVersionHeld => "table_version_held", "Members with an older release hold back the version of the session table.";

@@ -17,6 +17,7 @@ pub mod server;
 mod sessions;
 mod site;
 mod status;
+mod table_failure;
 #[cfg(test)]
 mod tests;
 pub mod types;
@@ -33,6 +34,7 @@ pub use pseudowire::EthernetInfo;
 pub use quality::{EchoQuirk, LacInfo, LineQuality, Measurement, SeriesReport, Subject, Trouble, WorstLine};
 pub use server::{Backend, serve};
 pub use site::SiteInfo;
+pub use table_failure::TableFailure;
 pub use types::{
     ApiError, Envelope, ErrorCode, FastPathStatus, Fault, IpsecStatus, LineLimit, Page, PoolStatus,
     PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus,

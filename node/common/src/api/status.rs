@@ -90,7 +90,7 @@ pub struct ShardStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct TableStatus {
-    /// Raft role of this node: `leader`, `follower` or `candidate`.
+    /// Raft role of this node: `leader`, `follower` or `candidate`, or `frozen` after a failure.
     pub role: String,
     /// Raft ID of the leader; 0 if there is none.
     #[schema(value_type = u64)]
@@ -105,6 +105,8 @@ pub struct TableStatus {
     pub log_octets: u64,
     /// Size of the last snapshot, in bytes.
     pub snapshot_octets: u64,
+    /// Why the table has stopped; null while it runs.
+    pub failure: Option<super::TableFailure>,
 }
 
 /// The state of the TUN interface.

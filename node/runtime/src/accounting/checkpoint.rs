@@ -186,7 +186,9 @@ impl Checkpoint {
             return;
         };
         // Second, so that a session that ends meanwhile is in one of the two.
-        let Some((stops, applied)) = self.common.table.peek(open_stops).await else {
+        let stops = self.common.table.peek(open_stops).await;
+        let has_failed = stops.is_none() && self.common.table.published().failure().is_some();
+        let Some((stops, applied)) = stops.or_else(|| has_failed.then(Default::default)) else {
             return;
         };
         let checkpoint = self.clone();
@@ -201,6 +203,9 @@ impl Checkpoint {
             });
             counted.reserve_exact(stops.len());
             counted.extend(ended);
+            if has_failed {
+                counted = checkpoint.with_all_ended(counted);
+            }
             checkpoint.store(counted.into_iter(), applied)
         });
         if let Ok(Err(error)) = written.await {
@@ -225,6 +230,15 @@ impl Checkpoint {
             );
         });
         live
+    }
+
+    /// A failed table cannot say which ended sessions still need their Stop, so the counters of all of them are kept.
+    fn with_all_ended(&self, live: Vec<(CompactString, Totals)>) -> Vec<(CompactString, Totals)> {
+        let inherited = self.inherited.keys().map(|id| (id.into(), Totals::default()));
+        let departed = self.common.directory.departed().into_iter();
+        let departed = departed.map(|(id, shared)| (id.into(), totals(&shared.totals())));
+        let all: HashMap<CompactString, Totals> = inherited.chain(departed).chain(live).collect();
+        all.into_iter().collect()
     }
 
     fn store(&self, counted: impl Iterator<Item = (CompactString, Totals)>, applied: u64) -> io::Result<()> {

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use tokio::sync::mpsc;
 
 use super::agreement::Agreements;
+use super::frozen::Notes;
 use super::handover::HandOver;
 use super::hosts::Hosts;
 use super::inquiries::Inquiries;
@@ -17,6 +18,7 @@ use super::leader_orders::LeaderOrders;
 use super::probe_ways::ProbeWays;
 use super::remote_orders::RemoteOrders;
 use super::stand_ins::StandIns;
+use super::topics::{Listeners, Topic};
 use super::turns::Turns;
 use crate::io::Entrance;
 use crate::traffic::Reports;
@@ -50,7 +52,8 @@ pub struct Heard {
     pub(crate) hosts: Hosts,
     pub(crate) knocks: Knocks,
     pub(crate) trunks: super::trunks::TrunkReports,
-    pub(crate) topics: super::topics::Listeners,
+    pub(crate) topics: Listeners,
+    pub(crate) frozen: Arc<Notes>,
     /// A member was connected, which may know nothing of earlier reports.
     pub(crate) newcomer: AtomicBool,
     /// An operator has drained this node.
@@ -74,6 +77,8 @@ impl Heard {
     /// Nothing yet.
     pub fn new(agreements: Agreements) -> Self {
         let (hand_overs, ordered) = mpsc::channel(HAND_OVERS_MAX);
+        let (topics, frozen) = (Listeners::default(), Arc::<Notes>::default());
+        topics.listen(Topic::Frozen, frozen.clone());
         Self {
             stopping: ArcSwap::default(),
             turns: Mutex::default(),
@@ -90,7 +95,8 @@ impl Heard {
             hosts: Hosts::default(),
             knocks: Knocks::default(),
             trunks: Default::default(),
-            topics: Default::default(),
+            topics,
+            frozen,
             newcomer: AtomicBool::new(false),
             drained: AtomicBool::new(false),
             resets_links: AtomicBool::new(false),
@@ -104,6 +110,7 @@ impl Heard {
         let mut boots = self.boots.lock().expect("nothing panics with the map locked");
         if boots.insert(node, boot) != Some(boot) {
             self.set_stopping(node, false);
+            self.frozen.forget(node);
         }
     }
 

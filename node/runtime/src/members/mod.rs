@@ -6,6 +6,7 @@
 //! need.
 
 pub mod agreement;
+pub mod frozen;
 pub mod handover;
 mod heard;
 pub mod history;

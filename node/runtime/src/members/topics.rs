@@ -18,6 +18,8 @@ pub enum Topic {
     Keyring,
     /// The traffic of aggregates.
     Aggregates,
+    /// The notes of frozen members, and the replies to them.
+    Frozen,
 }
 
 /// Takes the messages of a topic. It is called on the peers thread, and must not wait.
@@ -30,7 +32,13 @@ pub trait Listener: std::fmt::Debug + Send + Sync {
 pub struct Listeners([OnceLock<Arc<dyn Listener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 4] = [Self::Quality, Self::Management, Self::Keyring, Self::Aggregates];
+    const ALL: [Self; 5] = [
+        Self::Quality,
+        Self::Management,
+        Self::Keyring,
+        Self::Aggregates,
+        Self::Frozen,
+    ];
 
     /// The order that carries a message.
     pub fn encode(self, message: &[u8]) -> Vec<u8> {
@@ -43,6 +51,7 @@ impl Topic {
             Self::Management => 0xe4,
             Self::Keyring => 0xe5,
             Self::Aggregates => 0xe6,
+            Self::Frozen => 0xec,
         }; TAG_BYTES]
     }
 }

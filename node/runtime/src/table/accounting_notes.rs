@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_cluster::records::{AccountingKind, SessionRow};
-use holdfast_cluster::{Effect, Table};
+use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;
 use tokio::sync::Notify;
 
@@ -85,10 +85,12 @@ impl AccountingNotes {
         interims.clear();
         interims.set_default(self.interval_s.load(Relaxed));
         for (tunnel, found) in table.tunnels() {
+            panics::note_rebuild(Some(tunnel));
             for (session, row) in found.sessions().filter(|(_, row)| row.is_open()) {
                 put(&mut interims, table.now_ms(), (tunnel, session), row);
             }
         }
+        panics::note_done();
     }
 
     /// The sessions, of all nodes, that are due at this table time, `max` at most.

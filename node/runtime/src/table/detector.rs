@@ -97,6 +97,10 @@ impl Membership {
         &*self.members
     }
 
+    pub(super) fn members(&self) -> &Arc<Members> {
+        &self.members
+    }
+
     /// A witness leads only while nobody else can. To be called once a tick of Raft.
     pub fn pass_leadership_on(&mut self, replica: &mut Replica) {
         if !self.members.is_witness(self.node) || !replica.leadership().is_self {

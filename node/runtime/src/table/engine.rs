@@ -19,7 +19,7 @@ use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
-use holdfast_cluster::{Effect, Epoch, NodeId, Verdict};
+use holdfast_cluster::{Effect, Epoch, NodeId, Verdict, panics};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 
@@ -126,6 +126,12 @@ impl TableEngine {
     /// Whether a [`Request::Stop`] has been carried out.
     pub fn has_ended(&self) -> bool {
         self.has_ended
+    }
+
+    /// Drops the pending requests, so that no caller waits for a table that has failed.
+    pub(super) fn abandon_requests(&mut self) {
+        self.deferred.clear();
+        self.replies.clear();
     }
 
     /// Takes a request from the queue.
@@ -253,7 +259,11 @@ impl TableEngine {
 
     fn on_output(&mut self, now: Duration, output: &Output) {
         match output {
-            Output::Effect(effect) => self.on_effect(now, effect),
+            Output::Effect(effect) => {
+                panics::note_effect(effect);
+                self.on_effect(now, effect);
+                panics::note_done();
+            }
             Output::Verdict { token, verdict } => self.on_verdict(*token, verdict),
             Output::Unanswered { token } => {
                 if let Some(reply) = self.replies.remove(token) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::{Reason, SessionRow, TunnelRow, TunnelState};
 use holdfast_cluster::{Effect, Initiator};
-use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_planted_bugs::{Bug, is_planted, table_panic};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
@@ -478,6 +478,7 @@ impl Forwarding {
             .pools
             .lock()
             .expect("nothing panics with the pools locked");
+        table_panic::strike("derive", row.user());
         if let Some(address) = before.filter(|_| before != now) {
             self.directory.forget_address(ids, before);
             pools.release(self.now, self.applied, address, ids);

@@ -216,7 +216,7 @@ impl TableHandle {
     }
 
     fn request(&self, request: Request) -> bool {
-        offer(&self.requests, REQUESTS_MAX, request)
+        self.published.failure().is_none() && offer(&self.requests, REQUESTS_MAX, request)
     }
 }
 

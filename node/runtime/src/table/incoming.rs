@@ -106,6 +106,7 @@ impl Incoming {
     }
 
     fn on_probe(&self, from: NodeId, octets: Vec<u8>) {
+        self.heard.frozen.note_probe(clock::since_boot(), from);
         self.heard.stand_ins.note(clock::since_boot(), from, &octets);
         self.table.from_peer(FromPeer::Probe(from, octets));
     }

@@ -14,7 +14,7 @@ use holdfast_protocol::{Group, TunnelId};
 use super::accounting_notes::AccountingNotes;
 use super::over::CallsOver;
 use super::signs::SignsOfLife;
-use crate::api::TableStatus;
+use crate::api::{TableFailure, TableStatus};
 use crate::lns::Now;
 use crate::support::{DropTimes, Tracer};
 
@@ -42,7 +42,8 @@ pub struct Published {
     pub(super) caught_up: AtomicBool,
     pub(super) incarnation: AtomicU64,
     pub(super) stopped: AtomicBool,
-    pub(super) failure: OnceLock<String>,
+    failure: OnceLock<TableFailure>,
+    is_frozen: AtomicBool,
     /// What the table's thread notes for accounting.
     pub accounting: AccountingNotes,
     /// What became of calls.
@@ -79,6 +80,7 @@ impl Published {
             incarnation: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
+            is_frozen: AtomicBool::new(false),
             accounting: AccountingNotes::default(),
             calls_over: CallsOver::default(),
             signs: SignsOfLife::default(),
@@ -163,20 +165,42 @@ impl Published {
         self.stopped.load(Relaxed)
     }
 
-    /// Why it has, if not because it was told to.
+    /// The cause of [`Self::table_failure`].
     pub fn failure(&self) -> Option<&str> {
-        self.failure.get().map(String::as_str)
+        self.failure.get().map(|failure| failure.cause.as_str())
+    }
+
+    /// Why the table has stopped, unless it was told to.
+    pub fn table_failure(&self) -> Option<&TableFailure> {
+        self.failure.get()
+    }
+
+    /// The same if the node keeps forwarding without its table.
+    pub fn frozen(&self) -> Option<&TableFailure> {
+        self.failure.get().filter(|_| self.is_frozen.load(Relaxed))
+    }
+
+    pub(super) fn fail(&self, failure: TableFailure, freezes: bool) {
+        self.is_leader.store(false, Relaxed);
+        self.leader.store(NodeId::NONE.get(), Relaxed);
+        self.is_frozen.store(freezes, Relaxed);
+        // The table fails only once.
+        let _ = self.failure.set(failure);
+        self.stopped.store(!freezes, Relaxed);
     }
 
     /// For `holdfast status`.
     pub fn status(&self) -> TableStatus {
-        let role = if self.is_leader.load(Relaxed) {
+        let role = if self.frozen().is_some() {
+            "frozen"
+        } else if self.is_leader.load(Relaxed) {
             "leader"
         } else {
             "follower"
         };
         TableStatus {
             role: role.into(),
+            failure: self.table_failure().cloned(),
             leader_id: NodeId::new(self.leader.load(Relaxed)),
             term: self.term.load(Relaxed),
             commit_index: self.committed.load(Relaxed),

@@ -3,6 +3,8 @@
 //! Every round serves the other members and Raft first, and then applies changes for a bounded time. A storm of calls
 //! or the removal of a huge tunnel is thus spread over many rounds, and delays neither probes nor Raft's heartbeats.
 
+mod failure;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
@@ -43,7 +45,7 @@ pub struct TableThread {
 }
 
 impl TableThread {
-    /// Starts the thread. It ends with [`super::TableHandle::stop`], or with a disk error, after which the node must acknowledge nothing.
+    /// Starts the thread. It ends with [`super::TableHandle::stop`], or with a failure that does not freeze it.
     pub fn start(
         queues: TableEnd,
         engine: TableEngine,
@@ -61,13 +63,8 @@ impl TableThread {
             pulses: pulses.clone(),
         };
         thread::Builder::new().name("table".into()).spawn(move || {
-            let outcome = thread.run();
-            let published = &thread.queues.published;
-            if let Err(error) = &outcome {
-                // The thread ends only once.
-                let _ = published.failure.set(error.to_string());
-            }
-            published.stopped.store(true, Relaxed);
+            let outcome = thread.run_or_freeze();
+            thread.queues.published.stopped.store(true, Relaxed);
             outcome
         })
     }

@@ -179,6 +179,7 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
         let state = match (node.state.as_str(), node.health.as_str()) {
             ("alive", "well" | "unsteady" | "") => Tone::Good.badge("up"),
             ("alive", health) => Tone::Doubtful.badge(health),
+            ("frozen", _) => Tone::Bad.badge("frozen"),
             _ => Tone::Bad.badge("down"),
         };
         let role = match node.membership.as_str() {

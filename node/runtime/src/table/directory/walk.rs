@@ -55,6 +55,13 @@ impl Directory {
         }
     }
 
+    /// The accounting IDs and the counters of the ended sessions that have not been forgotten yet.
+    pub fn departed(&self) -> Vec<(String, Arc<SessionShared>)> {
+        let all = self.departed.iter();
+        all.map(|gone| (gone.key().clone(), gone.shared.clone()))
+            .collect()
+    }
+
     fn scan(&self) -> impl Iterator<Item = RefMulti<'_, SessionIds, Box<SessionFacts>>> {
         let mut entries = self.sessions.iter();
         let batches = std::iter::from_fn(move || {

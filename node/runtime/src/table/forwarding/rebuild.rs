@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_cluster::Table;
+use holdfast_cluster::{Table, panics};
 use holdfast_protocol::Group;
 
 use super::{Forwarding, address};
@@ -28,10 +28,12 @@ impl Forwarding {
         }
         for (id, tunnel) in table.tunnels() {
             self.check_tunnel(id, tunnel.row(), table);
+            panics::note_rebuild(Some(id));
             self.put_tunnel(id, tunnel.row());
         }
         self.packets.begin_load();
         self.put_sessions(table);
+        panics::note_rebuild(None);
         self.packets.finish_load();
     }
 
@@ -72,10 +74,14 @@ impl Forwarding {
                     .map(|(session, row, list)| ((id, session), row, list)),
             );
         }
-        sessions.sort_by_cached_key(|(_, row, _)| (address(row), of_row(row)));
+        sessions.sort_by_cached_key(|(ids, row, _)| {
+            panics::note_rebuild(Some(ids.0));
+            (address(row), of_row(row))
+        });
         for batch in sessions.chunks(BATCH) {
             rows::fetch(batch.iter().map(|(_, row, _)| *row));
             for &(ids, row, list) in batch {
+                panics::note_rebuild(Some(ids.0));
                 let has_changed = self.check_session(ids, row, Some(list));
                 // A snapshot leaves most sessions as they were.
                 match SessionKind::of(row) {

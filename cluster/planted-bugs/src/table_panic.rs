@@ -1,0 +1,23 @@
+//! A panic of the session table, for tests with real processes.
+//!
+//! A test build panics when a user's session gets its row, if `HOLDFAST_TEST_TABLE_PANIC` is `apply:USER` or
+//! `derive:USER`. A process without the variable stands for a fixed binary. Other builds never read it.
+
+/// The environment variable. The package build checks that its binary does not contain this name.
+pub const VARIABLE: &str = "HOLDFAST_TEST_TABLE_PANIC";
+
+/// Panics if the variable names this `place` and one of the `users`.
+#[cfg(feature = "enabled")]
+pub fn strike<'a>(place: &str, users: impl IntoIterator<Item = &'a [u8]>) {
+    static FAULT: std::sync::LazyLock<Option<String>> =
+        std::sync::LazyLock::new(|| std::env::var(VARIABLE).ok());
+    if let Some((at, name)) = FAULT.as_deref().and_then(|fault| fault.split_once(':')) {
+        let is_hit = at == place && users.into_iter().any(|user| user == name.as_bytes());
+        assert!(!is_hit, "test fault in {place}");
+    }
+}
+
+/// Does nothing in this build.
+#[cfg(not(feature = "enabled"))]
+#[inline]
+pub fn strike<'a>(_place: &str, _users: impl IntoIterator<Item = &'a [u8]>) {}

@@ -1,0 +1,155 @@
+//! What the members know about each other while one of them is *frozen*: its session table has failed, and it only forwards.
+//!
+//! A frozen member takes no part in Raft and sends no probes. It sends a [`Note`] several times per second, and the other
+//! members do the same for as long as they receive those. The peers thread records notes and probes, and [`Freeze`] decides.
+
+mod rules;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use serde::{Deserialize, Serialize};
+
+pub use self::rules::{Exit, Freeze, Other, Rank, Turn, View};
+use super::Members;
+use super::topics::{Listener, Topic};
+use crate::api::TableFailure;
+use crate::io::clock;
+
+/// Time between two notes.
+pub const NOTE_INTERVAL: Duration = Duration::from_millis(250);
+/// A note or a probe is current for this long.
+const CURRENT: Duration = Duration::from_secs(2);
+/// Releases that support this table version send notes.
+const NOTES_FROM: u32 = 12;
+
+/// A member's report on itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Note {
+    /// Why it is frozen; `None` if it is not.
+    pub failure: Option<TableFailure>,
+    /// How well it forwards.
+    pub rank: Rank,
+    /// Whether it is about to be restarted.
+    pub turn: Turn,
+}
+
+impl Note {
+    /// The note in a `Frame::Order`, if that is one.
+    pub fn of_order(order: &[u8]) -> Option<Self> {
+        serde_json::from_slice(order.strip_prefix(&Topic::Frozen.encode(&[])[..])?).ok()
+    }
+}
+
+/// The latest note and probe of each member, and this node's own decisions.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    notes: Mutex<BTreeMap<NodeId, (Duration, Note)>>,
+    probes: Mutex<BTreeMap<NodeId, Duration>>,
+    own: Mutex<Freeze>,
+}
+
+impl Notes {
+    pub(crate) fn note_probe(&self, now: Duration, from: NodeId) {
+        lock(&self.probes).insert(from, now);
+    }
+
+    /// A new process of this member has connected.
+    pub(super) fn forget(&self, node: NodeId) {
+        lock(&self.notes).remove(&node);
+    }
+
+    fn current(&self) -> BTreeMap<NodeId, Note> {
+        let (now, mut notes) = (clock::since_boot(), lock(&self.notes));
+        notes.retain(|_, (at, _)| now < *at + CURRENT);
+        notes
+            .iter()
+            .map(|(node, (_, note))| (*node, note.clone()))
+            .collect()
+    }
+}
+
+impl Listener for Notes {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        if let Ok(note) = serde_json::from_slice(message) {
+            lock(&self.notes).insert(from, (clock::since_boot(), note));
+        }
+    }
+}
+
+impl Members {
+    /// The other members that are frozen, and why.
+    pub fn frozen(&self) -> BTreeMap<NodeId, TableFailure> {
+        let notes = self.heard.frozen.current().into_iter();
+        notes
+            .filter_map(|(node, note)| Some((node, note.failure?)))
+            .collect()
+    }
+
+    /// The other members whose session tables run.
+    pub fn running(&self) -> BTreeSet<NodeId> {
+        let (now, frozen) = (clock::since_boot(), self.frozen());
+        let mut probes = lock(&self.heard.frozen.probes);
+        probes.retain(|node, at| now < *at + CURRENT && !frozen.contains_key(node));
+        probes.keys().copied().collect()
+    }
+
+    /// Whether this node's table runs, but there can be no quorum before a frozen member has been restarted.
+    pub fn waits_for_frozen(&self, me: NodeId) -> bool {
+        let mut running = self.running();
+        running.insert(me);
+        self.is_alive(me) && !self.frozen().is_empty() && !self.group().is_quorum(&running)
+    }
+
+    /// Sends this node's note to all connected members.
+    pub fn send_note(&self, note: &Note) {
+        let message = serde_json::to_vec(note).expect("a note has only plain fields");
+        self.peers.order_all(&Topic::Frozen.encode(&message));
+    }
+
+    /// The decisions of this node while it is frozen.
+    pub fn freeze(&self) -> MutexGuard<'_, Freeze> {
+        lock(&self.heard.frozen.own)
+    }
+
+    /// The cluster as this frozen node sees it.
+    pub fn frozen_view(&self, me: NodeId, rank: Rank) -> View {
+        let (group, notes, running) = (self.group(), self.heard.frozen.current(), self.running());
+        let (connected, stopping) = (self.peers.connected(), self.heard.stopping.load());
+        let other = |node| match notes.get(&node) {
+            _ if stopping.contains(&node) || !connected.contains(&node) => Other::Absent,
+            Some(note) if note.failure.is_some() => Other::Frozen(note.rank, note.turn),
+            _ if !running.contains(&node) => Other::Absent,
+            Some(note) => Other::Running(note.rank),
+            None => Other::Running(self.rank_of_older_release(node).unwrap_or_default()),
+        };
+        let others: BTreeSet<NodeId> = group.all().into_iter().filter(|node| *node != me).collect();
+        View {
+            me,
+            rank,
+            is_isolated: self.is_isolated(),
+            is_in_every_quorum: !group.is_quorum(&others),
+            others: others.into_iter().map(|node| (node, other(node))).collect(),
+        }
+    }
+
+    /// A rollback can be the remedy. An older release sends no notes, but it forwards if it follows a leader.
+    fn rank_of_older_release(&self, node: NodeId) -> Option<Rank> {
+        let peer = self
+            .peers
+            .status()
+            .into_iter()
+            .find(|peer| peer.member.id == node)?;
+        let reports = self.heard.stand_ins.reports(clock::since_boot());
+        let (_, report) = reports.into_iter().find(|(from, _)| *from == node)?;
+        let serves = !self.is_witness(node) && !report.health.is_sick();
+        (serves && peer.hello?.newest_version < NOTES_FROM).then(|| report.extent.into())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

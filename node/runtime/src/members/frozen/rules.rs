@@ -1,0 +1,349 @@
+//! Decides when a frozen member exits, and when it gets its turn to be restarted. Neither needs a leader.
+//!
+//! A restarted member forwards nothing until there is a quorum again, although it sends probes. So one frozen member must
+//! stay until a member with a running table reports that it forwards.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::ways::Extent;
+use serde::{Deserialize, Serialize};
+
+/// A frozen member exits once a running member has forwarded for this long. That member may be about to hit the same fault.
+const EXIT_AFTER: Duration = Duration::from_secs(10);
+/// It gets its turn after this long, by which time the routers have the running member's routes.
+const TURN_AFTER: Duration = Duration::from_secs(3);
+/// A request for the turn is announced for this long first, so that members that ask together know of each other.
+const NOTICE: Duration = Duration::from_secs(3);
+/// A request that is not repeated, or a turn that is not used, lapses after this long.
+const LAPSE: Duration = Duration::from_secs(15);
+/// A frozen member that has stopped is expected back for this long. It is shorter than the chart's wait for a turn.
+const RESTART: Duration = Duration::from_secs(60);
+
+/// How well a member forwards; better is greater.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Rank {
+    /// It is starting or isolated, or is a witness.
+    #[default]
+    NotForwarding,
+    /// It is not announced, has a hung thread or has no route to the LACs.
+    Impaired,
+    /// It has no route to the core.
+    Partial,
+    /// Nothing is wrong with its forwarding.
+    Full,
+}
+
+/// Whether a frozen member is about to be restarted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Turn {
+    #[default]
+    NotWanted,
+    Wanted,
+    Taken,
+}
+
+/// The state of another member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Other {
+    /// It is down, unreachable, stopping or still loading its table.
+    Absent,
+    Frozen(Rank, Turn),
+    /// Its session table runs.
+    Running(Rank),
+}
+
+/// The cluster as a frozen member sees it.
+#[derive(Clone, Debug)]
+pub struct View {
+    pub me: NodeId,
+    pub rank: Rank,
+    /// Its isolation limit has passed.
+    pub is_isolated: bool,
+    /// All other members together are not a quorum, as in a pair.
+    pub is_in_every_quorum: bool,
+    pub others: BTreeMap<NodeId, Other>,
+}
+
+/// Why a frozen member exits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// It may not forward any more.
+    Isolated,
+    /// Another member forwards, and a restart may repair this one.
+    Replaced,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Freeze {
+    view: Option<View>,
+    /// Since when a running member has forwarded at least as well as this one.
+    replaced_since: Option<Duration>,
+    /// When each other member was last seen frozen.
+    seen_frozen: BTreeMap<NodeId, Duration>,
+    turn: Turn,
+    first_asked: Duration,
+    last_asked: Duration,
+}
+
+impl Freeze {
+    /// Takes the current state of the cluster, and says whether this member must exit.
+    pub fn handle_view(&mut self, now: Duration, view: View) -> Option<Exit> {
+        let needed = view.rank.max(Rank::Impaired);
+        let replaces = |other: &Other| matches!(other, Other::Running(rank) if *rank >= needed);
+        let is_replaced = view.others.values().any(replaces);
+        self.replaced_since = is_replaced.then(|| self.replaced_since.unwrap_or(now));
+        let frozen = view
+            .others
+            .iter()
+            .filter(|(_, other)| matches!(other, Other::Frozen(..)));
+        self.seen_frozen.extend(frozen.map(|(node, _)| (*node, now)));
+        if now >= self.last_asked + LAPSE {
+            self.turn = Turn::NotWanted;
+        }
+        if self.view.insert(view).is_isolated {
+            return Some(Exit::Isolated);
+        }
+        // A requested stop must not turn into a failure.
+        (self.turn == Turn::NotWanted && self.is_replaced_for(EXIT_AFTER, now)).then_some(Exit::Replaced)
+    }
+
+    /// For this member's notes.
+    pub fn turn(&self) -> Turn {
+        self.turn
+    }
+
+    /// Asks for the turn to be restarted.
+    ///
+    /// # Errors
+    /// What this member has to wait for.
+    pub fn take_turn(&mut self, now: Duration) -> Result<(), String> {
+        self.last_asked = now;
+        match self.turn {
+            Turn::Taken => return Ok(()),
+            Turn::NotWanted => (self.turn, self.first_asked) = (Turn::Wanted, now),
+            Turn::Wanted => {}
+        }
+        if !self.is_replaced_for(TURN_AFTER, now) {
+            let view = self.view.as_ref().filter(|_| now >= self.first_asked + NOTICE);
+            let view = view.ok_or(
+                "this node is frozen, and is agreeing on the order of restarts with the other members",
+            )?;
+            self.check_order(now, view)?;
+            view.check_forwarding()?;
+        }
+        self.turn = Turn::Taken;
+        Ok(())
+    }
+
+    fn is_replaced_for(&self, time: Duration, now: Duration) -> bool {
+        self.replaced_since.is_some_and(|since| now >= since + time)
+    }
+
+    /// One member goes at a time, and the one that forwards best goes last.
+    fn check_order(&self, now: Duration, view: &View) -> Result<(), String> {
+        let goes_first = |node: NodeId, other: Other| match other {
+            Other::Frozen(_, Turn::Taken) => true,
+            Other::Frozen(rank, Turn::Wanted) => (rank, node) < (view.rank, view.me),
+            Other::Absent => self.seen_frozen.get(&node).is_some_and(|at| now < *at + RESTART),
+            Other::Frozen(_, Turn::NotWanted) | Other::Running(_) => false,
+        };
+        match view
+            .others
+            .iter()
+            .find(|(node, other)| goes_first(**node, **other))
+        {
+            Some((node, _)) => Err(format!(
+                "node {node} is being restarted first; if it does not come back, check its log"
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+impl View {
+    fn check_forwarding(&self) -> Result<(), String> {
+        let others = || self.others.values();
+        let has_stand_in =
+            others().any(|other| matches!(other, Other::Frozen(rank, _) if *rank >= self.rank));
+        // Then the others cannot begin to forward, however long this member waits.
+        let is_awaited = self.is_in_every_quorum && others().all(|other| matches!(other, Other::Running(_)));
+        if has_stand_in || is_awaited || self.rank == Rank::NotForwarding {
+            return Ok(());
+        }
+        Err("this node is frozen, and no other member could forward its traffic; restart the other members with a \
+             working binary first, so that they form a quorum"
+            .into())
+    }
+}
+
+impl From<Extent> for Rank {
+    fn from(extent: Extent) -> Self {
+        match extent {
+            Extent::Nothing => Self::Impaired,
+            Extent::Part => Self::Partial,
+            Extent::Whole => Self::Full,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FROZEN: Other = Other::Frozen(Rank::Full, Turn::NotWanted);
+    const STARTING: Other = Other::Running(Rank::NotForwarding);
+    const SERVING: Other = Other::Running(Rank::Full);
+
+    fn at(second: u64) -> Duration {
+        Duration::from_secs(1_000 + second)
+    }
+
+    /// How the frozen member `all[me]` sees the cluster.
+    fn view(me: usize, all: &[Other]) -> View {
+        let id = |index| NodeId::new(index as u64 + 1);
+        let mut others: BTreeMap<_, _> = (0..).map(id).zip(all.iter().copied()).collect();
+        let Some(Other::Frozen(rank, _)) = others.remove(&id(me)) else {
+            panic!("the member is not frozen");
+        };
+        View {
+            me: id(me),
+            rank,
+            is_isolated: false,
+            is_in_every_quorum: all.len() == 2,
+            others,
+        }
+    }
+
+    /// The second in which the first member exits, given the others in each second.
+    fn exits(others: impl Fn(u64) -> [Other; 2]) -> Option<u64> {
+        let mut freeze = Freeze::default();
+        (0..600).find(|second| {
+            let [two, three] = others(*second);
+            freeze
+                .handle_view(at(*second), view(0, &[FROZEN, two, three]))
+                .is_some()
+        })
+    }
+
+    /// The second in which the first member gets its turn, if all were frozen at first.
+    fn gets_turn(all: &[Other]) -> Option<u64> {
+        let mut freeze = Freeze::default();
+        freeze.handle_view(at(0), view(0, &vec![FROZEN; all.len()]));
+        (0..600).find(|second| {
+            freeze.handle_view(at(*second), view(0, all));
+            freeze.take_turn(at(*second)).is_ok()
+        })
+    }
+
+    #[test]
+    fn it_exits_only_beside_a_running_member_that_forwards_as_well() {
+        let useless = [
+            Other::Absent,
+            FROZEN,
+            STARTING,
+            Other::Running(Rank::Impaired),
+            Other::Running(Rank::Partial),
+        ];
+        for one in useless {
+            assert_eq!(exits(|_| [one, SERVING]), Some(10));
+            for other in useless {
+                assert_eq!(exits(|_| [one, other]), None, "{one:?} {other:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_member_that_keeps_failing_is_no_replacement() {
+        assert_eq!(
+            exits(|second| [if second % 10 < 9 { SERVING } else { FROZEN }; 2]),
+            None
+        );
+    }
+
+    #[test]
+    fn it_exits_at_the_isolation_limit() {
+        let isolated = View {
+            is_isolated: true,
+            ..view(0, &[FROZEN; 3])
+        };
+        assert_eq!(
+            Freeze::default().handle_view(at(0), isolated),
+            Some(Exit::Isolated)
+        );
+    }
+
+    #[test]
+    fn the_last_member_that_forwards_gets_no_turn() {
+        let witness = Other::Frozen(Rank::NotForwarding, Turn::NotWanted);
+        for other in [Other::Absent, STARTING, witness] {
+            assert_eq!(gets_turn(&[FROZEN, STARTING, other]), None, "{other:?}");
+        }
+        assert_eq!(gets_turn(&[FROZEN, STARTING, SERVING]), Some(3));
+        assert_eq!(gets_turn(&[witness, STARTING, STARTING]), Some(3));
+    }
+
+    #[test]
+    fn a_member_that_does_not_come_back_delays_the_next() {
+        assert_eq!(gets_turn(&[FROZEN, STARTING, FROZEN]), Some(3));
+        assert_eq!(gets_turn(&[FROZEN, Other::Absent, FROZEN]), Some(60));
+    }
+
+    #[test]
+    fn the_second_of_a_pair_goes_when_the_first_waits_for_it() {
+        assert_eq!(gets_turn(&[FROZEN, Other::Absent]), None);
+        assert_eq!(gets_turn(&[FROZEN, STARTING]), Some(3));
+    }
+
+    #[test]
+    fn an_abandoned_request_lapses() {
+        let mut freeze = Freeze::default();
+        assert!(freeze.take_turn(at(0)).is_err());
+        let exit = |second| freeze.handle_view(at(second), view(0, &[FROZEN, SERVING]));
+        assert_eq!([0, 14, 15].map(exit), [None, None, Some(Exit::Replaced)]);
+    }
+
+    /// Notes take a second, a restart takes five, and restarted members forward once two of them run.
+    #[test]
+    fn whenever_three_members_ask_one_is_away_at_most_and_one_forwards() {
+        for case in 0..1_000 {
+            let asks_from = [case / 100, case / 10 % 10, case % 10];
+            let (mut all, mut stopped) = ([FROZEN; 3], [0; 3]);
+            let mut freezes: [Freeze; 3] = Default::default();
+            for second in 0..60 {
+                let heard = all;
+                let has_quorum = heard
+                    .iter()
+                    .filter(|one| matches!(one, Other::Running(_)))
+                    .count()
+                    >= 2;
+                for (me, freeze) in freezes.iter_mut().enumerate() {
+                    all[me] = match heard[me] {
+                        Other::Frozen(rank, _) => {
+                            stopped[me] = second;
+                            let exits = freeze.handle_view(at(second), view(me, &heard)).is_some();
+                            match exits || second >= asks_from[me] && freeze.take_turn(at(second)).is_ok() {
+                                true => Other::Absent,
+                                false => Other::Frozen(rank, freeze.turn()),
+                            }
+                        }
+                        Other::Absent if second >= stopped[me] + 5 => STARTING,
+                        STARTING if has_quorum => SERVING,
+                        same => same,
+                    };
+                }
+                assert!(
+                    all.iter().any(|one| matches!(*one, Other::Frozen(..) | SERVING)),
+                    "{case}"
+                );
+                assert!(
+                    all.iter().filter(|one| **one == Other::Absent).count() <= 1,
+                    "{case}"
+                );
+            }
+            assert_eq!(all, [SERVING; 3], "{case}");
+        }
+    }
+}

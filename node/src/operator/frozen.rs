@@ -1,0 +1,103 @@
+//! What operators see of a failed session table. A frozen node answers from its directory, because its table may be half
+//! changed. So does a node whose table thread hangs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::liveness::Health;
+use holdfast_protocol::{Group, TunnelId};
+
+use super::Process;
+use crate::api::{ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure};
+use crate::http::exposition::Exposition;
+use crate::table::Common;
+use crate::table::directory::TunnelFacts;
+use crate::watchers::frozen::text;
+
+/// How often a query that waits checks whether a thread hangs.
+const HANG_CHECK: Duration = Duration::from_millis(250);
+
+/// Awaits work that needs the table thread or the disk, and gives up if a thread hangs.
+pub(super) async fn unless_hung<T>(process: &Process, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = std::pin::pin!(work);
+    loop {
+        let done = tokio::time::timeout(HANG_CHECK, &mut work).await.ok();
+        if done.is_some() || process.pulses.condition().health == Health::Hung {
+            return done;
+        }
+    }
+}
+
+/// Refuses a command that needs the session table, if that has failed.
+pub(super) fn refuse(common: &Common) -> Result<(), ApiError> {
+    match common.table.published().frozen() {
+        Some(failure) => Err(ApiError::new(ErrorCode::Unavailable, text(failure))),
+        None => Ok(()),
+    }
+}
+
+/// The tunnels in the order of their IDs, each with its number of sessions.
+pub(super) fn tunnels(common: &Common) -> Vec<(TunnelId, TunnelFacts, u64)> {
+    let mut all = BTreeMap::new();
+    common
+        .directory
+        .for_each_tunnel(|id, facts| _ = all.insert(id, (id, facts.clone(), 0)));
+    for ((id, _), count) in common.directory.census().counts() {
+        all.entry(id).and_modify(|(_, _, sessions)| *sessions += count);
+    }
+    all.into_values().collect()
+}
+
+/// Groups, tunnels and sessions by their owner.
+pub(super) fn owned(common: &Common) -> BTreeMap<NodeId, (u32, u64, u64)> {
+    let published = common.table.published();
+    let mut owned: BTreeMap<NodeId, (u32, u64, u64)> = BTreeMap::new();
+    for (id, _, count) in tunnels(common) {
+        let (_, tunnels, sessions) = owned.entry(published.owner(id.group())).or_default();
+        *tunnels += 1;
+        *sessions += count;
+    }
+    Group::all().for_each(|group| owned.entry(published.owner(group)).or_default().0 += 1);
+    owned
+}
+
+/// Marks the frozen members, and returns the conditions of those other than this node.
+pub(super) fn mark(common: &Common, nodes: &mut [NodeStatus]) -> Vec<Condition> {
+    let published = common.table.published();
+    let others = common
+        .members
+        .as_ref()
+        .map(|members| members.frozen())
+        .unwrap_or_default();
+    for node in nodes {
+        let own = published.frozen().filter(|_| node.id == published.me());
+        node.table_failure = own.or(others.get(&node.id)).cloned();
+        if node.table_failure.is_some() {
+            node.state = "frozen".into();
+            node.health.clear();
+        }
+        if published.frozen().is_some() {
+            // These come from the failure detector, which has stopped.
+            (node.applied, node.behind, node.round_trip_us) = (None, None, None);
+        }
+    }
+    let condition = |(id, failure): (NodeId, TableFailure)| {
+        let text = format!(
+            "node {id} is frozen and does not vote, because its session table has failed: {}. \"holdfast status\" \
+             on that node gives the remedy",
+            failure.cause
+        );
+        ConditionCode::MemberFrozen.about(id, text)
+    };
+    others.into_iter().map(condition).collect()
+}
+
+/// The metrics of a node whose table has failed in this way, or has not.
+pub fn metrics(out: &mut Exposition, failure: Option<&TableFailure>) {
+    let help = "1 if the session table has stopped after a panic or a disk error.";
+    out.gauge("table_failed", help, &[], u8::from(failure.is_some()));
+    let help = "Index of the Raft log entry at which the session table panicked; 0 if there is none.";
+    let index = failure.and_then(|failure| failure.log_index);
+    out.gauge("table_failed_entry", help, &[], index.unwrap_or(0));
+}
