@@ -37,7 +37,22 @@ fn release_binary(given: Option<&Path>) -> io::Result<PathBuf> {
     // With this crate selected too, the dependencies have the features with which the cargo aliases have just built them.
     let packages = ["--package", "holdfast", "--package", env!("CARGO_PKG_NAME")];
     given.map_or_else(
-        || build(&mut build_command("release", &packages)),
+        || build(&mut build_command("release", &packages)).and_then(without_test_faults),
         Path::canonicalize,
     )
+}
+
+/// Cargo unifies features, so one wrong dependency would compile the test faults into a release.
+fn without_test_faults(binary: PathBuf) -> io::Result<PathBuf> {
+    let marker = holdfast_planted_bugs::table_panic::VARIABLE.as_bytes();
+    if std::fs::read(&binary)?
+        .windows(marker.len())
+        .any(|bytes| bytes == marker)
+    {
+        return Err(io::Error::other(format!(
+            "{} contains test faults; enable the feature \"enabled\" of holdfast-planted-bugs only for tests",
+            binary.display()
+        )));
+    }
+    Ok(binary)
 }
