@@ -2,7 +2,7 @@
 //! tunnel's row to the session table.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::Life;
@@ -229,7 +229,7 @@ fn admission(shared: &SharedState) -> MutexGuard<'_, Admission> {
         .gate
         .admission
         .lock()
-        .expect("nothing panics with the admission locked")
+        .unwrap_or_else(PoisonError::into_inner)
 }
 
 const fn limit(over: OverCap) -> Limit {

@@ -1,5 +1,7 @@
 //! Assigns IPv6 prefixes to a subscriber, as [`super::subscriber`] assigns the IPv4 address.
 
+use std::sync::PoisonError;
+
 use holdfast_protocol::{SessionId, TunnelId};
 use ipnet::Ipv6Net;
 use tracing::span::EnteredSpan;
@@ -83,7 +85,7 @@ fn reserve(
         .subscribers
         .prefixes
         .lock()
-        .expect("nothing panics with the prefixes locked");
+        .unwrap_or_else(PoisonError::into_inner);
     match wish {
         PrefixAssignment::Fixed(prefix) => {
             // Many ISPs take the link prefix from the delegated one, which is reserved already.
@@ -110,7 +112,7 @@ pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited>
         .subscribers
         .prefixes
         .lock()
-        .expect("nothing panics with the prefixes locked");
+        .unwrap_or_else(PoisonError::into_inner);
     let from = |prefix: Ipv6Net| {
         let from = prefixes.inherited_from(now, prefix, user)?;
         Some(Inherited {
@@ -132,7 +134,7 @@ pub fn refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
         .subscribers
         .prefixes
         .lock()
-        .expect("nothing panics with the prefixes locked");
+        .unwrap_or_else(PoisonError::into_inner);
     prefixes.refused(now, index, (tunnel, session));
 }
 
@@ -142,7 +144,7 @@ pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
         .subscribers
         .prefixes
         .lock()
-        .expect("nothing panics with the prefixes locked");
+        .unwrap_or_else(PoisonError::into_inner);
     prefixes.abandon((tunnel, session));
 }
 

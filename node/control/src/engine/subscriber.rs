@@ -4,6 +4,7 @@
 //! ([`crate::table::forwarding`]), and the end of the session frees it.
 
 use std::net::Ipv4Addr;
+use std::sync::PoisonError;
 
 use holdfast_cluster::records::{Prefix, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -158,7 +159,7 @@ fn assign(
         .subscribers
         .pools
         .lock()
-        .expect("nothing panics with the pools locked");
+        .unwrap_or_else(PoisonError::into_inner);
     let own = shared
         .directory
         .address_of(key)
@@ -215,7 +216,7 @@ fn inherited(shared: &SharedState, user: &str, address: Option<Ipv4Addr>, pair: 
             .subscribers
             .pools
             .lock()
-            .expect("nothing panics with the pools locked");
+            .unwrap_or_else(PoisonError::into_inner);
         let from = pools.inherited_from(now, address, user)?;
         Some(Inherited {
             network: Prefix::host(address.into()),
@@ -238,7 +239,7 @@ pub fn address_refused(shared: &SharedState, tunnel: TunnelId, session: SessionI
             .subscribers
             .pools
             .lock()
-            .expect("nothing panics with the pools locked")
+            .unwrap_or_else(PoisonError::into_inner)
             .refused(now, index, address);
     }
 }
@@ -251,7 +252,7 @@ pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
             .subscribers
             .pools
             .lock()
-            .expect("nothing panics with the pools locked")
+            .unwrap_or_else(PoisonError::into_inner)
             .cancel(address);
     }
 }

@@ -1,6 +1,6 @@
 //! Which aggregates a session is in, and the state of the aggregates that the threads of a node share.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::SessionRow;
@@ -32,7 +32,7 @@ impl AggregateState {
 
     /// The number of an aggregate of `config`. A reload never changes it, because sessions get new numbers only one by one.
     pub fn number(&self, config: &Config, name: &str) -> u8 {
-        let mut names = self.names.lock().expect("nothing panics with the names locked");
+        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         let at = names.iter().position(|known| known == name).unwrap_or_else(|| {
             if names.len() < AGGREGATES_MAX {
                 names.push(name.to_owned());

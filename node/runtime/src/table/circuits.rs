@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
@@ -220,6 +220,6 @@ impl CircuitIndex {
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().expect("nothing panics with the index locked")
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

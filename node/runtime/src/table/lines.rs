@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use holdfast_cluster::records::Reason;
 use holdfast_protocol::SessionIds;
@@ -44,7 +44,7 @@ pub struct SiteStatuses(Mutex<BTreeMap<String, SiteStatus>>);
 
 impl SiteStatuses {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, SiteStatus>> {
-        self.0.lock().expect("nothing panics with the lines locked")
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What is known of the line to this site.

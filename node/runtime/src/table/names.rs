@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::mem;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
@@ -76,7 +76,7 @@ impl Names {
     }
 
     fn others(&self) -> MutexGuard<'_, BTreeSet<(Name, SessionIds)>> {
-        self.others.lock().expect("nothing panics with the names locked")
+        self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

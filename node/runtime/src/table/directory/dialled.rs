@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::TunnelId;
@@ -52,7 +52,7 @@ impl Directory {
     }
 
     fn lock_dialled(&self) -> MutexGuard<'_, Dialled> {
-        self.dialled.lock().expect("nothing panics with them locked")
+        self.dialled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn note_dialled(&self, tunnel: TunnelId, facts: &TunnelFacts, is_up: bool) {

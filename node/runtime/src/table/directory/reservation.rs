@@ -1,6 +1,6 @@
 //! Spreads new tunnels over the shards.
 
-use std::sync::MutexGuard;
+use std::sync::{MutexGuard, PoisonError};
 
 use holdfast_protocol::TunnelId;
 
@@ -62,9 +62,7 @@ impl Directory {
     }
 
     pub(super) fn loads(&self) -> MutexGuard<'_, Vec<usize>> {
-        self.load_of_shard
-            .lock()
-            .expect("nothing panics with the loads locked")
+        self.load_of_shard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn unload(&self, tunnel: TunnelId) {

@@ -27,8 +27,8 @@ impl Forwarding {
             self.directory.ids().note_resting(tunnel, free_from_ms);
         }
         for (id, tunnel) in table.tunnels() {
-            self.check_tunnel(id, tunnel.row(), table);
             panics::note_rebuild(Some(id));
+            self.check_tunnel(id, tunnel.row(), table);
             self.put_tunnel(id, tunnel.row());
         }
         self.packets.begin_load();
