@@ -32,22 +32,25 @@ static void wait_while(const char *ailment) {
 		usleep(10000);
 }
 
-static void before_sync(void) {
+/* Returns whether the sync fails. */
+static int before_sync(void) {
 	wait_while("StalledDisk");
 	if (has("SlowDisk"))
 		usleep(100000);
+	if (!has("FailingDisk"))
+		return 0;
+	errno = EIO;
+	return 1;
 }
 
 int fsync(int fd) {
 	REAL(fsync);
-	before_sync();
-	return real(fd);
+	return before_sync() ? -1 : real(fd);
 }
 
 int fdatasync(int fd) {
 	REAL(fdatasync);
-	before_sync();
-	return real(fd);
+	return before_sync() ? -1 : real(fd);
 }
 
 ssize_t write(int fd, const void *bytes, size_t length) {

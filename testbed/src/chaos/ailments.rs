@@ -18,6 +18,8 @@ pub enum Ailment {
     SlowDisk,
     /// Syncs block.
     StalledDisk,
+    /// Syncs fail with an I/O error.
+    FailingDisk,
     /// Writes to standard error block, as on a full pipe.
     BlockedLog,
     /// The threads of the actors stop.

@@ -506,7 +506,7 @@ impl Stage {
     }
 
     /// The panics that the nodes have printed since the last look.
-    fn read_logs(&mut self) -> Vec<String> {
+    pub(super) fn read_logs(&mut self) -> Vec<String> {
         let mut panics = Vec::new();
         for (id, node) in &self.bed.nodes {
             let (text, end) = node.printed_since(self.printed.get(id).copied().unwrap_or(0));

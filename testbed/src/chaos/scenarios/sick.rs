@@ -119,6 +119,16 @@ pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
         inflict_on_all(bed, Ailment::StalledDisk)
     })?;
     expect_announced(stage)?;
+    for node in stage.bed.nodes.values() {
+        for command in [
+            &["status"][..],
+            &["cluster", "status"],
+            &["sessions"],
+            &["why", crate::node_config::USER],
+        ] {
+            node.ask(command)?;
+        }
+    }
     stage.event(Bed::heal)?;
     stage.restore()
 }
@@ -243,7 +253,7 @@ fn expect_comeback(stage: &mut Stage, victim: u8) -> Result<()> {
 }
 
 /// Both routers send to all nodes.
-fn expect_announced(stage: &mut Stage) -> Result<()> {
+pub(super) fn expect_announced(stage: &mut Stage) -> Result<()> {
     for (router, prefix) in [(1, ANYCAST.to_string()), (2, POOL.to_owned())] {
         let nodes = stage.bed.router(router).nodes_for(&prefix)?;
         if nodes.len() != stage.bed.nodes.len() {
