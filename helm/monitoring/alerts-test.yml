@@ -23,6 +23,20 @@ tests:
       - {eval_time: 20m, alertname: HoldfastPoolNearlyFull}
       - {eval_time: 20m, alertname: HoldfastPoolFull}
 
+  - name: a session table fails, and the daemon exits
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_table_failed{instance="a"}', values: '0x9 1 stale'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: HoldfastTableFailed}
+      - eval_time: 12m
+        alertname: HoldfastTableFailed
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: "The session table of a has failed"
+              description: "Run holdfast status on the node for the cause and the remedy. If all members are frozen, restart them one at a time before the isolation limit passes."
+
   - name: a small LAC loses all sessions while the total barely changes
     interval: 1m
     input_series:

@@ -23,6 +23,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is degraded: {{ $labels.reason }}"
           description: "The node's /ready endpoint and holdfast status give the remedy."
+      - alert: HoldfastTableFailed
+        # The range keeps the alert firing while the daemon is in a restart loop.
+        expr: max_over_time(holdfast_table_failed[5m]) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The session table of {{ $labels.instance }} has failed"
+          description: "Run holdfast status on the node for the cause and the remedy. If all members are frozen, restart them one at a time before the isolation limit passes."
       - alert: HoldfastNoLeader
         expr: max by (namespace, service) (holdfast_table_has_leader) == 0
         for: 30s

@@ -120,7 +120,8 @@ spec:
             failureThreshold: 3
           readinessProbe:
             httpGet:
-              path: /ready
+              # The query lets a rolling update replace frozen members, which have no quorum.
+              path: /ready?rollout
               port: http
             periodSeconds: 2
             timeoutSeconds: 2

@@ -54,6 +54,7 @@ const STABLE_LOG_MESSAGES: &[&str] = &[
     "the groups of a node that",
     "cannot reach a member:",
     "a peer was refused:",
+    "the session table has failed:",
     "the session table cannot go on:",
     "the packet thread did not run",
     "hangs; no beat for the parent process",
