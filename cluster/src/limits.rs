@@ -13,6 +13,10 @@
 /// written from that version on (`replica::next`). It exists to test upgrades, and no release is built so.
 pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 13 } else { 12 };
 
+/// The table version of the oldest release to which an upgrade can be rolled back. The daemon raises a table to this version
+/// automatically, and beyond it only when the upgrade is finalized.
+pub const ROLLBACK_VERSION: u32 = 11;
+
 /// From this version on a tunnel is changed by its owner's node alone: an older program would accept what this one refuses.
 pub const PROPOSER_CHECKED_FROM: u32 = 3;
 

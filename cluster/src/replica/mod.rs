@@ -29,6 +29,7 @@ mod recover;
 mod store;
 mod succession;
 mod transfer;
+mod version;
 
 #[cfg(test)]
 mod group_tests;
@@ -51,13 +52,14 @@ pub use consensus::{Committed, Consensus, Leadership, NoTransport, Transport};
 pub use lineage::{Lineage, is_fresh};
 pub use members::{MemberChange, Members, MembersError, Progress, TransferError};
 pub use recover::{Others, RecoverError, Survivor};
+pub use version::VersionCeiling;
 
 use self::batcher::Queue;
 use self::compaction::Compaction;
 use self::proposing::InFlight;
 use self::raft_group::RaftGroup;
 use crate::commands::extended_command::Kind;
-use crate::commands::{Command, ExtendedBatch, ExtendedCommand, Raise, Tick};
+use crate::commands::{Command, ExtendedBatch, ExtendedCommand, Tick};
 use crate::limits::{
     BATCH_COMMANDS_MAX, CLOCKS_DIFFER_S, COMMAND_VERSION, MAINTENANCE_TICKS, TABLE_TIME_STEP_MS,
     UNAPPLIED_MAX,
@@ -207,6 +209,7 @@ pub struct Replica {
     ticked: Option<Duration>,
     ticks: u32,
     compaction: Compaction,
+    ceiling: VersionCeiling,
     /// From [`Self::sync_log`]; the next [`Self::exchange`] returns it.
     sync_error: Option<LogError>,
 }
@@ -268,6 +271,7 @@ impl Replica {
             ticked: None,
             ticks: 0,
             compaction: Compaction::default(),
+            ceiling: VersionCeiling::default(),
             sync_error: None,
         };
         while replica.apply_next()? {
@@ -567,16 +571,6 @@ impl Replica {
         // Where the queue is full the next tick finds room.
         if self.batcher.push(None, tick.into()).is_ok() {
             self.ticked = Some(now);
-        }
-    }
-
-    /// As soon as this replica leads, and once a second until it is so.
-    fn raise_version(&mut self) {
-        if let Some(version) = self.consensus.common_version()
-            && version > self.table.version()
-        {
-            // Where the queue is full the next second finds room.
-            let _ = self.batcher.push(None, Raise { version }.into());
         }
     }
 

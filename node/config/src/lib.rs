@@ -58,6 +58,7 @@ mod starter;
 #[cfg(test)]
 mod tests;
 mod text;
+mod upgrade;
 mod user;
 mod v3;
 mod values;
@@ -101,6 +102,7 @@ pub use secret::Secret;
 pub use sense::stray_variables;
 pub use site::SiteConfig;
 pub use starter::starter;
+pub use upgrade::AutoFinalize;
 pub use user::UserConfig;
 pub use v3::{Digest, SiteTransport, Version};
 pub use web::{AccountConfig, Role, WebConfig};

@@ -13,7 +13,7 @@ use super::model::Config;
 use super::read::{Reader, Section};
 use super::secret_file::SecretFiles;
 use super::sections::{self, is_list, single_names};
-use super::{sense, text};
+use super::{sense, text, upgrade};
 
 /// Variables that set a key begin with this; what follows is `SECTION__KEY`.
 const PREFIX: &str = "HOLDFAST_";
@@ -55,6 +55,20 @@ impl Config {
         Self::parse(file, &text_of(file)?, environment())
     }
 
+    /// The keys in the file and in the environment of this process that the previous release would reject.
+    pub fn rollback_obstacles(file: &Path) -> Result<Vec<Mistake>, LoadError> {
+        let (text, (variables, _)) = (text_of(file)?, overrides(environment()));
+        let reader = Reader::new(file.to_owned(), by_key(&variables), SecretFiles::Unread);
+        let values =
+            merge(&text, variables, &reader).map_err(|error| of_file(file, None, error.to_string()))?;
+        upgrade::note_new_keys(&values, &reader);
+        if !reader.has_mistakes() {
+            return Ok(Vec::new());
+        }
+        let lines = Lines::of(&text).map_err(|error| of_file(file, error.line, error.text))?;
+        Ok(reader.into_mistakes(&lines))
+    }
+
     /// Parses the text of `file` and the given environment; reads neither.
     pub fn parse(
         file: &Path,
@@ -84,11 +98,7 @@ impl Config {
         // Line numbers take a second pass over the text, which only a file with mistakes needs.
         let lines = || Lines::of(text).map_err(|error| of_file(file, error.line, error.text));
         let (variables, mistakes) = overrides(environment);
-        let names = variables
-            .keys()
-            .map(|variable| (key_of(variable), variable.clone()))
-            .collect();
-        let reader = Reader::new(file.to_owned(), names, secrets);
+        let reader = Reader::new(file.to_owned(), by_key(&variables), secrets);
         let values = match merge(text, variables, &reader) {
             Ok(values) => values,
             Err(error) => {
@@ -243,6 +253,13 @@ fn overrides(
         });
     }
     (variables, mistakes)
+}
+
+fn by_key(variables: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    variables
+        .keys()
+        .map(|variable| (key_of(variable), variable.clone()))
+        .collect()
 }
 
 fn key_of(variable: &str) -> String {

@@ -11,6 +11,7 @@ use super::keys::{
     choices, converted, default_from_keys, list_of, name, number, seconds, section, text, value,
 };
 use super::read::Section;
+use super::upgrade::AutoFinalize;
 use super::values::{InterfaceName, LogLevel, SocketMode, WithPort};
 use crate::logging::LogFormat;
 
@@ -43,6 +44,10 @@ section! {
         /// Reload automatically, within seconds, when the configuration file, a secret file or the cluster's
         /// certificate files change.
         reload_on_change: bool = value().default(false).restart(),
+        /// How long all members must have run a new release before the upgrade is
+        /// [finalized](upgrade.md#finalize) automatically, which rules out a rollback: 1s to 365d, or `never`.
+        /// Changing the value restarts the countdown.
+        auto_finalize: AutoFinalize = value().example("36h").example("never").default("7d").since(12),
     }
 }
 

@@ -21,13 +21,21 @@ pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
         true => Config::load_to_check(file, None, |_| Vec::new()),
         false => Config::load_to_check(file, Some(credentials::examine), missing_here),
     };
+    let new_keys = match result {
+        Ok(_) => Config::rollback_obstacles(file)?,
+        Err(_) => Vec::new(),
+    };
     if json {
         let mistakes = match &result {
             Ok(_) => Vec::new(),
             Err(LoadError::Mistakes(mistakes)) => mistakes.iter().map(mistake_json).collect(),
             Err(error) => vec![json!({ "file": file, "text": error.to_string() })],
         };
-        output::print_json(&json!({ "mistakes": mistakes }))?;
+        let mut report = json!({ "mistakes": mistakes });
+        if !new_keys.is_empty() {
+            report["remove_before_rollback"] = new_keys.iter().map(mistake_json).collect();
+        }
+        output::print_json(&report)?;
     }
     let config = result?;
     if elsewhere {
@@ -40,7 +48,8 @@ pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
     if json {
         return Ok(());
     }
-    output::print(summary(file, &config))
+    output::print(summary(file, &config))?;
+    new_keys.iter().try_for_each(output::print)
 }
 
 /// Says what is allowed and hardly meant.

@@ -83,6 +83,11 @@ pub enum ClusterCommand {
     },
     /// Redistribute the tunnel groups over all running nodes, in roughly equal shares
     Rebalance(Asked),
+    /// Finalize an upgrade, which enables its new features and rules out a rollback
+    ///
+    /// Run this command on any member, or on a standalone node. Every member must be running the new release.
+    /// It cannot be undone. Without it, the upgrade is finalized when [node] auto_finalize has passed.
+    Finalize(Asked),
     /// Turn a stopped node into a one-member cluster after the quorum is permanently lost
     ///
     /// Without --force, the command only shows what it would do.
@@ -148,6 +153,7 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Lost(args) => return kubernetes::lost(&args),
         ClusterCommand::Recover(args) => return recover::recover(&args),
         ClusterCommand::Turn { patience, node } => return in_turn::wait(&node, patience),
+        ClusterCommand::Finalize(asked) => return super::finalize::finalize(&asked.node, asked.json),
         ClusterCommand::Revoke(args) => return revoke(args),
         ClusterCommand::Status { node, format } => return cluster_orders::status(&node, format),
         ClusterCommand::Drain(OfNode { id, asked }) => (ClusterOrder::Drain { node: id }, asked),

@@ -42,6 +42,7 @@ pub fn request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliE
         table.row(row(node), &mut output)?;
     }
     table.finish(&mut output)?;
+    super::finalize::print_pending(status.finalization.as_ref(), &mut output)?;
     let disagreements = status.nodes.iter().flat_map(|node| &node.disagreements);
     for warning in status.warnings.iter().chain(disagreements) {
         output.line(format_args!("WARNING: {warning}"))?;

@@ -11,6 +11,7 @@ mod cluster;
 mod cluster_orders;
 mod connect;
 mod disconnect;
+mod finalize;
 mod graph;
 mod holder;
 mod import;

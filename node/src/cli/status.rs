@@ -54,6 +54,7 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
         human::octets(table.log_octets),
         human::octets(table.snapshot_octets)
     ))?;
+    super::finalize::print_pending(report.finalization.as_ref(), output)?;
     output.line(format_args!(
         "tun        {}: {}",
         report.tun.name, report.tun.text

@@ -65,6 +65,8 @@ pub struct Process {
     pub deposit: Option<Arc<Deposit>>,
     /// What became of calls.
     pub history: History,
+    /// The countdown to the finalization of an upgrade.
+    pub finalization: super::finalization::Finalization,
     /// The loss, latency and throughput of lines.
     pub quality: Arc<Quality>,
     /// Whether the threads that matter get on.
@@ -283,6 +285,7 @@ impl Backend for NodeBackend {
                 .collect(),
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
+            finalization: self.process.finalization.pending(shared),
             ipsec: ipsec::status(shared),
             fast_path: fast_path::tell(&shared.dataplane, self.process.deposit.as_deref()),
             tun: TunStatus {
@@ -460,6 +463,10 @@ impl Backend for NodeBackend {
 
     async fn cluster(&self, order: ClusterOrder) -> Result<ClusterStatus, ApiError> {
         cluster_orders::carry_out(&self.shared, &self.process, order).await
+    }
+
+    async fn finalize(&self) -> Result<crate::api::Finalized, ApiError> {
+        self.process.finalization.finalize(&self.shared).await
     }
 
     async fn revoke(&self, certificate: &str, node: NodeId) -> Result<ClusterStatus, ApiError> {

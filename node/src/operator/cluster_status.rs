@@ -92,6 +92,7 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
         leader: table.leader_id,
         term: table.term,
         table_version,
+        finalization: process.finalization.pending(shared),
         failure_timeout_ms: timing.timers.timeout().as_millis() as u64,
         lease_ms: timing.timers.lease().as_millis() as u64,
         #[cfg(holdfast_next)]

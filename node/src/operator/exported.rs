@@ -32,6 +32,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     );
     hindrances(&mut out, &process.hindrances(shared));
     table(&mut out, shared);
+    process.finalization.metrics(&mut out, shared);
     members(&mut out, shared);
     let common = shared.common.clone();
     let load = shared.table.peek(move |table| {

@@ -54,6 +54,7 @@ pub enum Question {
     WorstLines {
         lac: String,
     },
+    Finalization,
     Reload {
         operator: String,
     },
@@ -181,7 +182,7 @@ impl AllMembers {
             }
         };
         let time = match question {
-            Question::Status { .. } | Question::WorstLines { .. } => QUERY_TIMEOUT,
+            Question::Status { .. } | Question::WorstLines { .. } | Question::Finalization => QUERY_TIMEOUT,
             Question::Reload { .. } | Question::Shutdown { .. } => COMMAND_TIMEOUT,
         };
         timeout(time, answer).await.ok().flatten().unwrap_or_else(|| {
@@ -245,6 +246,7 @@ async fn answer(backend: Arc<NodeBackend>, question: Question) -> Result<Value, 
         Question::WorstLines { lac } => Ok(json!(
             why::blocking(move || quality::worst_here(&backend.shared, &lac)).await?
         )),
+        Question::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
         Question::Reload { .. } => Ok(json!(backend.reload().await?)),
         Question::Shutdown {
             disconnect, in_turn, ..

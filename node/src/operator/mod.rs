@@ -8,6 +8,7 @@
 //!   `leader_orders` passes it to the leader. `membership` adds and removes members, and `handover` moves tunnel
 //!   groups.
 //! * `turns` lets members restart one at a time, and `link_resets` attaches the XDP program in such a turn.
+//! * `finalization` ends the time in which an upgrade can be rolled back.
 //! * `automatic` makes the membership follow the configuration, and `role` switches a node between serving and being a
 //!   witness.
 
@@ -22,6 +23,7 @@ mod diagnosis;
 mod disconnect;
 mod exported;
 mod fast_path;
+pub mod finalization;
 pub mod frozen;
 pub mod handover;
 mod health;

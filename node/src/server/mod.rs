@@ -110,6 +110,9 @@ pub fn run(
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
         let all_members = AllMembers::start(backend.for_frequent_requests());
         watchers.push(tokio::spawn(all_members.clone().keep_reporting()));
+        watchers.push(tokio::spawn(crate::operator::finalization::keep(
+            all_members.clone(),
+        )));
         if let Some(web) = &front.web {
             web.hand_over(all_members);
         }

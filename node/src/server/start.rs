@@ -39,6 +39,7 @@ use crate::keeper::{Call, Claim, Deposit, Own};
 use crate::members::{Members, PeersTransport};
 use crate::messages::ShardSender;
 use crate::metrics::Metrics;
+use crate::operator::finalization::Finalization;
 use crate::operator::{Process, Stop, link_resets, turns};
 use crate::peers;
 use crate::quality::Quality;
@@ -140,7 +141,8 @@ impl Node {
         history::expire(&config);
         let front = Arc::new(Front::open(&config, &metrics).await?);
         let entering = enter_cluster(&config, boot, log, &table, &senders, &metrics, &front);
-        let (replica, members) = front.during(entering).await?;
+        let (mut replica, members) = front.during(entering).await?;
+        let finalization = Finalization::open(&config, &mut replica);
         let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
         let mut claim = call.claim(&config, device::lingers(&config), is_alone);
         // The device first: it carries the anycast address that a socket may be bound to. So whoever hears an address
@@ -250,6 +252,7 @@ impl Node {
             has_tun,
             tun_text,
             over_ip,
+            finalization,
             filters: ArcSwap::from(filters),
             history: History::start(common.clone(), checkpoint.clone(), quality.clone())?,
             quality,

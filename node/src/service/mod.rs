@@ -5,6 +5,7 @@ pub mod aggregates;
 pub mod csv;
 pub mod details;
 pub mod disconnect;
+pub mod finalization;
 pub mod human;
 pub mod ranking;
 pub mod story;

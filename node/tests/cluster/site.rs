@@ -24,7 +24,7 @@ pub const CALLS: u16 = 120;
 
 /// Addresses of one site: a LAC's and four nodes'.
 const ADDRESSES: u8 = 5;
-/// Sites in one /24. A process has two such networks.
+/// Sites in one /24. A process has four such networks.
 const SITES_PER_NETWORK: u8 = 50;
 
 /// A folder with certificates for four nodes, and an address for each.
@@ -39,7 +39,7 @@ impl Site {
         static SITES: AtomicU8 = AtomicU8::new(0);
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let number = SITES.fetch_add(1, Ordering::Relaxed);
-        let network = [0, 0x40][usize::from(number / SITES_PER_NETWORK)];
+        let network = [0, 0x40, 0x20, 0x60][usize::from(number / SITES_PER_NETWORK)];
         let site = Self {
             folder: tempfile::tempdir().expect("a temporary folder"),
             addresses: (

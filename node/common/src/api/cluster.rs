@@ -54,8 +54,11 @@ pub struct ClusterStatus {
     pub leader: NodeId,
     /// Current Raft term.
     pub term: u64,
-    /// Format version of the session table's commands and rows: the newest that every member supports.
+    /// Format version of the session table's commands and rows. It rises when an upgrade is finalized.
     pub table_version: u32,
+    /// The upgrade that waits for its finalization. Absent if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finalization: Option<super::PendingFinalization>,
     /// Upgrade test builds only: rows in the responding node's table that have the simulated next release's field.
     #[cfg(holdfast_next)]
     pub rows_of_next_version: u64,

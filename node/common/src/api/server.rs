@@ -115,6 +115,12 @@ pub trait Backend: Send + Sync + 'static {
     /// Carries out an order for the cluster, and says how that is then.
     fn cluster(&self, order: ClusterOrder) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
+    /// Finalizes an upgrade.
+    fn finalize(&self) -> impl Future<Output = Result<super::Finalized, ApiError>> + Send {
+        let text = "the upgrade was not finalized: this node is still starting; see \"holdfast status\"";
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
+    }
+
     /// Has no member take a certificate any more, named by its SHA-256, which was made for `node`.
     fn revoke(
         &self,
@@ -320,6 +326,7 @@ async fn answer<B: Backend>(
             .cluster(order)
             .await
             .map(|status| Reply::Cluster(Box::new(status))),
+        Request::Finalize => backend.finalize().await.map(Reply::Finalized),
         Request::Revoke { certificate, node } => backend
             .revoke(&certificate, node)
             .await

@@ -30,6 +30,9 @@ pub struct StatusReport {
     pub shards: Vec<ShardStatus>,
     /// Replication state of the session table.
     pub table: TableStatus,
+    /// The upgrade that waits for its finalization. Absent if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finalization: Option<super::PendingFinalization>,
     /// State of the TUN interface towards the core network.
     pub tun: TunStatus,
     /// State of the XDP fast path, which forwards packets in the kernel. Absent if the fast path is not enabled.

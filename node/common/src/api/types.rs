@@ -121,6 +121,8 @@ pub enum Request {
         /// The command to run before the cluster status is reported.
         order: ClusterOrder,
     },
+    /// Finalizes an upgrade, also on a standalone node. Answered by [`Reply::Finalized`].
+    Finalize,
     /// Revokes a node certificate on all members. Answered by [`Reply::Cluster`].
     Revoke {
         /// SHA-256 fingerprint of the certificate, as 64 hexadecimal digits.
@@ -194,6 +196,8 @@ pub enum Reply {
     },
     /// The response to [`Request::Reload`].
     Reloaded(ReloadReport),
+    /// The response to [`Request::Finalize`].
+    Finalized(super::Finalized),
     /// The response to [`Request::Cluster`] or [`Request::Revoke`].
     Cluster(Box<ClusterStatus>),
     /// The response to [`Request::Inject`].

@@ -15,6 +15,8 @@ pub struct KeyInfo {
     pub examples: Vec<&'static str>,
     pub missing: Missing,
     pub needs_restart: bool,
+    /// The table version of the first release that has the key; 0 if commit 05707f7 has it.
+    pub since: u32,
     /// The key that precedes this one in the hint "valid keys", if that is not the previous declaration.
     pub listed_after: Option<&'static str>,
 }

@@ -190,6 +190,12 @@ impl<T: Field> Key<T> {
         self.with(|key| key.needs_restart = true)
     }
 
+    /// The table version of the first release that has the key. `holdfast check` then lists it as an obstacle to a rollback.
+    pub fn since(mut self, version: u32) -> Self {
+        self.keys.iter_mut().for_each(|key| key.since = version);
+        self
+    }
+
     /// Adds an example. A key without a range or choices needs one.
     pub fn example(self, value: &'static str) -> Self {
         self.with(|key| key.examples.push(value))

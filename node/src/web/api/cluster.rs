@@ -8,7 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
 use super::{Routes, State};
-use crate::api::{Backend, ClusterOrder, ClusterStatus, Condition, ReloadReport, StatusReport};
+use crate::api::{Backend, ClusterOrder, ClusterStatus, Condition, Finalized, ReloadReport, StatusReport};
 use crate::operator::members::Question;
 use crate::web::error::{Body, Failure, Query, Result};
 use crate::web::guard::Caller;
@@ -20,6 +20,7 @@ pub fn routes() -> Routes {
         .routes(routes!(problems))
         .routes(routes!(cluster))
         .routes(routes!(change_cluster))
+        .routes(routes!(finalize))
         .routes(routes!(revoke))
         .routes(routes!(reload))
         .routes(routes!(shutdown))
@@ -123,6 +124,15 @@ async fn change_cluster(web: State, Body(change): Body<ClusterChange>) -> Result
         }
     };
     Ok(Json(web.backend().cluster(order).await?))
+}
+
+/// Finalize an upgrade
+///
+/// This cannot be undone. It also works on a standalone node. The status is 503 unless every member is running the new release.
+#[utoipa::path(post, path = "/cluster/finalize", tag = "cluster", security(("token" = ["operate"])),
+    responses((status = 200, description = "The same as `holdfast cluster finalize --json`.", body = Finalized)))]
+async fn finalize(web: State) -> Result<Json<Finalized>> {
+    Ok(Json(web.backend().finalize().await?))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -11,7 +11,7 @@ use crate::api::{
     StatusReport,
 };
 use crate::service::story::Clock;
-use crate::service::{aggregates, human};
+use crate::service::{aggregates, finalization, human};
 use crate::web::error::Result;
 use crate::web::{graph, monitor};
 
@@ -34,6 +34,11 @@ pub async fn page(web: State, frame: Frame) -> Result<Page> {
     let content = html! {
         h1.unseen { "Overview" }
         (problem_list(&problems, frame.clock))
+        @if let Some(pending) = &status.finalization {
+            (card("upgrade", "Upgrade", html! {
+                @for line in finalization::lines(pending, frame.clock) { p { (sentence(&line)) } }
+            }))
+        }
         section.card #totals data-live aria-label="Totals" {
             (totals(&status, cluster.as_ref(), &lacs))
             (graph::sessions(&counts, frame.clock, monitor::KEPT_S))

@@ -339,6 +339,8 @@ fn of_nodes(survey: &mut Survey<'_>) {
         survey.ask("operate", "POST /cluster/change", "", drain)["nodes"][2]["groups"],
         0
     );
+    let finalized = survey.ask("operate", "POST /cluster/finalize", "", Value::Null);
+    assert_eq!(finalized["previous_version"], finalized["table_version"]);
     let revoked = survey.ask(
         "operate",
         "POST /cluster/revoke",

@@ -1,0 +1,225 @@
+//! The countdown to the automatic finalization, without I/O or clocks.
+//!
+//! Each member counts the time in which it sees all members run the new release, and the upgrade is due when the last
+//! member has counted its own `auto_finalize`. Whatever is in doubt therefore delays the finalization.
+
+use std::fmt;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::limits::COMMAND_VERSION;
+use serde::{Deserialize, Serialize};
+
+/// The most time that one survey adds. In a longer gap this process was frozen, and has not seen the other members.
+const STEP_MAX: Duration = Duration::from_secs(5);
+
+/// What a member answers when it is asked whether the upgrade can be finalized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// The newest table version that the member supports.
+    pub version: u32,
+    /// `None` if the member's `auto_finalize` is "never".
+    pub remaining: Option<Duration>,
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Why the upgrade cannot be finalized now. The most important reason sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    OlderRelease(NodeId),
+    NoAnswer(NodeId),
+    /// The next start of the member may run an older release.
+    BinaryReplaced(NodeId),
+    NotInSync(NodeId),
+    /// The member may be stopping for a rollback.
+    MemberStopping,
+}
+
+/// When the upgrade is finalized automatically.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Due {
+    In(Duration),
+    /// This member has switched it off.
+    Never(NodeId),
+}
+
+/// The result of asking all members.
+pub type Survey = Result<Due, Obstacle>;
+
+/// Combines the answers of all members.
+pub fn evaluate(answers: impl IntoIterator<Item = (NodeId, Result<Report, Obstacle>)>) -> Survey {
+    let each = answers.into_iter().map(|(node, answer)| match answer? {
+        report if report.version < COMMAND_VERSION => Err(Obstacle::OlderRelease(node)),
+        Report {
+            obstacle: Some(obstacle),
+            ..
+        } => Err(obstacle),
+        report => Ok(report.remaining.map_or(Due::Never(node), Due::In)),
+    });
+    let each: Vec<Survey> = each.collect();
+    match each.iter().filter_map(|one| one.err()).min() {
+        Some(obstacle) => Err(obstacle),
+        None => Ok(each
+            .into_iter()
+            .flatten()
+            .max()
+            .expect("a node always asks itself")),
+    }
+}
+
+/// One member's count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Countdown {
+    /// The value of `auto_finalize` under which the time was counted.
+    delay: Option<Duration>,
+    counted: Duration,
+    /// The time of the last survey, if that found no obstacle.
+    #[serde(skip)]
+    running_since: Option<Duration>,
+}
+
+impl Countdown {
+    /// Takes the result of a survey. `now` is a monotonic time, and `delay` the present value of `auto_finalize`.
+    pub fn handle_input(&mut self, now: Duration, delay: Option<Duration>, survey: Survey) {
+        if delay != self.delay || matches!(survey, Err(Obstacle::OlderRelease(_))) {
+            *self = Self {
+                delay,
+                ..Self::default()
+            };
+        }
+        let runs = matches!(survey, Ok(Due::In(_)));
+        if let Some(since) = self.running_since.filter(|_| runs) {
+            self.counted = self
+                .counted
+                .saturating_add(now.saturating_sub(since).min(STEP_MAX));
+        }
+        self.running_since = runs.then_some(now);
+    }
+
+    /// A changed `delay` counts from the start. Otherwise removing the key, which a rollback requires, could finalize at once.
+    pub fn remaining(&self, delay: Option<Duration>) -> Option<Duration> {
+        let counted = if delay == self.delay {
+            self.counted
+        } else {
+            Duration::ZERO
+        };
+        Some(delay?.saturating_sub(counted))
+    }
+
+    /// Whether a restart from the `stored` count would gain any time, or lose more than a few seconds.
+    pub fn has_outdated(&self, stored: &Self) -> bool {
+        self.delay != stored.delay
+            || self
+                .counted
+                .checked_sub(stored.counted)
+                .is_none_or(|ahead| ahead >= STEP_MAX)
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OlderRelease(node) => write!(f, "node {node} runs an older release; upgrade it"),
+            Self::NoAnswer(node) => write!(
+                f,
+                "node {node} does not answer; start it, or remove it from the cluster"
+            ),
+            Self::BinaryReplaced(node) => write!(
+                f,
+                "the binary of node {node} was replaced after its start; restart that node"
+            ),
+            Self::NotInSync(node) => write!(
+                f,
+                "node {node} is not in sync with a leader; see \"holdfast cluster status\""
+            ),
+            Self::MemberStopping => f.write_str("a node is stopping; wait until it is back"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId::new(2);
+    const RUNS: Survey = Ok(Due::In(Duration::MAX));
+
+    /// The seconds that remain after surveys at these times, each with its `auto_finalize`.
+    fn remaining(surveys: &[(u64, u64, Survey)]) -> u64 {
+        let mut countdown = Countdown::default();
+        for (now, delay, survey) in surveys {
+            countdown.handle_input(
+                Duration::from_secs(*now),
+                Some(Duration::from_secs(*delay)),
+                *survey,
+            );
+        }
+        countdown.remaining(countdown.delay).expect("it is on").as_secs()
+    }
+
+    #[test]
+    fn time_counts_only_between_two_surveys_without_an_obstacle() {
+        let with = |survey| {
+            remaining(&[
+                (50, 60, RUNS),
+                (52, 60, RUNS),
+                (54, 60, survey),
+                (56, 60, RUNS),
+                (57, 60, RUNS),
+            ])
+        };
+        assert_eq!(with(RUNS), 53);
+        assert_eq!(with(Err(Obstacle::NoAnswer(NODE))), 57);
+        assert_eq!(with(Ok(Due::Never(NODE))), 57);
+        assert_eq!(
+            with(Err(Obstacle::OlderRelease(NODE))),
+            59,
+            "a rollback restarts the count"
+        );
+    }
+
+    #[test]
+    fn a_jump_of_the_clock_does_not_count() {
+        assert_eq!(remaining(&[(0, 60, RUNS), (1_000_000, 60, RUNS)]), 55);
+    }
+
+    #[test]
+    fn a_shorter_delay_counts_from_its_start() {
+        assert_eq!(remaining(&[(0, 60, RUNS), (5, 60, RUNS), (6, 3, RUNS)]), 3);
+        let (long, short) = (Duration::from_secs(60), Some(Duration::from_secs(3)));
+        let countdown = Countdown {
+            delay: Some(long),
+            counted: long / 2,
+            running_since: None,
+        };
+        assert_eq!(countdown.remaining(short), short, "also before the next survey");
+    }
+
+    #[test]
+    fn the_most_cautious_member_decides() {
+        let report = |version, seconds: Option<u64>| {
+            Ok(Report {
+                version,
+                remaining: seconds.map(Duration::from_secs),
+                obstacle: None,
+            })
+        };
+        let of = |first, second| evaluate([(NodeId::new(1), first), (NODE, second)]);
+        let due = report(COMMAND_VERSION, Some(0));
+        assert_eq!(
+            of(due, report(COMMAND_VERSION + 1, Some(9))),
+            Ok(Due::In(Duration::from_secs(9)))
+        );
+        assert_eq!(of(due, report(COMMAND_VERSION, None)), Ok(Due::Never(NODE)));
+        assert_eq!(
+            of(due, Err(Obstacle::NoAnswer(NODE))),
+            Err(Obstacle::NoAnswer(NODE))
+        );
+        let older = report(COMMAND_VERSION - 1, Some(0));
+        assert_eq!(
+            of(Err(Obstacle::MemberStopping), older),
+            Err(Obstacle::OlderRelease(NODE))
+        );
+    }
+}
