@@ -116,6 +116,9 @@ pub struct Options {
     /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
+    /// Path of the previous release's binary, for `upgrade` [default: build it from the Git history]
+    #[arg(long)]
+    previous: Option<PathBuf>,
 }
 
 impl Options {
@@ -144,15 +147,6 @@ impl Options {
             sabotage: self.sabotage,
             sequencing: self.sequencing,
         };
-        let upgrade = chosen.iter().any(|scenario| scenario.needs == Needs::Upgrade);
-        let next_program = if upgrade {
-            println!(
-                "building a simulated later release, with one more field and a higher session table version"
-            );
-            Some(node_program::build_next()?)
-        } else {
-            None
-        };
         let mut verdicts = Vec::new();
         let kinds = chosen.iter().map(|scenario| BedKind::of(scenario.needs));
         for kind in std::collections::BTreeSet::from_iter(kinds) {
@@ -162,10 +156,11 @@ impl Options {
                 .copied()
                 .collect();
             let setting = match kind {
-                BedKind::WithRadius => setting.small(),
+                BedKind::WithRadius | BedKind::RolledBack => setting.small(),
                 _ => setting,
             };
-            let bed = self.bed(kind, seed, &program, next_program.as_deref());
+            let (first, next) = self.programs(kind, &program)?;
+            let bed = self.bed(kind, seed, &first, next.as_deref());
             let routers = Routers {
                 program: self.routers,
                 apart: kind == BedKind::Apart,
@@ -188,6 +183,25 @@ impl Options {
         })
     }
 
+    /// The program with which the nodes start, and the one to which they are upgraded.
+    fn programs(&self, kind: BedKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
+        let current = current.to_owned();
+        Ok(match (kind, &self.previous) {
+            (BedKind::RolledBack, Some(previous)) => (previous.canonicalize()?, Some(current)),
+            (BedKind::RolledBack, None) => (
+                node_program::build_release(node_program::PREVIOUS_RELEASE)?,
+                Some(current),
+            ),
+            (BedKind::Upgraded, _) => {
+                println!(
+                    "building a simulated later release, with one more field and a higher session table version"
+                );
+                (current, Some(node_program::build_next()?))
+            }
+            _ => (current, None),
+        })
+    }
+
     fn bed(&self, kind: BedKind, seed: u64, program: &Path, next_program: Option<&Path>) -> Settings {
         let witness = kind == BedKind::WithWitness;
         Settings {
@@ -196,12 +210,12 @@ impl Options {
             nodes: if witness { WITH_WITNESS } else { self.nodes },
             witness,
             bfd_ms: self.bfd_ms,
-            radius: kind == BedKind::WithRadius,
+            radius: matches!(kind, BedKind::WithRadius | BedKind::RolledBack),
             onward: kind == BedKind::WithNextLns,
             ipsec: kind == BedKind::WithIpsec,
             mppe: kind == BedKind::WithMppe || (self.mppe && kind == BedKind::Standing),
             l2tpv3: match kind {
-                BedKind::WithL2tpv3 => self.l2tpv3.or(Some(Transport::Ip)),
+                BedKind::WithL2tpv3 | BedKind::RolledBack => self.l2tpv3.or(Some(Transport::Ip)),
                 _ => self.l2tpv3.filter(|_| kind == BedKind::Standing),
             },
             lines: true,
@@ -248,6 +262,7 @@ pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
 enum BedKind {
     Standing,
     Upgraded,
+    RolledBack,
     Apart,
     WithWitness,
     WithRadius,
@@ -262,6 +277,7 @@ impl BedKind {
         match needs {
             Needs::Anything | Needs::Cluster => Self::Standing,
             Needs::Upgrade => Self::Upgraded,
+            Needs::PreviousRelease => Self::RolledBack,
             Needs::Apart => Self::Apart,
             Needs::Witness => Self::WithWitness,
             Needs::Radius => Self::WithRadius,

@@ -14,6 +14,7 @@ mod network;
 pub mod radius;
 mod redial;
 mod restart;
+mod rollback;
 mod sick;
 pub mod site;
 mod stranger;
@@ -40,6 +41,8 @@ pub enum Needs {
     Cluster,
     /// Several nodes that serve, of which each may be upgraded for good: nothing else is played on them.
     Upgrade,
+    /// Several nodes that start with the previous release, with FreeRADIUS, IPv6 and L2TPv3.
+    PreviousRelease,
     /// Several nodes that serve, between routers that are not joined.
     Apart,
     /// Two nodes that serve and a witness.
@@ -272,7 +275,13 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "upgrade",
-        about: "rolling upgrade to a newer session table format while calls arrive; a late downgrade is \
+        about: "upgrade from the previous release, roll back, upgrade again and finalize, with calls of every kind",
+        needs: Needs::PreviousRelease,
+        play: rollback::there_and_back,
+    },
+    Scenario {
+        name: "upgrade-next",
+        about: "rolling upgrade to a simulated later release while calls arrive; a late downgrade is \
                 refused",
         needs: Needs::Upgrade,
         play: upgrade::all,

@@ -58,6 +58,27 @@ const FAULTS: [(&str, Step, Step); 5] = [
 ];
 
 pub fn lose_the_owner(stage: &mut Stage) -> Result<()> {
+    with_traffic(stage, play)
+}
+
+/// Plays another scenario while the pseudowires carry traffic. It gets a check that they still do, in their first sessions.
+pub(super) fn with_pseudowires(
+    stage: &mut Stage,
+    play: impl FnOnce(&mut Stage, &dyn Fn(&Bed) -> Result<()>) -> Result<()>,
+) -> Result<()> {
+    with_traffic(stage, |stage, _, traffic| {
+        let before = sessions(&stage.bed)?;
+        play(stage, &|bed| {
+            traffic.wait_for_all()?;
+            expect_sessions(bed, &before)
+        })
+    })
+}
+
+fn with_traffic(
+    stage: &mut Stage,
+    play: impl FnOnce(&mut Stage, &Namespace, &Traffic) -> Result<()>,
+) -> Result<()> {
     let switch = build_switch(&stage.bed)?;
     let _far = start_far_end(&stage.bed, &switch)?;
     let sections = format!(
@@ -104,13 +125,7 @@ pub fn lose_the_owner(stage: &mut Stage) -> Result<()> {
 
 fn play(stage: &mut Stage, switch: &Namespace, traffic: &Traffic) -> Result<()> {
     traffic.silence_far_hosts()?;
-    let sessions = |wires: Vec<EthernetInfo>| {
-        wires
-            .iter()
-            .map(|wire| (wire.tunnel_id, wire.session_id))
-            .collect::<Vec<_>>()
-    };
-    let before = sessions(wires(&stage.bed)?);
+    let before = sessions(&stage.bed)?;
     for (turn, (name, inflict, repair)) in FAULTS.into_iter().enumerate() {
         let owner = wires(&stage.bed)?[turn % 2].owner.get() as u8;
         stage.event(|bed| {
@@ -127,7 +142,19 @@ fn play(stage: &mut Stage, switch: &Namespace, traffic: &Traffic) -> Result<()> 
         stage.restore()?;
         traffic.wait_for_all()?;
     }
-    let after = sessions(wires(&stage.bed)?);
+    expect_sessions(&stage.bed, &before)
+}
+
+/// The tunnel and session ID of each pseudowire.
+fn sessions(bed: &Bed) -> Result<Vec<(u16, u16)>> {
+    Ok(wires(bed)?
+        .iter()
+        .map(|wire| (wire.tunnel_id, wire.session_id))
+        .collect())
+}
+
+fn expect_sessions(bed: &Bed, before: &[(u16, u16)]) -> Result<()> {
+    let after = sessions(bed)?;
     Ok(expect_that(before == after, || {
         format!("the pseudowires' sessions {before:?} have become {after:?}")
     })?)

@@ -79,7 +79,7 @@ fn living(stage: &mut Stage) -> Result<Living> {
 }
 
 /// Waits until the server has heard all that it is to hear and all tables agree with the subscribers, and judges what was heard.
-fn judge(stage: &mut Stage, when: &str) -> Result<()> {
+pub(super) fn judge(stage: &mut Stage, when: &str) -> Result<()> {
     let deadline = Instant::now() + REPORTED_LIMIT;
     let mut found = loop {
         let living = living(stage)?;

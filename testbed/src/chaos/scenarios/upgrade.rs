@@ -1,7 +1,7 @@
 //! Case 3: a rolling upgrade to a release whose rows carry one more field.
 //!
 //! While one old program runs the table stays at the old version and no row has the field, for an old program would lose it. Once
-//! all are new the version rises by itself, and a node that goes back after that must refuse to start, and say why.
+//! the upgrade is finalized the version rises, and a node that goes back after that must refuse to start, and say why.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,6 +11,8 @@ use super::super::error::{Error, Result};
 use super::super::node::View;
 use super::super::stage::Stage;
 use super::restart::CALL_RATE;
+use crate::lab::capture::retry;
+use crate::lab::error::{LabError, expect_that};
 
 /// The version is looked at each second, by the leader, and its last message from a member may be some time ago.
 const RAISE_LIMIT: Duration = Duration::from_secs(10);
@@ -26,23 +28,20 @@ pub fn all(stage: &mut Stage) -> Result<()> {
     let [old, next] = stage.bed.programs()?;
     let version = wait_raised(&stage.bed, |version| version > 1)?;
     // There and back while both are at work: it is no one-way street yet.
-    replace(stage, first, &next, Some(version))?;
-    replace(stage, first, &old, Some(version))?;
+    replace(stage, first, &next, version)?;
+    replace(stage, first, &old, version)?;
     for id in nodes {
-        // After the last one the version may rise at once.
-        replace(stage, id, &next, (id != last).then_some(version))?;
+        replace(stage, id, &next, version)?;
     }
+    finalize(stage)?;
     let raised = wait_raised(&stage.bed, |found| found > version)?;
-    stage.note(format!(
-        "the table's version rose from {version} to {raised} by itself"
-    ));
     expect_new_field(stage)?;
     go_back_too_late(stage, last, raised)?;
     expect_new_field(stage)
 }
 
-/// Another program from here on, by a restart. While calls arrive and are up the table's version must be this one, if any is given.
-fn replace(stage: &mut Stage, id: u8, program: &Path, held_back: Option<u32>) -> Result<()> {
+/// Another program from here on, by a restart. While calls arrive and are up the table's version must be this one.
+pub(super) fn replace(stage: &mut Stage, id: u8, program: &Path, version: u32) -> Result<()> {
     let mut seen = Vec::new();
     stage.event_under_load(CALL_RATE, |bed| {
         let node = bed.node(id)?;
@@ -53,14 +52,28 @@ fn replace(stage: &mut Stage, id: u8, program: &Path, held_back: Option<u32>) ->
         seen = views(bed)?;
         Ok(())
     })?;
-    if let Some(version) = held_back {
-        expect_held_back(stage, version, &seen);
-    }
+    expect_held_back(stage, version, &seen);
     stage.restore()
 }
 
+/// Finalizes the upgrade on a follower while calls arrive.
+pub(super) fn finalize(stage: &mut Stage) -> Result<()> {
+    let follower = stage.bystander()?;
+    stage.event_under_load(CALL_RATE, |bed| {
+        let done = retry(|| {
+            bed.nodes[&follower]
+                .ask(&["cluster", "finalize"])
+                .map_err(LabError::unmet)
+        })?;
+        Ok(expect_that(
+            done["previous_version"] != done["table_version"],
+            || format!("the table version had risen without a command: {done}"),
+        )?)
+    })
+}
+
 /// The old program refuses, names the version that it lacks, and nobody else notices.
-fn go_back_too_late(stage: &mut Stage, id: u8, needed: u32) -> Result<()> {
+pub(super) fn go_back_too_late(stage: &mut Stage, id: u8, needed: u32) -> Result<()> {
     let [old, next] = stage.bed.programs()?;
     let mut said = String::new();
     stage.event_under_load(CALL_RATE, |bed| {
@@ -97,7 +110,7 @@ fn expect_held_back(stage: &mut Stage, version: u32, seen: &[(u8, View)]) {
 }
 
 /// Waits until all nodes have the same version of the table, one that is wanted.
-fn wait_raised(bed: &Bed, wanted: impl Fn(u32) -> bool) -> Result<u32> {
+pub(super) fn wait_raised(bed: &Bed, wanted: impl Fn(u32) -> bool) -> Result<u32> {
     wait(bed, RAISE_LIMIT, "one version of the table, risen", |views| {
         let version = views.first()?.table_version;
         let same = views.iter().all(|view| view.table_version == version);

@@ -1,0 +1,88 @@
+//! An upgrade from the previous release, a rollback of all members, a second upgrade and its finalization.
+//!
+//! The stage has L2TPv3 over IP with RADIUS, the sites and the real client. [`kinds`] and the pseudowires add the other kinds of
+//! sessions.
+
+mod kinds;
+
+use std::path::Path;
+
+use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
+
+use self::kinds::Callers;
+use super::super::bed::Bed;
+use super::super::error::Result;
+use super::super::stage::Stage;
+use super::upgrade::{finalize, go_back_too_late, replace, wait_raised};
+use super::{ethernet, radius};
+use crate::lab::capture::retry;
+use crate::lab::error::{LabError, expect_that};
+
+pub fn there_and_back(stage: &mut Stage) -> Result<()> {
+    let [previous, new] = stage.bed.programs()?;
+    wait_raised(&stage.bed, |version| version == ROLLBACK_VERSION)?;
+    let mut callers = Callers::start(&stage.bed)?;
+    callers.place_and_check(&stage.bed)?;
+    replace_all(stage, &new)?;
+    ethernet::with_pseudowires(stage, |stage, check_pseudowires| {
+        let mut place_and_check = |stage: &mut Stage, when| {
+            callers.place_and_check(&stage.bed)?;
+            check_pseudowires(&stage.bed)?;
+            radius::judge(stage, when)
+        };
+        place_and_check(stage, "after the upgrade")?;
+        take_snapshots(&stage.bed)?;
+        // The previous release must read these calls from the log, and the earlier ones from the snapshot.
+        place_and_check(stage, "after the snapshots")?;
+
+        replace_all(stage, &previous)?;
+        place_and_check(stage, "after the rollback")?;
+
+        replace_all(stage, &new)?;
+        finalize(stage)?;
+        wait_raised(&stage.bed, |version| version == COMMAND_VERSION)?;
+        go_back_too_late(stage, 1, COMMAND_VERSION)?;
+        place_and_check(stage, "after the finalization")
+    })
+}
+
+/// A rolling restart. While the releases are mixed, the finalization must be refused.
+fn replace_all(stage: &mut Stage, program: &Path) -> Result<()> {
+    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
+    for (position, id) in nodes.into_iter().enumerate() {
+        if position > 0 {
+            expect_refusal(&stage.bed)?;
+        }
+        replace(stage, id, program, ROLLBACK_VERSION)?;
+    }
+    Ok(())
+}
+
+fn expect_refusal(bed: &Bed) -> Result<()> {
+    let answers: Vec<_> = bed
+        .nodes
+        .values()
+        .map(|node| node.ask(&["cluster", "finalize"]))
+        .collect();
+    let text = format!("a cluster with two releases answers \"finalize\" with {answers:?}");
+    let is_refused = answers.iter().all(Result::is_err) && text.contains("runs an older release");
+    Ok(expect_that(is_refused, || text)?)
+}
+
+/// `forget` makes every member write a snapshot.
+fn take_snapshots(bed: &Bed) -> Result<()> {
+    let sizes = || -> Result<Vec<_>> {
+        let nodes = bed.nodes.values();
+        nodes
+            .map(|node| Ok(node.ask(&["status"])?["table"]["snapshot_octets"].take()))
+            .collect()
+    };
+    let before = sizes()?;
+    bed.nodes[&1].ask(&["forget", "unknown-user", "--yes"])?;
+    Ok(retry(|| {
+        let now = sizes().map_err(LabError::unmet)?;
+        expect_that(now.iter().zip(&before).all(|(now, before)| now != before), || {
+            format!("a member has written no snapshot: the sizes were {before:?} and are {now:?}")
+        })
+    })?)
+}
