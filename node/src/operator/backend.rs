@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -488,7 +488,7 @@ impl Backend for NodeBackend {
                 .subscribers
                 .pools
                 .lock()
-                .expect("nothing panics with the pools locked")
+                .unwrap_or_else(PoisonError::into_inner)
                 .forget(address),
             Fault::ShardPanic(index) => {
                 let shard = shared.engine.shards.get(index as usize).ok_or_else(missing)?;
@@ -513,16 +513,13 @@ impl Backend for NodeBackend {
 pub(super) fn pools(shared: &Shared) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolStatus>) {
     let (subscribers, now) = (&shared.engine.subscribers, clock::since_boot());
     let (pools, outside) = {
-        let pools = subscribers
-            .pools
-            .lock()
-            .expect("nothing panics with the pools locked");
+        let pools = subscribers.pools.lock().unwrap_or_else(PoisonError::into_inner);
         (pools.status(now), pools.outside())
     };
     let prefixes = subscribers
         .prefixes
         .lock()
-        .expect("nothing panics with the prefixes locked");
+        .unwrap_or_else(PoisonError::into_inner);
     (pools, outside, prefixes.status(now))
 }
 
@@ -532,7 +529,7 @@ pub(super) fn note_current(shared: &Shared) {
     let (metrics, directory) = (&shared.metrics, &shared.directory);
     let (half_open, waiting) = {
         let admission = shared.engine.gate.admission.lock();
-        let admission = admission.expect("nothing panics with the admission locked");
+        let admission = admission.unwrap_or_else(PoisonError::into_inner);
         (admission.half_open(), admission.waiting())
     };
     let used = [

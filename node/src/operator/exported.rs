@@ -4,6 +4,7 @@
 //! A node reports only the sessions and tunnels that it owns, so a sum over all nodes counts each once.
 
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::TunnelState;
@@ -315,12 +316,10 @@ impl Load {
 fn pools(out: &mut Exposition, shared: &Shared) {
     let now = clock::since_boot();
     let pools = shared.engine.subscribers.pools.lock();
-    let pools = pools.expect("nothing panics with the pools locked").status(now);
+    let pools = pools.unwrap_or_else(PoisonError::into_inner).status(now);
     pools.iter().for_each(|status| pool(out, status));
     let prefixes = shared.engine.subscribers.prefixes.lock();
-    let prefixes = prefixes
-        .expect("nothing panics with the prefixes locked")
-        .status(now);
+    let prefixes = prefixes.unwrap_or_else(PoisonError::into_inner).status(now);
     prefixes.iter().for_each(|status| prefix_pool(out, status));
 }
 

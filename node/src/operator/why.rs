@@ -246,7 +246,9 @@ fn has_tunnel(shared: &Shared, lac: &Record) -> bool {
 /// What keeps the nodes that serve these sessions from working; without sessions, what keeps this node from working.
 fn hindrances(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> Vec<String> {
     let me = shared.config.load().node.id;
-    let is_ours = sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
+    // A frozen node does not know who owns a session now.
+    let is_frozen = shared.table.published().frozen().is_some();
+    let is_ours = is_frozen || sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
     let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
     ours.map(|one| one.text())
         .chain(lost_ways(shared, sessions))

@@ -11,7 +11,7 @@ mod walk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
 use holdfast_cluster::Initiator;
@@ -330,7 +330,7 @@ impl Directory {
     }
 
     fn lock_ipsec(&self) -> MutexGuard<'_, BTreeSet<(Mode, TunnelId)>> {
-        self.ipsec.lock().expect("nothing panics with the index locked")
+        self.ipsec.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The sessions of sites that are no longer configured.

@@ -53,6 +53,9 @@ pub fn limits(row: &SessionRow) -> Limits {
 }
 
 /// What addresses and prefixes are picked from.
+///
+/// The table thread fails on a poisoned lock, because the pool may be half changed. Other threads
+/// ignore the poison, because they keep running on a frozen node.
 #[derive(Clone, Debug)]
 pub struct Stocks {
     /// IPv4.
