@@ -124,6 +124,31 @@ tests:
             exp_annotations:
               summary: "The lines of big lose 4% of their packets"
               description: "The link to the carrier may be congested. Run holdfast lacs to see which LACs are affected."
+  - name: one upgrade has a deadline, one has none, and one is finalized
+    interval: 4m
+    input_series:
+      - {series: 'holdfast_finalization_pending{job="timed"}', values: '1x2600'}
+      - {series: 'holdfast_finalization_deadline_timestamp_seconds{job="timed"}', values: '90000x2600'}
+      - {series: 'holdfast_finalization_pending{job="paused"}', values: '1x2600'}
+      - {series: 'holdfast_finalization_deadline_timestamp_seconds{job="paused"}', values: '0x2600'}
+      - {series: 'holdfast_finalization_pending{job="done"}', values: '0x2600'}
+      - {series: 'holdfast_finalization_deadline_timestamp_seconds{job="done"}', values: '0x2600'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: HoldfastFinalizationDue}
+      - eval_time: 2h
+        alertname: HoldfastFinalizationDue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: timed}
+            exp_annotations:
+              summary: "The upgrade will be finalized within a day"
+              description: "A rollback is impossible afterwards. To keep that option, set [node] auto_finalize to never on one node and reload."
+      - eval_time: 7d1h
+        alertname: HoldfastNotFinalized
+        exp_alerts:
+          - exp_labels: {severity: warning, job: paused}
+            exp_annotations:
+              summary: "An upgrade has not been finalized for a week, and has no deadline"
+              description: "Its new features are unavailable. Run holdfast status for the reason, then holdfast cluster finalize."
   - name: a cluster is almost full
     interval: 1m
     input_series:

@@ -130,6 +130,19 @@ groups:
         annotations:
           summary: "The lines of {{ $labels.lac }} lose {{ $value | humanizePercentage }} of their packets"
           description: "The link to the carrier may be congested. Run holdfast lacs to see which LACs are affected."
+      - alert: HoldfastFinalizationDue
+        expr: max by (job) (holdfast_finalization_deadline_timestamp_seconds > 0) - time() < 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The upgrade will be finalized within a day"
+          description: "A rollback is impossible afterwards. To keep that option, set [node] auto_finalize to never on one node and reload."
+      - alert: HoldfastNotFinalized
+        expr: max by (job) (holdfast_finalization_pending == 1 and holdfast_finalization_deadline_timestamp_seconds == 0)
+        for: 7d
+        labels: {severity: warning}
+        annotations:
+          summary: "An upgrade has not been finalized for a week, and has no deadline"
+          description: "Its new features are unavailable. Run holdfast status for the reason, then holdfast cluster finalize."
       - alert: HoldfastCertificateEnds
         expr: holdfast_certificate_ends_soon == 1
         # cert-manager renews a certificate at the time when this condition starts, so allow time for the renewal.

@@ -63,6 +63,7 @@ witness = true
 {{- define "holdfast.restartKeys" -}}
 {{- $all := include "holdfast.sections" . | fromJson }}
 {{- $_ := unset $all.cluster "failure_timeout" }}
+{{- $_ := unset $all.node "auto_finalize" }}
 {{- pick $all "node" "tun" "api" "anycast" "cluster" "http" | toJson }}{{ ($all.coa).listen }}{{ ($all.log).format }}
 {{- end }}
 

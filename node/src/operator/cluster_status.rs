@@ -286,7 +286,7 @@ fn held_back(version: u32, nodes: &[NodeStatus]) -> Option<String> {
     (newest > version && !lack.is_empty()).then(|| {
         format!(
             "the session table stays at version {version} until all members run a Holdfast release that \
-             supports version {newest}; these members do not support it or have not connected yet: {}",
+             supports version {newest} and the upgrade is finalized; these members do not support it or have not connected yet: {}",
             lack.join(", ")
         )
     })
