@@ -143,7 +143,7 @@ impl Table {
 
     /// Table time, and the time in which it stood still because nobody led, in milliseconds: by this one sessions last.
     pub fn elapsed_ms(&self) -> u64 {
-        self.now_ms + self.missed_ms
+        self.now_ms.saturating_add(self.missed_ms)
     }
 
     /// Wall clock of the last tick, in seconds since 1970.

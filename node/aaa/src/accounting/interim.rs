@@ -40,7 +40,9 @@ impl Plan {
     fn of(session: &Session, interval_s: u32) -> Self {
         let interval_s = interval_s.max(INTERVAL_MIN_S);
         let spread_ms = u64::from(interval_s) * 1_000 / 2;
-        let first_ms = session.opened_ms + spread_ms + spread(session.name) % spread_ms;
+        let first_ms = session
+            .opened_ms
+            .saturating_add(spread_ms + spread(session.name) % spread_ms);
         Self {
             first_ms,
             next_ms: first_ms,

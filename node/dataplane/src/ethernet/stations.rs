@@ -113,8 +113,11 @@ impl Stations {
     }
 }
 
+/// The highest `max_addresses` that can be configured. A stored row must not cause a larger allocation.
+const ADDRESSES_MAX: usize = 4096;
+
 fn slots_for(addresses: usize) -> usize {
-    (2 * addresses).max(PROBES)
+    (2 * addresses.min(ADDRESSES_MAX)).max(PROBES)
 }
 
 fn key([a, b, c, d, e, f]: Mac) -> u64 {

@@ -63,6 +63,8 @@ pub struct TunnelFacts {
     pub profile: Arc<str>,
     /// As the LAC calls itself.
     pub host_name: Arc<[u8]>,
+    /// The table time of its creation, which tells it from other tunnels that have had its ID.
+    pub created_ms: u64,
     /// As last applied.
     pub state: TunnelState,
     /// If this side has opened the tunnel, `profile` names a `[[forward]]` or `[[site]]`.
@@ -475,6 +477,8 @@ impl Directory {
         }
         let profile: Arc<str> = row.profile.as_str().into();
         match before {
+            // A closed tunnel from a snapshot or from the disk does not count.
+            None if row.state() == TunnelState::Closed => self.ids.note_taken(tunnel),
             None => {
                 self.ids.note_taken(tunnel);
                 // One that was claimed has its place already.
@@ -499,6 +503,7 @@ impl Directory {
             is_v3: row.is_v3(),
             profile,
             host_name: row.host_name.as_slice().into(),
+            created_ms: row.created_ms,
             state: row.state(),
             initiator,
             endpoint: dialled_endpoint(row),

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_cluster::{Table, panics};
-use holdfast_protocol::Group;
+use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::{Initiator, Table, panics};
+use holdfast_protocol::{Group, SessionIds, TunnelId};
 
 use super::{Forwarding, address};
 use crate::aaa::prefixes::of_row;
@@ -42,26 +43,50 @@ impl Forwarding {
         (self.now, self.applied) = (now, table.applied());
         // The new rows may hold blocks that another node has reserved meanwhile.
         Group::all().for_each(|group| self.set_anchor(group, false));
-        let is_there = |(tunnel, session)| table.session(tunnel, session).is_some();
+        let (tunnels, sessions) = self.ended_before(table);
+        let is_there = |ids: SessionIds| table.session(ids.0, ids.1).is_some() && !sessions.contains(&ids);
         self.directory.lines().retain(is_there);
         self.directory.circuits().retain_rows(is_there);
         for caller in self.directory.forget_calls(is_there) {
             self.packets.update(TableUpdate::Onward(caller, None));
         }
-        // Sorted, so that the order in which addresses become free does not depend on a hash.
-        for (tunnel, session) in BTreeSet::from_iter(self.directory.all_sessions()) {
-            if table.session(tunnel, session).is_none() {
-                self.remove_session(tunnel, session);
-            }
+        for (tunnel, session) in sessions {
+            self.remove_session(tunnel, session);
         }
-        for tunnel in self.directory.all_tunnels() {
-            if table.tunnel(tunnel).is_none() {
-                // What rests says the new table.
-                self.remove_tunnel(tunnel, 0);
+        for tunnel in tunnels {
+            if let Some(facts) = self
+                .directory
+                .tunnel(tunnel)
+                .filter(|facts| facts.initiator == Initiator::Peer)
+            {
+                self.count_half_open(Some(facts.state), TunnelState::Closed, facts.peer.ip());
             }
+            // The new table says which IDs are in hold-down.
+            self.remove_tunnel(tunnel, 0);
         }
         self.forget_undecodable(table);
         self.rebuild(now, table);
+    }
+
+    /// The known tunnels and sessions that `table` does not have, even if others have their IDs by now. They are sorted,
+    /// so that the order in which addresses become free does not depend on a hash.
+    fn ended_before(&self, table: &Table) -> (BTreeSet<TunnelId>, BTreeSet<SessionIds>) {
+        let (mut tunnels, mut sessions) = (BTreeSet::new(), BTreeSet::new());
+        self.directory.for_each_tunnel(|id, known| {
+            if table
+                .tunnel(id)
+                .is_none_or(|tunnel| tunnel.row().created_ms != known.created_ms)
+            {
+                tunnels.insert(id);
+            }
+        });
+        self.directory.for_each_session(|ids, known| {
+            let row = table.session(ids.0, ids.1).filter(|_| !tunnels.contains(&ids.0));
+            if row.is_none_or(|row| row.acct_session_id != known.row.acct_session_id) {
+                sessions.insert(ids);
+            }
+        });
+        (tunnels, sessions)
     }
 
     /// Goes by address, because the pools and the kernel's tries fill several times faster in that order.
