@@ -13,6 +13,7 @@ pub mod import;
 pub mod keeper;
 pub mod operator;
 pub mod quality;
+pub mod recovery;
 pub mod server;
 pub mod service;
 pub mod watchers;

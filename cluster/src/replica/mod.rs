@@ -26,6 +26,7 @@ mod next;
 mod proposing;
 mod raft_group;
 mod recover;
+mod repair;
 mod store;
 mod succession;
 mod transfer;
@@ -52,6 +53,7 @@ pub use consensus::{Committed, Consensus, Leadership, NoTransport, Transport};
 pub use lineage::{Lineage, is_fresh};
 pub use members::{MemberChange, Members, MembersError, Progress, TransferError};
 pub use recover::{Others, RecoverError, Survivor};
+pub use repair::{Repair, RepairError};
 pub use version::VersionCeiling;
 
 use self::batcher::Queue;
@@ -150,8 +152,8 @@ pub enum ReplicaError {
     /// Another member belongs to the cluster as it was recovered without this node.
     #[error(
         "node {by} reports that the cluster was recovered without this node, so this node's data is obsolete \
-         and the node must not keep running. Move its data directory away and add it as a new member: set \
-         [cluster] join = true, and run \"holdfast cluster add\" on node {by}"
+         and the node must not keep running. With [cluster] join = true or automatic = true, its next start \
+         moves the data aside; with join, then run \"holdfast cluster add\" on node {by}"
     )]
     Superseded {
         /// Who says so.

@@ -13,10 +13,12 @@ use prost::Message as _;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType};
 
 use super::members::Members;
+use super::repair::{Repair, RepairError, created_by, drop_tunnel};
 use super::{ReplicaError, decode_batch, read_table};
 use crate::ids::NodeId;
 use crate::limits::PEER_MESSAGE_OCTETS_MAX;
 use crate::log::{LogError, LogStore, SnapshotMeta};
+use crate::panics;
 use crate::table::{RestoreError, Table};
 
 /// Why a node is not made a cluster.
@@ -66,11 +68,47 @@ pub struct Survivor<L> {
 
 impl<L: LogStore> Survivor<L> {
     /// Reads the whole log of a node; changes nothing in it.
-    pub fn read(mut log: L, node: NodeId) -> Result<Self, RecoverError> {
+    pub fn read(log: L, node: NodeId) -> Result<Self, RecoverError> {
+        let survivor = Self::replay(log, node, apply)?;
+        survivor.check_has_peers()?;
+        Ok(survivor)
+    }
+
+    /// Like [`Self::read`], but leaves out what `repair` names, and returns an error for an entry that panics. A node
+    /// without other members can be repaired too.
+    pub fn read_repaired(log: L, node: NodeId, repair: &Repair) -> Result<Self, RepairError> {
+        repair.check_range(log.snapshot().index, log.last_index())?;
+        let mut never_created = BTreeSet::new();
+        let step = |entry: Entry, table: &mut Table, members: &mut Members| {
+            let is_discarded = repair.before.is_some_and(|first| entry.index >= first);
+            // Membership changes always count, because they say which nodes may still run.
+            if is_discarded && entry.entry_type() == EntryType::EntryNormal {
+                never_created.extend(created_by(entry.index, &entry.data));
+                return Ok(());
+            }
+            apply(entry, table, members)
+        };
+        let mut survivor = panics::catch(|| Self::replay(log, node, step))??;
+        if repair.is_empty() {
+            survivor.check_has_peers()?;
+        }
+        for tunnel in &repair.drop_tunnels {
+            if survivor.table.tunnel(*tunnel).is_some() || !never_created.contains(tunnel) {
+                drop_tunnel(&mut survivor.table, *tunnel)?;
+            }
+        }
+        Ok(survivor)
+    }
+
+    fn replay(
+        mut log: L,
+        node: NodeId,
+        mut apply: impl FnMut(Entry, &mut Table, &mut Members) -> Result<(), ReplicaError>,
+    ) -> Result<Self, RecoverError> {
         if log.last_index() == 0 {
             return Err(RecoverError::Nothing);
         }
-        // A log that is not empty: this only looks whose it is.
+        // The log is not empty, so this only checks that it belongs to the node.
         log.bootstrap(node.get(), &ConfState::default())?;
         let mut table = read_table(&log)?;
         let mut members = Members::of(&log.snapshot().members);
@@ -81,15 +119,21 @@ impl<L: LogStore> Survivor<L> {
                 apply(entry, &mut table, &mut members)?;
             }
         }
-        match () {
-            () if !members.contains(node) => Err(RecoverError::Removed(node)),
-            () if members.voters == [node] && !members.is_joint() => Err(RecoverError::Alone(node)),
-            () => Ok(Self {
-                log,
-                node,
-                table,
-                members,
-            }),
+        if !members.contains(node) {
+            return Err(RecoverError::Removed(node));
+        }
+        Ok(Self {
+            log,
+            node,
+            table,
+            members,
+        })
+    }
+
+    fn check_has_peers(&self) -> Result<(), RecoverError> {
+        match self.members.voters == [self.node] && !self.members.is_joint() {
+            true => Err(RecoverError::Alone(self.node)),
+            false => Ok(()),
         }
     }
 
@@ -120,8 +164,8 @@ impl<L: LogStore> Survivor<L> {
         (self.log.term(index).unwrap_or_default(), index)
     }
 
-    /// Makes the node a cluster of its own. `mark` is random: two nodes that are recovered each by itself are two clusters.
-    /// Gives the new generation.
+    /// Makes the node a cluster of its own. Nodes that are recovered separately need different values of `mark`, of which
+    /// the highest supersedes the others. Returns the new generation.
     pub fn begin_alone(mut self, mark: u32) -> Result<u64, RecoverError> {
         let generation = (((self.table.generation() >> 32) + 1) << 32) | u64::from(mark);
         let mut hard_state = self.log.hard_state();

@@ -5,7 +5,10 @@ use std::time::Duration;
 use prost::Message as _;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
-use super::{Lineage, Members, NoTransport, Others, RecoverError, Replica, ReplicaConfig, Survivor};
+use super::{
+    Lineage, Members, NoTransport, Others, RecoverError, Repair, RepairError, Replica, ReplicaConfig,
+    Survivor,
+};
 use crate::commands::CommandBatch;
 use crate::ids::NodeId;
 use crate::log::{DiskLog, DiskLogOptions, LogStore};
@@ -152,4 +155,40 @@ fn messages_of_another_generation_are_dropped() {
     assert_eq!(messages_dropped_by(&[1, 2, 3], of(7, false)), 1);
     assert_eq!(messages_dropped_by(&[1, 2, 3], of(0, true)), 0);
     assert_eq!(messages_dropped_by(&[], of(7, false)), 0, "its log is empty");
+}
+
+#[test]
+fn a_repair_discards_entries_or_removes_tunnels_also_on_a_single_node() {
+    let folder = tempfile::tempdir().expect("a directory");
+    lost(folder.path(), &[1]);
+    let [tunnel, unknown] = [0x0301, 7].map(|id| crate::ids::tunnel_id(id).expect("not zero"));
+    let repaired = |before, tunnels: &[_]| {
+        let log = DiskLog::open_with(folder.path(), small()).expect("opens");
+        Survivor::read_repaired(log, NodeId::new(1), &Repair::new(before, tunnels.to_vec()))
+    };
+    assert!(matches!(
+        repaired(None, &[]),
+        Err(RepairError::Recover(RecoverError::Alone(_)))
+    ));
+    assert!(matches!(
+        repaired(Some(3), &[]),
+        Err(RepairError::BeyondLog { last: 2, .. })
+    ));
+    assert!(matches!(
+        repaired(Some(2), &[unknown]),
+        Err(RepairError::NoTunnel(_))
+    ));
+    assert_eq!(
+        repaired(Some(2), &[tunnel]).expect("repaired").table().applied(),
+        1
+    );
+
+    let survivor = repaired(None, &[tunnel, tunnel]).expect("repaired");
+    assert_eq!(survivor.table().tunnel_count(), 0);
+    assert!(survivor.table().resting_tunnels().any(|(id, _)| id == tunnel));
+    survivor.begin_alone(0).expect("written");
+    assert!(matches!(
+        repaired(Some(2), &[]),
+        Err(RepairError::InSnapshot { snapshot: 3, .. })
+    ));
 }

@@ -20,7 +20,6 @@
 //!                          +---- refused ---------------------> hold-down
 //! ```
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -51,7 +50,7 @@ pub const RESERVATION_LIFE: Duration = Duration::from_secs(11 * 60);
 
 /// Of addresses that have rested and that nobody gets yet.
 const WAITING: &str = " (up to isolation_limit while a member is down: start or remove that member, see \
-    \"holdfast cluster status\")";
+    \"holdfast cluster status\"; also after a promotion)";
 
 /// All pools of the node and who has which address. Every `now` is a time since one arbitrary fixed origin.
 #[derive(Debug, Default)]
@@ -169,7 +168,7 @@ pub enum PickError {
     /// The fixed address was somebody else's, for whom a member may still forward.
     #[error(
         "the address {address} was just released by \"{user}\" and is in hold-down for up to 30 s, until \
-         every member has applied the release"
+         every member has applied the release (up to isolation_limit after a promotion)"
     )]
     Resting {
         /// The address.
@@ -243,7 +242,7 @@ impl Pools {
     /// An address that the session table remembers as released, at log index `index` at the latest: from `free_at` on anybody may have
     /// it, until then only `user`.
     pub fn restore_released(&mut self, address: Ipv4Addr, user: &str, free_at: Duration, index: u64) {
-        if let Entry::Vacant(vacant) = self.held.entry(address) {
+        if !self.held.contains_key(&address) {
             let user = user.into();
             let rest = Rest { free_at, index };
             let hold = Hold::Reserved(Box::new(Reservation {
@@ -251,7 +250,7 @@ impl Pools {
                 rest,
                 session: None,
             }));
-            vacant.insert(Holder { user, hold });
+            self.hold(address, Holder { user, hold });
             self.free(address, rest);
         }
     }
@@ -281,7 +280,7 @@ impl Pools {
         });
         let Some(address) = picked else {
             self.pools[position].exhausted += 1;
-            let waiting = self.pools[position].stock.has_rested(now);
+            let waiting = self.pools[position].stock.has_rested(now) || now < self.resting.not_before;
             let config = &self.pools[position].config;
             return Err(PickError::Exhausted {
                 pool: config.name.clone(),
@@ -327,7 +326,7 @@ impl Pools {
         self.expire_reservations(now);
         if let Some(last) = self.last_user(now, address, claim.user)
             && !self.users.matches(&last.user, claim.user)
-            && !last.may_be_succeeded(claim.horizon)
+            && !last.may_be_succeeded(self.resting.horizon(now, claim.horizon))
         {
             let user = last.user.clone();
             return Err(PickError::Resting { address, user });
@@ -391,7 +390,7 @@ impl Pools {
         }) = self.held.get(&address)
         {
             let user = user.clone();
-            let free_at = now + REST;
+            let free_at = (now + REST).max(self.resting.not_before);
             self.free(address, Rest { free_at, index });
             self.last.remove(&self.users.key(&user));
         }
@@ -402,7 +401,7 @@ impl Pools {
     pub fn release(&mut self, now: Duration, index: u64, address: Ipv4Addr, session: SessionIds) {
         let ours = |holder: &&Holder| holder.hold == Hold::InUse(session);
         if let Some(holder) = self.held.get(&address).filter(ours) {
-            let free_at = now + REST;
+            let free_at = (now + REST).max(self.resting.not_before);
             let rest = Rest { free_at, index };
             self.resting.begin(now, address, &holder.user, rest);
             self.free(address, rest);

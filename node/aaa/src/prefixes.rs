@@ -120,7 +120,7 @@ pub enum PrefixError {
     /// The fixed prefix, or a part of it, was somebody's until a moment ago.
     #[error(
         "the prefix {prefix}, or a part of it, was just released by \"{user}\" and is in hold-down for up \
-         to 30 s"
+         to 30 s (up to isolation_limit after a promotion)"
     )]
     Resting {
         /// The prefix.
@@ -296,7 +296,7 @@ impl Prefixes {
         for prefix in gone.collect::<Vec<_>>() {
             let ours = |holder: &&Holder| holder.session == session && holder.reserved.is_none();
             if let Some(holder) = self.held.get(&prefix).filter(ours) {
-                let free_at = now + REST;
+                let free_at = (now + REST).max(self.resting.not_before);
                 let rest = Rest { free_at, index };
                 // The table knows it by the larger one alone.
                 if !within_another(&prefix) {

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
+
 use super::bins::Rest;
 
 /// Expired entries that one release removes. Removing all those of a mass disconnect at once would stall the table's thread.
@@ -25,6 +27,8 @@ pub(super) struct Resting<N> {
     last: BTreeMap<N, Last>,
     /// The first to have rested first.
     order: BTreeSet<(Duration, N)>,
+    /// No hold-down ends before this time, because a node that is no longer a member may forward until then.
+    pub(super) not_before: Duration,
 }
 
 impl<N> Default for Resting<N> {
@@ -32,6 +36,7 @@ impl<N> Default for Resting<N> {
         Self {
             last: BTreeMap::new(),
             order: BTreeSet::new(),
+            not_before: Duration::ZERO,
         }
     }
 }
@@ -49,6 +54,35 @@ impl<N: Copy + Ord> Resting<N> {
         let user = user.to_owned();
         self.last.insert(network, Last { user, rest });
         self.order.insert((rest.free_at, network));
+    }
+
+    /// The table remembers its release at log index `index` at the latest, and keeps it for `user` for another `rests_ms`.
+    pub(super) fn restore(
+        &mut self,
+        now: Duration,
+        network: N,
+        user: &str,
+        rests_ms: u64,
+        index: u64,
+    ) -> Rest {
+        // The table's clock runs in steps.
+        let left = Duration::from_millis(if rests_ms > 0 {
+            rests_ms + TABLE_TIME_STEP_MS
+        } else {
+            0
+        });
+        let free_at = (now + left).max(self.not_before);
+        let rest = Rest { free_at, index };
+        // The name of a user who left long ago is erased. That user must not be refused a fixed address.
+        if rests_ms > 0 || (free_at > now && !user.is_empty()) {
+            self.begin(now, network, user, rest);
+        }
+        rest
+    }
+
+    /// The last log entry that all forwarding nodes have applied, given that entry for the members.
+    pub(super) fn horizon(&self, now: Duration, of_members: u64) -> u64 {
+        if now < self.not_before { 0 } else { of_members }
     }
 
     /// The table has given it to somebody.

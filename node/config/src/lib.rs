@@ -99,6 +99,7 @@ pub use pseudowire::{PSEUDOWIRES_MAX, PseudowireConfig, PseudowireMode, Signalli
 pub use quality::QualityConfig;
 pub use radius::{AaaConfig, LocalUse, RadiusConfig, RealmConfig, Requirement, TlsSettings, Transport};
 pub use secret::Secret;
+pub use sense::PAIR_LIMITS;
 pub use sense::stray_variables;
 pub use site::SiteConfig;
 pub use starter::starter;

@@ -27,6 +27,11 @@ pub fn check(config: &Config, reader: &Reader) {
     }
 }
 
+/// What the operator of a cluster of two members must know.
+pub const PAIR_LIMITS: &str = "If one node fails, the survivor keeps the established sessions but takes no new calls, \
+    and stops forwarding at [cluster] isolation_limit unless you power off the other node and run \"holdfast cluster \
+    promote --force\". We recommend that you add a witness, which makes failover automatic";
+
 impl Config {
     /// What is allowed and hardly meant, one sentence each.
     pub fn warnings(&self) -> Vec<String> {
@@ -255,6 +260,11 @@ impl Config {
 
     fn even_members(&self) -> Option<String> {
         let voters = self.members.len();
+        if self.cluster.is_some() && voters == 2 {
+            return Some(format!(
+                "a cluster of 2 members tolerates the loss of 0 of them without an operator. {PAIR_LIMITS}"
+            ));
+        }
         let even = self.cluster.is_some() && voters > 0 && voters.is_multiple_of(2);
         even.then(|| {
             format!(

@@ -17,10 +17,11 @@ use time::OffsetDateTime;
 use super::certificate::{self, CertificateArgs};
 use super::kubernetes::{self, LostArgs, SecretsArgs};
 use super::list::Format;
+use super::promote::{self, PromoteArgs};
 use super::recover::{self, RecoverArgs};
 use super::{CliError, NodeArgs, cluster_orders, in_turn, output};
 use crate::api::{ClusterOrder, Request};
-use crate::config::{MemberAddress, STANDARD_PEER_PORT, is_cluster_id};
+use crate::config::{MemberAddress, PAIR_LIMITS, STANDARD_PEER_PORT, is_cluster_id};
 use crate::peers::credentials;
 use crate::peers::issue::{Authority, Validity};
 use crate::peers::revoked::Fingerprint;
@@ -88,16 +89,27 @@ pub enum ClusterCommand {
     /// Run this command on any member, or on a standalone node. Every member must be running the new release.
     /// It cannot be undone. Without it, the upgrade is finalized when [node] auto_finalize has passed.
     Finalize(Asked),
+    /// Restore full service on a running node whose other members have failed
+    ///
+    /// Power off the other members first. This node cannot tell a dead member from an unreachable one, and
+    /// two clusters would assign the same addresses. The command refuses to run while a member answers.
+    ///
+    /// The daemon restarts itself as a one-member cluster and keeps its sessions. Traffic pauses during the
+    /// restart. Without --force, the command only shows what it would do.
+    Promote(PromoteArgs),
     /// Turn a stopped node into a one-member cluster after the quorum is permanently lost
     ///
     /// Without --force, the command only shows what it would do.
     ///
-    /// Changes that the lost nodes committed without this node are lost. The lost nodes must not start again
-    /// with their old data: add each of them again with an empty data directory.
+    /// Changes that the lost nodes committed without this node are lost. Their data becomes obsolete, and they
+    /// must be added again. For a node that is running, use `holdfast cluster promote`.
     ///
     /// The command refuses to run, even with --force, while another member accepts connections on its cluster
     /// address. If a majority is still available, no recovery is needed. Otherwise, stop the remaining
     /// members first.
+    ///
+    /// --before and --drop-tunnel remove what makes the session table panic. They also work on a standalone
+    /// node, and while the other members are frozen.
     Recover(RecoverArgs),
 }
 
@@ -151,6 +163,7 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Certificate(args) => return certificate::certificate(&args),
         ClusterCommand::Secrets(args) => return kubernetes::secrets(&args),
         ClusterCommand::Lost(args) => return kubernetes::lost(&args),
+        ClusterCommand::Promote(args) => return promote::promote(&args),
         ClusterCommand::Recover(args) => return recover::recover(&args),
         ClusterCommand::Turn { patience, node } => return in_turn::wait(&node, patience),
         ClusterCommand::Finalize(asked) => return super::finalize::finalize(&asked.node, asked.json),
@@ -358,7 +371,9 @@ fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
         .expect("a String takes everything");
     }
     let voters = args.members.len();
-    if voters.is_multiple_of(2) {
+    if voters == 2 {
+        writeln!(text, "This cluster is a pair. {PAIR_LIMITS}.").expect("a String takes everything");
+    } else if voters.is_multiple_of(2) {
         writeln!(
             text,
             "An even number of members adds no fault tolerance: {voters} members tolerate the loss of {}, \

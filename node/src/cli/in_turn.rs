@@ -8,7 +8,7 @@ use clap::Args;
 use holdfast_cluster::NodeId;
 
 use super::{CliError, NodeArgs, output, query};
-use crate::api::{ClientError, ClusterOrder, ErrorCode, Request};
+use crate::api::{ClientError, ClusterOrder, ErrorCode, Reply, Request};
 use crate::config::duration;
 use crate::io::service_manager;
 
@@ -64,6 +64,15 @@ fn must_wait(node: &NodeArgs) -> Result<Option<String>, CliError> {
         Err(CliError::Client(ClientError::Refused(error))) => {
             // Any other refusal is of a node alone, or of one that serves nobody yet.
             Ok((error.code == ErrorCode::NotYet).then_some(error.message))
+        }
+        Ok(Reply::Cluster(status))
+            if status.nodes.iter().filter(|it| it.membership == "voter").count() == 2 =>
+        {
+            output::complain(
+                "holdfast: the other node of this pair has no quorum while this node is down: it takes no new calls, \
+                 and stops forwarding at [cluster] isolation_limit unless it is promoted",
+            );
+            Ok(None)
         }
         answer => answer.map(|_| None),
     }

@@ -26,6 +26,7 @@ mod output;
 mod owner;
 mod password;
 mod pools;
+mod promote;
 mod pseudowires;
 mod query;
 mod radius;

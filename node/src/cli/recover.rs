@@ -1,27 +1,26 @@
-//! `holdfast cluster recover`: turns a stopped node into a cluster of one after the quorum is permanently lost.
+//! `holdfast cluster recover`: turns a stopped node into a cluster of one, after the quorum is permanently lost or to
+//! remove what makes the session table panic.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::ToSocketAddrs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use holdfast_cluster::NodeId;
-use holdfast_cluster::log::DiskLog;
-use holdfast_cluster::replica::{Others, RecoverError, Survivor};
-use rand::RngExt;
+use holdfast_cluster::log::{DiskLog, LOCK_FILE};
+use holdfast_cluster::replica::{Others, Repair, RepairError, Survivor};
+use holdfast_protocol::TunnelId;
+use nix::unistd::{geteuid, setegid, seteuid};
 use serde_json::json;
 
-use super::{CliError, output};
-use crate::config::{Config, MemberAddress};
-
-/// The files of the session table in a data folder begin with one of these.
-const TABLE_FILES: [&str; 2] = ["segment-", "snapshot-"];
-
-/// How long a member's cluster address may take to answer: one lost packet is sent again after a second.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+use super::{CliError, human, output};
+use crate::api::TableFailure;
+use crate::config::Config;
+use crate::io::host;
+use crate::recovery::others::{self, Addresses, WithoutDns};
+use crate::recovery::{self, hold_down};
 
 /// Which node goes on.
 #[derive(Debug, Args)]
@@ -29,6 +28,12 @@ pub struct RecoverArgs {
     /// Configuration file of the surviving node, which must be stopped
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
+    /// Discard the Raft log from this entry on, because the entry makes the session table panic
+    #[arg(long, value_name = "INDEX", value_parser = clap::value_parser!(u64).range(1..))]
+    before: Option<u64>,
+    /// Remove this tunnel and end its sessions with an accounting Stop; can be repeated
+    #[arg(long, value_name = "ID", value_parser = parse_tunnel)]
+    drop_tunnel: Vec<TunnelId>,
     /// Perform the recovery; without this flag, only show what would be done
     #[arg(long)]
     force: bool,
@@ -44,9 +49,13 @@ struct Plan {
     /// The others of the group that is given up.
     lost: Vec<NodeId>,
     /// Those of them that run, as it seems, and where.
-    answering: BTreeMap<NodeId, MemberAddress>,
+    answering: Addresses,
     /// What that means.
     others: Others,
+    /// The members that only forward, because their session table has stopped. They are not in `answering`.
+    frozen: BTreeSet<NodeId>,
+    repair: Repair,
+    hold_down_s: u64,
     term: u64,
     index: u64,
     tunnels: usize,
@@ -57,21 +66,25 @@ struct Plan {
 pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     let config = super::load(&args.config)?;
     let folder = config.node.data_dir.clone();
-    if config.cluster.is_none() {
+    let repair = Repair::new(args.before, args.drop_tunnel.clone());
+    let survivor = read(&config, &repair);
+    if let Err(ReadError::Repair(RepairError::Panic(panic))) = survivor {
+        let report = TableFailure::from(panic);
+        return Err(failure(
+            &folder,
+            &format!("{}. {}", report.cause, report.remedy()),
+        ));
+    }
+    if config.cluster.is_none() && repair.is_empty() {
         let text = format!(
-            "{} has no [cluster] section; a standalone node has no quorum to recover",
+            "{} has no [cluster] section; a standalone node has no quorum to recover. To repair its session \
+             table, use --before or --drop-tunnel",
             args.config.display()
         );
         return Err(CliError::Usage(text));
     }
-    if !folder.is_dir() {
-        return Err(failure(&folder, &"the data directory does not exist"));
-    }
-    let survivor = DiskLog::open(&folder)
-        .map_err(RecoverError::from)
-        .and_then(|log| Survivor::read(log, config.node.id))
-        .map_err(|error| failure(&folder, &error))?;
-    let plan = plan(&config, &survivor)?;
+    let survivor = survivor.map_err(|error| failure(&folder, &error))?;
+    let plan = plan(&config, &survivor, repair).map_err(CliError::Failure)?;
     if !args.force {
         show(args, &plan, None)?;
         plan.refuse_if_others_run()?;
@@ -83,8 +96,13 @@ pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     if !args.json {
         output::print(plan.text())?;
     }
-    let backup = back_up(&folder)?;
-    let generation = survivor.begin_alone(rand::rng().random());
+    let backup = recovery::back_up(&folder).map_err(|error| {
+        CliError::Failure(format!(
+            "nothing was changed: cannot save a backup in {}: {error}",
+            folder.display()
+        ))
+    })?;
+    let generation = recovery::begin_alone(&config, survivor);
     let generation = generation.map_err(|error| failure(&folder, &error))?;
     show(args, &plan, Some((generation, &backup)))
 }
@@ -93,13 +111,56 @@ fn failure(folder: &Path, error: &dyn std::fmt::Display) -> CliError {
     CliError::Failure(format!("cannot recover from {}: {error}", folder.display()))
 }
 
-fn plan(config: &Config, survivor: &Survivor<DiskLog>) -> Result<Plan, CliError> {
+fn parse_tunnel(text: &str) -> Result<TunnelId, &'static str> {
+    let id = text.parse().ok().and_then(TunnelId::new);
+    id.ok_or("must be a local tunnel ID from 1 to 65535")
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error("the data directory does not exist")]
+    Missing,
+    #[error("cannot switch to the user that owns it: {0}; run this command as that user")]
+    User(#[from] nix::Error),
+    #[error(transparent)]
+    Repair(#[from] RepairError),
+}
+
+fn read(config: &Config, repair: &Repair) -> Result<Survivor<DiskLog>, ReadError> {
+    let folder = &config.node.data_dir;
+    if !folder.is_dir() {
+        return Err(ReadError::Missing);
+    }
+    host::keep_files_private();
+    // The daemon could not open files that root has created.
+    if let Ok(lock) = fs::metadata(folder.join(LOCK_FILE))
+        && geteuid().is_root()
+        && lock.uid() != 0
+    {
+        setegid(lock.gid().into())?;
+        seteuid(lock.uid().into())?;
+    }
+    let log = DiskLog::open(folder).map_err(|error| RepairError::Recover(error.into()))?;
+    // The error reports a panic, with the entry that has caused it.
+    let hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(|_| ()));
+    let survivor = Survivor::read_repaired(log, config.node.id, repair);
+    std::panic::set_hook(hook);
+    Ok(survivor?)
+}
+
+fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result<Plan, String> {
     let node = config.node.id;
     let all = survivor.members().all();
     let lost: Vec<NodeId> = all.into_iter().filter(|member| *member != node).collect();
-    let others = addresses(config, &lost)?;
-    names_lead_somewhere(config, &others)?;
-    let answering = who_answers(&others);
+    let addresses = others::addresses(config, &lost)?;
+    names_lead_somewhere(config, &addresses)?;
+    let mut answering = others::answering(&addresses, WithoutDns::MayRun);
+    let frozen = match repair.is_empty() || answering.is_empty() {
+        true => BTreeSet::new(),
+        false => others::frozen(config, &answering)?,
+    };
+    answering.retain(|node, _| !frozen.contains(node));
     let (term, index) = survivor.last();
     Ok(Plan {
         node,
@@ -107,6 +168,9 @@ fn plan(config: &Config, survivor: &Survivor<DiskLog>) -> Result<Plan, CliError>
         lost,
         others: survivor.others(&answering.keys().copied().collect()),
         answering,
+        frozen,
+        repair,
+        hold_down_s: hold_down::length(config).as_secs(),
         term,
         index,
         tunnels: survivor.table().tunnel_count(),
@@ -114,58 +178,18 @@ fn plan(config: &Config, survivor: &Survivor<DiskLog>) -> Result<Plan, CliError>
     })
 }
 
-/// Where the others are. Of whom nobody knows that, nobody can tell whether it runs.
-fn addresses(config: &Config, nodes: &[NodeId]) -> Result<BTreeMap<NodeId, MemberAddress>, CliError> {
-    let address = |node: &NodeId| {
-        let member = config.members.iter().find(|member| member.id == *node);
-        let known = member.map(|member| (*node, member.address.clone()));
-        known.ok_or_else(|| {
-            CliError::Failure(format!(
-                "cannot check whether node {node} is still running: it is a member according to the Raft \
-                 log of node {}, but no [[member]] section gives its address; restore that section, and \
-                 keep it after the recovery",
-                config.node.id
-            ))
-        })
-    };
-    nodes.iter().map(address).collect()
-}
-
 /// Where not even this node's own name is known, those of the others say nothing.
-fn names_lead_somewhere(config: &Config, others: &BTreeMap<NodeId, MemberAddress>) -> Result<(), CliError> {
+fn names_lead_somewhere(config: &Config, others: &Addresses) -> Result<(), String> {
     let has_names = others.values().any(|address| address.ip().is_none());
     let own = config.members.iter().find(|member| member.id == config.node.id);
     match own.filter(|_| has_names) {
-        Some(own) if own.address.to_string().to_socket_addrs().is_err() => Err(CliError::Failure(format!(
+        Some(own) if own.address.to_string().to_socket_addrs().is_err() => Err(format!(
             "cannot check whether the other members are still running: this node's own name, {}, does not \
              resolve; run this command where the members' DNS names resolve",
             own.address
-        ))),
+        )),
         _ => Ok(()),
     }
-}
-
-/// Those whose cluster address takes a connection, all asked at once.
-fn who_answers(addresses: &BTreeMap<NodeId, MemberAddress>) -> BTreeMap<NodeId, MemberAddress> {
-    let connects = |address: &MemberAddress| match address.to_string().to_socket_addrs() {
-        Ok(mut found) => found.any(|address| TcpStream::connect_timeout(&address, ANSWER_PATIENCE).is_ok()),
-        // A name that leads nowhere is that of a member that is gone; but a name server may be gone instead.
-        Err(error) => error.to_string().contains("Temporary failure"),
-    };
-    thread::scope(|scope| {
-        let asked: Vec<_> = addresses
-            .iter()
-            .map(|(node, address)| (*node, address, scope.spawn(move || connects(address))))
-            .collect();
-        let answered = asked
-            .into_iter()
-            // Who cannot be asked is not known to be silent.
-            .filter_map(|(node, address, asked)| {
-                let answers = asked.join().unwrap_or(true);
-                answers.then(|| (node, address.clone()))
-            });
-        answered.collect()
-    })
 }
 
 impl Plan {
@@ -177,12 +201,7 @@ impl Plan {
     /// A group of which members still run is not recovered from under them.
     fn refuse_if_others_run(&self) -> Result<(), CliError> {
         let node = self.node;
-        let answering: Vec<String> = self
-            .answering
-            .iter()
-            .map(|(node, address)| format!("node {node} answers at {address}"))
-            .collect();
-        let answering = answering.join(", ");
+        let answering = others::describe(&self.answering);
         let why = match self.others {
             Others::Silent => return Ok(()),
             Others::Quorum => format!(
@@ -198,30 +217,71 @@ impl Plan {
     }
 
     fn text(&self) -> String {
+        let head = match self.lost.is_empty() {
+            true => format!(
+                "Node {} keeps {} tunnels and {} sessions ({}).",
+                self.node,
+                self.tunnels,
+                self.sessions,
+                self.folder.display()
+            ),
+            false => self.text_of_member(),
+        };
+        let discarded = self.repair.before.map(|first| {
+            format!(
+                "- Log entries {first} to {} are discarded. Changes in them are lost, even if a node has \
+                 confirmed them to a LAC.",
+                self.index
+            )
+        });
+        let dropped =
+            self.repair.drop_tunnels.iter().map(|tunnel| {
+                format!("- Tunnel {tunnel} is removed. Its sessions end with an accounting Stop.")
+            });
+        let frozen = self.frozen.iter().map(|node| {
+            format!("- Node {node} is frozen. Leave it running: it forwards until this node starts, and then exits.")
+        });
+        let lines: Vec<String> = [head]
+            .into_iter()
+            .chain(discarded)
+            .chain(dropped)
+            .chain(frozen)
+            .collect();
+        lines.join("\n")
+    }
+
+    fn text_of_member(&self) -> String {
         let Self {
             node, term, index, ..
         } = self;
         format!(
             "Node {node} becomes a one-member cluster with the {} tunnels and {} sessions in its Raft log \
              ({}).\n\
-             - These members are removed: {}. They must never start again with their current data.\n\
+             - These members are removed: {}. Their current data becomes obsolete.\n\
              - Changes that they committed without this node are lost. This node's log ends at entry \
              {index} of term {term}.\n  \
              If another node still has its data, run \"holdfast cluster recover\" there first and \
              compare:\n  \
              recover the node with the highest term or, if the terms are equal, with the highest entry.\n\
-             - Recover one node only.",
+             - Recover one node only.\n\
+             - For {}, released addresses go only to their last user.",
             self.tunnels,
             self.sessions,
             self.folder.display(),
             self.lost(),
+            human::duration(self.hold_down_s),
         )
     }
 
     fn next_steps(&self, backup: &Path) -> String {
         let node = self.node;
         let lost = self.lost();
-        let one = self.lost.first().copied().unwrap_or_default();
+        let Some(one) = self.lost.first() else {
+            return format!(
+                "Recovery is complete. The previous data is saved in {}. Start the node.",
+                backup.display()
+            );
+        };
         format!(
             "Recovery is complete. The previous data is saved in {}.\n\
              Next steps:\n\
@@ -229,8 +289,8 @@ impl Plan {
              2. Keep the [[member]] section of each lost node ({lost}) in the configuration of node \
              {node}. A lost node that\n   \
              starts with its old data then learns that it was removed, and exits.\n\
-             3. On each lost node, move the data directory away, set [cluster] join = true, and start the \
-             node.\n   \
+             3. On each lost node, set [cluster] join = true, and start the node. If it exits, start it again:\n   \
+             it then moves its old data aside.\n   \
              Then run on node {node}: holdfast cluster add {one}, holdfast cluster rebalance",
             backup.display(),
         )
@@ -243,6 +303,9 @@ fn show(args: &RecoverArgs, plan: &Plan, done: Option<(u64, &Path)>) -> Result<(
             "node": plan.node,
             "lost": plan.lost,
             "answering": plan.answering.keys().collect::<Vec<_>>(),
+            "frozen": plan.frozen,
+            "before": plan.repair.before,
+            "dropped_tunnels": plan.repair.drop_tunnels.iter().map(|id| id.get()).collect::<Vec<_>>(),
             "last_term": plan.term,
             "last_index": plan.index,
             "tunnels": plan.tunnels,
@@ -256,33 +319,4 @@ fn show(args: &RecoverArgs, plan: &Plan, done: Option<(u64, &Path)>) -> Result<(
         None => output::print(plan.text()),
         Some((_, backup)) => output::print(plan.next_steps(backup)),
     }
-}
-
-/// Copies what is about to be replaced to a folder beside it, durably.
-fn back_up(folder: &Path) -> Result<PathBuf, CliError> {
-    let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let backup = folder.join(format!("before-recovery-{}", unix.as_secs()));
-    let copied = || -> std::io::Result<()> {
-        fs::create_dir(&backup)?;
-        for entry in fs::read_dir(folder)? {
-            let entry = entry?;
-            let name = entry.file_name();
-            let text = name.to_string_lossy();
-            if TABLE_FILES.iter().any(|prefix| text.starts_with(prefix)) {
-                let copy = backup.join(&name);
-                fs::copy(entry.path(), &copy)?;
-                File::open(copy)?.sync_all()?;
-            }
-        }
-        File::open(&backup)?.sync_all()?;
-        File::open(folder)?.sync_all()
-    };
-    copied().map_err(|error| {
-        let text = format!(
-            "nothing was changed: cannot save a backup in {}: {error}",
-            backup.display()
-        );
-        CliError::Failure(text)
-    })?;
-    Ok(backup)
 }

@@ -14,6 +14,7 @@ use crate::config::{self, AccountConfig, Config, Dev, DevOptions, LoadError, Rol
 use crate::io::host;
 use crate::logging;
 use crate::peers::credentials;
+use crate::recovery::promotion;
 use crate::server::{self, ConfigSource};
 use crate::web;
 
@@ -78,7 +79,10 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     }
     let log = logging::init(&config.log.level, config.log.format)
         .map_err(|error| CliError::Failure(error.to_string()))?;
-    server::run(config, source, log, leash).map_err(|error| CliError::Failure(error.to_string()))
+    let code =
+        server::run(config, source, log, leash).map_err(|error| CliError::Failure(error.to_string()))?;
+    promotion::restart_if_due().map_err(CliError::Failure)?;
+    Ok(code)
 }
 
 /// Secrets and subscribers' passwords stand in memory. Where the kernel pipes dumps to a program it heeds no limit but this one, of a single

@@ -17,6 +17,7 @@ use crate::dataplane::ipsec::Mode;
 use crate::io::clock;
 use crate::members::Members;
 use crate::peers::revoked::Revocation;
+use crate::recovery::promotion::Candidate;
 use crate::table::ReplyTo;
 
 /// How long the table may take to judge a move.
@@ -39,6 +40,16 @@ pub async fn carry_out(
     }
     let groups_moved = match order {
         ClusterOrder::Show => 0,
+        ClusterOrder::Promote { force } => {
+            let (config, table) = (&shared.config.load_full(), &shared.table);
+            return Candidate {
+                config,
+                members,
+                table,
+            }
+            .promote(force)
+            .await;
+        }
         ClusterOrder::TakeTurn { .. } => turns::take(shared, members).await.map(|()| 0)?,
         ClusterOrder::Drain { .. } | ClusterOrder::Undrain { .. } | ClusterOrder::Rebalance => {
             move_groups(shared, members, order).await?
@@ -135,7 +146,10 @@ fn plan(
         }
         ClusterOrder::Undrain { node } => (None, Some(known(shared, members, node)?)),
         ClusterOrder::Rebalance => (None, None),
-        ClusterOrder::Show | ClusterOrder::Add { .. } | ClusterOrder::TakeTurn { .. } => {
+        ClusterOrder::Show
+        | ClusterOrder::Add { .. }
+        | ClusterOrder::Promote { .. }
+        | ClusterOrder::TakeTurn { .. } => {
             return Ok(BTreeMap::new());
         }
     };

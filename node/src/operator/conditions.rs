@@ -8,6 +8,7 @@ use super::{cluster_status, ipsec, pseudowires, sites};
 use crate::actors::context::Shared;
 use crate::api::{Condition, ConditionCode as Code, EthernetInfo, LacInfo, SiteInfo};
 use crate::io::clock;
+use crate::recovery::{hold_down, promotion};
 use crate::service::human;
 use crate::watchers::serving::Hindrance;
 use crate::watchers::{health, removed};
@@ -140,6 +141,13 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
         .chain(is_full.then(|| Code::DiskFull.with(full)))
         .chain(when(Code::DiskLow, process.space.warning()))
         .chain(hindrances.map(|one| one.condition()))
+        .chain(
+            shared
+                .members
+                .as_ref()
+                .and_then(|members| promotion::advice(node, members)),
+        )
+        .chain(hold_down::condition(shared))
         .chain(each(Code::Ipsec, ipsec::warnings(shared)))
         .chain(when(
             Code::NoIpTransport,

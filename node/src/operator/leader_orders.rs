@@ -198,6 +198,7 @@ pub(super) async fn ask(
 pub(super) fn in_words(order: ClusterOrder) -> String {
     match order {
         ClusterOrder::Show => "show the status".to_owned(),
+        ClusterOrder::Promote { .. } => "promote this node".to_owned(),
         ClusterOrder::Rebalance => "rebalance".to_owned(),
         ClusterOrder::Drain { node } => format!("drain node {node}"),
         ClusterOrder::Undrain { node } => format!("undrain node {node}"),

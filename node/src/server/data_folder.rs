@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::config::Config;
 use crate::members::Members;
 use crate::peers::Past;
+use crate::recovery::obsolete;
 
 /// The file in the data folder that says which cluster it belongs to.
 const FILE: &str = "cluster";
@@ -44,6 +45,11 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
             nodes(&past.group)
         ));
     };
+    // Any other node cannot serve without a quorum.
+    let is_only_voter = past.group.len() == past.learners.len() + 1;
+    if let Some(why) = obsolete::refusal(config).filter(|_| is_only_voter) {
+        return Err(why);
+    }
     let file = config.node.data_dir.join(FILE);
     match fs::read_to_string(&file) {
         Ok(found) if found.trim() == cluster.id => Ok(()),

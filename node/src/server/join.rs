@@ -12,6 +12,7 @@ use crate::members::agreement::{Agreement, Agreements};
 use crate::members::{Heard, Members, witnesses};
 use crate::metrics::Metrics;
 use crate::peers::{self, Past, Peers, PeersConfig};
+use crate::recovery::obsolete::Marking;
 use crate::table::TableHandle;
 use crate::table::detector::Membership;
 use crate::table::incoming::Incoming;
@@ -37,6 +38,10 @@ pub fn join(
     let agreements = Agreements::new(ours, (OLDEST_COMMAND_VERSION, COMMAND_VERSION));
     let heard = Arc::new(Heard::new(agreements));
     let incoming = Incoming::new(table.clone(), shards.to_vec(), heard.clone(), metrics.clone());
+    let incoming = Marking {
+        events: incoming,
+        data_dir: config.node.data_dir.clone(),
+    };
     Ok(Some(Arc::new(Members::new(
         Peers::start(peers, incoming)?,
         witnesses(&config.members),

@@ -45,6 +45,7 @@ use crate::operator::{
     NodeBackend, Stop, Watched, automatic, coa, handover, leader_orders, observer, role, service_manager,
     trace, turns,
 };
+use crate::recovery::promotion;
 use crate::watchers::health::HealthMonitor;
 use crate::watchers::own_files::Seen;
 use crate::watchers::ways::Device;
@@ -74,6 +75,7 @@ pub fn run(
         let mut node = tokio::select! {
             node = Node::start(config, stop.clone(), leash) => node?,
             () = signals.stop() => return Ok(ExitCode::SUCCESS),
+            () = promotion::restart_due() => return Ok(ExitCode::SUCCESS),
             () = changed => {
                 tracing::warn!("the configuration changed while the node was starting; exiting so that the \
                                 node can be restarted with the new configuration");
@@ -215,6 +217,7 @@ async fn wait(
         tokio::select! {
             _ = signals.terminate.recv() => return Stop::Keep,
             _ = signals.interrupt.recv() => return Stop::Keep,
+            () = promotion::restart_due() => return Stop::Keep,
             () = changed => {
                 if backend.reload_now().await.is_err() {
                     seen.refused();

@@ -43,6 +43,7 @@ use crate::operator::finalization::Finalization;
 use crate::operator::{Process, Stop, link_resets, turns};
 use crate::peers;
 use crate::quality::Quality;
+use crate::recovery::{hold_down, obsolete, promotion};
 use crate::table::Common;
 use crate::table::detector::past;
 use crate::table::directory::Directory;
@@ -94,6 +95,9 @@ pub enum StartError {
     /// The data folder is another cluster's, or was lost.
     #[error("{0}")]
     WrongFolder(String),
+    /// A promotion could not be completed, or obsolete data could not be moved aside.
+    #[error("{0}")]
+    Recovery(String),
     /// The log does not take entries.
     #[error("the session table in {0} did not become ready: {1}")]
     NotReady(String, String),
@@ -137,6 +141,8 @@ impl Node {
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
         let (senders, mut receivers) = inbound::channels(count);
         let call = (!is_tried_out(&config)).then(Call::place).unwrap_or_default();
+        promotion::complete(&config).map_err(StartError::Recovery)?;
+        obsolete::set_aside(&config).map_err(StartError::Recovery)?;
         let log = DiskLog::open(&config.node.data_dir)?;
         history::expire(&config);
         let front = Arc::new(Front::open(&config, &metrics).await?);
@@ -236,6 +242,7 @@ impl Node {
         let table = || TableEngine::new(&table_end, replica, forwarding, inputs);
         let table = front.during(report_panic(&front, table)).await?;
         let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &pulses)?;
+        front.waits.allow_promotion(config.clone(), common.table.clone());
         let table_thread = watch_table(thread, stop)?;
         front
             .during(take_groups(&config, &common.table, members.as_ref(), &front))
@@ -270,6 +277,7 @@ impl Node {
             engine,
             radius: Arc::new(Radius::start(Settings::of(&config), metrics)?),
         });
+        hold_down::start(&shared).await;
         shared.engine.publish_limits();
         shared.table.published().bear();
         let shards = shards::Supervisor::start(&shared, inboxes, &pulses);

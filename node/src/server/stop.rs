@@ -14,6 +14,7 @@ use crate::accounting::last_records;
 use crate::lns::terminate_cause;
 use crate::messages::TunnelOrder;
 use crate::operator::{Stop, handover, membership};
+use crate::recovery::obsolete;
 
 /// How often the end of the tunnels is looked for.
 const LOOK: Duration = Duration::from_millis(50);
@@ -35,7 +36,8 @@ impl Node {
         }
         let deposit = self.process.deposit.clone();
         let has_sessions = !matches!(why, Stop::Disconnect) && self.shared.directory.sessions() > 0;
-        let lingers = has_sessions && deposit.as_ref().is_some_and(|one| one.stands_in());
+        let is_obsolete = || obsolete::is_marked(&self.shared.config.load().node.data_dir);
+        let lingers = has_sessions && deposit.as_ref().is_some_and(|one| one.stands_in()) && !is_obsolete();
         // The routers first: what they still send meanwhile is served.
         match self.presence.clone() {
             Some(presence) if lingers => presence.leave_standing(),

@@ -16,9 +16,12 @@ use crate::api::{
     self, ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, Fault, Listener, Page, ReloadReport,
     Reply, SessionInfo, SiteInfo, StatusReport, TableFailure, Target, TraceLine, TunnelInfo, WhyReport,
 };
+use crate::config::Config;
 use crate::io::service_manager;
 use crate::members::Members;
 use crate::metrics::Metrics;
+use crate::recovery::promotion::{self, Candidate};
+use crate::table::TableHandle;
 
 /// A node that hears the others is ready by then.
 const START_PATIENCE: Duration = Duration::from_secs(5);
@@ -32,6 +35,7 @@ pub struct Waits {
     node: NodeId,
     said: ArcSwapOption<String>,
     members: OnceLock<Arc<Members>>,
+    loaded: OnceLock<(Config, TableHandle)>,
     failure: OnceLock<TableFailure>,
 }
 
@@ -41,6 +45,7 @@ impl Waits {
             node,
             said: ArcSwapOption::empty(),
             members: OnceLock::new(),
+            loaded: OnceLock::new(),
             failure: OnceLock::new(),
         }
     }
@@ -89,6 +94,11 @@ impl Waits {
     pub fn is_for_frozen(&self) -> bool {
         let members = self.members.get().filter(|_| self.failure().is_none());
         members.is_some_and(|members| members.waits_for_frozen(self.node))
+    }
+
+    /// The session table is loaded, so the node can be promoted while it waits for a quorum.
+    pub fn allow_promotion(&self, config: Config, table: TableHandle) {
+        let _ = self.loaded.set((config, table));
     }
 
     pub fn text(&self) -> String {
@@ -149,6 +159,10 @@ pub fn waits_for(node: NodeId, members: Option<&Members>) -> String {
                  frozen member with a working binary (frozen: {})",
                 frozen.join(", ")
             )
+        }
+        Some(members) if promotion::advice(node, members).is_some() => {
+            "waiting for a quorum of the cluster: start the other node of this pair. If that node has failed and \
+             was not promoted before, power it off and run \"holdfast cluster promote --force\" here".to_owned()
         }
         _ => {
             "waiting for a quorum of the cluster: start the other members, or check why they are unreachable"
@@ -234,8 +248,19 @@ impl Backend for Waiting {
         self.refusal()
     }
 
-    async fn cluster(&self, _order: ClusterOrder) -> Result<ClusterStatus, ApiError> {
-        self.refusal()
+    async fn cluster(&self, order: ClusterOrder) -> Result<ClusterStatus, ApiError> {
+        match (order, self.0.loaded.get(), self.0.members.get()) {
+            (ClusterOrder::Promote { force }, Some((config, table)), Some(members)) => {
+                Candidate {
+                    config,
+                    members,
+                    table,
+                }
+                .promote(force)
+                .await
+            }
+            _ => self.refusal(),
+        }
     }
 
     async fn revoke(&self, _certificate: &str, _node: NodeId) -> Result<ClusterStatus, ApiError> {

@@ -12,12 +12,12 @@ const PING_OCTETS: u64 = 32;
 
 const INPUT_OCTETS: (u8, u8) = (42, 52);
 const OUTPUT_OCTETS: (u8, u8) = (43, 53);
-const INPUT_PACKETS: u8 = 47;
+pub const INPUT_PACKETS: u8 = 47;
 const OUTPUT_PACKETS: u8 = 48;
 const CLASS: u8 = 25;
-const TERMINATE_CAUSE: u8 = 49;
+pub const TERMINATE_CAUSE: u8 = 49;
 
-fn radius(server: &Server) -> String {
+pub fn radius(server: &Server) -> String {
     let (address, access, accounting) = (server.access.ip(), server.access.port(), server.accounting.port());
     format!(
         "[[radius]]\naddress = \"{address}\"\nauth_port = {access}\nacct_port = {accounting}\nsecret = \"{SECRET}\"\n\
@@ -34,7 +34,7 @@ fn start(site: &Site) -> (Server, Vec<Daemon>) {
     (server, daemons)
 }
 
-fn until_heard(site: &Site, line: &mut Line, server: &Server, status: u32, times: usize) -> Vec<Heard> {
+pub fn until_heard(site: &Site, line: &mut Line, server: &Server, status: u32, times: usize) -> Vec<Heard> {
     site.until("the server hears of it", || {
         line.turn();
         server.heard(status).len() >= times

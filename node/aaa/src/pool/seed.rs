@@ -4,9 +4,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_cluster::Table;
-use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
 
-use super::{Pools, Rest};
+use super::Pools;
 use crate::names;
 
 impl Pools {
@@ -15,18 +14,23 @@ impl Pools {
     pub fn seed(&mut self, table: &Table, now: Duration) {
         for (address, rests_ms, user) in table.released() {
             if let IpAddr::V4(address) = address {
-                // The table's clock runs in steps.
-                let rests = match rests_ms {
-                    0 => Duration::ZERO,
-                    rests_ms => Duration::from_millis(rests_ms + TABLE_TIME_STEP_MS),
-                };
-                let (user, index) = (names::text(&user), table.applied());
-                let free_at = now + rests;
-                self.restore_released(address, &user, free_at, index);
-                if rests_ms > 0 {
-                    self.resting.begin(now, address, &user, Rest { free_at, index });
-                }
+                let user = names::text(&user);
+                let rest = self
+                    .resting
+                    .restore(now, address, &user, rests_ms, table.applied());
+                self.restore_released(address, &user, rest.free_at, rest.index);
             }
         }
+    }
+
+    /// Until `end`, gives every address that was or will be released only to its last user.
+    pub fn extend_hold_down(&mut self, table: &Table, now: Duration, end: Duration) {
+        self.resting.not_before = end;
+        self.seed(table, now);
+    }
+
+    /// The end given to [`Self::extend_hold_down`], or zero.
+    pub fn extended_hold_down(&self) -> Duration {
+        self.resting.not_before
     }
 }

@@ -492,3 +492,19 @@ fn a_fixed_address_rests_for_others_only_while_a_member_may_forward_for_its_last
     assert_eq!(pools.reserve_fixed(T(42), at, behind("bob")), Ok(None));
     assert_eq!(pools.inherited_from(T(42), at, "bob"), None, "it has rested");
 }
+
+#[test]
+fn an_extended_hold_down_keeps_an_address_from_other_users_even_if_it_is_assigned_by_name() {
+    for (now, user, gets) in [(599, "bob", false), (600, "bob", true), (11, "ada", true)] {
+        let only = address("10.0.0.2");
+        let released = || {
+            let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
+            pools.confirm(only, "ada", key(1));
+            pools.extend_hold_down(&holdfast_cluster::Table::new(), T(0), T(600));
+            pools.release(T(10), 7, only, key(1));
+            pools
+        };
+        assert_eq!(released().reserve(T(now), None, user, SEAT).is_ok(), gets);
+        assert_eq!(released().reserve_fixed(T(now), only, claim(user)).is_ok(), gets);
+    }
+}

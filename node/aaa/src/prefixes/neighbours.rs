@@ -50,8 +50,8 @@ impl Prefixes {
             return Some(PrefixError::Taken { prefix, user });
         }
         let rests = |(net, last): &(&Ipv6Net, &Last)| {
-            let passes_on =
-                self.users.matches(&last.user, claim.user) || last.may_be_succeeded(claim.horizon);
+            let passes_on = self.users.matches(&last.user, claim.user)
+                || last.may_be_succeeded(self.resting.horizon(now, claim.horizon));
             last.still_rests(now) && !(**net == prefix && passes_on)
         };
         let (_, last) = overlapping(self.resting.all(), prefix).find(rests)?;

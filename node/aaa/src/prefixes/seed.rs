@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use holdfast_cluster::Table;
-use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
 use holdfast_cluster::records::SessionRow;
 
-use super::super::bins::Rest;
 use super::{Pair, Prefixes, Released, Use};
 use crate::lns::ipv6::net;
 use crate::names;
@@ -20,6 +18,12 @@ pub fn of_row(row: &SessionRow) -> Pair {
 }
 
 impl Prefixes {
+    /// Until `end`, gives every prefix that was or will be released only to its last user.
+    pub fn extend_hold_down(&mut self, table: &Table, now: Duration, end: Duration) {
+        self.resting.not_before = end;
+        self.seed(table, now);
+    }
+
     /// Notes which prefixes were released, because the table refuses them to another user during the hold-down. Those in use
     /// follow when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
@@ -27,23 +31,18 @@ impl Prefixes {
             let Some(prefix) = net(Some(&prefix)) else {
                 continue;
             };
-            let rests = match rests_ms {
-                0 => Duration::ZERO,
-                // The table's clock runs in steps.
-                rests_ms => Duration::from_millis(rests_ms + TABLE_TIME_STEP_MS),
-            };
-            let rest = Rest {
-                free_at: now + rests,
-                index: table.applied(),
-            };
             let user = names::text(&user);
-            if rests_ms > 0 {
-                self.resting.begin(now, prefix, &user, rest);
-            }
-            let fixed = self.fixed.contains_key(&prefix);
-            let Some(shelf) = self.shelf_of(prefix).filter(|_| !fixed) else {
+            let rest = self
+                .resting
+                .restore(now, prefix, &user, rests_ms, table.applied());
+            let is_free = !self.fixed.contains_key(&prefix) && !self.held.contains_key(&prefix);
+            let earlier = self.released.get(&prefix).map(|released| released.rest);
+            let Some(shelf) = self.shelf_of(prefix).filter(|_| is_free) else {
                 continue;
             };
+            if let Some(earlier) = earlier {
+                shelf.stock.take_back(earlier, prefix);
+            }
             shelf.stock.put(rest, prefix);
             let purpose: Use = shelf.purpose;
             self.last.insert((purpose, self.users.key(&user)), prefix);

@@ -76,7 +76,10 @@ pub fn note(operator: Option<Operator>, request: &Request) {
         Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),
         // A node that waits for its turn repeats that request.
         Request::Cluster { order }
-            if !matches!(order, ClusterOrder::Show | ClusterOrder::TakeTurn { .. }) =>
+            if !matches!(
+                order,
+                ClusterOrder::Show | ClusterOrder::TakeTurn { .. } | ClusterOrder::Promote { force: false }
+            ) =>
         {
             ("changed the cluster", serde_json::json!(order).to_string())
         }

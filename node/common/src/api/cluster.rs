@@ -28,6 +28,11 @@ pub enum ClusterOrder {
         /// The node.
         node: NodeId,
     },
+    /// Restart the node as a one-member cluster. The reply comes before the restart, and only names the node.
+    Promote {
+        /// Confirms that the other members are powered off. Without it, the error says what would be done.
+        force: bool,
+    },
     /// Make a node a member.
     Add {
         /// The node; a `[[member]]` of the leader's configuration that runs and waits.

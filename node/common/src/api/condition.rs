@@ -45,6 +45,8 @@ codes! {
     DiskLow => "disk_low", "That volume is nearly full.";
     Isolated => "isolated", "The node is not in sync with the leader.";
     NoQuorum => "no_quorum", "The node cannot reach a majority of the members.";
+    PromotionNeeded => "promotion_needed", "The other node of a pair does not answer.";
+    AddressesHeld => "addresses_held", "After a promotion or recovery, released addresses go only to their last user.";
     NoRouteToLacs => "no_route_to_lacs", "The node has no route to the LACs.";
     NoRouteToCore => "no_route_to_core", "The node has no route to the core.";
     NotAnnounced => "not_announced", "BIRD does not announce the node's routes.";

@@ -18,6 +18,8 @@ pub enum Topic {
     Keyring,
     /// The traffic of aggregates.
     Aggregates,
+    /// The end of the hold-down after a recovery.
+    HoldDown,
     /// The notes of frozen members, and the replies to them.
     Frozen,
 }
@@ -32,11 +34,12 @@ pub trait Listener: std::fmt::Debug + Send + Sync {
 pub struct Listeners([OnceLock<Arc<dyn Listener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Quality,
         Self::Management,
         Self::Keyring,
         Self::Aggregates,
+        Self::HoldDown,
         Self::Frozen,
     ];
 
@@ -51,6 +54,7 @@ impl Topic {
             Self::Management => 0xe4,
             Self::Keyring => 0xe5,
             Self::Aggregates => 0xe6,
+            Self::HoldDown => 0xed,
             Self::Frozen => 0xec,
         }; TAG_BYTES]
     }

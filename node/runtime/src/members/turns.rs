@@ -130,12 +130,12 @@ fn can_go(node: NodeId, voters: &[Voter]) -> Result<(), String> {
     };
     let others = || voters.iter().filter(|voter| voter.node != node);
     let well = || others().filter(|voter| voter.lacks.is_none());
-    if voters.len() <= 2 {
-        // These have no quorum without it, however well they are, so waiting is of no use.
-        return Ok(());
-    }
-    let is_majority = well().count() > voters.len() / 2;
-    if is_majority && (own.is_witness || well().any(|voter| !voter.is_witness)) {
+    let can_go = match voters.len() {
+        // A pair has no quorum during any restart, but the other node must be able to forward meanwhile.
+        ..=2 => well().count() == others().count(),
+        all => well().count() > all / 2 && (own.is_witness || well().any(|voter| !voter.is_witness)),
+    };
+    if can_go {
         return Ok(());
     }
     let unwell = others().filter_map(|voter| Some(format!("node {} {}", voter.node, voter.lacks?)));
@@ -267,6 +267,11 @@ mod tests {
             goes(&three, 1),
             Err("the cluster cannot operate without this node: node 3 does not answer".into())
         );
+        let mut pair = voters(2);
+        assert_eq!(goes(&pair, 1), Ok(()));
+        pair[1].lacks = Some("has no route to the core");
+        assert!(goes(&pair, 1).is_err());
+        assert_eq!(goes(&pair, 2), Ok(()));
         let mut five = voters(5);
         five[2].lacks = Some("does not answer");
         assert_eq!(goes(&five, 1), Ok(()));

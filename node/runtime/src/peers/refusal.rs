@@ -75,8 +75,8 @@ pub(super) enum Refusal {
 fn generation_text(node: NodeId, earlier: bool) -> String {
     if earlier {
         format!(
-            "node {node} has data from before the cluster was recovered and must not keep running; move its \
-             data directory away, then add it as a new member with [cluster] join = true"
+            "node {node} has data from before the cluster was recovered and must not keep running; restart it \
+             with [cluster] join = true, which moves that data aside, and add it as a new member"
         )
     } else {
         format!("node {node} belongs to a cluster that was recovered without this node")

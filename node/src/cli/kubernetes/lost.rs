@@ -56,11 +56,11 @@ async fn free(LostArgs { name, nodes }: &LostArgs, api: &Api) -> Result<String, 
         .iter()
         .filter(|path| path.contains("/persistentvolumeclaims/"))
         .count();
-    if disks * 2 >= there && disks > 0 {
+    if disks * 2 >= there && disks > 0 && !has_ready_survivor(api, &members, &lost).await? {
         return Err(format!(
             "{disks} of {there} members would lose their volumes, and the cluster would lose its quorum; \
-             bring some of these Kubernetes nodes back, or see docs/failures.md for how to recover from a \
-             permanent loss of quorum"
+             bring some of these Kubernetes nodes back, or first run \"holdfast cluster promote\" in a \
+             surviving pod (see docs/two-nodes.md)"
         ));
     }
     for path in &lost {
@@ -70,6 +70,16 @@ async fn free(LostArgs { name, nodes }: &LostArgs, api: &Api) -> Result<String, 
         [] => "no member has a pod or a volume on these Kubernetes nodes".to_owned(),
         lost => format!("deleted: {}", lost.join(", ")),
     })
+}
+
+/// A member is ready only while it has a quorum. Without the lost members, that is so after a promotion.
+async fn has_ready_survivor(api: &Api, members: &[Member], lost: &[String]) -> Result<bool, String> {
+    for member in members.iter().filter(|member| !lost.contains(&member.pod)) {
+        if api.read(&member.pod).await?.is_some_and(|pod| is_ready(&pod)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn left_at(api: &Api, members: &[Member], node: &str) -> Result<Vec<String>, String> {
@@ -133,8 +143,8 @@ async fn await_silence(api: &Api, node: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn is_ready(node: &Value) -> bool {
-    let conditions = node["status"]["conditions"].as_array();
+fn is_ready(node_or_pod: &Value) -> bool {
+    let conditions = node_or_pod["status"]["conditions"].as_array();
     conditions.is_some_and(|all| {
         all.iter()
             .any(|one| one["type"] == "Ready" && one["status"] == "True")

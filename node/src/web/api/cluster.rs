@@ -21,6 +21,7 @@ pub fn routes() -> Routes {
         .routes(routes!(cluster))
         .routes(routes!(change_cluster))
         .routes(routes!(finalize))
+        .routes(routes!(promote))
         .routes(routes!(revoke))
         .routes(routes!(reload))
         .routes(routes!(shutdown))
@@ -133,6 +134,32 @@ async fn change_cluster(web: State, Body(change): Body<ClusterChange>) -> Result
     responses((status = 200, description = "The same as `holdfast cluster finalize --json`.", body = Finalized)))]
 async fn finalize(web: State) -> Result<Json<Finalized>> {
     Ok(Json(web.backend().finalize().await?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Promotion {
+    /// The ID of the node that answers. It has no default, because a load balancer may choose that node.
+    node: u64,
+    /// Confirms that the other members are powered off. Without it, the error says what would be done.
+    #[serde(default)]
+    force: bool,
+}
+
+/// Restart a node whose other members have failed as a one-member cluster
+///
+/// Power off the other members first. The node keeps its sessions.
+#[utoipa::path(post, path = "/cluster/promote", tag = "cluster", security(("token" = ["operate"])), request_body = Promotion,
+    responses((status = 202, description = "The node is about to restart.")))]
+async fn promote(web: State, Body(Promotion { node, force }): Body<Promotion>) -> Result<StatusCode> {
+    let own = web.backend().cluster(ClusterOrder::Show).await?.node;
+    if own.get() != node {
+        return Err(Failure::bad_request(format!(
+            "this is node {own}; send the request to node {node} itself"
+        )));
+    }
+    web.backend().cluster(ClusterOrder::Promote { force }).await?;
+    Ok(StatusCode::ACCEPTED)
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -1,0 +1,126 @@
+//! What a recovery leaves out, so that a session table that panics can start again.
+
+use holdfast_protocol::TunnelId;
+
+use super::{RecoverError, decode_batch};
+use crate::commands::extended_command::Kind;
+use crate::commands::{ChangeTunnel, CommandBatch, RemoveTunnel, TunnelUpdate};
+use crate::panics::{self, Panic};
+use crate::records::TunnelState;
+use crate::table::{Table, Verdict};
+
+/// Acct-Terminate-Cause "Admin Reset" (RFC 2866 §5.10).
+const CAUSE_ADMIN_RESET: u32 = 6;
+
+/// What [`super::Survivor::read_repaired`] leaves out. The default is nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Repair {
+    /// The index of the first log entry to discard.
+    pub before: Option<u64>,
+    /// The tunnels to remove. Their sessions get a Stop record.
+    pub drop_tunnels: Vec<TunnelId>,
+}
+
+/// Why a log cannot be recovered as requested.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RepairError {
+    /// The reason does not depend on the repair.
+    #[error(transparent)]
+    Recover(#[from] RecoverError),
+    /// An entry cannot be applied.
+    #[error(transparent)]
+    Panic(#[from] Panic),
+    /// The entry to discard has been compacted.
+    #[error(
+        "entry {index} cannot be discarded, because the snapshot already contains all entries up to \
+         {snapshot}; check the index, or remove the affected tunnel with --drop-tunnel"
+    )]
+    InSnapshot {
+        /// As requested.
+        index: u64,
+        /// The last entry in the snapshot.
+        snapshot: u64,
+    },
+    /// The entry to discard is not in this log.
+    #[error("the log ends at entry {last}, so there is no entry {index} to discard; check the index")]
+    BeyondLog {
+        /// As requested.
+        index: u64,
+        /// The last entry.
+        last: u64,
+    },
+    /// The tunnel to remove is not in the table.
+    #[error("the session table has no tunnel {0}; check the ID")]
+    NoTunnel(TunnelId),
+    /// The table refuses to remove the tunnel, or panics.
+    #[error("cannot remove tunnel {tunnel} ({reason}); install a release without this fault")]
+    Undroppable {
+        /// The tunnel.
+        tunnel: TunnelId,
+        /// The refusal, or the message of the panic.
+        reason: String,
+    },
+}
+
+impl Repair {
+    /// Discards the log from the entry `before` on, and then removes the tunnels.
+    pub fn new(before: Option<u64>, mut drop_tunnels: Vec<TunnelId>) -> Self {
+        drop_tunnels.sort_unstable();
+        drop_tunnels.dedup();
+        Self { before, drop_tunnels }
+    }
+
+    /// Whether nothing is left out.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn check_range(&self, snapshot: u64, last: u64) -> Result<(), RepairError> {
+        match self.before {
+            Some(index) if index <= snapshot => Err(RepairError::InSnapshot { index, snapshot }),
+            Some(index) if index > last => Err(RepairError::BeyondLog { index, last }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The tunnels that a log entry would create.
+pub(super) fn created_by(index: u64, entry: &[u8]) -> impl Iterator<Item = TunnelId> + use<> {
+    let commands = decode_batch(index, entry).unwrap_or_default().commands;
+    commands.into_iter().filter_map(|command| match command.kind? {
+        Kind::CreateTunnel(create) => create.row?.id(),
+        _ => None,
+    })
+}
+
+/// Uses the commands that the tunnel's owner would, so addresses and accounting follow the usual rules.
+pub(super) fn drop_tunnel(table: &mut Table, tunnel: TunnelId) -> Result<(), RepairError> {
+    let row = table.tunnel(tunnel).ok_or(RepairError::NoTunnel(tunnel))?.row();
+    let (tunnel_id, life) = (row.tunnel_id, table.current_life(row).get());
+    let close = ChangeTunnel {
+        tunnel_id,
+        life,
+        revision: row.revision + 1,
+        update: Some(TunnelUpdate {
+            state: Some(TunnelState::Closed.into()),
+            deadline_ms: Some(0),
+            ..TunnelUpdate::default()
+        }),
+        terminate_cause: CAUSE_ADMIN_RESET,
+        ..ChangeTunnel::default()
+    };
+    let batch = CommandBatch {
+        origin: table.ownership(tunnel.group()).owner.get(),
+        commands: vec![close.into(), RemoveTunnel { tunnel_id, life }.into()],
+        ..CommandBatch::default()
+    };
+    let failed = |reason| RepairError::Undroppable { tunnel, reason };
+    let verdicts = panics::catch(|| table.apply(table.applied(), batch, &mut Vec::new()))
+        .map_err(|panic| failed(panic.message))?;
+    verdicts.into_iter().try_for_each(|verdict| match verdict {
+        Verdict::Accepted { .. } => Ok(()),
+        Verdict::Refused(refusal) => Err(failed(refusal.to_string())),
+    })
+}
