@@ -13,6 +13,7 @@ mod conflicts;
 mod data;
 mod drain;
 mod forward;
+mod frozen;
 mod line;
 #[allow(dead_code, unreachable_pub, reason = "`simulated_lac` needs only a part")]
 #[path = "../../../testbed/src/load_generator/ppp"]

@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use holdfast::api::types::SessionInfo;
+use holdfast_planted_bugs::table_panic;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Deserialize;
@@ -212,6 +213,11 @@ impl Node {
         self.common.program = program.to_owned();
         let arguments = arguments(&self.namespace, program, &self.config);
         self.daemon.set_arguments(arguments);
+    }
+
+    /// From the next start on, the node has this [`table_panic`]; an empty text means none.
+    pub fn set_table_panic(&mut self, fault: &str) {
+        self.daemon.set_environment(table_panic::VARIABLE, fault);
     }
 
     /// Waits for a process that is to end by itself, and not well; what it has printed since `offset`.

@@ -18,6 +18,7 @@ mod rollback;
 mod sick;
 pub mod site;
 mod stranger;
+mod table_failure;
 mod upgrade;
 
 use super::error::Result;
@@ -114,6 +115,18 @@ pub const ALL: &[Scenario] = &[
         about: "request a restart of all nodes at once while calls arrive; they must restart one at a time",
         needs: Needs::Cluster,
         play: restart::together,
+    },
+    Scenario {
+        name: "table-panic",
+        about: "the session table panics on all nodes; after 75 s they get a fixed binary one by one",
+        needs: Needs::Cluster,
+        play: table_failure::panic,
+    },
+    Scenario {
+        name: "failed-disks",
+        about: "the disks of all nodes return errors for 75 s; then the nodes are restarted one by one",
+        needs: Needs::Cluster,
+        play: table_failure::disks,
     },
     Scenario {
         name: "drain",

@@ -1,0 +1,149 @@
+//! The session table fails on every member, and the operator restarts the members one by one.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use holdfast_host::process::poll;
+
+use super::super::ailments::Ailment;
+use super::super::bed::{ANYCAST, Bed, FIRST_LAC, LACS};
+use super::super::error::{Error, Result};
+use super::super::node::Node;
+use super::super::stage::Stage;
+use super::sick::{expect_announced, recover};
+use crate::lab::process::own_program;
+use crate::load_generator::{Command, Plan, Simulator};
+
+/// Longer than a LAC retransmits, and than the parent process tolerates a dead thread.
+const FROZEN: Duration = Duration::from_secs(75);
+/// Longer than a frozen member stays beside one that forwards.
+const BETWEEN_RESTARTS: Duration = Duration::from_secs(15);
+const PATIENCE: Duration = Duration::from_secs(60);
+/// A configured user that does not dial otherwise, and its password.
+const FATAL_USER: &str = "site";
+
+/// One login makes `apply` panic on all members.
+pub fn panic(stage: &mut Stage) -> Result<()> {
+    for id in Vec::from_iter(stage.bed.nodes.keys().copied()) {
+        let node = stage.bed.node(id)?;
+        node.set_table_panic(&format!("apply:{FATAL_USER}"));
+        stop_in_turn(node)?;
+        stage.restore()?;
+    }
+    let plan = Plan {
+        lacs: 1,
+        source: Ipv4Addr::from(u32::from(FIRST_LAC) + u32::from(LACS)).into(),
+        tunnels: 1,
+        sessions: 1,
+        user: FATAL_USER.into(),
+        password: FATAL_USER.into(),
+        ..stage.bed.plan()
+    };
+    let mut fatal = Simulator::spawn_by(
+        stage.bed.lac.command(own_program()),
+        &stage.bed.with_version(plan),
+    )?;
+    stage
+        .bed
+        .nodes
+        .values_mut()
+        .for_each(|node| node.set_table_panic(""));
+    stay_frozen(stage, |_| Ok(fatal.dial(1, None).map(drop)?))?;
+    let panics = stage.read_logs();
+    if panics.len() != stage.bed.nodes.len() {
+        stage.breach(format!("each node was to panic once: {panics:?}"));
+    }
+    let counted = packets(&stage.bed)?;
+    restart_all(stage)?;
+    let is_kept = |now: BTreeMap<String, u64>| now.iter().all(|(id, count)| Some(count) >= counted.get(id));
+    if !packets(&stage.bed).is_ok_and(is_kept) {
+        stage.breach("the restarts have lost traffic counters".into());
+    }
+    fatal.ask(&Command::Close)?;
+    Ok(())
+}
+
+/// Every sync fails, as when the members share a storage system.
+pub fn disks(stage: &mut Stage) -> Result<()> {
+    stay_frozen(stage, |bed| {
+        bed.nodes
+            .values()
+            .try_for_each(|node| node.inflict(Ailment::FailingDisk))
+    })?;
+    stage.bed.nodes.values().try_for_each(Node::cure)?;
+    restart_all(stage)
+}
+
+fn stay_frozen(stage: &mut Stage, cause: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
+    stage.outage("all members frozen", FROZEN, |bed| {
+        cause(bed)?;
+        let all = poll(PATIENCE, || (frozen(bed) == bed.nodes.len()).then_some(()));
+        all.ok_or_else(|| Error::Unmet(format!("not all members are frozen: {:?}", bed.view())))
+    })?;
+    expect_announced(stage)
+}
+
+/// The first node is restarted, and then the others are told to restart at the same time, as by a package upgrade.
+fn restart_all(stage: &mut Stage) -> Result<()> {
+    let counted = packets(&stage.bed)?;
+    stage.outage("one member restarted", BETWEEN_RESTARTS, |bed| {
+        let first = bed.nodes.values_mut().next().expect("a bed has nodes");
+        stop_in_turn(first)?;
+        first.spawn()
+    })?;
+    if frozen(&stage.bed) + 1 != stage.bed.nodes.len() {
+        stage.breach("a frozen member has exited beside one that does not forward".into());
+    }
+    if packets(&stage.bed)? == counted {
+        stage.breach("frozen members do not save their traffic counters".into());
+    }
+    stage.outage("the other members restarted", BETWEEN_RESTARTS, restart_others)?;
+    stage.conclude()?;
+    recover(stage)
+}
+
+/// Fails if the LACs' router has no route to any node at some moment.
+fn restart_others(bed: &mut Bed) -> Result<()> {
+    let mut nodes = std::mem::take(&mut bed.nodes);
+    let outcome = std::thread::scope(|scope| {
+        let restart = |node| scope.spawn(move || stop_in_turn(node).and_then(Node::start));
+        let tasks: Vec<_> = nodes.values_mut().skip(1).map(restart).collect();
+        while !tasks.iter().all(|task| task.is_finished()) {
+            if bed.router(1).nodes_for(&ANYCAST.to_string())?.is_empty() {
+                return Err(Error::Unmet("no node was announced during the restarts".into()));
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        tasks
+            .into_iter()
+            .try_for_each(|task| task.join().expect("a restart does not panic"))
+    });
+    bed.nodes = nodes;
+    outcome
+}
+
+/// As the chart's hook does it. The package runs the same command without a time limit.
+fn stop_in_turn(node: &mut Node) -> Result<&mut Node> {
+    node.ask(&["shutdown", "--in-turn", "--patience=120s"])?;
+    node.reap()?;
+    Ok(node)
+}
+
+/// The node that is restarted last, and so answers throughout.
+fn last(bed: &Bed) -> &Node {
+    bed.nodes.values().next_back().expect("a bed has nodes")
+}
+
+fn frozen(bed: &Bed) -> usize {
+    let members = last(bed).view().unwrap_or_default().nodes;
+    members.iter().filter(|member| member.state == "frozen").count()
+}
+
+/// The upstream packets of each session, by its accounting ID.
+fn packets(bed: &Bed) -> Result<BTreeMap<String, u64>> {
+    let sessions = last(bed).sessions()?.into_iter();
+    Ok(sessions
+        .map(|session| (session.acct_session_id, session.rx_packets))
+        .collect())
+}
