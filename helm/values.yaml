@@ -1,4 +1,5 @@
 # Number of cluster members, each on its own Kubernetes node. Use an odd number, at most 9.
+# Two members work too, but need an operator when one fails: see docs/two-nodes.md.
 replicas: 3
 # IDs of the members that are witnesses: they vote but serve no subscribers. Pod NAME-0 is member 1.
 witnesses: []

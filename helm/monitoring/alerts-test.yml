@@ -37,6 +37,20 @@ tests:
               summary: "The session table of a has failed"
               description: "Run holdfast status on the node for the cause and the remedy. If all members are frozen, restart them one at a time before the isolation limit passes."
 
+  - name: one node of a pair restarts, and later fails
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_promotion_needed{instance="a"}', values: '0 1 0 1x5'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HoldfastPromotionNeeded}
+      - eval_time: 4m
+        alertname: HoldfastPromotionNeeded
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: "a has lost the other node of its pair and takes no new calls"
+              description: "Bring the other node back, or power it off and run holdfast cluster promote --force on this node before its isolation limit passes."
+
   - name: a small LAC loses all sessions while the total barely changes
     interval: 1m
     input_series:

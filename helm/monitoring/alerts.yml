@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: "The cluster has no leader: established sessions continue, but new calls fail"
           description: "Start the other members, or repair the network between the members. LACs give up their tunnels after about 31 seconds."
+      - alert: HoldfastPromotionNeeded
+        expr: holdfast_promotion_needed == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has lost the other node of its pair and takes no new calls"
+          description: "Bring the other node back, or power it off and run holdfast cluster promote --force on this node before its isolation limit passes."
       - alert: HoldfastMemberSilent
         expr: min by (namespace, service, member) (holdfast_member_up) == 0
         for: 2m

@@ -19,6 +19,7 @@ use crate::http::exposition::Exposition;
 use crate::io::clock;
 use crate::metrics::LimitRow;
 use crate::peers::credentials;
+use crate::recovery::{hold_down, promotion};
 use crate::watchers::serving::Hindrance;
 
 /// See the module.
@@ -238,6 +239,21 @@ fn members(out: &mut Exposition, shared: &Shared) {
         let help = "1 if the member responds to this node.";
         out.gauge("member_up", help, &[("member", id.as_str())], u8::from(is_up));
     }
+    let help = "1 if this node is one of a pair, and the other does not answer.";
+    out.gauge(
+        "promotion_needed",
+        help,
+        &[],
+        u8::from(promotion::advice(config.node.id, members).is_some()),
+    );
+    let help =
+        "Time for which released addresses still go only to their last user, after a promotion or recovery.";
+    out.gauge(
+        "addresses_held_seconds",
+        help,
+        &[],
+        hold_down::remaining(shared).as_secs(),
+    );
     let timing = members.timing();
     for (member, time) in &timing.round_trips {
         let (id, help) = (
