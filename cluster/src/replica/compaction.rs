@@ -60,7 +60,9 @@ impl Replica {
     /// Makes the commit index durable, so that a restart does not report the effects of applied entries again. Returns whether that succeeded.
     pub fn sync_log(&mut self) -> bool {
         if self.sync_error.is_none() {
-            self.sync_error = self.consensus.log_mut().sync().err();
+            // A new commit index is written only with the next append.
+            let log = self.consensus.log_mut();
+            self.sync_error = log.append(&[]).and_then(|()| log.sync()).err();
         }
         self.sync_error.is_none()
     }

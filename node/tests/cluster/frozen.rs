@@ -45,7 +45,7 @@ fn site_with_http(more: &str) -> Site {
 
 fn start_cluster(site: &Site, places: [&str; 3]) -> [Daemon; 3] {
     let daemons = [1, 2, 3].map(|node| start_faulty(site, node, places[usize::from(node) - 1]));
-    (1..=3).for_each(|node| site.until_even(node, &[1, 2, 3]));
+    (1..=3).for_each(|node| site.until_whole(node, &[1, 2, 3]));
     daemons
 }
 
@@ -111,7 +111,7 @@ fn check_reports(site: &Site, node: u8) -> String {
 fn check_failed_start(site: &Site, place: &str, position: &str) {
     let daemon = start_faulty(site, 1, place);
     site.until("the metric is set", || {
-        get(site, 1, "/metrics").contains("holdfast_table_failed 1")
+        get(site, 1, "/metrics").contains("holdfast_table_failed 1\n")
     });
     assert!(!get(site, 1, "/ready?rollout").contains("200 OK"));
     assert_contains(&run(site, 1, &["status"]).expect_err("it is not ready"), position);
@@ -155,7 +155,7 @@ fn all_members_freeze_and_are_replaced_one_by_one() {
     let _second = site.start(2);
     assert_eq!([last_turn, third].map(Daemon::end), [Some(0); 2]);
     let _third = site.start(3);
-    site.until_even(3, &[1, 2, 3]);
+    site.until_whole(3, &[1, 2, 3]);
     line.until_answered();
     fatal.place_call(2);
     fatal.until("calls work again", |caller| {
