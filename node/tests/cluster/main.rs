@@ -12,6 +12,7 @@ mod coa;
 mod conflicts;
 mod data;
 mod drain;
+mod finalize;
 mod forward;
 mod frozen;
 mod line;

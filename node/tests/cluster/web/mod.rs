@@ -3,6 +3,7 @@
 mod api;
 mod browser;
 mod console;
+mod finalize;
 mod guard;
 mod schema;
 

@@ -1,0 +1,50 @@
+//! A pending finalization in the console and the metrics, and the route that ends it.
+
+use super::{Client, configure};
+use crate::finalize::run_previous_release;
+use crate::site::Site;
+
+#[test]
+fn the_console_and_the_metrics_show_a_pending_finalization_until_the_api_ends_it() {
+    let site = Site::new();
+    let address = format!("{}:9701", site.address(1));
+    configure(&site, &[1], &format!("[http]\nlisten = ['{address}']\n"));
+    run_previous_release(&site);
+    let _daemon = site.start(1);
+    let browser = Client::anonymous(&site, 1).logged_in("read");
+    let prometheus = Client {
+        origin: format!("http://{address}"),
+        headers: Vec::new(),
+    };
+    let are_set = || {
+        let metrics = prometheus.get("/metrics").text;
+        [
+            "pending",
+            "deadline_timestamp_seconds",
+            "waiting{feature=\"ride-through\"}",
+        ]
+        .map(|name| {
+            let (_, value) = metrics
+                .split_once(&format!("\nholdfast_finalization_{name} "))
+                .expect(name);
+            !value.starts_with('0')
+        })
+    };
+    let is_shown = || {
+        let page = browser.get("/").text;
+        ["Automatic finalization at", "ride-through"].map(|words| page.contains(words))
+    };
+    site.until("it is shown", || {
+        is_shown() == [true; 2] && are_set() == [true; 3]
+    });
+    let operator = Client::of(&site, 1, "operate");
+    site.until("it is finalized", || {
+        operator.send("POST", "/api/v1/cluster/finalize", "").status == 200
+    });
+    site.until("it is gone", || {
+        is_shown() == [false; 2] && are_set() == [false; 3]
+    });
+    site.until("the audit log has it", || {
+        site.log(1).contains("POST /api/v1/cluster/finalize")
+    });
+}
