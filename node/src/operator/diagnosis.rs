@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::backend::Process;
 use super::observer;
 use crate::actors::context::Shared;
-use crate::api::{Diagnosis, DropCount, LineQuality, Problem, SessionInfo};
+use crate::api::{Diagnosis, DropCount, LineQuality, Problem, SessionInfo, Unserved};
 use crate::dataplane::filter::FilterSet;
 use crate::lns::rows;
 use crate::members::inquiries::{Observation, Question};
@@ -125,7 +125,14 @@ fn merged(info: &SessionInfo, observed: &[&Observation]) -> Diagnosis {
         .map(|one| one.phase.as_str())
         .find(|phase| !phase.is_empty());
     let phase = (info.state == "wait_connect").then_some("wait_connect").or(phase);
+    let unserved = observed.iter().filter_map(|one| one.unserved.clone());
     Diagnosis {
+        unserved: unserved
+            .map(|it| Unserved {
+                node: it.node,
+                undecodable: it.undecodable,
+            })
+            .collect(),
         phase: phase.unwrap_or_default().to_owned(),
         problem: observed.iter().find_map(|one| one.problem.as_ref()).map(problem),
         dropped: dropped(info.drops, observed),

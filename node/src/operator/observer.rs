@@ -15,7 +15,7 @@ use crate::actors::context::Shared;
 use crate::io::clock;
 use crate::lns::kind::is_connecting;
 use crate::lns::session::Progress;
-use crate::members::inquiries::{Answer, Drops, Observation, Question};
+use crate::members::inquiries::{Answer, Drops, Observation, Question, Unserved};
 use crate::messages::{SessionOrder, TunnelOrder};
 use crate::peers::Frame;
 use crate::support::{Identity, Who};
@@ -162,8 +162,15 @@ async fn observe(shared: &Shared, sessions: &[SessionIds]) -> Vec<Observation> {
         let (next, progress) = (directory.onward(*ids), progress.remove(ids));
         // What the next LNS sends is counted on the outgoing leg.
         let legs = [Some(*ids), next].into_iter().flatten();
+        let undecodable = legs
+            .clone()
+            .find_map(|leg| directory.undecodable().of_session(leg));
         Observation {
             session: packed(*ids),
+            unserved: undecodable.map(|what| Unserved {
+                node: shared.table.published().me().get(),
+                undecodable: what.to_string(),
+            }),
             drops: legs.flat_map(|leg| drops(shared, leg)).collect(),
             is_shaped: is_shaped(shared, *ids),
             phase: progress.as_ref().map_or("", |known| known.phase.key()).to_owned(),

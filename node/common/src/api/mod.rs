@@ -42,4 +42,4 @@ pub use types::{
     PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus,
     StateCount, StatusReport, TableStatus, Target, TunStatus, TunnelInfo, TunnelIpsec, VERSION,
 };
-pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, WhyReport};
+pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, Unserved, WhyReport};

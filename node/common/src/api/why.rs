@@ -106,11 +106,24 @@ pub struct Diagnosis {
     pub denying_by_default: Vec<String>,
     /// Name of a session filter that is missing from the configuration, which blocks all traffic; empty if none.
     pub unknown_filter: String,
+    /// The nodes that do not serve the session because they cannot decode its stored state. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unserved: Vec<Unserved>,
     /// IDs of the nodes that did not respond. Their observations are missing.
     pub missing_nodes: Vec<u64>,
     /// Loss and latency of the line. Absent if nothing was measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quality: Option<Box<super::LineQuality>>,
+}
+
+/// A node that does not serve a session.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct Unserved {
+    /// ID of the node.
+    pub node: u64,
+    /// Human-readable name of the stored value that the node cannot decode.
+    pub undecodable: String,
 }
 
 /// The reason why a call that is still in progress will fail.

@@ -110,7 +110,9 @@ impl Tunnel {
     /// Adds the pseudowire and updated speeds to a row that is about to be proposed.
     pub(super) fn complete(&mut self, session: SessionId, row: &mut SessionRow) {
         self.add_speeds(session, row);
-        if let Some(wire) = self.connection.pseudowire(session) {
+        if let Some(wire) = self.connection.pseudowire(session)
+            && row.check_encoding().is_ok()
+        {
             v3::store_pseudowire(row, wire);
             self.pseudowires.rows.insert(session, Arc::new(row.clone()));
         }

@@ -64,6 +64,18 @@ pub struct Observation {
     pub ipsec: Option<IpsecState>,
     #[prost(message, optional, tag = "10")]
     pub ipsec_to_next_lns: Option<IpsecState>,
+    /// From any member that does not serve the session.
+    #[prost(message, optional, tag = "11")]
+    pub unserved: Option<Unserved>,
+}
+
+/// See [`crate::api::Unserved`].
+#[derive(Clone, PartialEq, Message)]
+pub struct Unserved {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    #[prost(string, tag = "2")]
+    pub undecodable: String,
 }
 
 /// See [`TunnelIpsec`].

@@ -1,7 +1,7 @@
 //! The rows with stored state that this release cannot decode.
 //!
-//! Unless that state is optional, the node does not serve the session: it forwards nothing for it, runs no actor for it
-//! and does not rewrite its row. The session keeps its addresses, and the LAC or an operator can still clear it.
+//! Unless that state is optional, the node does not serve the session: it forwards nothing and runs no actor
+//! for it. The session keeps its addresses, and the LAC or an operator can still clear it.
 
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};

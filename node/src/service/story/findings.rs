@@ -1,7 +1,9 @@
 //! Diagnoses the problems of a session that is online or connecting. This module does no I/O.
 
 use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
-use crate::api::{Diagnosis, DropCount, LineLimit, ReportedKind, SessionAggregate, SessionInfo, TunnelIpsec};
+use crate::api::{
+    Diagnosis, DropCount, LineLimit, ReportedKind, SessionAggregate, SessionInfo, TunnelIpsec, Unserved,
+};
 use crate::service::human;
 use crate::service::human::bit_rate;
 
@@ -84,7 +86,15 @@ pub fn of(session: &SessionInfo) -> Vec<Finding> {
     findings
 }
 
-/// Peers that lack their IPsec SA, or do not acknowledge control messages.
+fn unserved(Unserved { node, undecodable }: &Unserved) -> Finding {
+    Finding::fault(
+        format!("Node {node} does not serve the session, because it cannot decode the stored {undecodable}."),
+        PROVIDER,
+        "Upgrade that node if another member runs a newer release. Otherwise disconnect the session.",
+    )
+}
+
+/// Nodes that do not serve the session, and peers that lack their IPsec SA or do not acknowledge control messages.
 pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     let first = match session.kind() {
         ReportedKind::Terminated | ReportedKind::Switched => {
@@ -97,10 +107,12 @@ pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> 
     };
     let next = (format!("The next LNS ({})", session.onward), "the next LNS");
     let protected = [(&diagnosis.ipsec, &first), (&diagnosis.ipsec_to_next_lns, &next)];
-    let mut findings: Vec<_> = protected
-        .into_iter()
-        .filter_map(|(ipsec, (peer, _))| without_ipsec(peer, ipsec.as_ref()?))
-        .collect();
+    let mut findings: Vec<_> = diagnosis.unserved.iter().map(unserved).collect();
+    findings.extend(
+        protected
+            .into_iter()
+            .filter_map(|(ipsec, (peer, _))| without_ipsec(peer, ipsec.as_ref()?)),
+    );
     let peers = [
         (diagnosis.unacknowledged, first),
         (diagnosis.unacknowledged_by_next_lns, next),
