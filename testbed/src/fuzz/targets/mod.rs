@@ -4,6 +4,7 @@
 
 mod avp;
 mod chunks;
+mod commands;
 mod config;
 mod control;
 mod dhcp6;
@@ -37,6 +38,7 @@ pub const ALL: &[Target] = &[
     target("ppp", 1024, ppp::run),
     target("proxy", 512, proxy::run),
     target("table", 2048, table::run),
+    target("commands", 256, commands::run),
     target("log", 120, log::run),
     target("config", 4096, config::run),
     target("packet", 600, packet::run),

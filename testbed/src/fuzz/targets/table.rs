@@ -24,7 +24,7 @@ pub fn run(input: &[u8]) {
 }
 
 /// Writes the table and reads it back.
-fn same_after_snapshot(table: &Table) {
+pub(super) fn same_after_snapshot(table: &Table) -> Table {
     let mut restore = Restore::default();
     let image = table.image();
     image
@@ -32,4 +32,5 @@ fn same_after_snapshot(table: &Table) {
         .expect("a snapshot of ours can be read");
     let restored = restore.finish().expect("a snapshot of ours is complete");
     assert_eq!(restored.digest(), table.digest());
+    restored
 }

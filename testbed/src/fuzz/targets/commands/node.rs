@@ -1,0 +1,187 @@
+//! The state that one node derives from the table, without actors or sockets.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock, Mutex};
+use std::time::Duration;
+
+use holdfast::aaa::Filters;
+use holdfast::config::{Config, least};
+use holdfast::dataplane::fast::{Capacity, Plan};
+use holdfast::dataplane::ipsec::Interface;
+use holdfast::dataplane::{ForwardingTable, TableUpdate};
+use holdfast::engine::{Clock, SharedState, Surroundings};
+use holdfast::messages::ShardSender;
+use holdfast::metrics::Metrics;
+use holdfast::table::directory::{Directory, TunnelFacts};
+use holdfast::table::engine::TableEngine;
+use holdfast::table::forwarding::Forwarding;
+use holdfast::table::handle::{self, TableEnd};
+use holdfast::table::packet_path::PacketPath;
+use holdfast::table::reach::Reach;
+use holdfast_cluster::table::Tunnel;
+use holdfast_cluster::{Replica, Table};
+use holdfast_protocol::SessionIds;
+
+use super::{ME, now, rows};
+
+static CONFIG: LazyLock<Arc<Config>> = LazyLock::new(|| {
+    Arc::new(least::with(
+        "[[pool]]\nname = 'v6'\nprefixes = ['100.65.0.0/28']\nlink_prefixes = ['2001:db8::/60']\n\
+         [[filter]]\nname = 'no-mail'\nrules = ['deny in tcp from any to any 25']\n\
+         [[policy]]\nname = 'policed'\nrate_down = '10M'\nrate_mode = 'police'\n\
+         [[aggregate]]\nname = 'all'\nrate_down = '1G'\nlacs = ['any']\n",
+    ))
+});
+
+pub(super) struct Node {
+    shared: SharedState,
+    requests: TableEnd,
+    packets: Packets,
+}
+
+/// The fast path's plan, which contains a forwarding table.
+#[derive(Clone, Debug)]
+struct Packets(Arc<Mutex<Plan>>);
+
+#[derive(Debug)]
+struct StoppedClock;
+
+impl Node {
+    /// A node that finds this table on its disk.
+    pub(super) fn start(table: &Table) -> (Self, Forwarding) {
+        let metrics = Arc::<Metrics>::default();
+        let (handle, requests) = handle::channel(ME, metrics.clone());
+        let surroundings = Surroundings {
+            config: Arc::new(CONFIG.clone().into()),
+            table: handle,
+            directory: Arc::new(Directory::new(1)),
+            shards: vec![ShardSender::channel().0],
+            cluster: None,
+            clock: Arc::new(StoppedClock),
+            metrics,
+        };
+        let shared = SharedState::new(surroundings, table, true);
+        let plan = Plan::new(&CONFIG.node.listen, Capacity::new(16)).with_trunks(&[String::new()]);
+        let packets = Packets(Arc::new(Mutex::new(plan)));
+        let filters = Arc::new(Filters::new(&CONFIG.filters, &Filters::default()));
+        let mut forwarding = shared.forwarding(Box::new(packets.clone()), Reach::default(), filters);
+        forwarding.rebuild(now(table), table);
+        shared.table.published().accounting.rebuild(table);
+        (
+            Self {
+                shared,
+                requests,
+                packets,
+            },
+            forwarding,
+        )
+    }
+
+    pub(super) fn engine(&self, replica: Replica, forwarding: Forwarding) -> TableEngine {
+        self.shared.table.published().bear();
+        TableEngine::new(&self.requests, replica, forwarding, self.shared.shards.clone())
+    }
+
+    /// What must not depend on how the node has reached `table`.
+    pub(super) fn summary(&self, table: &Table) -> BTreeSet<String> {
+        let plan = self.packets.0.lock().expect("one thread");
+        let (directory, packets) = (&self.shared.directory, plan.table());
+        let mut lines = BTreeSet::from([
+            format!(
+                "tunnels {:?}",
+                (directory.tunnels(), directory.tunnels_of_profile("any"))
+            ),
+            format!(
+                "sessions {:?}",
+                (
+                    directory.sessions(),
+                    directory.entries(),
+                    directory.sessions_of_profile("any")
+                )
+            ),
+            format!(
+                "half-open {}",
+                self.shared.gate.admission.lock().expect("one thread").half_open()
+            ),
+            format!("forwarded {:?}", packets.sizes()),
+            format!("unserved {}", directory.undecodable().unserved()),
+        ]);
+        for address in (0..rows::ADDRESSES).map(rows::address) {
+            let routed = packets
+                .route(address.into())
+                .map(|index| packets.session(index).id);
+            lines.insert(format!("{address} {:?} {routed:?}", directory.holder(address)));
+        }
+        for (id, tunnel) in table.tunnels() {
+            let facts = directory
+                .tunnel(id)
+                .map(|it| (it.peer, it.peer_tunnel, it.state, it.ipsec));
+            let entry = packets.tunnel(id.get()).map(|it| it.peer);
+            lines.insert(format!("{id} {facts:?} {entry:?}"));
+            lines.extend(
+                tunnel
+                    .sessions()
+                    .map(|(session, _)| forwarded(packets, tunnel, (id, session))),
+            );
+        }
+        lines
+    }
+}
+
+/// Describes a session's entry in the packet path, and checks that an undecodable session has none.
+fn forwarded(packets: &ForwardingTable, tunnel: &Tunnel, ids: SessionIds) -> String {
+    let entry = packets
+        .find_session(ids.0.get(), ids.1.get())
+        .map(|index| packets.session(index));
+    let checks = [
+        tunnel.row().check_encoding(),
+        tunnel.extensions().check(),
+        tunnel.session(ids.1).expect("it is listed").check_encoding(),
+        tunnel.session_extensions(ids.1).expect("it is listed").check(),
+    ];
+    let obstacle = checks
+        .into_iter()
+        .filter_map(Result::err)
+        .find(|what| what.prevents_service());
+    assert!(
+        obstacle.is_none() || entry.is_none(),
+        "{ids:?} is forwarded despite {obstacle:?}"
+    );
+    let entry = entry.map(|it| {
+        (
+            packets.encapsulation(it),
+            packets.is_ethernet(it),
+            it.is_anchored(),
+            it.down_limit(),
+        )
+    });
+    format!("{ids:?} {entry:?}")
+}
+
+impl PacketPath for Packets {
+    fn shards(&self) -> usize {
+        1
+    }
+
+    fn update(&self, update: TableUpdate) {
+        self.0.lock().expect("one thread").apply(update);
+    }
+
+    fn path_mtu(&mut self, _: &TunnelFacts) -> Option<u16> {
+        Some(1500)
+    }
+
+    fn ipsec_interface(&self, _: &TunnelFacts) -> Option<Interface> {
+        Some(Interface::MIN)
+    }
+}
+
+impl Clock for StoppedClock {
+    fn since_boot(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn unix(&self) -> Duration {
+        Duration::ZERO
+    }
+}

@@ -1,0 +1,219 @@
+//! Makes rows of every kind from a few bits. They share few addresses and names, so that they often conflict.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use holdfast::lns::line_rate::LineRate;
+use holdfast_cluster::overloaded::{IpsecMode, MppeKeys, Opened};
+use holdfast_cluster::records::{
+    Caller, ControlRow, EthernetRow, NcpRow, Onward, PppRow, Prefix, PseudowireRow, Service, SessionRow,
+    SessionState, TunnelRow,
+};
+use prost::Message;
+
+pub(super) const ADDRESSES: u8 = 16;
+
+/// The kinds of session. All other values are terminated sessions without anything special.
+const MPPE: u32 = 1;
+const SEQUENCED: u32 = 2;
+const INBOUND_LEG: u32 = 3;
+const OUTBOUND_LEG: u32 = 4;
+const SITE: u32 = 5;
+const ETHERNET: u32 = 6;
+
+pub(super) fn address(number: u8) -> Ipv4Addr {
+    Ipv4Addr::new(100, 64, 0, number % ADDRESSES)
+}
+
+/// One of four tunnels in two groups, and one of eight sessions.
+pub(super) fn ids(target: u8) -> (u16, u16) {
+    (
+        [0x101, 0x102, 0x201, 0x202][usize::from(target >> 4 & 3)],
+        u16::from(target & 7) + 1,
+    )
+}
+
+pub(super) fn peer(number: u8) -> SocketAddr {
+    SocketAddr::from(([198, 51, 100, number & 3], 1701))
+}
+
+pub(super) fn tunnel(id: u16, now_ms: u64, [kind, number]: [u8; 2]) -> TunnelRow {
+    let dialled = kind & 1 != 0;
+    let mut row = TunnelRow {
+        tunnel_id: id.into(),
+        created_ms: now_ms,
+        dialled,
+        local: Some(SocketAddr::from(([192, 0, 2, 1], 1701)).into()),
+        peer: Some(peer(number).into()),
+        peer_tunnel_id: u32::from(!dialled),
+        profile: "any".into(),
+        ..TunnelRow::default()
+    };
+    row.set_control((kind & 2 != 0).then(ControlRow::default));
+    row.set_ipsec_mode(
+        [None, None, Some(IpsecMode::Transport), Some(IpsecMode::Routed)][usize::from(kind >> 2 & 3)],
+    );
+    row
+}
+
+/// The first row of a call. `call_serial` keeps its kind.
+pub(super) fn call(tunnel: &TunnelRow, id: u16, serial: u32, [kind, other]: [u8; 2]) -> SessionRow {
+    let mut row = SessionRow {
+        session_id: id.into(),
+        peer_session_id: serial,
+        call_serial: u32::from(kind & 7),
+        acct_session_id: serial.to_string(),
+        tx_speed: 16_000_000,
+        ..SessionRow::default()
+    };
+    if tunnel.is_v3() {
+        row.set_pseudowire(&PseudowireRow::default());
+    }
+    match row.call_serial {
+        SEQUENCED => row.sequencing_required = true,
+        OUTBOUND_LEG => {
+            let (tunnel, session) = ids(other);
+            row.caller = Some(Caller {
+                tunnel_id: tunnel.into(),
+                session_id: session.into(),
+                attempt: serial,
+            });
+        }
+        SITE => row.site = Some(Box::default()),
+        ETHERNET if tunnel.is_v3() => {
+            let mut circuit = EthernetRow::default();
+            (circuit.vlan, circuit.generation, circuit.max_addresses) =
+                (u32::from(other & 1), serial.into(), 4);
+            circuit.static_id = (other & 2 != 0).then_some(u32::from(other & 4));
+            row.set_ethernet(&circuit);
+        }
+        _ => {}
+    }
+    row
+}
+
+/// Moves a call to a phase: unchanged (0), connected (1), open (2) or ending (3).
+pub(super) fn advance(row: &mut SessionRow, phase: u8, terms: u8, now_ms: u64) {
+    if phase > 0 {
+        row.set_state(SessionState::Connected);
+    }
+    if phase < 2 || row.caller.is_some() {
+        return;
+    }
+    let at = Opened {
+        table_ms: now_ms,
+        elapsed_ms: now_ms,
+    };
+    let mut ppp = PppRow {
+        user: vec![b'a' + (terms >> 4 & 1)],
+        interim_interval: 60,
+        ..PppRow::default()
+    };
+    match row.call_serial {
+        ETHERNET if row.is_ethernet() => ppp.open_as_ethernet(at),
+        INBOUND_LEG => {
+            row.onward = Some(Onward::default());
+            ppp.open_as_switched(at);
+        }
+        _ => negotiate(&mut ppp, terms, at),
+    }
+    if row.call_serial == MPPE {
+        ppp.set_mppe_keys(&MppeKeys {
+            send: [terms; 40],
+            receive: [terms >> 4; 40],
+        });
+    }
+    if phase == 3 {
+        ppp.close_protocols();
+        ppp.set_terminate_cause(1);
+    }
+    row.ppp = Some(ppp);
+    row.sequence_reserved = row.sequence_reserved.saturating_add(1024);
+    LineRate::store(
+        row,
+        [LineRate {
+            percent: terms & 0x40,
+            ..LineRate::default()
+        }; 2],
+    );
+}
+
+fn negotiate(ppp: &mut PppRow, terms: u8, at: Opened) {
+    let ncp = |protocol, bytes| NcpRow {
+        protocol,
+        open: true,
+        local: vec![1; bytes],
+        peer: vec![2; bytes],
+        ..NcpRow::default()
+    };
+    ppp.set_network_protocols([ncp(0x8021, 4), ncp(0x8057, 8)]);
+    ppp.set_opened(at);
+    ppp.addresses.push(Prefix::host(address(terms).into()));
+    if terms & 0x20 != 0 {
+        let link = Ipv6Addr::new(0x2001, 0xdb8, 0, (terms % ADDRESSES).into(), 0, 0, 0, 0);
+        ppp.link_prefix = Some(Prefix {
+            address: link.octets().to_vec(),
+            length: 64,
+        });
+        ppp.addresses.extend(ppp.link_prefix.clone());
+        ppp.routes.push(Prefix {
+            address: vec![203, 0, 113, 0],
+            length: 28,
+        });
+    }
+    ppp.service = (terms & 0x40 != 0).then(|| Service {
+        policy: if terms & 0x80 != 0 {
+            "policed".into()
+        } else {
+            String::new()
+        },
+        rate_down: 10_000_000,
+        filters: vec!["no-mail".into()],
+        rules: vec!["deny in udp from any to any 53".into()],
+        ..Service::default()
+    });
+}
+
+/// The message with one byte of its encoding replaced, if it still decodes.
+pub(super) fn damaged<M: Message + Default>(message: M, [at, value]: [u8; 2]) -> M {
+    let mut bytes = message.encode_to_vec();
+    let at = usize::from(at) * bytes.len() / 256;
+    if let Some(byte) = bytes.get_mut(at) {
+        *byte = value;
+    }
+    M::decode(bytes.as_slice()).unwrap_or(message)
+}
+
+/// Sets the numeric field with this tag, if there is one, to a value at which arithmetic tends to overflow.
+pub(super) fn set_extreme<M: Message + Clone>(message: &mut M, [tag, value]: [u8; 2]) {
+    let value = [
+        u64::MAX,
+        0,
+        1,
+        1 << 16,
+        u32::MAX.into(),
+        1 << 63,
+        u64::MAX - 1,
+        0xffff,
+    ][usize::from(value & 7)];
+    let (mut field, mut changed) = (Vec::new(), message.clone());
+    prost::encoding::uint64::encode(u32::from(tag & 31).max(1), &value, &mut field);
+    if changed.merge(field.as_slice()).is_ok() {
+        *message = changed;
+    }
+}
+
+/// The same for one of the messages in a session's row.
+pub(super) fn set_extreme_in_session(row: &mut SessionRow, arguments: [u8; 2]) {
+    match (arguments[0] >> 5, row.ethernet()) {
+        (0 | 1, _) => set_extreme(row, arguments),
+        (2 | 3, _) => set_extreme(row.ppp.get_or_insert_default(), arguments),
+        (4 | 5, Some(mut circuit)) => {
+            set_extreme(&mut circuit, arguments);
+            row.set_ethernet(&circuit);
+        }
+        _ => set_extreme(
+            row.ppp.get_or_insert_default().service.get_or_insert_default(),
+            arguments,
+        ),
+    }
+}

@@ -1,0 +1,244 @@
+//! Turns steps into commands. Random commands would nearly all be refused for their generation or revision, so these
+//! are taken from a copy of the table.
+
+use holdfast_cluster::Table;
+use holdfast_cluster::commands::{
+    Acknowledge, Assign, ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange,
+    FinalTraffic, Finalize, Move, PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey, Take,
+    Tick, TunnelUpdate,
+};
+use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
+use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
+use holdfast_protocol::{SessionId, TunnelId};
+
+use super::{ME, rows};
+
+const OTHER_NODE: u64 = 2;
+
+#[derive(Default)]
+pub(super) struct Script {
+    table: Table,
+    commands: Vec<ExtendedCommand>,
+    last: ExtendedCommand,
+    calls: u32,
+    has_damage: bool,
+}
+
+impl Script {
+    pub(super) fn new() -> Self {
+        let mut script = Self::default();
+        script.push(Raise {
+            version: COMMAND_VERSION,
+        });
+        for node in [OTHER_NODE, ME.get()] {
+            script.push(Take {
+                groups: vec![1, 2],
+                node,
+                incarnation: 1,
+            });
+        }
+        script
+    }
+
+    /// Whether an owner could have written all rows.
+    pub(super) fn is_plausible(&self) -> bool {
+        !self.has_damage
+    }
+
+    pub(super) fn take_commands(&mut self) -> Vec<ExtendedCommand> {
+        std::mem::take(&mut self.commands)
+    }
+
+    /// `target` selects a tunnel and a session. Operations from 16 on produce what no owner would propose.
+    pub(super) fn step(&mut self, operation: u8, target: u8, arguments: [u8; 2]) {
+        let (operation, [a, b]) = (operation % 24, arguments);
+        self.has_damage |= operation >= 16;
+        let (tunnel_id, session_id) = rows::ids(target);
+        let new = rows::tunnel(tunnel_id, self.table.now_ms(), arguments);
+        let stored = TunnelId::new(tunnel_id).and_then(|id| self.table.tunnel(id));
+        let id = SessionId::new(session_id).expect("not zero");
+        let session = stored
+            .and_then(|tunnel| tunnel.session(id))
+            .map(|row| SessionRow::clone(row));
+        let tunnel = stored.map_or_else(|| new.clone(), |tunnel| TunnelRow::clone(tunnel.row()));
+        let change = self.next_change(&tunnel);
+        let ChangeTunnel { tunnel_id, life, .. } = change;
+        match operation {
+            0 => self.push(CreateTunnel { life, row: Some(new) }),
+            1 => self.push(ChangeTunnel {
+                update: Some(update(&tunnel, arguments)),
+                ..change
+            }),
+            2..=5 | 16 => {
+                self.calls += 1;
+                // Operation 16 changes the kind of an existing session.
+                let session = session.filter(|_| operation != 16);
+                let mut row =
+                    session.unwrap_or_else(|| rows::call(&tunnel, session_id, self.calls, arguments));
+                rows::advance(&mut row, a >> 4 & 3, b, self.table.now_ms());
+                let holder = self
+                    .table
+                    .holder(rows::address(b).into())
+                    .filter(|_| operation == 5);
+                let key = |(tunnel, session)| SessionKey {
+                    any_user: true,
+                    ..SessionKey::new(tunnel, session)
+                };
+                self.put(change, Some(row), holder.map(key));
+            }
+            6 => {
+                let remove = RemoveSession {
+                    session_id: session_id.into(),
+                    ..RemoveSession::default()
+                };
+                self.push(ChangeTunnel {
+                    sessions: vec![remove.into()],
+                    ..change
+                });
+            }
+            7 | 8 => self.push(ExtendedCommand::from(change).with_extensions(vec![extension(id, arguments)])),
+            9 => self.push(RemoveTunnel { tunnel_id, life }),
+            10 => self.push(Reclaim {
+                tunnel_id,
+                life: life.saturating_add(1),
+            }),
+            11..=15 => self.step_of_cluster(operation, tunnel_id >> 8, a),
+            _ => self.step_with_damage(operation, change, new, session, arguments),
+        }
+    }
+
+    fn step_of_cluster(&mut self, operation: u8, group: u32, argument: u8) {
+        let sequence = u64::from(argument & 7);
+        match operation {
+            11 => (0..=argument & 15).for_each(|_| self.push(self.tick())),
+            12 => self.push(Move {
+                groups: vec![group],
+                to: if argument & 3 == 1 { OTHER_NODE } else { ME.get() },
+            }),
+            13 => self.push(Assign {
+                from: OTHER_NODE,
+                incarnation: 1,
+                alive: vec![ME.get()],
+                term: 0,
+            }),
+            14 if argument & 8 == 0 => self.push(Acknowledge {
+                sequences: vec![sequence],
+            }),
+            14 => self.push(Finalize {
+                records: vec![FinalTraffic {
+                    sequence,
+                    traffic: Some(Default::default()),
+                }],
+            }),
+            _ => self.push(self.last.clone()),
+        }
+    }
+
+    fn step_with_damage(
+        &mut self,
+        operation: u8,
+        change: ChangeTunnel,
+        mut new: TunnelRow,
+        mut session: Option<SessionRow>,
+        arguments: [u8; 2],
+    ) {
+        let life = change.life;
+        match operation {
+            17 => self.put(change, session.map(|row| rows::damaged(row, arguments)), None),
+            18 | 19 => {
+                session
+                    .iter_mut()
+                    .for_each(|row| rows::set_extreme_in_session(row, arguments));
+                self.put(change, session, None);
+            }
+            20 => self.push(CreateTunnel {
+                life,
+                row: Some(rows::damaged(new, arguments)),
+            }),
+            21 => {
+                rows::set_extreme(&mut new, arguments);
+                self.push(CreateTunnel { life, row: Some(new) });
+            }
+            22 => {
+                let mut tick = self.tick();
+                rows::set_extreme(&mut tick, arguments);
+                self.push(tick);
+            }
+            _ => {
+                let peer = Some(rows::peer(arguments[1]).into()).filter(|_| arguments[0] & 0x80 != 0);
+                let mut update = TunnelUpdate {
+                    peer,
+                    ..TunnelUpdate::default()
+                };
+                rows::set_extreme(&mut update, arguments);
+                self.push(ChangeTunnel {
+                    update: Some(update),
+                    ..change
+                });
+            }
+        }
+    }
+
+    fn tick(&self) -> Tick {
+        Tick {
+            now_ms: self.table.now_ms() + TABLE_TIME_JUMP_MAX_MS,
+            ..Tick::default()
+        }
+    }
+
+    fn next_change(&self, row: &TunnelRow) -> ChangeTunnel {
+        ChangeTunnel {
+            tunnel_id: row.tunnel_id,
+            life: self.table.current_life(row).get(),
+            revision: row.revision + 1,
+            ..ChangeTunnel::default()
+        }
+    }
+
+    fn put(&mut self, change: ChangeTunnel, row: Option<SessionRow>, replaces: Option<SessionKey>) {
+        self.push(ChangeTunnel {
+            sessions: vec![PutSession { row, replaces }.into()],
+            ..change
+        });
+    }
+
+    fn push(&mut self, command: impl Into<ExtendedCommand>) {
+        self.last = command.into();
+        let mut batch = ExtendedBatch::default();
+        (batch.origin, batch.commands) = (ME.get(), vec![self.last.clone()]);
+        self.table
+            .apply_extended(self.table.applied() + 1, batch, &mut Vec::new());
+        self.commands.push(self.last.clone());
+    }
+}
+
+/// A change of state. A dialled tunnel learns its peer's answer when it stops being half-open.
+fn update(row: &TunnelRow, [state, port]: [u8; 2]) -> TunnelUpdate {
+    let mut update = TunnelUpdate {
+        state: Some(i32::from(state & 3).max(1)),
+        ..TunnelUpdate::default()
+    };
+    if row.dialled && row.state() == TunnelState::HalfOpen {
+        update.peer_tunnel_id = Some(9);
+        update.set_window_and_port(4, Some(port.into()));
+        match row.control() {
+            Some(control) => update.set_v3_answer(Vec::new(), (state & 4 == 0).then_some(control)),
+            None => update.set_v2_answer(Vec::new()),
+        }
+    }
+    update
+}
+
+/// The flags select the tunnel's list (1), removal (2), the mandatory flag (4) and a known tag (8).
+fn extension(session: SessionId, [flags, value]: [u8; 2]) -> ExtensionChange {
+    let tag = if flags & 8 != 0 { 1 } else { 9_000 };
+    let change = match flags & 2 {
+        0 => ExtensionChange::set_encoded(tag, flags & 4 != 0, vec![8, value]),
+        _ => ExtensionChange::clear(tag),
+    };
+    if flags & 1 != 0 {
+        change
+    } else {
+        change.of_session(session)
+    }
+}
