@@ -2,7 +2,7 @@
 
 use super::test_net::Net;
 use super::{MemberChange, Members, MembersError, TransferError};
-use crate::commands::ChangeTunnel;
+use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange};
 use crate::ids::NodeId;
 use crate::testing::{create, first_life, take};
 
@@ -132,6 +132,32 @@ fn the_group_outlives_its_leader_and_the_late_one_gets_the_whole_table() {
         assert_eq!(net.node(1).table().tunnel_count(), 64);
         net.run(100);
         assert!(net.node(1).is_caught_up());
+    }
+}
+
+#[test]
+fn extensions_enter_the_log_only_from_their_version_and_reach_a_late_member() {
+    let entry = ExtensionChange::set_encoded(9_000, true, vec![7]);
+    let command = ExtendedCommand::from(create(1)).with_extensions(vec![entry]);
+    let mut net = Net::new(1, &[1, 2, 3]);
+    net.node(1).propose_extended(1, command.clone()).expect("room");
+    assert_eq!(net.node(1).waiting(), 0);
+    assert!(
+        matches!(net.node(1).poll_output(), Some(crate::Output::Verdict { token: 1, verdict }) if !verdict.is_accepted())
+    );
+
+    net.until("the newest version", |net| {
+        net.all_use(crate::limits::COMMAND_VERSION)
+    });
+    net.kill(3);
+    fill(&mut net, 1, 2..3);
+    net.node(1).propose_extended(3, command).expect("room");
+    fill(&mut net, 1, 0x0301..0x0341);
+    net.start(3, &[1, 2, 3]);
+    net.until("the whole table", |net| net.got_the_whole_table(3));
+    for node in 1..=3 {
+        let (_, tunnel) = net.node(node).table().tunnels().next().expect("a tunnel");
+        assert_eq!(tunnel.extensions().entries()[0].value, [7]);
     }
 }
 

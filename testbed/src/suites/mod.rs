@@ -18,6 +18,7 @@ pub mod libraries;
 mod module_cycles;
 mod monitoring;
 pub mod nics;
+mod overloaded_fields;
 mod package;
 pub mod parallel;
 pub mod protoc;

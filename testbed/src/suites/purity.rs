@@ -7,7 +7,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::{Context, Outcome, code_map, module_cycles};
+use super::{Context, Outcome, code_map, module_cycles, overloaded_fields};
 
 /// Names that stand for a socket, a clock, a task, entropy or the world outside.
 const IMPURE: &[&str] = &[
@@ -74,6 +74,10 @@ pub fn run(context: &Context) -> Outcome {
         code_map::differences(&context.workspace).and_then(verdict),
     );
     outcome.add("module cycles", verdict(module_cycles::find(&context.workspace)));
+    outcome.add(
+        "overloaded fields",
+        verdict(overloaded_fields::find(&context.workspace)),
+    );
     outcome
 }
 
