@@ -63,6 +63,24 @@ impl ExtendedCommand {
     }
 }
 
+impl commands::Finalize {
+    /// The command that also backdates these Stops. Unless there are none, the table must have reached
+    /// [`crate::limits::RIDE_THROUGH_FROM`].
+    pub fn with_stop_times(self, times: Vec<commands::StopTime>) -> ExtendedCommand {
+        if times.is_empty() {
+            return self.into();
+        }
+        let backdated = commands::FinalizeBackdated {
+            finalize: Some(self),
+            times,
+        };
+        ExtendedCommand {
+            kind: Some(extended_command::Kind::FinalizeBackdated(backdated)),
+            ..ExtendedCommand::default()
+        }
+    }
+}
+
 impl From<CommandBatch> for ExtendedBatch {
     fn from(batch: CommandBatch) -> Self {
         Self {

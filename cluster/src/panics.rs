@@ -181,7 +181,7 @@ fn describe(kind: &Kind) -> (&'static str, Option<u32>) {
         Kind::Tick(_) => ("Tick", None),
         Kind::Raise(_) => ("Raise", None),
         Kind::Acknowledge(_) => ("Acknowledge", None),
-        Kind::Finalize(_) => ("Finalize", None),
+        Kind::Finalize(_) | Kind::FinalizeBackdated(_) => ("Finalize", None),
         Kind::SetTimers(_) => ("SetTimers", None),
     }
 }

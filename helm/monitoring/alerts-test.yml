@@ -51,6 +51,20 @@ tests:
               summary: "a has lost the other node of its pair and takes no new calls"
               description: "Bring the other node back, or power it off and run holdfast cluster promote --force on this node before its isolation limit passes."
 
+  - name: a node rides through
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_ride_through_remaining_seconds{instance="a"}', values: '0 0 570 510 0'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: HoldfastRidingThrough
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: "a has no quorum, and keeps its subscribers online for another 8m 30s"
+              description: "New calls fail on this node. Restore a quorum before the time is up; holdfast status gives the remedy."
+      - {eval_time: 4m, alertname: HoldfastRidingThrough}
+
   - name: a small LAC loses all sessions while the total barely changes
     interval: 1m
     input_series:

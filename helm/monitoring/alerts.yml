@@ -36,7 +36,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The cluster has no leader: established sessions continue, but new calls fail"
-          description: "Start the other members, or repair the network between the members. LACs give up their tunnels after about 31 seconds."
+          description: "Start the other members, or repair the network between the members. Unless a node rides through, LACs give up their tunnels after about 31 seconds."
+      - alert: HoldfastRidingThrough
+        expr: holdfast_ride_through_remaining_seconds > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no quorum, and keeps its subscribers online for another {{ $value | humanizeDuration }}"
+          description: "New calls fail on this node. Restore a quorum before the time is up; holdfast status gives the remedy."
       - alert: HoldfastPromotionNeeded
         expr: holdfast_promotion_needed == 1
         for: 1m

@@ -47,6 +47,7 @@ fn start(folder: &Path, authority: &Authority, members: &[MemberConfig], node: u
         key: path("node.key"),
         join: false,
         isolation_limit: std::time::Duration::from_secs(600),
+        ride_through: true,
         failure_timeout: holdfast_cluster::Timers::TIMEOUT_MIN,
     };
     std::fs::write(&cluster.ca, authority.issued().certificate).expect("written");

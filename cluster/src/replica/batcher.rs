@@ -164,7 +164,7 @@ impl<T> Queue<T> {
         match &command.kind {
             Some(Kind::Assign(_) | Kind::Tick(_) | Kind::SetTimers(_)) => true,
             // They concern only records that the table already has.
-            Some(Kind::Acknowledge(_) | Kind::Finalize(_)) => true,
+            Some(Kind::Acknowledge(_) | Kind::Finalize(_) | Kind::FinalizeBackdated(_)) => true,
             Some(Kind::ChangeTunnel(change)) => {
                 let earlier = ChangeKey::Change {
                     tunnel: change.tunnel_id,
@@ -263,7 +263,13 @@ pub(super) fn weight(table: &Table, command: &ExtendedCommand) -> usize {
     1 + match &command.kind {
         Some(Kind::ChangeTunnel(change)) => sessions_closed(table, change).unwrap_or(0),
         Some(Kind::Acknowledge(acknowledge)) => acknowledge.sequences.len() / RECORDS_PER_WEIGHT,
-        Some(Kind::Finalize(finalize)) => finalize.records.len() / RECORDS_PER_WEIGHT,
+        Some(
+            Kind::Finalize(finalize)
+            | Kind::FinalizeBackdated(crate::commands::FinalizeBackdated {
+                finalize: Some(finalize),
+                ..
+            }),
+        ) => finalize.records.len() / RECORDS_PER_WEIGHT,
         _ => 0,
     }
 }

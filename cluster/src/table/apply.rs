@@ -11,14 +11,14 @@ use super::{PeerKey, Table, Tunnel};
 use crate::commands::extended_command::Kind;
 use crate::commands::{
     Acknowledge, CommandBatch, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange, Finalize,
-    Raise, Reclaim, RemoveTunnel, Tick,
+    FinalizeBackdated, Raise, Reclaim, RemoveTunnel, Tick,
 };
 use crate::extensions::Extensions;
 use crate::ids::{Initiator, Life, NodeId, tunnel_id};
 use crate::limits::{
     COMMAND_VERSION, ELAPSED_FROM, EXTENSIONS_FROM, ID_REST_MS, L2TPV3_FROM, ONWARD_FROM,
-    PROPOSER_CHECKED_FROM, TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM, TRAFFIC_FINAL_FROM,
-    TUNNEL_ROW_OCTETS_MAX,
+    PROPOSER_CHECKED_FROM, RIDE_THROUGH_FROM, TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM,
+    TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
 };
 use crate::panics;
 use crate::records::{TimersRow, TunnelRow, TunnelState};
@@ -85,6 +85,7 @@ impl Table {
                 Ok(())
             }
             Some(Kind::Finalize(finalize)) => self.finalize(finalize),
+            Some(Kind::FinalizeBackdated(backdated)) => self.finalize_backdated(backdated),
             Some(Kind::SetTimers(step)) => self.set_timers(&step),
             None => Err(Refusal::Malformed("unknown command")),
         }
@@ -195,15 +196,30 @@ impl Table {
         Ok(())
     }
 
+    /// The time that has passed before a tick in addition to its `step`.
+    fn missed_before(&self, tick: &Tick, step: u64) -> u64 {
+        match self.version {
+            ..ELAPSED_FROM => 0,
+            ELAPSED_FROM..RIDE_THROUGH_FROM => tick.missed_ms,
+            // A leader whose disk has stalled stays in office, and reports the stall as one long step. A former and a new
+            // leader may both report the same outage, so the wall clock bounds the sum.
+            RIDE_THROUGH_FROM.. => {
+                let stalled = tick.now_ms.saturating_sub(self.now_ms) - step;
+                let by_wall_clock = tick.unix_s.saturating_sub(self.unix_s).saturating_mul(1_000);
+                tick.missed_ms
+                    .saturating_add(stalled)
+                    .min(by_wall_clock.saturating_sub(step))
+            }
+        }
+    }
+
     fn tick(&mut self, tick: &Tick) {
         let step = tick
             .now_ms
             .saturating_sub(self.now_ms)
             .min(TABLE_TIME_JUMP_MAX_MS);
+        self.missed_ms = self.missed_ms.saturating_add(self.missed_before(tick, step));
         self.now_ms += step;
-        if self.version >= ELAPSED_FROM {
-            self.missed_ms = self.missed_ms.saturating_add(tick.missed_ms);
-        }
         self.unix_s = tick.unix_s;
         let now_ms = self.now_ms;
         self.resting.retain(|_, since| !id_rested(*since, now_ms));
@@ -230,6 +246,19 @@ impl Table {
         for sequence in &acknowledge.sequences {
             self.outbox.remove(*sequence);
         }
+    }
+
+    fn finalize_backdated(&mut self, backdated: FinalizeBackdated) -> Result<(), Refusal> {
+        if self.version < RIDE_THROUGH_FROM {
+            return Err(Refusal::Malformed(
+                "backdated Stops need a newer session table version",
+            ));
+        }
+        backdated
+            .times
+            .into_iter()
+            .for_each(|time| self.outbox.backdate(time));
+        self.finalize(backdated.finalize.unwrap_or_default())
     }
 
     /// An older program knows the command not at all.

@@ -11,7 +11,7 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
 use super::debts::Debts;
-use crate::commands::FinalTraffic;
+use crate::commands::{FinalTraffic, StopTime};
 use crate::limits::{MOST_OWED_FROM, outbox_max};
 use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, Traffic, TunnelRow};
 
@@ -133,6 +133,21 @@ impl Outbox {
 
     pub(crate) const fn records(&self) -> &BTreeMap<u64, Arc<Owed>> {
         &self.records
+    }
+
+    /// Moves a Stop back in time, at most to its session's start. A final Stop may have been sent, and stays as it is.
+    pub(crate) fn backdate(&mut self, time: StopTime) {
+        let owed = self.records.get_mut(&time.sequence);
+        if let Some(owed) = owed.filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none()) {
+            let owed = Arc::make_mut(owed);
+            let by_ms = owed
+                .event_elapsed_ms
+                .saturating_sub(time.elapsed_ms)
+                .min(owed.lasted().as_millis() as u64);
+            owed.event_elapsed_ms -= by_ms;
+            owed.event_ms = owed.event_ms.min(owed.event_elapsed_ms);
+            owed.event_unix_s = owed.event_unix_s.saturating_sub(by_ms / 1_000);
+        }
     }
 
     /// A record that is gone was delivered, and one that has its traffic was told before.

@@ -234,6 +234,16 @@ counters! {
         "Buffered messages processed after this node became the owner of their tunnel.";
     RelaysExpired => "relays_expired_total",
         "Buffered messages dropped after waiting one second for their tunnel's owner.";
+    RideThroughs => "ride_throughs_total", "Times that this node began to ride through the loss of its quorum.";
+    RideThroughDiscarded => "ride_through_discarded_total",
+        "Control messages that this node acknowledged and discarded while it had no quorum.";
+    RideThroughOutOfRange => "ride_through_out_of_range_total",
+        "Control messages left unacknowledged during ride-through, because their sequence numbers were too \
+         far from the stored ones.";
+    TunnelsResynchronized => "tunnels_resynchronized_total",
+        "Times that a tunnel skipped the control messages that were discarded during ride-through.";
+    SessionsAuditCleared => "sessions_audit_cleared_total",
+        "Sessions ended because they answered no LCP echo after ride-through.";
     RelaysDropped => "relays_dropped_total",
         "Messages for another node's tunnel that were dropped: no connection, buffer full, or the owner \
          changed again.";
@@ -442,6 +452,9 @@ limits! {
     PeerHandshakes => "peer_handshakes", "connections",
         "Cluster handshakes in progress, counted separately for members' addresses and all others; excess \
          connections are closed.";
+    RideThroughReplies => "ride_through_replies", "messages/s",
+        "Control messages of one tunnel that a node without a quorum acknowledges; the LAC retransmits the \
+         others.";
     Isolation => "isolation_limit", "s",
         "How long this node forwards while out of sync with the leader; after that it drops all subscriber \
          traffic.";

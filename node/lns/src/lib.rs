@@ -57,6 +57,14 @@ pub struct Now {
     pub elapsed_ms: u64,
 }
 
+impl Now {
+    /// Converts an earlier time of the monotonic clock to the table's elapsed time.
+    pub fn elapsed_ms_at(self, monotonic: Duration) -> u64 {
+        self.elapsed_ms
+            .saturating_sub(self.monotonic.saturating_sub(monotonic).as_millis() as u64)
+    }
+}
+
 /// A hash of a name that is the same at all nodes, whatever program they run (FNV-1a).
 pub fn fnv1a(name: &str) -> u32 {
     name.bytes().fold(0x811c_9dc5, |hash, octet| {

@@ -286,6 +286,8 @@ impl Backend for NodeBackend {
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
             finalization: self.process.finalization.pending(shared),
+            ride_through_remaining_seconds: crate::watchers::ride_through::remaining(shared)
+                .map(|time| time.as_secs()),
             ipsec: ipsec::status(shared),
             fast_path: fast_path::tell(&shared.dataplane, self.process.deposit.as_deref()),
             tun: TunStatus {

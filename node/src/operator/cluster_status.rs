@@ -319,6 +319,7 @@ fn of_this_node(shared: &Shared, members: &Members, process: &Process) -> Vec<Co
         .then(|| Code::Removed.with(removed_text(node)));
     let all = removed
         .into_iter()
+        .chain(crate::watchers::ride_through::condition(shared))
         .chain(of_certificate(&config, members))
         .chain(process.space.warning().map(|text| Code::DiskLow.with(text)))
         .chain(others.map(|one| one.condition()))

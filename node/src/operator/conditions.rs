@@ -11,7 +11,7 @@ use crate::io::clock;
 use crate::recovery::{hold_down, promotion};
 use crate::service::human;
 use crate::watchers::serving::Hindrance;
-use crate::watchers::{health, removed};
+use crate::watchers::{health, removed, ride_through};
 
 /// A pool is nearly full from this use on, in percent.
 const POOL_FULL_PERCENT: u64 = 95;
@@ -140,6 +140,7 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
         .chain(is_removed.then(|| Code::Removed.with(removed::removed_text(node))))
         .chain(is_full.then(|| Code::DiskFull.with(full)))
         .chain(when(Code::DiskLow, process.space.warning()))
+        .chain(ride_through::condition(shared))
         .chain(hindrances.map(|one| one.condition()))
         .chain(
             shared

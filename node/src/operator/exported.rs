@@ -132,6 +132,12 @@ fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
             &[],
             u8::from(ends),
         );
+        out.gauge(
+            "ride_through_remaining_seconds",
+            "For how much longer the node keeps its tunnels alive without a quorum; 0 if it is not riding through.",
+            &[],
+            crate::watchers::ride_through::remaining(shared).map_or(0, |time| time.as_secs()),
+        );
     }
     out.gauge(
         "tun_up",

@@ -250,7 +250,11 @@ fn hindrances(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> V
     let is_frozen = shared.table.published().frozen().is_some();
     let is_ours = is_frozen || sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
     let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
-    ours.map(|one| one.text())
+    // Without a quorum, this node serves all sessions, whichever node owns them.
+    let riding = crate::watchers::ride_through::condition(shared).map(|condition| condition.text);
+    riding
+        .into_iter()
+        .chain(ours.map(|one| one.text()))
         .chain(lost_ways(shared, sessions))
         .collect()
 }

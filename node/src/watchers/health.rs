@@ -12,9 +12,11 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::{Health, Monitor};
 
+use super::ride_through;
 use super::serving::{Hindrance, Sources};
 use crate::anycast::Presence;
 use crate::io::{Condition, Pulses, clock};
+use crate::lns::ride_through::decision::Decider;
 use crate::metrics::Counter;
 
 /// Between two checks. After the TUN link was restored, the announcer waits for the next one.
@@ -75,6 +77,7 @@ impl Drop for HealthMonitor {
 #[derive(Debug, Default)]
 struct Checks {
     monitor: Monitor,
+    ride_through: Decider,
     /// Checks in a row that found a late thread.
     late: u32,
     is_unwatched: bool,
@@ -103,6 +106,7 @@ impl Checks {
             health,
             is_indispensable,
         });
+        ride_through::check(&mut self.ride_through, common, health);
         let warning = unwatched(pulses);
         if let Some(text) = warning.as_ref().filter(|_| !self.is_unwatched) {
             tracing::warn!("{text}");

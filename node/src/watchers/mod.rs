@@ -10,6 +10,7 @@ pub mod own_files;
 pub mod path_mtu;
 pub mod protect;
 pub mod removed;
+pub mod ride_through;
 pub mod serving;
 pub mod too_early;
 pub mod trunks;

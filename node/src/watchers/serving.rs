@@ -248,9 +248,8 @@ impl Hindrance {
                 .into(),
             Self::NoQuorum => "this node cannot reach a quorum of the cluster; the other members may still \
                                have one, so check their status too. On this node, established sessions \
-                               continue but new calls fail, and after about 31 seconds LACs give up the \
-                               tunnels that no other node has taken over. Check that TCP and UDP pass \
-                               between the members on the [cluster] listen port"
+                               continue but new calls fail. Check that TCP and UDP pass between the members \
+                               on the [cluster] listen port"
                 .into(),
             Self::NoWayToLacs => "this node has no route to the LACs, so its tunnels and new calls go to \
                                   nodes that have one; check its routes (ip route get LAC from ADDRESS) and \

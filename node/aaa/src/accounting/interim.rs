@@ -33,6 +33,8 @@ struct Plan {
     first_ms: u64,
     next_ms: u64,
     interval_s: u32,
+    /// The table's elapsed time at the last Interim-Update, rounded up.
+    reported_s: u32,
     families: u8,
 }
 
@@ -47,6 +49,7 @@ impl Plan {
             first_ms,
             next_ms: first_ms,
             interval_s,
+            reported_s: 0,
             families: u8::try_from(session.families).unwrap_or(u8::MAX),
         }
     }
@@ -95,6 +98,7 @@ impl Interims {
         let mut plan = Plan::of(session, interval_s);
         plan.next_ms = plan.after(now_ms);
         if let Some(before) = self.plans.get(&ids) {
+            plan.reported_s = before.reported_s;
             let is_same = (before.first_ms, before.interval_s) == (plan.first_ms, plan.interval_s);
             let has_more = before.families > 0 && plan.families > before.families;
             match (is_same, has_more) {
@@ -106,6 +110,29 @@ impl Interims {
         }
         self.due.insert((plan.next_ms, ids));
         self.plans.insert(ids, plan);
+    }
+
+    /// An Interim-Update has reported the session as online at this elapsed time of the table.
+    pub fn note_reported(&mut self, ids: SessionIds, elapsed_ms: u64) {
+        if let Some(plan) = self.plans.get_mut(&ids) {
+            plan.reported_s = u32::try_from(elapsed_ms.div_ceil(1_000)).unwrap_or(u32::MAX);
+        }
+    }
+
+    /// The last such time; 0 if none is known.
+    pub fn reported_ms(&self, ids: SessionIds) -> u64 {
+        self.plans
+            .get(&ids)
+            .map_or(0, |plan| u64::from(plan.reported_s) * 1_000)
+    }
+
+    /// A session that was due is due again at this table time. Its schedule stays the same.
+    pub fn retry(&mut self, ids: SessionIds, at_ms: u64) {
+        if let Some(plan) = self.plans.get_mut(&ids) {
+            self.due.remove(&(plan.next_ms, ids));
+            plan.next_ms = at_ms;
+            self.due.insert((at_ms, ids));
+        }
     }
 
     /// A session is gone.

@@ -254,6 +254,14 @@ impl Sender {
         self.refresh(&name);
     }
 
+    /// Like [`Self::finalize`], from the table's final record, whose time may have been corrected too.
+    pub fn finalize_from(&mut self, last: &Arc<Owed>) {
+        if let Some(record) = self.records.get_mut(&last.sequence) {
+            record.owed = last.clone();
+        }
+        self.finalize(last.sequence, last.traffic.unwrap_or_default());
+    }
+
     /// A session of this node is due for an interim.
     pub fn interim(&mut self, group: &str, interim: Interim) {
         let name = interim.session.acct_session_id.clone();

@@ -47,6 +47,8 @@ codes! {
     NoQuorum => "no_quorum", "The node cannot reach a majority of the members.";
     PromotionNeeded => "promotion_needed", "The other node of a pair does not answer.";
     AddressesHeld => "addresses_held", "After a promotion or recovery, released addresses go only to their last user.";
+    RidingThrough => "riding_through", "The node has no quorum, and keeps established tunnels alive for a limited time.";
+    NoRideThrough => "no_ride_through", "The node has no quorum, and cannot keep its tunnels alive.";
     NoRouteToLacs => "no_route_to_lacs", "The node has no route to the LACs.";
     NoRouteToCore => "no_route_to_core", "The node has no route to the core.";
     NotAnnounced => "not_announced", "BIRD does not announce the node's routes.";

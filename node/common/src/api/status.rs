@@ -33,6 +33,9 @@ pub struct StatusReport {
     /// The upgrade that waits for its finalization. Absent if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finalization: Option<super::PendingFinalization>,
+    /// For how many more seconds the node rides through the loss of its quorum. Absent if it is not riding through.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ride_through_remaining_seconds: Option<u64>,
     /// State of the TUN interface towards the core network.
     pub tun: TunStatus,
     /// State of the XDP fast path, which forwards packets in the kernel. Absent if the fast path is not enabled.

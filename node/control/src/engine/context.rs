@@ -9,6 +9,7 @@ use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
 use super::pseudowires::Pseudowires;
+use super::ride_through::RideThrough;
 use super::sites::Sites;
 use super::starts::Starts;
 use super::takeover::Takeover;
@@ -63,6 +64,7 @@ pub struct ShardContext {
     pub(super) sites: RefCell<Sites>,
     /// The same for Ethernet pseudowires.
     pub(super) pseudowires: RefCell<Pseudowires>,
+    pub(super) ride_through: RefCell<RideThrough>,
     outputs: RefCell<VecDeque<Output>>,
 }
 
@@ -87,6 +89,7 @@ impl ShardContext {
             entropy: RefCell::new(Entropy::new(seed)),
             sites: RefCell::default(),
             pseudowires: RefCell::default(),
+            ride_through: RefCell::default(),
             outputs: RefCell::default(),
         }
     }

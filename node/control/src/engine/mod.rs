@@ -25,6 +25,7 @@ pub mod prefixes;
 pub mod pseudowires;
 pub mod redial;
 mod relay;
+mod ride_through;
 mod session;
 mod shard;
 pub mod sites;

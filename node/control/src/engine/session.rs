@@ -39,6 +39,8 @@ use crate::throttled;
 
 /// While this node has no lease, a session's timers are postponed by this much.
 const MUTE_RETRY: Duration = Duration::from_millis(100);
+/// The same during a long outage, in which the timers of all sessions become due and would keep the shard busy.
+const PAUSED_RETRY: Duration = Duration::from_secs(5);
 
 /// An input of a [`SessionEngine`].
 #[derive(Debug)]
@@ -227,6 +229,14 @@ impl SessionEngine {
             SessionInput::Frame(frame) if self.passed_on.is_some() => self.keep_onward(frame),
             SessionInput::Frame(frame) => {
                 self.trace(|| Said::Came(&frame));
+                // If the frame was relayed, no packet thread of this node has seen it.
+                if let Some(shared) = self
+                    .shared
+                    .as_ref()
+                    .filter(|_| self.shard.shared.cluster.is_some())
+                {
+                    shared.note_received(self.shard.now().monotonic.as_millis() as u64);
+                }
                 let complained = self.shared.as_ref().filter(|_| mppe::is_complaint(&frame));
                 let sent = complained.map(|shared| shared.totals().sent_packets);
                 self.run(|core, now| {
@@ -471,6 +481,7 @@ impl SessionEngine {
         match () {
             () if self.passed_on.is_some() => self.look_onward(),
             () if self.core.is_none() => self.ask_for_row(),
+            () if self.shard.is_paused() => self.wake_at(Some(self.shard.now().monotonic + PAUSED_RETRY)),
             () if self.is_mute() => self.wake_at(Some(self.shard.now().monotonic + MUTE_RETRY)),
             () => self.run(|core, now| core.handle_timeout(now)),
         }

@@ -13,7 +13,7 @@ use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
 use super::stale::StalePackets;
 use super::{Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, TunnelInput};
-use super::{accept, pseudowires, relay, session, sites, tunnel};
+use super::{accept, pseudowires, relay, ride_through, session, sites, tunnel};
 use crate::dataplane::probe;
 use crate::io::Inbound;
 use crate::io::inbound::is_terminate_request;
@@ -59,6 +59,7 @@ impl ShardEngine {
         let shared = &self.context.shared;
         match self.stale.is_stale(shared.clock.since_boot(), &packet, waiting) {
             true => shared.metrics.count(Counter::SetupStale),
+            false if ride_through::discards(&self.context, &packet) => {}
             false => self.route(packet),
         }
     }
@@ -70,6 +71,7 @@ impl ShardEngine {
         let capacity = context.shared.table.entry_capacity();
         let limits = context.starts.borrow_mut().follow_speed(now, capacity);
         context.shared.publish_start_limits(limits);
+        ride_through::follow(context);
         tunnel::start_due(context);
         session::start_due(context, now);
         relay::expire(context);

@@ -156,6 +156,10 @@ impl SharedState {
     pub fn new(surroundings: Surroundings, table: &Table, carries: bool) -> Self {
         let (config, now) = (surroundings.config.load_full(), surroundings.clock.since_boot());
         let Stocks { pools, prefixes } = stocks(&config, surroundings.cluster.as_deref(), table, now);
+        surroundings.metrics.set_limit(
+            Limit::RideThroughReplies,
+            super::ride_through::REPLIES_PER_SECOND_MAX.into(),
+        );
         let cluster_id = config.cluster.as_ref().map(|cluster| &cluster.id);
         let subscribers = Subscribers {
             users: ArcSwap::from_pointee(LocalUsers::new(&config.users)),

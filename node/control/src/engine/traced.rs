@@ -167,7 +167,21 @@ pub fn note_missed(shared: &SharedState, packets: u64) {
 
 /// Traces a tunnel's control message. It must be called only while a trace is active.
 pub fn note_control(shared: &SharedState, tunnel: TunnelId, came: bool, datagram: &[u8]) {
-    let call = Call::read(datagram);
+    note_call(shared, tunnel, came, Call::read(datagram));
+}
+
+/// Traces a control message that ride-through discards.
+pub(super) fn discarded(shared: &SharedState, tunnel: TunnelId, datagram: &[u8]) {
+    if shared.table.published().tracer.is_active() {
+        let mut call = Call::read(datagram);
+        call.text = call
+            .text
+            .map(|text| text + " (acknowledged and discarded: no quorum)");
+        note_call(shared, tunnel, true, call);
+    }
+}
+
+fn note_call(shared: &SharedState, tunnel: TunnelId, came: bool, call: Call) {
     let Some(text) = call.text else { return };
     let subject = Subject {
         calling_number: call.calling_number,

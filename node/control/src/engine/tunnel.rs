@@ -2,6 +2,7 @@
 //!
 //! If the core panics or the table rejects one of its changes, the engine drops it and restores a new one from the row.
 
+mod audit;
 mod report;
 mod restore;
 
@@ -9,6 +10,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, RemoveTunnel};
 use holdfast_cluster::records::{Caller, Reason, TunnelState, Why};
@@ -27,6 +29,7 @@ use super::{
 };
 use crate::dataplane::TunnelShared;
 use crate::lns::reason::{self, End};
+use crate::lns::ride_through::audit::Audit;
 use crate::lns::tunnel::{Command, SessionRequest, Tunnel};
 use crate::lns::{Now, terminate_cause};
 use crate::members::handover::UnderWayFlag;
@@ -99,6 +102,9 @@ pub struct TunnelEngine {
     waiting: Vec<TunnelOrder>,
     /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
+    audit: Option<Box<Audit>>,
+    /// When the last outage ended that this actor has audited, in the table's elapsed time.
+    outage_ms: u64,
 }
 
 /// Restores a tunnel from its rows, and starts an actor for it if it has none.
@@ -176,6 +182,8 @@ impl TunnelEngine {
             begun: BTreeSet::new(),
             waiting: Vec::new(),
             closing: false,
+            audit: None,
+            outage_ms: 0,
             core: None,
             life: None,
             peer: SocketAddr::from(([0, 0, 0, 0], 0)),
@@ -195,8 +203,11 @@ impl TunnelEngine {
             TunnelInput::Restarted => self.reclaim(),
             TunnelInput::Datagram(from, datagram) => {
                 self.trace(true, &datagram);
-                let from = from.unwrap_or(self.peer);
-                self.run(|core, now| core.handle_input_from(now, from, &datagram));
+                let (from, doubt) = (from.unwrap_or(self.peer), self.doubt());
+                self.run(|core, now| {
+                    core.set_doubt(doubt);
+                    core.handle_input_from(now, from, &datagram);
+                });
             }
             TunnelInput::Verdict { life, .. } if self.life != Some(life) => {}
             TunnelInput::Verdict {
@@ -208,8 +219,13 @@ impl TunnelEngine {
                 let refusal = refusal.map(|refusal| refusal.to_string());
                 self.run(|core, now| core.handle_removal(now, refusal));
             }
+            // The shard wakes all tunnels when the pause is over.
+            TunnelInput::Wake if self.shard.is_paused() => {}
             TunnelInput::Wake if self.core.is_none() => self.reclaim(),
-            TunnelInput::Wake => self.run(|core, now| core.handle_timeout(now)),
+            TunnelInput::Wake => {
+                self.continue_audit();
+                self.run(|core, now| core.handle_timeout(now));
+            }
             TunnelInput::Request(session, request) => {
                 self.resume(|core, now| core.handle_request(now, session, request));
             }
@@ -217,6 +233,7 @@ impl TunnelEngine {
             TunnelInput::ForSession(session, input) => self.shard.tell_session((self.id, session), *input),
             TunnelInput::Goodbye(goodbye) => self.say_goodbye(goodbye),
         }
+        self.follow_outage();
     }
 
     /// Runs `work` on the core, and carries out the core's commands. A panic drops the core.
@@ -261,10 +278,17 @@ impl TunnelEngine {
             dialler::endpoints(&self.shard.shared).set_stalls_at(self.id, core.stalls_at());
         }
         self.core = Some(core);
-        self.shard.set_timer(TimerKey::Tunnel(self.id), deadline);
+        self.set_timer(deadline);
         for command in commands {
             self.carry_out(command);
         }
+    }
+
+    /// Wakes the actor at the core's deadline, or earlier for the audit.
+    fn set_timer(&self, deadline: Option<Duration>) {
+        let audit = self.audit.as_ref().map(|audit| audit.poll_timeout());
+        self.shard
+            .set_timer(TimerKey::Tunnel(self.id), deadline.into_iter().chain(audit).min());
     }
 
     fn v3_settings(&self) -> Option<crate::lns::tunnel::V3Settings> {
@@ -287,6 +311,7 @@ impl TunnelEngine {
 
     fn carry_out(&mut self, command: Command) {
         match command {
+            Command::Transmit(_) if self.shard.is_paused() => {}
             Command::Transmit(datagram) => self.transmit(datagram),
             Command::Propose(change) => self.propose(Arc::unwrap_or_clone(change), Vec::new()),
             Command::ProposeExtended(change, extensions) => {
@@ -307,6 +332,9 @@ impl TunnelEngine {
                 }
             }
             Command::StopSession(session) => session::stop(&self.shard, self.id, session),
+            Command::ClearedByPeer(session) => self.note_cleared_by_peer(session),
+            Command::Skipped(messages) => self.on_skipped(messages),
+            Command::Audit => self.start_audit(),
             Command::SessionAccepted { session, serial } => {
                 self.shard
                     .tell_session((self.id, session), SessionOrder::Accepted(serial));

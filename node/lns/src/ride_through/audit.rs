@@ -5,14 +5,39 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use holdfast_cluster::records::{AuditDue, SessionRow};
 use holdfast_protocol::{SessionId, TunnelId};
+
+use crate::kind::{PppRole, SessionKind};
 
 /// A packet proves that a session has outlived the outage only if it arrives this long after the audit has begun. The
 /// table's clock and the fast path's arrival times each have a resolution of one second.
-pub const MARGIN: Duration = Duration::from_secs(2);
+const MARGIN: Duration = Duration::from_secs(2);
 
 /// The echo interval if keepalives are off or slower.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// How long an audit waits for a lease before it tries again.
+const POSTPONEMENT: Duration = Duration::from_millis(500);
+
+/// The audit that covers both.
+pub fn merge(one: AuditDue, other: AuditDue) -> AuditDue {
+    AuditDue::new(one.since_ms.min(other.since_ms), one.begun_ms.max(other.begun_ms))
+}
+
+/// Whether a session that was heard at this elapsed time of the table has outlived the outage.
+pub fn has_outlived(audit: AuditDue, heard_ms: u64) -> bool {
+    Duration::from_millis(heard_ms.saturating_sub(audit.begun_ms)) >= MARGIN
+}
+
+/// Whether the audit checks this session. A switched session relies on the keepalives of its endpoints, and a session
+/// that is not open has its own timeout.
+pub fn gets_echoes(row: &SessionRow) -> bool {
+    match SessionKind::of(row).ppp_role() {
+        PppRole::Server | PppRole::Client => row.is_open(),
+        PppRole::Relay | PppRole::Absent => false,
+    }
+}
 
 /// What is known about a session's subscriber.
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,6 +110,13 @@ impl Audit {
             echoes: failures.max(2),
             silent: silent.collect(),
             ends_at: proof_from,
+        }
+    }
+
+    /// Delays the next action a little.
+    pub fn postpone(&mut self, now: Duration) {
+        if let Some(next) = self.silent.front_mut() {
+            next.due = next.due.max(now + POSTPONEMENT);
         }
     }
 

@@ -131,6 +131,9 @@ impl Tunnel {
         if !was_connected {
             self.count(Occurrence::CallAbandoned);
         }
+        if matches!(how, CallEnd::Peer(Some(_))) {
+            self.commands.push_back(Command::ClearedByPeer(session));
+        }
         let is_outgoing = |row| L2tpCall::of(row).is_outgoing();
         let reason = match self.purpose {
             _ if self.waiting.get(&session).is_some_and(is_outgoing) => reason::of_unanswered_call(how),

@@ -31,6 +31,7 @@ use super::entropy::Entropy;
 use super::kind::{Leg, SessionKind};
 use super::proposals::Proposals;
 use super::reason::{self, End};
+use super::ride_through::gap::GapDetector;
 use super::{Now, ending, ethernet, rows, terminate_cause};
 
 mod calls;
@@ -40,6 +41,7 @@ mod extensions;
 mod outgoing;
 mod pseudowires;
 mod refused;
+mod resync;
 mod speeds;
 #[cfg(test)]
 mod tests;
@@ -110,6 +112,7 @@ pub struct Tunnel {
     id: TunnelId,
     life: Life,
     connection: Connection,
+    gap: GapDetector,
     state: TunnelState,
     /// Table time; a tombstone's end.
     deadline_ms: u64,
@@ -192,6 +195,7 @@ impl Tunnel {
             life: birth.life,
             proposed: connection.progress(),
             connection,
+            gap: GapDetector::new(now.monotonic),
             state: birth.row.state(),
             deadline_ms: birth.row.deadline_ms,
             proposals: Proposals::new(birth.row.revision),
@@ -327,8 +331,12 @@ impl Tunnel {
         if self.is_repeat(datagram) {
             self.count(Occurrence::ControlDuplicate);
         }
+        self.skip_gap(now, datagram);
+        let expected = self.connection.progress().received;
         if self.abandoned || self.connection.handle_input(now.monotonic, datagram).is_err() {
             self.count(Occurrence::ControlDropped);
+        } else if self.connection.progress().received != expected {
+            self.gap.note_in_order(now.monotonic);
         }
     }
 

@@ -37,6 +37,12 @@ pub enum Command {
     },
     /// The session is over: its actor ends without another word.
     StopSession(SessionId),
+    /// The peer has sent a CDN for this session. The removal is not committed yet.
+    ClearedByPeer(SessionId),
+    /// This many of the peer's messages were skipped after ride-through.
+    Skipped(u16),
+    /// Start the audit of the sessions, or start it again.
+    Audit,
     /// What the session asked for under `serial` is accepted.
     SessionAccepted {
         /// Which.

@@ -3,11 +3,16 @@
 
 use std::sync::Arc;
 
+use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
 use holdfast_cluster::table::Owed;
 use holdfast_protocol::SessionIds;
 
-use crate::table::TableHandle;
+use crate::lns::ride_through::audit::{gets_echoes, has_outlived};
+use crate::table::{Common, TableHandle};
+
+/// An Interim-Update that waits for an audit is due again after this many milliseconds.
+const RETRY_MS: u64 = 5_000;
 
 /// Records that are looked at in one turn of the table's thread, which has others to serve.
 const PAGE: usize = 4_096;
@@ -63,10 +68,12 @@ pub(super) struct Due {
     pub elapsed_ms: u64,
 }
 
-/// The rows of these sessions, of those that are open.
-pub(super) async fn sessions(table: &TableHandle, these: Vec<SessionIds>) -> Vec<Due> {
+/// The rows of those due sessions for which this node sends an Interim-Update now.
+pub(super) async fn sessions(common: &Common, these: Vec<SessionIds>) -> Vec<Due> {
+    let node = common.clone();
     let read = move |table: &holdfast_cluster::Table| {
-        let found = these.iter().filter_map(|(tunnel, session)| {
+        let own = these.iter().filter(|ids| takes_turn(&node, table, **ids));
+        let found = own.filter_map(|(tunnel, session)| {
             let tunnel = table.tunnel(*tunnel)?;
             let session = tunnel.session(*session).filter(|row| row.is_open())?;
             Some(Due {
@@ -77,5 +84,34 @@ pub(super) async fn sessions(table: &TableHandle, these: Vec<SessionIds>) -> Vec
         });
         found.collect()
     };
-    table.peek(read).await.unwrap_or_default()
+    common.table.peek(read).await.unwrap_or_default()
+}
+
+/// Whether this node reports a due session now. Records the time, because the session's Stop must not be earlier.
+fn takes_turn(common: &Common, table: &holdfast_cluster::Table, ids: SessionIds) -> bool {
+    let published = common.table.published();
+    let audit = published.ride_through.audit_of(table, ids.0);
+    if !published.owns(ids.0) {
+        // This node may become the owner. The present owner reports the session at about this time.
+        if audit.is_none() {
+            published
+                .accounting
+                .note_reported(ids, table.elapsed_ms() + TABLE_TIME_STEP_MS);
+        }
+        return false;
+    }
+    // A record for a session that was cleared during an outage would bill the time since then.
+    let is_unconfirmed = audit.is_some_and(|audit| {
+        let facts = common
+            .directory
+            .session(ids.0, ids.1)
+            .filter(|facts| gets_echoes(&facts.row));
+        let heard = facts.map(|facts| facts.shared.last_received());
+        heard.is_some_and(|heard| heard.is_none_or(|at| !has_outlived(audit, common.now().elapsed_ms_at(at))))
+    });
+    match is_unconfirmed {
+        true => published.accounting.retry(ids, table.now_ms() + RETRY_MS),
+        false => published.accounting.note_reported(ids, table.elapsed_ms()),
+    }
+    !is_unconfirmed
 }

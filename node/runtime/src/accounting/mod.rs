@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::commands::{Acknowledge, Command as TableCommand, FinalTraffic, Finalize};
+use holdfast_cluster::commands::{Acknowledge, ExtendedCommand, FinalTraffic, Finalize, StopTime};
 use holdfast_cluster::limits::{TRAFFIC_FINAL_FROM, outbox_max};
 use holdfast_cluster::records::{AccountingKind, Traffic};
 use holdfast_cluster::table::Owed;
@@ -39,6 +39,7 @@ use crate::aaa::accounting::{Closing, Interim, Key, Sender, server_group};
 use crate::config::duration;
 use crate::io::clock;
 use crate::logging::Escaped;
+use crate::members::topics::Topic;
 use crate::metrics::{Counter, Limit};
 use crate::peers::Frame;
 use crate::table::{Common, ReplyTo};
@@ -69,7 +70,7 @@ enum Done {
 
 /// What the table says of a Stop after it was told its traffic.
 enum Told {
-    Final(Traffic),
+    Final(Arc<Owed>),
     /// It was not told.
     Nothing,
     Gone,
@@ -105,6 +106,12 @@ struct DeliveryTask {
 
 /// Delivers accounting until the node ends.
 pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn Courier>) {
+    if let Some(members) = &common.members {
+        members.topics().listen(
+            Topic::LastHeard,
+            common.table.published().accounting.stop_times.clone(),
+        );
+    }
     let mut task = DeliveryTask {
         common: common.clone(),
         checkpoint,
@@ -279,25 +286,33 @@ impl DeliveryTask {
     /// This node's last word of sessions that are gone.
     fn close_stops(&mut self) {
         let desk = &self.common.table.published().accounting;
+        desk.stop_times.expire(clock::since_boot());
         let closed = self.closing.close(clock::since_boot());
         let closed_before = self.closing.closed_before();
         if closed_before == desk.closed_before() {
             return;
         }
         desk.set_closed_before(closed_before);
-        let stops = closed
+        let stops: Vec<_> = closed
             .iter()
-            .filter_map(|sequence| self.open_stops.remove(sequence));
+            .filter_map(|sequence| self.open_stops.remove(sequence))
+            .collect();
         let said: Vec<_> = stops
+            .iter()
             .filter_map(|owed| {
                 let name = &owed.session.acct_session_id;
-                let totals = self.checkpoint.own_totals(ids_of(&owed)?, name);
+                let totals = self.checkpoint.own_totals(ids_of(owed)?, name);
                 (totals != Totals::default()).then(|| (name.clone(), totals))
             })
             .collect();
         let Some(members) = &self.common.members else {
             return;
         };
+        // Before the counters, whose arrival lets the owner finalize these Stops.
+        let names = stops.iter().map(|owed| owed.session.acct_session_id.as_str());
+        for report in desk.stop_times.reports(self.common.now(), names) {
+            members.peers().order_all(&report);
+        }
         let totals = said.iter().map(|(name, totals)| (name.as_str(), *totals));
         let frames = reports::encode_closing(clock::unix(), totals, closed_before);
         for node in members.peers().connected() {
@@ -342,7 +357,7 @@ impl DeliveryTask {
         }
         let table = self.common.table.clone();
         let sequences: Vec<u64> = records.iter().map(|last| last.sequence).collect();
-        let verdict = self.propose(Finalize { records }.into());
+        let verdict = self.propose(Finalize { records }.with_stop_times(self.stop_times(&sequences)));
         self.finalizing += 1;
         self.work.spawn(async move {
             let asked = sequences.clone();
@@ -364,6 +379,19 @@ impl DeliveryTask {
         });
     }
 
+    /// The real ends of those of these Stops whose sessions were cleared during an outage.
+    fn stop_times(&self, sequences: &[u64]) -> Vec<StopTime> {
+        let (known, now) = (
+            &self.common.table.published().accounting.stop_times,
+            self.common.now(),
+        );
+        let stop_time = |&sequence| {
+            let elapsed_ms = known.end_ms(now, &self.sender.owed(sequence)?.session.acct_session_id)?;
+            Some(StopTime { sequence, elapsed_ms })
+        };
+        sequences.iter().filter_map(stop_time).collect()
+    }
+
     async fn make_interims(&mut self) {
         // Who is no owner any more may not know it yet, and its figures would be other ones than its successor's.
         let fresh_until = self.common.members.as_ref().map(|members| members.fresh_until());
@@ -378,14 +406,10 @@ impl DeliveryTask {
         let due = published
             .accounting
             .take_due(published.table_ms(), INTERIMS_PER_TURN);
-        let own: Vec<SessionIds> = due
-            .into_iter()
-            .filter(|(tunnel, _)| published.owns(*tunnel))
-            .collect();
-        if own.is_empty() {
+        if due.is_empty() {
             return;
         }
-        for due in look::sessions(&self.common.table, own).await {
+        for due in look::sessions(&self.common, due).await {
             let session = &due.session;
             let Some(group) = server_group(session).filter(|group| self.courier.accounts(group)) else {
                 continue;
@@ -433,9 +457,11 @@ impl DeliveryTask {
     }
 
     /// Whether the table accepts it; `false` also if that is not known in time.
-    fn propose(&self, command: TableCommand) -> impl Future<Output = bool> + Send + use<> {
+    fn propose(&self, command: ExtendedCommand) -> impl Future<Output = bool> + Send + use<> {
         let (reply, verdict) = oneshot::channel();
-        self.common.table.propose(ReplyTo::Waiter(reply), command);
+        self.common
+            .table
+            .propose_extended(ReplyTo::Waiter(reply), command);
         async move {
             let verdict = tokio::time::timeout(VERDICT_PATIENCE, verdict).await;
             matches!(verdict, Ok(Ok(verdict)) if verdict.is_accepted())
@@ -466,7 +492,7 @@ impl DeliveryTask {
             Done::Finalized(told) => {
                 self.finalizing -= 1;
                 told.into_iter().for_each(|(sequence, told)| match told {
-                    Told::Final(traffic) => self.sender.finalize(sequence, traffic),
+                    Told::Final(last) => self.sender.finalize_from(&last),
                     Told::Nothing if self.sender.wants_traffic(sequence) => self.closing.want(now, sequence),
                     Told::Nothing => {}
                     Told::Gone => self.sender.forget(sequence),
@@ -540,7 +566,7 @@ fn log_left_out(notice: &Notice) {
 fn told(table: &Table, sequence: u64) -> (u64, Told) {
     let told = match table.owed(sequence) {
         None => Told::Gone,
-        Some(owed) => owed.traffic.map_or(Told::Nothing, Told::Final),
+        Some(owed) => owed.traffic.map_or(Told::Nothing, |_| Told::Final(owed.clone())),
     };
     (sequence, told)
 }

@@ -18,6 +18,8 @@ pub enum Topic {
     Keyring,
     /// The traffic of aggregates.
     Aggregates,
+    /// When a member last heard sessions that were cleared during an outage.
+    LastHeard,
     /// The end of the hold-down after a recovery.
     HoldDown,
     /// The notes of frozen members, and the replies to them.
@@ -34,11 +36,12 @@ pub trait Listener: std::fmt::Debug + Send + Sync {
 pub struct Listeners([OnceLock<Arc<dyn Listener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Quality,
         Self::Management,
         Self::Keyring,
         Self::Aggregates,
+        Self::LastHeard,
         Self::HoldDown,
         Self::Frozen,
     ];
@@ -54,6 +57,7 @@ impl Topic {
             Self::Management => 0xe4,
             Self::Keyring => 0xe5,
             Self::Aggregates => 0xe6,
+            Self::LastHeard => 0xea,
             Self::HoldDown => 0xed,
             Self::Frozen => 0xec,
         }; TAG_BYTES]

@@ -3,13 +3,14 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;
 use tokio::sync::Notify;
 
+use super::stop_times::StopTimes;
 use crate::aaa::accounting::interim::{Interims, Session};
 
 /// See the module.
@@ -24,6 +25,8 @@ pub struct AccountingNotes {
     /// Records that were dropped undelivered since this was last asked.
     lost: Mutex<Vec<u64>>,
     news: Notify,
+    /// The real ends of sessions that were cleared during an outage.
+    pub stop_times: Arc<StopTimes>,
 }
 
 /// Stops whose numbers are remembered; twice as many at times.
@@ -82,12 +85,13 @@ impl AccountingNotes {
     /// Derives the schedule from the table.
     pub fn rebuild(&self, table: &Table) {
         let mut interims = self.interims();
-        interims.clear();
+        let before = std::mem::take(&mut *interims);
         interims.set_default(self.interval_s.load(Relaxed));
         for (tunnel, found) in table.tunnels() {
             panics::note_rebuild(Some(tunnel));
             for (session, row) in found.sessions().filter(|(_, row)| row.is_open()) {
                 put(&mut interims, table.now_ms(), (tunnel, session), row);
+                interims.note_reported((tunnel, session), before.reported_ms((tunnel, session)));
             }
         }
         panics::note_done();
@@ -96,6 +100,21 @@ impl AccountingNotes {
     /// The sessions, of all nodes, that are due at this table time, `max` at most.
     pub fn take_due(&self, now_ms: u64, max: usize) -> Vec<SessionIds> {
         self.interims().take_due(now_ms, max)
+    }
+
+    /// See [`Interims::note_reported`].
+    pub fn note_reported(&self, session: SessionIds, elapsed_ms: u64) {
+        self.interims().note_reported(session, elapsed_ms);
+    }
+
+    /// See [`Interims::reported_ms`].
+    pub fn reported_ms(&self, session: SessionIds) -> u64 {
+        self.interims().reported_ms(session)
+    }
+
+    /// See [`Interims::retry`].
+    pub fn retry(&self, session: SessionIds, at_ms: u64) {
+        self.interims().retry(session, at_ms);
     }
 
     /// Records that the table has dropped undelivered since this was last asked.

@@ -29,6 +29,13 @@ impl Census {
         }
     }
 
+    /// Whether a tunnel has a session that carries traffic.
+    pub fn has_online(&self, tunnel: TunnelId) -> bool {
+        ["open", "forwarded"]
+            .iter()
+            .any(|state| self.0.contains_key(&(tunnel, *state)))
+    }
+
     /// Each tunnel and [`state`] that has sessions, with their number.
     pub fn counts(&self) -> Vec<((TunnelId, &'static str), u64)> {
         self.0

@@ -342,7 +342,7 @@ fn log_lonely(lonely: bool) {
     if lonely {
         tracing::error!(
             "there is no quorum of the cluster: established sessions continue, but no tunnel or session can \
-             be set up or closed, and no L2TP control message is acknowledged"
+             be set up or closed"
         );
     } else {
         tracing::info!("the cluster has a quorum again");

@@ -16,7 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use dashmap::DashMap;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_protocol::v3::Control;
+use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
 
 use self::dialled::Dialled;
 pub use self::reservation::TunnelReservation;
@@ -30,8 +31,9 @@ use crate::io::PppRoute;
 use crate::lns::endpoint::Endpoint;
 use crate::lns::kind::{Leg, SessionKind};
 use crate::lns::repeats::{Known, PeerKey, Repeat};
+use crate::lns::ride_through::responder;
 use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
-use crate::lns::{ipsec, onward, rows};
+use crate::lns::{ipsec, onward, rows, v3};
 use crate::names;
 use crate::support::CallTerms;
 use crate::table::aggregates::AggregateState;
@@ -59,6 +61,10 @@ pub struct TunnelFacts {
     pub peer_tunnel: u32,
     /// Whether the tunnel uses L2TPv3, or offers it.
     pub is_v3: bool,
+    /// The IDs and nonces of L2TPv3; `None` for L2TPv2 and for a static pseudowire.
+    pub control: Option<Arc<Control>>,
+    /// The row's sequence numbers, for ride-through.
+    pub progress: Progress,
     /// Name of the LAC profile.
     pub profile: Arc<str>,
     /// As the LAC calls itself.
@@ -296,6 +302,13 @@ impl Directory {
             })
     }
 
+    /// Takes the sequence numbers of a known tunnel from its row.
+    pub(super) fn note_progress(&self, tunnel: TunnelId, row: &TunnelRow) {
+        if let Some(mut facts) = self.tunnels.get_mut(&tunnel) {
+            facts.progress = responder::progress(row);
+        }
+    }
+
     /// What is known of a session.
     pub fn session(&self, tunnel: TunnelId, session: SessionId) -> Option<SessionFacts> {
         self.sessions
@@ -472,6 +485,7 @@ impl Directory {
             .as_ref()
             .is_some_and(|facts| facts.is_of(key, local, row.state()))
         {
+            self.note_progress(tunnel, row);
             self.note_key(key, tunnel, row);
             return before;
         }
@@ -501,6 +515,10 @@ impl Directory {
             local,
             peer_tunnel,
             is_v3: row.is_v3(),
+            control: v3::control(row)
+                .filter(|_| !crate::lns::ethernet::is_static(row))
+                .map(Arc::new),
+            progress: responder::progress(row),
             profile,
             host_name: row.host_name.as_slice().into(),
             created_ms: row.created_ms,

@@ -331,6 +331,7 @@ impl TableEngine {
             self.on_table_replaced(now);
         }
         self.tell_other_end(effect);
+        self.note_stop_time(effect);
         self.forwarding.follow(now, effect, self.replica.table());
         self.drop_stale_tunnels();
         self.published.accounting.follow(self.replica.table(), effect);
@@ -364,6 +365,33 @@ impl TableEngine {
                 session: *session,
             };
             self.shard_of(*tunnel).send(input);
+        }
+    }
+
+    /// Must run while the directory and the interim schedule still have the session.
+    fn note_stop_time(&self, effect: &Effect) {
+        let (Effect::SessionRemoved {
+            tunnel, session, row, ..
+        }
+        | Effect::SessionReplaced { tunnel, session, row }) = effect
+        else {
+            return;
+        };
+        let (table, published) = (self.replica.table(), &self.published);
+        // The tick that reveals an outage may be in the same log entry.
+        published.ride_through.follow(table);
+        if let Some(audit) = published
+            .ride_through
+            .audit_of(table, *tunnel)
+            .filter(|_| row.ppp.is_some())
+        {
+            let facts = self.forwarding.directory().session(*tunnel, *session);
+            let heard = facts.and_then(|facts| facts.shared.last_received());
+            let reported_ms = published.accounting.reported_ms((*tunnel, *session));
+            published
+                .accounting
+                .stop_times
+                .note(&row.acct_session_id, audit, reported_ms, heard);
         }
     }
 

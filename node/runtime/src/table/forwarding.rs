@@ -186,7 +186,9 @@ impl Forwarding {
     pub fn apply(&mut self, now: Duration, effect: &Effect, applied: u64) {
         (self.now, self.applied) = (now, applied);
         match effect {
-            Effect::TunnelChanged { tunnel, row } if self.directory.is_unchanged(*tunnel, row) => {}
+            Effect::TunnelChanged { tunnel, row } if self.directory.is_unchanged(*tunnel, row) => {
+                self.directory.note_progress(*tunnel, row)
+            }
             Effect::TunnelChanged { tunnel, row } => self.put_tunnel(*tunnel, row),
             Effect::TunnelRemoved { tunnel, free_from_ms } => self.remove_tunnel(*tunnel, *free_from_ms),
             Effect::SessionChanged {

@@ -13,6 +13,7 @@ use holdfast_protocol::{Group, TunnelId};
 
 use super::accounting_notes::AccountingNotes;
 use super::over::CallsOver;
+use super::ride_through::RideThrough;
 use super::signs::SignsOfLife;
 use crate::api::{TableFailure, TableStatus};
 use crate::lns::Now;
@@ -46,6 +47,8 @@ pub struct Published {
     is_frozen: AtomicBool,
     /// What the table's thread notes for accounting.
     pub accounting: AccountingNotes,
+    /// Whether this node rides through, and the cluster's last outage.
+    pub ride_through: RideThrough,
     /// What became of calls.
     pub calls_over: CallsOver,
     /// Signs of life that are awaited.
@@ -82,6 +85,7 @@ impl Published {
             failure: OnceLock::new(),
             is_frozen: AtomicBool::new(false),
             accounting: AccountingNotes::default(),
+            ride_through: RideThrough::default(),
             calls_over: CallsOver::default(),
             signs: SignsOfLife::default(),
             tracer: Tracer::default(),
@@ -107,7 +111,9 @@ impl Published {
     /// Follows the clocks of the table.
     pub(super) fn set_time(&self, table: &Table) {
         self.table_ms.store(table.now_ms(), Relaxed);
-        self.elapsed_ms.store(table.elapsed_ms(), Relaxed);
+        if self.elapsed_ms.swap(table.elapsed_ms(), Relaxed) != table.elapsed_ms() {
+            self.ride_through.follow(table);
+        }
     }
 
     /// The incarnation under which this process has taken its groups.

@@ -176,6 +176,9 @@ impl TunnelEngine {
         } else {
             self.run(|core, now| core.rest_ids(now, &image.resting));
         }
+        if let Some(audit) = self.core.as_ref().and_then(|core| core.extension(None)) {
+            self.run(|core, now| core.begin_audit(now, audit));
+        }
         // These sessions were replaced before this core started.
         for session in &image.replaced {
             self.clear_replaced(*session);

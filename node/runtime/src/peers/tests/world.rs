@@ -173,6 +173,7 @@ impl World {
             automatic: false,
             join: false,
             isolation_limit: std::time::Duration::from_secs(600),
+            ride_through: true,
             failure_timeout: holdfast_cluster::Timers::TIMEOUT_MIN,
         };
         fs::write(&config.ca, &ca.certificate).expect("written");

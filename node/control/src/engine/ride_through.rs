@@ -1,0 +1,152 @@
+//! A shard's part of [ride-through](crate::lns::ride_through): it acknowledges control messages of any tunnel without the
+//! session table's thread, and pauses its own tunnels meanwhile.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::{AuditDue, TunnelState};
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::{Acknowledger, TunnelId};
+
+use super::{Output, ShardContext, SharedState, TimerKey, traced, v3};
+use crate::io::Inbound;
+use crate::lns::ride_through::decision::{Decision, Mode};
+use crate::lns::ride_through::responder::{self, Unanswered};
+use crate::metrics::{Counter, Limit};
+use crate::table::directory::TunnelFacts;
+
+/// Messages of one tunnel that are acknowledged per second. The peer retransmits the others.
+pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
+
+/// After an outage the tunnels wake up this far apart, so that their changes do not crowd out new calls.
+const WAKE_SPACING: Duration = Duration::from_micros(200);
+
+/// The shard's copy of the node's state, and its rate limit.
+#[derive(Debug, Default)]
+pub(super) struct RideThrough {
+    pub(super) decision: Decision,
+    /// The audit that a recent outage of the cluster calls for.
+    pub(super) outage: Option<AuditDue>,
+    /// The second since boot in which `replies` were counted.
+    second: u64,
+    replies: HashMap<TunnelId, u16>,
+}
+
+impl ShardContext {
+    /// Whether the tunnels must neither send nor run their timers.
+    pub(super) fn is_paused(&self) -> bool {
+        self.ride_through.borrow().decision.mode.pauses_tunnels() && !is_planted(Bug::TunnelsNotPaused)
+    }
+}
+
+/// Updates the shard's copy, and wakes the tunnels when a pause or an outage has ended.
+pub(super) fn follow(shard: &ShardContext) {
+    let (node, now) = (&shard.shared.table.published().ride_through, shard.now());
+    let (decision, outage) = (node.decision(), node.recent_outage(now.elapsed_ms));
+    let mut state = shard.ride_through.borrow_mut();
+    let resumes = state.decision.mode.pauses_tunnels() && !decision.mode.pauses_tunnels();
+    if resumes || (outage.is_some() && outage != state.outage) {
+        let (tunnels, takeover) = (shard.tunnels.borrow(), shard.takeover.borrow());
+        for (index, tunnel) in (0..).zip(tunnels.iter().filter(|tunnel| !takeover.is_waiting(**tunnel))) {
+            shard.set_timer(
+                TimerKey::Tunnel(*tunnel),
+                Some(now.monotonic + WAKE_SPACING * index),
+            );
+        }
+    }
+    (state.decision, state.outage) = (decision, outage);
+    if state.second != now.monotonic.as_secs() {
+        (state.second, state.replies) = (now.monotonic.as_secs(), HashMap::new());
+    }
+}
+
+/// Acknowledges a control message if this node rides through. Returns whether the message must be discarded. The packet
+/// thread has already checked its source address, port and IPsec mode.
+pub(super) fn discards(shard: &ShardContext, packet: &Inbound) -> bool {
+    match packet {
+        Inbound::Relayed { message, .. } => discards(shard, message),
+        Inbound::Control { tunnel, datagram, .. } if is_riding(shard) => {
+            TunnelId::new(*tunnel).is_some_and(|tunnel| acknowledge(shard, tunnel, datagram))
+        }
+        _ => false,
+    }
+}
+
+/// The decision is up to a tenth of a second old, so the deadline and the lease are checked again.
+fn is_riding(shard: &ShardContext) -> bool {
+    let Mode::Riding { until } = shard.ride_through.borrow().decision.mode else {
+        return false;
+    };
+    let now = shard.shared.clock.since_boot();
+    now < until
+        && shard
+            .shared
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.fresh_until() <= now)
+}
+
+fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool {
+    let shared = &shard.shared;
+    let Some(facts) = shared
+        .directory
+        .tunnel(tunnel)
+        .filter(|facts| is_protected(shared, tunnel, facts))
+    else {
+        return false;
+    };
+    let replies = match replies(shared, tunnel, &facts, datagram) {
+        Ok(replies) => replies,
+        Err(why) => {
+            shared.metrics.add(
+                Counter::RideThroughOutOfRange,
+                u64::from(why == Unanswered::OutOfRange),
+            );
+            return false;
+        }
+    };
+    let mut state = shard.ride_through.borrow_mut();
+    let sent = state.replies.entry(tunnel).or_default();
+    if *sent >= REPLIES_PER_SECOND_MAX {
+        shared.metrics.hit(Limit::RideThroughReplies);
+        return true;
+    }
+    *sent += 1;
+    shared.metrics.count(Counter::RideThroughDiscarded);
+    traced::discarded(shared, tunnel, datagram);
+    for datagram in replies {
+        let (local, peer) = (facts.local, facts.peer);
+        shard.emit(Output::Control {
+            tunnel: Some(tunnel),
+            local,
+            peer,
+            datagram,
+        });
+    }
+    true
+}
+
+/// A LAC's tunnel without a subscriber is better given up, so that the LAC tries another LNS.
+fn is_protected(shared: &SharedState, tunnel: TunnelId, facts: &TunnelFacts) -> bool {
+    facts.state == TunnelState::Established
+        && shared.directory.undecodable().of_tunnel(tunnel).is_none()
+        && (facts.initiator == Initiator::Local || shared.directory.census().has_online(tunnel))
+}
+
+fn replies(
+    shared: &SharedState,
+    tunnel: TunnelId,
+    facts: &TunnelFacts,
+    datagram: &[u8],
+) -> Result<Vec<Vec<u8>>, Unanswered> {
+    let respond = |tunnel: Acknowledger<'_>| responder::respond(tunnel, facts.progress, datagram);
+    match (&facts.control, TunnelId::new(facts.peer_tunnel as u16)) {
+        (Some(control), _) => {
+            let settings = v3::settings(shared, tunnel, facts.initiator, &facts.profile).unwrap_or_default();
+            respond(Acknowledger::v3(tunnel, control, &settings.secrets))
+        }
+        (None, Some(peer)) if !facts.is_v3 => respond(Acknowledger::v2(tunnel, peer)),
+        (None, _) => Err(Unanswered::NotEligible),
+    }
+}

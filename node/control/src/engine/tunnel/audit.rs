@@ -1,0 +1,123 @@
+//! Runs the [audit](crate::lns::ride_through::audit) of a tunnel whose control messages may have been discarded.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use holdfast_cluster::limits::RIDE_THROUGH_FROM;
+use holdfast_ppp::frame;
+use holdfast_ppp::iana::{code, protocol};
+use holdfast_protocol::{SessionId, SessionIds};
+
+use super::TunnelEngine;
+use crate::engine::{SharedState, session};
+use crate::lns::ride_through::audit::{Action, Activity, Audit, gets_echoes};
+use crate::metrics::Counter;
+use crate::throttled;
+
+impl TunnelEngine {
+    /// The latest period in which a member may have been riding through; `None` if no member can.
+    pub(super) fn doubt(&self) -> Option<Range<Duration>> {
+        let shared = &self.shard.shared;
+        let is_possible = shared.cluster.is_some() && shared.table.published().version() >= RIDE_THROUGH_FROM;
+        is_possible.then(|| self.shard.ride_through.borrow().decision.doubt.clone())
+    }
+
+    pub(super) fn on_skipped(&self, messages: u16) {
+        let _span = self.span();
+        self.shard.shared.metrics.count(Counter::TunnelsResynchronized);
+        throttled!(
+            info,
+            messages,
+            "tunnel resynchronized: skipped the control messages that a node without a quorum had discarded"
+        );
+    }
+
+    /// Begins the audit for an outage of the cluster, once. A LAC that stays quiet would never reveal a gap.
+    pub(super) fn follow_outage(&mut self) {
+        let outage = self.shard.ride_through.borrow().outage;
+        if let Some(outage) = outage.filter(|outage| self.core.is_some() && outage.begun_ms != self.outage_ms)
+        {
+            self.outage_ms = outage.begun_ms;
+            self.run(|core, now| core.begin_audit(now, outage));
+        }
+    }
+
+    pub(super) fn start_audit(&mut self) {
+        let (config, now) = (self.shard.shared.config.load(), self.shard.now().monotonic);
+        let sessions = self
+            .core
+            .as_ref()
+            .map_or_else(Vec::new, |core| core.session_ids());
+        let audit = Audit::new(
+            now,
+            self.id,
+            &sessions,
+            config.ppp.echo_interval,
+            config.ppp.echo_failures,
+        );
+        self.audit = Some(Box::new(audit));
+        self.set_timer(self.core.as_ref().and_then(|core| core.poll_timeout()));
+    }
+
+    pub(super) fn continue_audit(&mut self) {
+        let Some(mut audit) = self.audit.take() else {
+            return;
+        };
+        let (shared, tunnel, now) = (self.shard.shared.clone(), self.id, self.shard.now().monotonic);
+        // Without a lease, the echoes would be dropped and count as unanswered.
+        if shared
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.fresh_until() < now)
+        {
+            audit.postpone(now);
+        }
+        while let Some(action) = audit.poll_output(now, |session| activity(&shared, (tunnel, session))) {
+            match action {
+                Action::Echo(session) => self.send_echo(session),
+                Action::Clear(session) => {
+                    shared.metrics.count(Counter::SessionsAuditCleared);
+                    self.run(|core, now| core.clear_silent(now, session));
+                }
+                Action::Finish => return self.run(|core, now| core.finish_audit(now)),
+            }
+        }
+        self.audit = Some(audit);
+    }
+
+    /// A CDN shows that the call has lasted until now, even if its subscriber was silent.
+    pub(super) fn note_cleared_by_peer(&self, session: SessionId) {
+        if let Some(facts) = self.shard.shared.directory.session(self.id, session) {
+            facts
+                .shared
+                .note_received(self.shard.now().monotonic.as_millis() as u64);
+        }
+    }
+
+    fn send_echo(&self, session: SessionId) {
+        let facts = self.shard.shared.directory.session(self.id, session);
+        if let Some(magic) = facts.and_then(|facts| Some(facts.row.ppp.as_ref()?.local_magic)) {
+            let request = [[code::ECHO_REQUEST, 0, 0, 8], magic.to_be_bytes()].concat();
+            session::send(
+                &self.shard,
+                (self.id, session),
+                frame::encode(protocol::LCP, &request),
+            );
+        }
+    }
+}
+
+fn activity(shared: &SharedState, (tunnel, session): SessionIds) -> Option<Activity> {
+    let facts = shared
+        .directory
+        .session(tunnel, session)
+        .filter(|facts| facts.is_served && gets_echoes(&facts.row))?;
+    let elsewhere = shared
+        .cluster
+        .as_ref()
+        .map(|cluster| cluster.traffic_elsewhere(&facts.row.acct_session_id));
+    Some(Activity {
+        heard_at: facts.shared.last_received(),
+        packets_elsewhere: elsewhere.unwrap_or_default().rx_packets,
+    })
+}

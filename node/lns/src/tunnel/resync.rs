@@ -1,0 +1,110 @@
+//! Resynchronizes a tunnel with its peer after [ride-through](crate::ride_through).
+
+use std::ops::Range;
+use std::time::Duration;
+
+use holdfast_cluster::commands::ExtensionChange;
+use holdfast_cluster::extensions::Extension;
+use holdfast_cluster::records::{AuditDue, TunnelState, Why};
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::SessionId;
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{call_result, error_code};
+use holdfast_protocol::message::Cdn;
+
+use super::{Command, Purpose, Tunnel, control_ns};
+use crate::reason::{self, End};
+use crate::ride_through::audit;
+use crate::{Now, terminate_cause};
+
+impl Tunnel {
+    /// See [`crate::ride_through::gap::GapDetector::set_doubt`].
+    pub fn set_doubt(&mut self, doubt: Option<Range<Duration>>) {
+        self.gap.set_doubt(doubt);
+    }
+
+    /// The sessions that the table has or is about to have.
+    pub fn session_ids(&self) -> Vec<SessionId> {
+        self.sessions.iter().copied().collect()
+    }
+
+    /// Starts an audit, or starts it again. Its mark in the row makes the next owner repeat it.
+    pub fn begin_audit(&mut self, now: Now, audit: AuditDue) {
+        self.mark_audit(audit);
+        self.settle(now);
+    }
+
+    /// Removes the mark.
+    pub fn finish_audit(&mut self, now: Now) {
+        self.change_extension(ExtensionChange::clear(AuditDue::TAG));
+        self.settle(now);
+    }
+
+    /// Ends a session that has not answered the audit's echoes.
+    pub fn clear_silent(&mut self, now: Now, session: SessionId) {
+        self.clear_lost(
+            now,
+            session,
+            Why::Silent,
+            "no reply after the cluster had lost its quorum",
+        );
+        self.settle(now);
+    }
+
+    /// Skips to this message if the peer's earlier messages were discarded.
+    pub(super) fn skip_gap(&mut self, now: Now, datagram: &[u8]) {
+        let own = self.connection.progress();
+        if let Some(since) = self.gap.in_doubt_since().filter(|_| !self.abandoned)
+            && control_ns(datagram).is_some_and(|ns| ns != own.received)
+            && let Some(message) = self
+                .connection
+                .acknowledger()
+                .and_then(|tunnel| tunnel.read(datagram))
+            && self.gap.handle_input(now.monotonic, own, message.ns, message.nr)
+        {
+            self.connection.skip_to(message.ns);
+            self.commands
+                .push_back(Command::Skipped(message.ns.wrapping_sub(own.received)));
+            self.mark_audit(AuditDue::new(now.elapsed_ms_at(since), now.elapsed_ms));
+            // A pseudowire has no echo that would reveal a lost CDN or SLI.
+            for session in self.circuit_names.values().copied().collect::<Vec<_>>() {
+                self.clear_lost(
+                    now,
+                    session,
+                    Why::Internal,
+                    "reset after the cluster had lost its quorum",
+                );
+            }
+        }
+    }
+
+    fn mark_audit(&mut self, audit: AuditDue) {
+        let has_calls = self.state == TunnelState::Established && !self.sessions.is_empty();
+        if !has_calls || self.purpose == Purpose::Static || is_planted(Bug::NoAudit) {
+            return;
+        }
+        let before = self.extension(None);
+        let mark = before.into_iter().fold(audit, audit::merge);
+        if before != Some(mark) {
+            self.change_extension(ExtensionChange::set(&mark));
+        }
+        self.commands.push_back(Command::Audit);
+    }
+
+    fn clear_lost(&mut self, now: Now, session: SessionId, why: Why, text: &'static str) {
+        let result = ResultCode::with_error(call_result::LOSS_OF_CARRIER, error_code::NONE, text);
+        // If the queue is full, the peer gets no CDN. It has most likely cleared the call already.
+        let _ = self
+            .connection
+            .close_call(now.monotonic, session, Cdn::new(result));
+        let (terminate_cause, reason) = (terminate_cause::LOST_CARRIER, reason::of(why, text));
+        self.forget_session(
+            now,
+            session,
+            End {
+                terminate_cause,
+                reason,
+            },
+        );
+    }
+}

@@ -1,0 +1,28 @@
+//! What the ride-through decision needs to know about the members.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+
+use super::Members;
+use crate::lns::ride_through::decision::Observation;
+
+impl Members {
+    /// The part of an observation that concerns the cluster. It does not wait for the table's thread.
+    pub fn observe(&self, me: NodeId) -> Observation {
+        let (group, connected) = (self.group(), self.peers.connected());
+        // A connected node that had a quorum would show as a better member. A witness would not.
+        let is_unknown =
+            |node: &&NodeId| **node != me && (!connected.contains(node) || self.is_witness(**node));
+        Observation {
+            lease_until: self.fresh_until(),
+            forward_until: Duration::from_millis(self.forward_until_ms.load(Relaxed)),
+            routes: **self.own_ways.load(),
+            best_other: self.best_stand_in(),
+            is_member_missing: group.all().iter().any(|node| !self.is_alive(*node)),
+            is_majority_possible: group.voters.iter().filter(is_unknown).count() > group.voters.len() / 2,
+            ..Observation::default()
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The state of ride-through that the threads of a node share. The health monitor writes the decision, and the table's
+//! thread the outages.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdfast_cluster::Table;
+use holdfast_cluster::records::AuditDue;
+use holdfast_protocol::TunnelId;
+
+use crate::lns::ride_through::audit;
+use crate::lns::ride_through::decision::{DELAY, Decision, Mode};
+
+/// For this long after an outage, every tunnel counts as being audited. By then each has its own mark.
+const MARKING_TIME: Duration = Duration::from_secs(60);
+
+/// The latest decision and the latest outage.
+#[derive(Debug, Default)]
+pub struct RideThrough(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    decision: Decision,
+    /// How much time the table had missed in total when it was last seen.
+    missed_ms: Option<u64>,
+    outage: Option<AuditDue>,
+}
+
+impl RideThrough {
+    /// Publishes a decision, and returns the previous mode.
+    pub fn decide(&self, decision: Decision) -> Mode {
+        std::mem::replace(&mut self.state().decision, decision).mode
+    }
+
+    /// The latest decision.
+    pub fn decision(&self) -> Decision {
+        self.state().decision.clone()
+    }
+
+    /// The audit that a recent outage of the whole cluster calls for, at this elapsed time of the table.
+    pub fn recent_outage(&self, elapsed_ms: u64) -> Option<AuditDue> {
+        let state = self.state();
+        let is_recent = |outage: &AuditDue| elapsed_ms < outage.begun_ms + MARKING_TIME.as_millis() as u64;
+        state
+            .outage
+            .filter(|outage| state.decision.is_enabled && is_recent(outage))
+    }
+
+    /// The audit that a tunnel is undergoing or is about to undergo.
+    pub fn audit_of(&self, table: &Table, tunnel: TunnelId) -> Option<AuditDue> {
+        let mark = table.tunnel(tunnel).and_then(|tunnel| tunnel.extensions().get());
+        mark.into_iter()
+            .chain(self.recent_outage(table.elapsed_ms()))
+            .reduce(audit::merge)
+    }
+
+    /// Detects an outage from the table's clocks, so that nodes which were down learn of it too.
+    pub(super) fn follow(&self, table: &Table) {
+        let (mut state, elapsed_ms) = (self.state(), table.elapsed_ms());
+        let missed_ms = elapsed_ms.saturating_sub(table.now_ms());
+        let outage_ms = missed_ms.saturating_sub(state.missed_ms.replace(missed_ms).unwrap_or(missed_ms));
+        if Duration::from_millis(outage_ms) >= DELAY {
+            state.outage = Some(AuditDue::new(elapsed_ms - outage_ms, elapsed_ms));
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

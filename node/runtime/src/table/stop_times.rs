@@ -1,0 +1,172 @@
+//! Finds the real end of sessions that are removed during an audit, so that their Stops do not bill the outage.
+//!
+//! Such a session may have been cleared long ago, by a CDN that was discarded. It ended when any node last heard it, but
+//! not before the outage began, and not before its last Interim-Update. This holds for every kind of removal: an
+//! unanswered echo, a redial, a reused session ID or the end of the tunnel.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::records::AuditDue;
+
+use crate::lns::Now;
+use crate::lns::ride_through::audit::has_outlived;
+use crate::members::topics::{Listener, Topic};
+
+/// An entry is kept for at least this long, which covers the Stops of a mass disconnect.
+const KEPT: Duration = Duration::from_secs(300);
+
+/// Sessions in one message to the other members.
+const SESSIONS_PER_MESSAGE: usize = 1_024;
+
+/// What is known about each such session, by Acct-Session-Id.
+#[derive(Debug, Default)]
+pub struct StopTimes(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    sessions: HashMap<String, Removed>,
+    expired_at: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Removed {
+    /// `None` while only another member has reported the session.
+    audit: Option<AuditDue>,
+    /// The table's elapsed time at the last Interim-Update.
+    reported_ms: u64,
+    /// Since boot. It is converted late, because the table's clock lags while this node catches up.
+    heard_here: Option<Duration>,
+    /// The table's elapsed time.
+    heard_elsewhere_ms: u64,
+    is_old: bool,
+}
+
+impl StopTimes {
+    /// A session of a tunnel under audit has been removed.
+    pub(super) fn note(&self, name: &str, audit: AuditDue, reported_ms: u64, heard_here: Option<Duration>) {
+        let mut state = self.state();
+        let removed = state.sessions.entry(name.to_owned()).or_default();
+        if removed.audit.is_none() {
+            (removed.audit, removed.reported_ms, removed.heard_here) = (Some(audit), reported_ms, heard_here);
+        }
+    }
+
+    /// The messages that tell the other members when this node last heard these sessions.
+    pub fn reports<'a>(&self, now: Now, names: impl Iterator<Item = &'a str>) -> Vec<Vec<u8>> {
+        let state = self.state();
+        let line = |name| {
+            Some(format!(
+                "{} {name}\n",
+                now.elapsed_ms_at(state.sessions.get(name)?.heard_here?)
+            ))
+        };
+        let lines: Vec<String> = names.filter_map(line).collect();
+        let messages = lines.chunks(SESSIONS_PER_MESSAGE);
+        messages
+            .map(|lines| Topic::LastHeard.encode(lines.concat().as_bytes()))
+            .collect()
+    }
+
+    /// The table's elapsed time at which a session really ended; `None` if it ended when it was removed.
+    pub fn end_ms(&self, now: Now, name: &str) -> Option<u64> {
+        let state = self.state();
+        let removed = state.sessions.get(name)?;
+        let heard_ms = removed
+            .heard_here
+            .map_or(0, |at| now.elapsed_ms_at(at))
+            .max(removed.heard_elsewhere_ms);
+        let audit = removed.audit.filter(|audit| !has_outlived(*audit, heard_ms))?;
+        Some(heard_ms.max(audit.since_ms).max(removed.reported_ms))
+    }
+
+    /// Forgets old entries. Call it regularly.
+    pub fn expire(&self, now: Duration) {
+        let mut state = self.state();
+        if now >= state.expired_at + KEPT {
+            state.expired_at = now;
+            state
+                .sessions
+                .retain(|_, removed| !std::mem::replace(&mut removed.is_old, true));
+            state.sessions.shrink_to_fit();
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Listener for StopTimes {
+    fn on_message(&self, _: NodeId, message: &[u8]) {
+        let (text, mut state) = (String::from_utf8_lossy(message), self.state());
+        for (heard_ms, name) in text.lines().filter_map(|line| line.split_once(' ')) {
+            let known = &mut state
+                .sessions
+                .entry(name.to_owned())
+                .or_default()
+                .heard_elsewhere_ms;
+            *known = heard_ms.parse().unwrap_or(0).max(*known);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::members::topics::Listeners;
+
+    /// The node booted 1,000 seconds before the table began.
+    const NOW: Now = Now {
+        monotonic: Duration::from_secs(1_500),
+        table_ms: 200_000,
+        elapsed_ms: 500_000,
+    };
+
+    /// A node that knows of an outage from second 100 to second 400.
+    fn node(heard_s: Option<u64>, reported_s: u64) -> StopTimes {
+        let (times, heard) = (
+            StopTimes::default(),
+            heard_s.map(|at| Duration::from_secs(1_000 + at)),
+        );
+        times.note("a", AuditDue::new(100_000, 400_000), reported_s * 1_000, heard);
+        times
+    }
+
+    #[test]
+    fn a_session_ends_when_last_heard_but_not_before_the_outage_or_its_last_record() {
+        for (heard_s, reported_s, end_ms) in [
+            (Some(250), 90, Some(250_000)),
+            (Some(50), 90, Some(100_000)),
+            (None, 0, Some(100_000)),
+            (Some(250), 300, Some(300_000)),
+            (Some(410), 90, None),
+        ] {
+            assert_eq!(
+                node(heard_s, reported_s).end_ms(NOW, "a"),
+                end_ms,
+                "{heard_s:?}, {reported_s}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_owner_learns_from_the_survivor_and_forgets_later() {
+        let (owner, listeners) = (Arc::new(node(None, 0)), Listeners::default());
+        listeners.listen(Topic::LastHeard, owner.clone());
+        for message in node(Some(250), 0).reports(NOW, ["a", "b"].into_iter()) {
+            assert!(listeners.take(NodeId::new(3), &message));
+        }
+        owner.expire(KEPT);
+        assert_eq!(
+            (owner.end_ms(NOW, "a"), owner.end_ms(NOW, "b")),
+            (Some(250_000), None)
+        );
+        owner.expire(2 * KEPT);
+        assert_eq!(owner.end_ms(NOW, "a"), None);
+    }
+}
