@@ -1,4 +1,5 @@
-//! Three nodes behind an anycast address: the one that owns most is killed, the others take over what it had.
+//! Three nodes behind an anycast address: the one that owns most is killed, the others take over what it had. In the end
+//! two nodes are killed, and the last one keeps the subscribers online.
 //!
 //! The lab, the LACs and the judgement are those of the chaos scenarios. What is done to the nodes happens on a thread of
 //! its own, while this one draws what the subscribers see of it.
@@ -122,7 +123,31 @@ impl Show {
         seen.push(self.kill(victim, setting.dead)?);
         seen.push(self.start(victim)?);
         seen.push(self.give_back(victim, setting.watched)?);
+        seen.push(self.kill(victim, setting.dead)?);
+        seen.push(self.kill_second(victim, setting.outage)?);
         Ok(())
+    }
+
+    /// Leaves one node without a quorum.
+    fn kill_second(&mut self, first: u8, outage: Duration) -> Result<Seen> {
+        let (second, last) = (first % NODES + 1, (first + 1) % NODES + 1);
+        let pid = self.stage.bed.node(second)?.pid().unwrap_or_default();
+        let news = format!(
+            "kill -9 {pid}: node {second} is down too, and node {last} is alone for {} s",
+            outage.as_secs()
+        );
+        self.event('K', &news, |bed, view| {
+            bed.node(second)?.kill()?;
+            look(bed, view, outage)
+        })?;
+        let remaining = &self.stage.bed.node(last)?.ask(&["status"])?["ride_through_remaining_seconds"];
+        let remaining = remaining
+            .as_u64()
+            .ok_or_else(|| Error::Unmet(format!("node {last} does not ride through")))?;
+        self.canvas.say(&format!(
+            "node {last} has no quorum: it takes no new calls, but keeps its subscribers online for another {remaining} s"
+        ));
+        self.seen("quorum lost by the kill", second)
     }
 
     /// Nothing is done.

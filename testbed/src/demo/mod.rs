@@ -32,6 +32,9 @@ pub struct Options {
     /// How long the killed node stays down, in seconds
     #[arg(long, default_value_t = 2)]
     dead: u64,
+    /// How long two of the three nodes stay down at the end, in seconds; a LAC waits 31 seconds for a reply
+    #[arg(long, default_value_t = 35, conflicts_with_all = ["one", "keep", "console"], value_parser = clap::value_parser!(u64).range(..=500))]
+    outage: u64,
     /// Use a standalone node and leave it running, so that you can connect your own LAC
     #[arg(long)]
     keep: bool,
@@ -53,6 +56,8 @@ struct Setting {
     /// Time of watching before the kill, and again after the restart.
     watched: Duration,
     dead: Duration,
+    /// How long the cluster has no quorum.
+    outage: Duration,
 }
 
 impl Options {
@@ -62,6 +67,7 @@ impl Options {
         let setting = Setting {
             sessions: self.sessions,
             watched: Duration::from_secs(self.seconds),
+            outage: Duration::from_secs(self.outage),
             dead: Duration::from_secs(self.dead),
         };
         let privileged = nix::unistd::Uid::effective().is_root();
