@@ -216,7 +216,9 @@ impl Options {
             mppe: kind == BedKind::WithMppe || (self.mppe && kind == BedKind::Standing),
             l2tpv3: match kind {
                 BedKind::WithL2tpv3 | BedKind::RolledBack => self.l2tpv3.or(Some(Transport::Ip)),
-                _ => self.l2tpv3.filter(|_| kind == BedKind::Standing),
+                _ => self
+                    .l2tpv3
+                    .filter(|_| matches!(kind, BedKind::Standing | BedKind::WithRadius)),
             },
             lines: true,
             seed,

@@ -269,8 +269,16 @@ impl Node {
 
     /// Changes the text of the configuration, and reloads it.
     pub fn reconfigure(&self, change: impl FnOnce(String) -> String) -> Result<()> {
-        fs::write(&self.config, change(fs::read_to_string(&self.config)?))?;
+        self.edit_configuration(change)?;
         self.ask(&["reload"]).map(drop)
+    }
+
+    /// Changes the text of the configuration for the next start.
+    pub fn edit_configuration(&self, change: impl FnOnce(String) -> String) -> Result<()> {
+        Ok(fs::write(
+            &self.config,
+            change(fs::read_to_string(&self.config)?),
+        )?)
     }
 
     /// Starts the process and waits until it answers; BIRD too, if it does not run.

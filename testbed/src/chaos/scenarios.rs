@@ -14,6 +14,7 @@ mod network;
 pub mod radius;
 mod redial;
 mod restart;
+mod ride_through;
 mod rollback;
 mod sick;
 pub mod site;
@@ -405,6 +406,42 @@ pub const ALL: &[Scenario] = &[
                 stale row or lease",
         needs: Needs::Radius,
         play: radius::takeovers,
+    },
+    Scenario {
+        name: "no-quorum",
+        about: "a majority is dead for 40 s while calls are placed and cleared; checks the bills",
+        needs: Needs::Radius,
+        play: ride_through::short,
+    },
+    Scenario {
+        name: "no-quorum-long",
+        about: "the same for 5 minutes, with the default keepalives",
+        needs: Needs::Radius,
+        play: ride_through::long,
+    },
+    Scenario {
+        name: "no-quorum-disks",
+        about: "the same while all disks stall for 2 minutes",
+        needs: Needs::Radius,
+        play: ride_through::stalled_disks,
+    },
+    Scenario {
+        name: "no-quorum-flapping",
+        about: "the LACs' route flaps between a partitioned node and the working majority",
+        needs: Needs::Radius,
+        play: ride_through::flapping,
+    },
+    Scenario {
+        name: "no-quorum-limit",
+        about: "a majority is dead for longer than the isolation limit",
+        needs: Needs::Cluster,
+        play: ride_through::isolation_limit,
+    },
+    Scenario {
+        name: "no-quorum-switched",
+        about: "a majority is dead for 40 s, and all sessions are switched to another LNS",
+        needs: Needs::Onward,
+        play: ride_through::without_bills,
     },
     Scenario {
         name: "ipv6",

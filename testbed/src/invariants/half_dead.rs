@@ -10,7 +10,8 @@ use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::Life;
 use holdfast_protocol::SessionIds;
 
-use super::Invariant;
+use super::service::may_linger;
+use super::{AUDIT, Invariant};
 use crate::sim::{Fact, World};
 
 /// What a session may be half dead for: a LAC that has closed its tunnel, and was not heard, still acknowledges for 31 s; then a HELLO follows
@@ -52,7 +53,10 @@ impl Invariant for HalfDead {
             .flat_map(|lac| lac.online().map(|(tunnel, session, _)| (tunnel, session)))
             .collect();
         let passed = if world.is_calm() { passed } else { Duration::ZERO };
-        let halves = open.symmetric_difference(&online).map(|key| {
+        let halves = open
+            .symmetric_difference(&online)
+            .filter(|ids| !may_linger(world, table, **ids));
+        let halves = halves.map(|key| {
             let life = table
                 .tunnel(key.0)
                 .map_or_else(Life::default, |found| table.current_life(found.row()));
@@ -63,7 +67,8 @@ impl Invariant for HalfDead {
             )
         });
         self.halves = halves.collect();
-        match self.halves.iter().find(|(_, (_, time))| *time > LONGEST) {
+        let longest = |ids: &SessionIds| LONGEST + AUDIT * u32::from(world.discarded().contains(&ids.0));
+        match self.halves.iter().find(|(ids, (_, time))| *time > longest(ids)) {
             None => Ok(()),
             Some(((tunnel, session), _)) => {
                 let side = match open.contains(&(*tunnel, *session)) {

@@ -1,5 +1,5 @@
 //! No session that is established is lost unless its LAC gave up, or its subscriber or LAC wanted that; and a LAC gives up only
-//! while something is wrong.
+//! while something is wrong. A lost quorum is no excuse while a node that can ride through is reachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -64,6 +64,18 @@ impl Invariant for Kept {
             Fact::FarGaveUp { line } if may_give_up(world) => {
                 self.note_given_up(far_end(*line), world.now() + far::MOURNING);
                 Ok(())
+            }
+            Fact::TunnelLost {
+                lac,
+                loss: Loss::GaveUp,
+                ..
+            } if world.lacs()[*lac]
+                .tunnel()
+                .is_some_and(|tunnel| world.protects(tunnel)) =>
+            {
+                Err(format!(
+                    "LAC {lac} gave up a tunnel that ride-through must keep alive"
+                ))
             }
             Fact::DisconnectOrdered { serial } => {
                 self.disconnected.insert(*serial);

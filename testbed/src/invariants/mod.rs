@@ -17,12 +17,14 @@ mod raft;
 mod receive_state;
 mod redial;
 mod relayed;
+mod ride_through;
 pub mod service;
 mod subscriber;
 mod trunk;
 mod unique;
 mod ways;
 
+pub use self::ride_through::AUDIT;
 use crate::sim::{Fact, World};
 
 /// A property that does not hold.
@@ -57,6 +59,7 @@ pub struct Invariants {
     unique: unique::Unique,
     redial: redial::Redial,
     relayed: relayed::Relayed,
+    ride_through: ride_through::RideThrough,
     subscriber: subscriber::Subscriber,
     addresses: addresses::Addresses,
     accounting: accounting::Accounting,
@@ -87,6 +90,7 @@ impl Invariants {
             one(&mut self.unique, world, fact)?;
             one(&mut self.redial, world, fact)?;
             one(&mut self.relayed, world, fact)?;
+            one(&mut self.ride_through, world, fact)?;
             one(&mut self.subscriber, world, fact)?;
             one(&mut self.addresses, world, fact)?;
             one(&mut self.accounting, world, fact)?;

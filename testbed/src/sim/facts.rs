@@ -21,6 +21,8 @@ pub type CallNumber = u32;
 pub enum About {
     /// A control message of this tunnel of ours.
     Tunnel(TunnelId),
+    /// The acknowledgement of a discarded message of this tunnel.
+    RideThrough(TunnelId),
     /// A PPP frame made for the row of this call.
     Call(CallNumber),
 }
@@ -62,6 +64,15 @@ pub enum Fact {
         to: SocketAddr,
         octets: Vec<u8>,
     },
+    /// A node acknowledges a message that it discards.
+    RideThroughReply {
+        node: u64,
+        octets: Vec<u8>,
+        /// Whether the node is still within its isolation limit.
+        is_in_time: bool,
+    },
+    /// An owner has skipped messages of a tunnel's peer.
+    Skipped { tunnel: TunnelId },
     /// A node sends a PPP frame.
     Frame {
         node: u64,

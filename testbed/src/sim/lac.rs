@@ -2,6 +2,8 @@
 //!
 //! The control connection is the protocol crate's own, in its opening role; a LAC commits nothing, so all that it has may leave.
 
+mod sequence;
+
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -27,7 +29,7 @@ pub(super) const COOKIE: usize = 8;
 /// How long a LAC goes on acknowledging in a tunnel that is over (RFC 2661 §5.7).
 const MOURNING: Duration = Duration::from_secs(31);
 
-/// How often, per mille, its subscribers stay away when a LAC has restarted.
+/// How often, per mille, its subscribers stay away when a LAC has restarted, or after hanging up during ride-through.
 const STAY_AWAY: u64 = 200;
 
 /// A subscriber who wants to be online.
@@ -46,6 +48,11 @@ enum Subscriber {
 pub struct Lac {
     pub number: usize,
     pub address: SocketAddr,
+    /// Whether the LAC treats sequence numbers as xl2tpd does.
+    pub is_like_xl2tpd: bool,
+    /// Whether the last control message came from a node that rides through.
+    is_ridden_through: bool,
+    first_copies: sequence::FirstCopies,
     line: caller::Lac,
     /// Set if the LAC uses L2TPv3.
     v3: Option<v3::Translator>,
@@ -99,6 +106,9 @@ impl Lac {
             number,
             address: address(number),
             line: caller::Lac::new(now, local, settings.clone()),
+            is_like_xl2tpd: false,
+            is_ridden_through: false,
+            first_copies: BTreeMap::new(),
             v3,
             attempt: 0,
             established: false,
@@ -174,9 +184,10 @@ impl Lac {
         match header::decode(datagram) {
             Ok(Packet::Control(packet)) => {
                 if packet.header.tunnel == Some(self.line.connection.local()) {
-                    if self.is_of_earlier(packet.header.ns, about) {
+                    if self.is_of_earlier(packet.header.ns, about) || self.ignores(&packet) {
                         return;
                     }
+                    self.is_ridden_through = matches!(about, About::RideThrough(_));
                     // What is not in order is dropped, as it should be.
                     let _ = self.line.connection.handle_input(now, datagram);
                     self.note_control(packet.header.nr, about);
@@ -211,7 +222,7 @@ impl Lac {
     /// prevent that, so nothing is to be seen of it here.
     fn is_of_earlier(&self, ns: u16, about: About) -> bool {
         match self.line.connection.peer().tunnel {
-            Some(tunnel) => About::Tunnel(tunnel) != about,
+            Some(tunnel) => ![About::Tunnel(tunnel), About::RideThrough(tunnel)].contains(&about),
             None => ns != 0,
         }
     }
@@ -312,6 +323,7 @@ impl Lac {
         let over = std::mem::replace(&mut self.line.connection, next);
         self.mourned.push((now + MOURNING, over));
         self.attempt += 1;
+        self.first_copies.clear();
         (self.established, self.reopen_at) = (false, None);
         self.facts.push(Fact::TunnelWanted { lac: self.number });
     }
@@ -487,9 +499,14 @@ impl Lac {
             });
         }
         if let Some(subscriber) = self.of_call.remove(&session) {
-            self.subscribers[subscriber] = Subscriber::Waiting {
-                until: now + self.dice.millis(500, 4_000),
-            };
+            // A redial would replace the stale session, and hide a missing audit.
+            self.subscribers[subscriber] =
+                match is_up && self.is_ridden_through && self.dice.happens(STAY_AWAY) {
+                    true => Subscriber::Away,
+                    false => Subscriber::Waiting {
+                        until: now + self.dice.millis(500, 4_000),
+                    },
+                };
         }
     }
 
@@ -514,6 +531,7 @@ impl Lac {
     }
 
     fn transmit(&mut self, now: Duration) {
+        let first = self.out.len();
         let mourned = self.mourned.iter_mut().map(|(_, connection)| connection);
         for connection in mourned.chain([&mut self.line.connection]) {
             // What befalls a tunnel that is over is of no interest.
@@ -523,5 +541,6 @@ impl Lac {
                 self.out.push(datagram);
             }
         }
+        self.note_sent(now, first);
     }
 }

@@ -109,6 +109,10 @@ fn play(world: &mut World, setup: &Setup) -> Result<(), Violation> {
     until(world, setup.troubled + QUIET)?;
     crate::invariants::service::everybody(world)?;
     crate::invariants::service::lines(world)?;
+    // Calls that were cleared during ride-through stay in the table until their audit is over.
+    if !world.discarded().is_empty() && crate::invariants::service::rows_are_clients(world).is_err() {
+        until(world, setup.troubled + QUIET + crate::invariants::AUDIT)?;
+    }
     crate::invariants::service::rows_are_clients(world)?;
     crate::invariants::service::orders(world)?;
     crate::invariants::service::engines(world)?;

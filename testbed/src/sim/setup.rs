@@ -36,6 +36,8 @@ pub struct Setup {
     pub wayward: bool,
     /// Whether nodes become slow and timers change; see [`super::Sickness`].
     pub sick: bool,
+    /// Whether the faults are long losses of the quorum, instead of all other kinds.
+    pub outages: bool,
     /// Whether the routers of the core offer a default route, which leads to no LAC.
     pub default_route: bool,
     /// Of each node.
@@ -80,6 +82,26 @@ pub struct Setup {
 impl Setup {
     /// A run of `minutes` with faults. Without a number of nodes the seed has one: mostly three, or two and a witness, or five.
     pub fn of_seed(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
+        let setup = Self::with_short_faults(seed, nodes, minutes, bug);
+        match setup.nodes > 1 && bug.map_or(seed % 16 == 15, Bug::is_of_ride_through) {
+            true => setup.with_outages(),
+            false => setup,
+        }
+    }
+
+    /// The same run with long losses of the quorum as its faults. It lasts three times as long, to have several of them.
+    pub fn with_outages(self) -> Self {
+        let troubled = self.troubled * if self.outages { 1 } else { 3 };
+        Self {
+            outages: true,
+            sick: false,
+            wayward: false,
+            troubled,
+            ..self
+        }
+    }
+
+    fn with_short_faults(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
         let mut cast = Dice::new(seed, 5);
         let reconfigured = cast.happens(250);
         let hasty = cast.happens(100);
@@ -111,6 +133,7 @@ impl Setup {
             wayward,
             // The invariant for lost routes has deadlines that assume the default timers.
             sick: !wayward && bug.is_none(),
+            outages: false,
             default_route: dice_of_ways.happens(500),
             shards: 1 + Dice::new(seed, 11).index(2),
             meddled: true,

@@ -28,6 +28,9 @@ const WITH_L2TPV3: &[&str] = &[
     "udp",
     "--sequencing",
 ];
+/// Ride-through with two survivors of five, and with the digests of L2TPv3.
+const NO_QUORUM_OF_FIVE: &[&str] = &["chaos", "no-quorum-long", "--nodes", "5"];
+const NO_QUORUM_L2TPV3: &[&str] = &["chaos", "no-quorum", "--l2tpv3", "udp"];
 const FAULTS_LIMIT: Duration = Duration::from_secs(400);
 
 /// What people see first, with root and without.
@@ -35,7 +38,7 @@ pub fn demo(context: &Context) -> Outcome {
     context.with_node(|node| {
         let play = |arguments: &[&str]| succeed(&mut against(node, arguments), DEMO_LIMIT);
         let mut outcome = Outcome::single("demo --one", play(&["demo", "--one"]));
-        outcome.add("demo", play(&["demo"]));
+        outcome.add("demo", play(&["demo", "--outage", "10"]));
         outcome.add(
             "demo --console",
             play(&["demo", "--console", "--stop-after", "1"]),
@@ -75,7 +78,7 @@ pub fn restart(context: &Context) -> Outcome {
     })
 }
 
-/// By default: kills, a power cut, a partition, a lost link, and one scenario each for RADIUS, IPsec, MPPE and Ethernet.
+/// By default: kills, a power cut, a partition, a lost link, a lost quorum, and one scenario each for RADIUS, IPsec, MPPE and Ethernet.
 pub fn chaos(context: &Context) -> Outcome {
     if context.long {
         return context.with_node(|node| {
@@ -85,8 +88,12 @@ pub fn chaos(context: &Context) -> Outcome {
                 })
             };
             let each = crate::chaos::scenario_names().map(|name| play(&["chaos", name]));
-            each.chain([WITH_FRR, WITH_L2TPV3].into_iter().map(play))
-                .collect()
+            each.chain(
+                [WITH_FRR, WITH_L2TPV3, NO_QUORUM_OF_FIVE, NO_QUORUM_L2TPV3]
+                    .into_iter()
+                    .map(play),
+            )
+            .collect()
         });
     }
     let arguments = [
@@ -97,6 +104,7 @@ pub fn chaos(context: &Context) -> Outcome {
         "partition-owner",
         "core-link",
         "radius-kill",
+        "no-quorum",
         "ipsec",
         "mppe",
         "ethernet",

@@ -1,3 +1,4 @@
 //! Tests of the cluster simulation. They are in a module because the test command finds the long ones by `::long::`.
 
+mod ride_through;
 mod runs;

@@ -82,9 +82,7 @@ fn living(stage: &mut Stage) -> Result<Living> {
 pub(super) fn judge(stage: &mut Stage, when: &str) -> Result<()> {
     let deadline = Instant::now() + REPORTED_LIMIT;
     let mut found = loop {
-        let living = living(stage)?;
-        let mut found = heard::missing(&of_subscribers(stage)?, &living);
-        found.extend(in_tables(stage, &living)?);
+        let found = differences(stage)?;
         if found.is_empty() || Instant::now() > deadline {
             break found;
         }
@@ -105,6 +103,32 @@ pub(super) fn judge(stage: &mut Stage, when: &str) -> Result<()> {
         stage.breach(format!("{when}: {what}"));
     }
     Ok(())
+}
+
+/// How the server's records and the nodes' tables differ from what the subscribers see.
+pub(super) fn differences(stage: &mut Stage) -> Result<Vec<String>> {
+    let living = living(stage)?;
+    Ok([
+        heard::missing(&of_subscribers(stage)?, &living),
+        in_tables(stage, &living)?,
+    ]
+    .concat())
+}
+
+/// The Acct-Session-Ids of these subscribers' sessions that have no Stop yet.
+pub(super) fn open_sessions_of(stage: &Stage, subscribers: std::ops::Range<u32>) -> Result<Vec<String>> {
+    let (names, mut records) = (Vec::from_iter(subscribers.map(name_of)), of_subscribers(stage)?);
+    records.retain(|record| names.contains(&record["User-Name"]));
+    Ok(heard::open(&records).into_iter().map(str::to_owned).collect())
+}
+
+/// The Unix time up to which each of these sessions is billed.
+pub(super) fn billed_ends(stage: &Stage, sessions: &[String]) -> Result<Vec<i64>> {
+    let records = of_subscribers(stage)?;
+    Ok(sessions
+        .iter()
+        .filter_map(|id| heard::billed_end(&records, id)?.try_into().ok())
+        .collect())
 }
 
 /// What is in a node's table and should not be, or is not and should.

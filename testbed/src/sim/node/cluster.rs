@@ -89,7 +89,13 @@ impl ClusterView for Cluster {
     }
 
     fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals {
-        self.reports.of(acct_session_id)
+        // The simulation invents traffic even for calls that the LAC has cleared, so it must not show that one is alive.
+        let totals = self.reports.of(acct_session_id);
+        Totals {
+            rx_packets: 0,
+            tx_packets: totals.rx_packets,
+            ..totals
+        }
     }
 
     fn send(&self, to: NodeId, frame: Frame) -> bool {
@@ -147,6 +153,10 @@ impl Process {
             Wire::Relay(relay) if pauses.is_stale(&relay) => return,
             Wire::Raft(octets) => self.inbox.push_back(super::table::Input::Message(octets)),
             Wire::Probe(probe) | Wire::StreamProbe(probe) => {
+                // Decoding every probe twice would slow the simulation down, and only a node without a lease needs this.
+                if self.cluster.fresh_until() <= self.now {
+                    self.pulse.stand_ins.note(self.now, NodeId::new(from), &probe);
+                }
                 // A malformed probe is dropped.
                 let _ = self.liveness.handle_message(self.now, NodeId::new(from), &probe);
                 return self.send_probes();

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use holdfast::lns::ride_through::decision::{Decider, Forwarded, Mode, Observation};
+use holdfast::members::{ClusterView, StandIns};
 use holdfast_cluster::limits::TIMERS_FROM;
 use holdfast_cluster::liveness::{Health, Monitor};
 use holdfast_cluster::ways::Extent;
@@ -11,6 +13,9 @@ use super::process::Process;
 /// The table's thread counts as hung after waiting this long for its disk.
 const HUNG: Duration = Duration::from_secs(1);
 
+/// The health monitor decides about ride-through every so many ticks.
+const DECISION_TICKS: u64 = 5;
+
 /// What one process knows about its threads.
 #[derive(Debug, Default)]
 pub(super) struct Pulse {
@@ -18,6 +23,8 @@ pub(super) struct Pulse {
     /// The last tick, and the last one at which the table's thread did not wait for its disk.
     ticked: Option<(Duration, Duration)>,
     pub(super) health: Health,
+    pub(super) stand_ins: StandIns,
+    decider: Decider,
 }
 
 impl Process {
@@ -33,6 +40,38 @@ impl Process {
         pulse.health = pulse.monitor.check(now, is_hung);
         self.liveness.set_health(pulse.health);
         !is_hung
+    }
+
+    /// The simulation carries no subscriber packets, so one-way traffic never ends a ride-through here.
+    pub(super) fn decide_ride_through(&mut self) {
+        if !self.ticks.is_multiple_of(DECISION_TICKS) {
+            return;
+        }
+        let published = self.runtime.shared.table.published();
+        let reports = self.pulse.stand_ins.reports(self.now).into_iter();
+        let fit = reports.filter(|(node, report)| !report.health.is_sick() && !self.witnesses.contains(node));
+        let seen = Observation {
+            is_configured: true,
+            table_version: published.version(),
+            lease_until: self.cluster.fresh_until(),
+            forward_until: self.liveness.forward_until().unwrap_or(Duration::MAX),
+            routes: self.watch.ways.unwrap_or_default(),
+            health: self.pulse.health,
+            best_other: fit.map(|(_, report)| report.extent).max(),
+            is_member_missing: self.others().len() + 1 < self.replica().members().all().len(),
+            is_majority_possible: true,
+        };
+        published
+            .ride_through
+            .decide(self.pulse.decider.decide(self.now, &seen, Forwarded::default));
+    }
+
+    /// Whether this process acknowledges and discards control messages.
+    pub fn is_riding(&self) -> bool {
+        matches!(
+            self.runtime.shared.table.published().ride_through.decision().mode,
+            Mode::Riding { .. }
+        )
     }
 
     /// As after a reload with this `[cluster] failure_timeout`.

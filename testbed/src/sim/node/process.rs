@@ -215,6 +215,7 @@ impl Process {
             self.account();
             self.carry_traffic();
         }
+        self.decide_ride_through();
         self.poll_radius();
         self.repeat_orders();
         self.runtime.handle_timeout();
@@ -273,6 +274,19 @@ impl Process {
                 });
                 self.out.push(Out::Datagram { to, octets, about });
             }
+            Event::RideThroughReply { tunnel, to, octets } => {
+                self.fact(Fact::RideThroughReply {
+                    node: self.id,
+                    octets: crate::caller::v3::unsigned(&octets),
+                    is_in_time: Some(self.now) < self.liveness.forward_until(),
+                });
+                self.out.push(Out::Datagram {
+                    to,
+                    octets,
+                    about: About::RideThrough(tunnel),
+                });
+            }
+            Event::Skipped(tunnel) => self.fact(Fact::Skipped { tunnel }),
             Event::Frame {
                 ids,
                 to,

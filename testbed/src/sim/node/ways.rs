@@ -51,7 +51,7 @@ pub(super) struct Watch {
     looks: u32,
     next: Duration,
     /// `None` before the first look.
-    ways: Option<Ways>,
+    pub(super) ways: Option<Ways>,
 }
 
 impl Process {

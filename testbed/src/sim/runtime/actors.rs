@@ -176,7 +176,12 @@ impl Shard {
             );
         }
         match (actor, mail) {
-            (Actor::Tunnel(_, engine), Mail::Tunnel(_, input)) => engine.borrow_mut().handle_input(input),
+            (Actor::Tunnel(id, engine), Mail::Tunnel(_, input)) => {
+                let skips = || self.context.shared.metrics.get(Counter::TunnelsResynchronized);
+                let before = skips();
+                engine.borrow_mut().handle_input(input);
+                events.extend((skips() > before).then_some(Event::Skipped(*id)));
+            }
             (Actor::Session(_, engine), Mail::Session(ids, input)) => {
                 self.observe(ids, &mut engine.borrow_mut(), input, events)
             }
@@ -253,6 +258,12 @@ impl Shard {
                         .insert((clock.since_boot() + delay, self.scheduled), (own(), mail));
                 }
                 Output::Restart => self.restart(own()),
+                Output::Control {
+                    tunnel: Some(tunnel),
+                    peer: to,
+                    datagram: octets,
+                    ..
+                } if actor.is_none() => events.push(Event::RideThroughReply { tunnel, to, octets }),
                 Output::Control {
                     tunnel,
                     peer: to,

@@ -54,6 +54,14 @@ pub enum Event {
         to: SocketAddr,
         octets: Vec<u8>,
     },
+    /// The acknowledgement of a message that was discarded.
+    RideThroughReply {
+        tunnel: TunnelId,
+        to: SocketAddr,
+        octets: Vec<u8>,
+    },
+    /// A tunnel has skipped messages of its peer.
+    Skipped(TunnelId),
     /// A PPP frame, and the data message that carries it.
     Frame {
         ids: SessionIds,

@@ -66,7 +66,7 @@ impl Packets {
     pub(super) fn lets_leave(&self, event: &Event) -> bool {
         let tunnel = match event {
             Event::Control { tunnel, .. } => *tunnel,
-            Event::Frame { ids: (tunnel, _), .. } => Some(*tunnel),
+            Event::Frame { ids: (tunnel, _), .. } | Event::RideThroughReply { tunnel, .. } => Some(*tunnel),
             _ => None,
         };
         let table = self.0.lock().expect("one thread");

@@ -8,6 +8,7 @@
 //! the invariants are checked after each step.
 
 mod operator;
+mod outages;
 mod sickness;
 mod trouble;
 mod ways;
@@ -93,6 +94,7 @@ enum Happening {
     Links,
     Trouble,
     Sickness(sickness::Step),
+    Outage(outages::Step),
     /// An actor panics, or a RADIUS server sends an order.
     Meddling(Dice),
 }
@@ -118,6 +120,7 @@ pub struct World {
     far_timers: Vec<Option<Duration>>,
     network: Network,
     links: Links,
+    outages: outages::Outages,
     /// When the last message of each connection between nodes arrives, and the last one that is not skipped. The key is
     /// the sender, its process and the receiver.
     streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
@@ -165,6 +168,7 @@ impl World {
             far_timers: vec![None; setup.lines + usize::from(setup.onward)],
             network: Network::new(setup.inside, setup.outside, Dice::new(seed, 2)),
             links: Links::default(),
+            outages: outages::Outages::default(),
             streams: BTreeMap::new(),
             sooner: None,
             dice: Dice::new(seed, 3),
@@ -188,7 +192,12 @@ impl World {
             Duration::from_secs(5),
             world.setup.fault_every * 2 + Duration::from_secs(5),
         );
-        world.agenda.at(first, Happening::Trouble);
+        match world.setup.outages {
+            true => world
+                .agenda
+                .at(first + 5 * FIRST_LACS, Happening::Outage(outages::Step::Draw)),
+            false => world.agenda.at(first, Happening::Trouble),
+        }
         // Meddling ends with panics after the faults, which a run without faults must not get.
         if world.setup.meddled && !world.setup.troubled.is_zero() {
             world
@@ -307,6 +316,7 @@ impl World {
         let number = self.lacs.len();
         let dice = Dice::new(self.setup.seed, 0x2000 + number as u64);
         let mut lac = Lac::new(self.now, number, self.setup.subscribers, dice);
+        lac.is_like_xl2tpd = self.setup.outages && number % 2 == 1;
         if !self.troubled {
             lac.calm_down();
         }
@@ -426,6 +436,7 @@ impl World {
             }
             Happening::Trouble => {}
             Happening::Sickness(step) => self.take_step(step),
+            Happening::Outage(step) => self.continue_outage(step),
             Happening::Meddling(dice) => self.meddle(dice),
         }
     }
@@ -444,6 +455,9 @@ impl World {
         for out in out {
             match out {
                 Out::Datagram { to, octets, about } => {
+                    if let About::RideThrough(tunnel) = about {
+                        self.outages.discarded.insert(tunnel);
+                    }
                     if let Some(line) = self.far.iter().position(|far| far.address == to) {
                         self.send_to_far(node, line, &octets);
                         continue;
@@ -577,7 +591,7 @@ impl World {
     /// To whichever node the router takes for this flow.
     fn send_to_cluster(&mut self, lac: usize, from: SocketAddr, octets: Vec<u8>) {
         let announcing = self.announcing();
-        let Some(node) = self.network.route(lac, &announcing) else {
+        let Some(node) = self.outages.forced_route.or(self.network.route(lac, &announcing)) else {
             return;
         };
         if !self.links.carries_to_node(self.now, node, Side::Lacs) {

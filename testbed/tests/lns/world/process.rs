@@ -199,6 +199,9 @@ impl World {
                 }
             }
             Event::Refused { user, refusal, .. } => self.refused.push((user, refusal)),
+            Event::RideThroughReply { .. } | Event::Skipped(_) => {
+                panic!("a standalone node never rides through")
+            }
             Event::Begun(_) | Event::Granted(..) | Event::KeysUsed { .. } => {}
         }
     }

@@ -102,6 +102,11 @@ pub fn faults(records: &[Record]) -> Vec<String> {
     faults
 }
 
+/// The time of a session's Start, plus the session time in its Stop.
+pub fn billed_end(records: &[Record], id: &str) -> Option<u64> {
+    Life::of(id, by_session(records).get(id)?)?.end.checked_add(1)
+}
+
 fn by_session(records: &[Record]) -> BTreeMap<&str, Vec<&Record>> {
     let mut sessions: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
     for record in records {

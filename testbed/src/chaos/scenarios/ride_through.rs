@@ -1,0 +1,288 @@
+//! The quorum is lost for longer than a LAC waits for an acknowledgement, while the LACs keep placing and clearing calls.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::super::ailments::Ailment;
+use super::super::bed::{ANYCAST, Bed, POOL};
+use super::super::error::{Error, Result};
+use super::super::node::Node;
+use super::super::stage::Stage;
+use super::radius;
+use crate::lab::error::expect_that;
+use crate::load_generator::{Command, HangUp};
+
+/// A LAC gives up after 31 seconds.
+const SHORT: Duration = Duration::from_secs(40);
+/// Between two rounds of calls.
+const ROUND: Duration = Duration::from_secs(2);
+/// An audit with the default keepalives takes three minutes.
+const TIMEOUT: Duration = Duration::from_secs(260);
+const POLL: Duration = Duration::from_millis(200);
+const FAST_AUDIT: &str = "\n[ppp]\necho_interval = \"2s\"\n";
+const SHORT_ISOLATION: &str = "[cluster]\nisolation_limit = \"60s\"\n";
+
+/// A majority is dead for 40 seconds.
+pub fn short(stage: &mut Stage) -> Result<()> {
+    reconfigure(stage, |text| text + FAST_AUDIT)?;
+    outage_with_bills(stage, SHORT, kill_majority)?;
+    reconfigure(stage, |text| text.replace(FAST_AUDIT, ""))
+}
+
+/// The same for five minutes and with the default settings. xl2tpd sends a HELLO every minute.
+pub fn long(stage: &mut Stage) -> Result<()> {
+    outage_with_bills(stage, Duration::from_secs(300), kill_majority)
+}
+
+/// No node can write, and the leader stays in office.
+pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
+    outage_with_bills(stage, Duration::from_secs(120), |bed| {
+        bed.nodes
+            .values()
+            .try_for_each(|node| node.inflict(Ailment::StalledDisk))
+    })
+}
+
+/// For the beds that have no RADIUS server.
+pub fn without_bills(stage: &mut Stage) -> Result<()> {
+    begin(stage, kill_majority)?;
+    churn(stage, SHORT)?;
+    end(stage)
+}
+
+/// The LACs' router alternates between a partitioned node and the working majority, which the core prefers.
+pub fn flapping(stage: &mut Stage) -> Result<()> {
+    let victim = stage.owner()?;
+    stage.simulator.ask(&Command::Mark)?;
+    stage.bed.mesh.mute(victim);
+    stage.bed.mesh.deafen(victim);
+    wait_for_problem(stage, victim, "riding_through")?;
+    for verb in ["add", "del"].repeat(5) {
+        stage.bed.route_lacs_to(verb, victim)?;
+        churn(stage, 2 * ROUND)?;
+    }
+    let problem = wait_for_problem(stage, victim, "no_ride_through")?;
+    expect_that(problem.contains("no traffic from the core"), || problem.clone())?;
+    end(stage)?;
+    wait_for_stops(stage)
+}
+
+/// The survivor stops acknowledging and withdraws. The quorum returns before the LACs have given up.
+pub fn isolation_limit(stage: &mut Stage) -> Result<()> {
+    restart_with(stage, "[cluster]\n", SHORT_ISOLATION)?;
+    let survivor = begin(stage, kill_majority)?;
+    churn(stage, SHORT)?;
+    wait_for_problem(stage, survivor, "no_ride_through")?;
+    wait_for(stage, "the survivor to withdraw", |stage| {
+        let from_lacs = stage.bed.router(1).nodes_for(&ANYCAST.to_string())?;
+        Ok(from_lacs.is_empty() && stage.bed.nodes_for(POOL)?.is_empty())
+    })?;
+    stage.bed.route_lacs_to("add", survivor)?;
+    let checked = stage.simulator.check(ROUND)?;
+    stage.bed.route_lacs_to("del", survivor)?;
+    expect_that(checked.tunnels_answered + checked.pings_answered == 0, || {
+        format!("the isolated node still serves: {checked:?}")
+    })?;
+    // These LACs retransmit at a steady pace, so the owners get three copies in the time that is left.
+    stage.event(restart)?;
+    stage.restore()?;
+    restart_with(stage, SHORT_ISOLATION, "[cluster]\n")
+}
+
+/// Two subscribers of each tunnel hang up in the middle of the outage, and only one of them redials afterwards.
+fn outage_with_bills(stage: &mut Stage, lasts: Duration, fault: fn(&mut Bed) -> Result<()>) -> Result<()> {
+    let leaving = stage.setting.sessions..stage.setting.sessions + 2 * stage.setting.tunnels;
+    stage.simulator.dial(leaving.len() as u32, None)?;
+    wait_for(stage, "the calls", |stage| {
+        Ok(stage.simulator.report()?.sessions_open == u64::from(leaving.end))
+    })?;
+    radius::judge(stage, "before the outage")?;
+    let calls = radius::open_sessions_of(stage, leaving.clone())?;
+    let begun = Instant::now();
+    begin(stage, fault)?;
+    let riding_s = unix_s();
+    churn_from(
+        stage,
+        leaving.end,
+        (lasts / 2).saturating_sub(begun.elapsed()).max(3 * ROUND),
+    )?;
+    let cleared_s = unix_s();
+    churn(stage, lasts / 2)?;
+    let returned_s = unix_s();
+    end(stage)?;
+    wait_for_stops(stage)?;
+    let ends = radius::billed_ends(stage, &calls)?;
+    let offsets: Vec<i64> = ends.iter().map(|end| end - cleared_s).collect();
+    stage.note(format!("the bills end {offsets:?} s after the hang-up"));
+    let are_right =
+        ends.len() == leaving.len() && ends.iter().all(|end| (riding_s..returned_s).contains(end));
+    Ok(expect_that(are_right, || {
+        format!("the bills end at {ends:?}, and not between {riding_s} and {returned_s}")
+    })?)
+}
+
+fn kill_majority(bed: &mut Bed) -> Result<()> {
+    let count = bed.nodes.len() / 2 + 1;
+    bed.nodes.values_mut().take(count).try_for_each(Node::kill)
+}
+
+fn restart(bed: &mut Bed) -> Result<()> {
+    bed.heal()?;
+    bed.nodes
+        .values_mut()
+        .filter(|node| node.pid().is_none())
+        .try_for_each(Node::spawn)
+}
+
+/// Causes the outage, and checks what a survivor tells the operator. Returns that survivor.
+fn begin(stage: &mut Stage, fault: fn(&mut Bed) -> Result<()>) -> Result<u8> {
+    stage.simulator.ask(&Command::Mark)?;
+    fault(&mut stage.bed)?;
+    let survivor = *stage.bed.nodes.keys().last().expect("a bed has nodes");
+    wait_for_problem(stage, survivor, "riding_through")?;
+    let address = stage.simulator.sessions()?[0]
+        .address
+        .map(|address| address.to_string());
+    let node = stage.bed.node(survivor)?;
+    let why = node
+        .ask(&["why", &address.unwrap_or_default()])
+        .map_or_else(|error| error.to_string(), |why| why.to_string());
+    expect_that(why.contains("riding through"), || {
+        format!("why does not mention the outage: {why}")
+    })?;
+    let (_, metrics) = node
+        .namespace
+        .enter(|| crate::lab::http::get(([127, 0, 0, 1], 9701).into(), "/metrics"))??;
+    let remaining = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("holdfast_ride_through_remaining_seconds "));
+    expect_that(remaining.is_some_and(|seconds| seconds != "0"), || {
+        format!("the metric is {remaining:?}")
+    })?;
+    Ok(survivor)
+}
+
+/// Ends the outage. A call on each tunnel must then succeed, with the retransmission timers of RFC 2661.
+fn end(stage: &mut Stage) -> Result<()> {
+    let gaps = stage
+        .simulator
+        .report()?
+        .since_mark
+        .unwrap_or_default()
+        .fast_gaps_ms;
+    stage.note(format!(
+        "longest data gap in the outage {:.0} ms",
+        gaps.into_iter().fold(0.0, f64::max)
+    ));
+    hang_up(stage, stage.setting.sessions)?;
+    stage.simulator.ask(&Command::Probe {
+        interval_ms: 100,
+        repeat_ms: 0,
+    })?;
+    stage.event(|bed| {
+        restart(bed)?;
+        let deadline = Instant::now() + TIMEOUT;
+        // A call that a survivor still discards would wait for ever, because these LACs have no call timeout.
+        let rides = |node| problem(node, "riding_through").is_ok_and(|text| text.is_some());
+        while bed.nodes.values().any(rides) && Instant::now() < deadline {
+            sleep(POLL);
+        }
+        Ok(())
+    })?;
+    stage.restore()?;
+    let skips = stage.bed.counted(|name| name == "tunnels_resynchronized_total")?;
+    stage.note(format!("{skips} resynchronizations"));
+    let calls = stage
+        .simulator
+        .report()?
+        .since_mark
+        .unwrap_or_default()
+        .new_calls_ms;
+    let opened = calls.iter().flatten().count();
+    Ok(expect_that(
+        opened == stage.setting.tunnels as usize && skips > 0,
+        || format!("after {skips} resynchronizations, the new calls took {calls:?} ms"),
+    )?)
+}
+
+fn churn(stage: &mut Stage, time: Duration) -> Result<()> {
+    churn_from(stage, stage.setting.sessions, time)
+}
+
+/// In each round, the subscribers from this number on hang up, and one for each tunnel dials.
+fn churn_from(stage: &mut Stage, first: u32, time: Duration) -> Result<()> {
+    let end = Instant::now() + time;
+    while Instant::now() < end {
+        hang_up(stage, first)?;
+        stage.simulator.dial(stage.setting.tunnels, None)?;
+        sleep(ROUND);
+    }
+    Ok(())
+}
+
+fn hang_up(stage: &mut Stage, from: u32) -> Result<()> {
+    stage.simulator.ask(&Command::HangUp {
+        from,
+        sessions: None,
+        by: HangUp::Disconnect,
+    })?;
+    Ok(())
+}
+
+fn wait_for_stops(stage: &mut Stage) -> Result<()> {
+    wait_for(stage, "the Stops of the cleared calls", |stage| {
+        sleep(ROUND / 2);
+        Ok(radius::differences(stage)?.is_empty())
+    })?;
+    radius::judge(stage, "after the outage")
+}
+
+fn reconfigure(stage: &Stage, change: impl Fn(String) -> String) -> Result<()> {
+    stage
+        .bed
+        .nodes
+        .values()
+        .try_for_each(|node| node.reconfigure(&change))
+}
+
+/// Replaces a text in every configuration, and restarts all nodes.
+fn restart_with(stage: &mut Stage, old: &str, new: &str) -> Result<()> {
+    for node in stage.bed.nodes.values_mut() {
+        node.kill()?;
+        node.edit_configuration(|text| text.replace(old, new))?;
+    }
+    stage.restore()
+}
+
+/// The text of a node's problem with this code.
+fn problem(node: &Node, code: &str) -> Result<Option<String>> {
+    let status = node.ask(&["status"])?;
+    let mut conditions = status["conditions"].as_array().into_iter().flatten();
+    Ok(conditions
+        .find(|condition| condition["code"] == code)
+        .map(|condition| condition["text"].to_string()))
+}
+
+fn wait_for_problem(stage: &mut Stage, node: u8, code: &str) -> Result<String> {
+    let mut text = None;
+    wait_for(stage, code, |stage| {
+        text = problem(stage.bed.node(node)?, code)?;
+        Ok(text.is_some())
+    })?;
+    Ok(text.unwrap_or_default())
+}
+
+fn wait_for(stage: &mut Stage, what: &str, mut holds: impl FnMut(&mut Stage) -> Result<bool>) -> Result<()> {
+    let deadline = Instant::now() + TIMEOUT;
+    while !holds(stage)? {
+        if Instant::now() > deadline {
+            return Err(Error::Unmet(format!("timed out waiting for {what}")));
+        }
+        sleep(POLL);
+    }
+    Ok(())
+}
+
+fn unix_s() -> i64 {
+    holdfast::io::clock::unix().as_secs() as i64
+}

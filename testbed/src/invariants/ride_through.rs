@@ -1,0 +1,137 @@
+//! A node that rides through sends only acknowledgements, and none after its deadline. No request takes effect twice, and
+//! an owner skips only messages that were discarded, or that were lost repeatedly while the tunnel was in doubt.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast::lns::kind::SessionKind;
+use holdfast::lns::ride_through::gap::DOUBT;
+use holdfast_cluster::Effect;
+use holdfast_cluster::records::{SessionRow, TunnelRow};
+use holdfast_protocol::header::{self, Packet};
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::Invariant;
+use crate::sim::{CallNumber, Fact, World};
+
+/// An audit has ended the last silent session by this time: five echoes, 30 seconds apart, after up to one interval.
+pub const AUDIT: Duration = Duration::from_secs(200);
+
+/// A LAC retransmits a message for the first time after one second.
+const RETRANSMITTED: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct RideThrough {
+    /// The session that each call request has created.
+    calls: BTreeMap<CallNumber, SessionIds>,
+    tunnels: BTreeMap<TunnelId, Tunnel>,
+}
+
+#[derive(Debug, Default)]
+struct Tunnel {
+    /// The creation time and the revision of the newest row.
+    newest: (u64, u64),
+    life: u64,
+    nr: u32,
+    restored_at: Duration,
+    in_order_at: Duration,
+}
+
+impl Invariant for RideThrough {
+    const NAME: &'static str = "ride-through";
+
+    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+        match fact {
+            Fact::RideThroughReply {
+                node,
+                octets,
+                is_in_time,
+            } => match header::decode(octets) {
+                Ok(Packet::Control(packet)) if packet.is_zlb() && *is_in_time => Ok(()),
+                _ => Err(format!(
+                    "node {node} replies with a sequenced message, or after its isolation limit"
+                )),
+            },
+            // Its Nr would undo an acknowledgement at xl2tpd.
+            Fact::Control { node, tunnel, .. }
+                if world.process(*node).is_some_and(|process| process.is_riding()) =>
+            {
+                Err(format!(
+                    "tunnel {tunnel} sends while its node {node} rides through"
+                ))
+            }
+            Fact::Skipped { tunnel } if !world.discarded().contains(tunnel) => {
+                self.check_false_skip(world, *tunnel)
+            }
+            Fact::Effect {
+                effect:
+                    Effect::SessionChanged {
+                        tunnel, session, row, ..
+                    },
+                ..
+            } => self.check_once((*tunnel, *session), row),
+            Fact::Effect {
+                effect: Effect::TunnelChanged { tunnel, row },
+                ..
+            } => {
+                self.tunnels.entry(*tunnel).or_default().follow(world.now(), row);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl RideThrough {
+    fn check_once(&mut self, ids: SessionIds, row: &SessionRow) -> Result<(), String> {
+        if SessionKind::of(row).has_subscriber()
+            && let Some(first) = self
+                .calls
+                .insert(row.call_serial, ids)
+                .filter(|first| *first != ids)
+        {
+            return Err(format!(
+                "call {} has created the sessions {first:?} and {ids:?}",
+                row.call_serial
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_false_skip(&self, world: &World, id: TunnelId) -> Result<(), String> {
+        let lac = world.lacs().iter().find(|lac| lac.tunnel() == Some(id));
+        // Other faults delay packets and move clocks, and cause doubt in ways that the world does not record.
+        let Some((lac, tunnel)) = lac.zip(self.tunnels.get(&id)).filter(|_| world.has_outages()) else {
+            return Ok(());
+        };
+        if lac
+            .waiting_since()
+            .is_none_or(|since| world.now() < since + RETRANSMITTED)
+        {
+            return Err(format!(
+                "tunnel {id} skips a message that its LAC has not retransmitted yet"
+            ));
+        }
+        let from = tunnel.in_order_at.saturating_sub(2 * DOUBT);
+        match tunnel.restored_at >= from || !world.was_calm(from, world.now()) {
+            true => Ok(()),
+            false => Err(format!("tunnel {id} skips a message although it is not in doubt")),
+        }
+    }
+}
+
+impl Tunnel {
+    /// Every node reports each row, and only the first report counts.
+    fn follow(&mut self, now: Duration, row: &TunnelRow) {
+        if (row.created_ms, row.revision) < self.newest {
+            return;
+        }
+        if (row.created_ms, row.life) != (self.newest.0, self.life) {
+            self.restored_at = now;
+        }
+        if row.nr != self.nr {
+            self.in_order_at = now;
+        }
+        (self.newest, self.life, self.nr) = ((row.created_ms, row.revision), row.life, row.nr);
+    }
+}

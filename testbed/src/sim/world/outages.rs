@@ -1,0 +1,176 @@
+//! Long losses of the quorum, one at a time, so that the invariants know which tunnels must survive each.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use holdfast_cluster::records::TunnelState;
+use holdfast_protocol::TunnelId;
+
+use super::{Happening, Sickness, World};
+use crate::sim::faults::Fault;
+use crate::sim::network::Place;
+use crate::sim::node::Death;
+
+/// Between two outages, every LAC has either got an answer or given up.
+const PAUSE: Duration = Duration::from_secs(45);
+/// By this time of an outage, the survivors are riding through.
+const RIDING_FROM: Duration = Duration::from_secs(15);
+
+/// What an outage has on the agenda.
+#[derive(Debug)]
+pub(super) enum Step {
+    Draw,
+    Kill {
+        nodes: Vec<u64>,
+        until: Duration,
+    },
+    /// The tunnels that these nodes know must survive.
+    Protect(Vec<u64>),
+    /// The LACs behave as if thousands of their messages had been acknowledged.
+    Wrap,
+    /// The router sends everything to this node, or follows the announcements again.
+    Route(Option<u64>),
+}
+
+/// The state of the present outage.
+#[derive(Debug, Default)]
+pub(super) struct Outages {
+    pub(super) forced_route: Option<u64>,
+    protected: BTreeSet<TunnelId>,
+    /// The tunnels of which a node has ever discarded a message.
+    pub(super) discarded: BTreeSet<TunnelId>,
+}
+
+impl World {
+    /// Whether ride-through must keep this tunnel alive in the present outage.
+    pub fn protects(&self, tunnel: TunnelId) -> bool {
+        self.outages.protected.contains(&tunnel)
+    }
+
+    /// The tunnels of which a node has ever discarded a message.
+    pub fn discarded(&self) -> &BTreeSet<TunnelId> {
+        &self.outages.discarded
+    }
+
+    /// Whether long outages are the only faults of this run.
+    pub fn has_outages(&self) -> bool {
+        self.setup.outages
+    }
+
+    pub(super) fn continue_outage(&mut self, step: Step) {
+        match step {
+            Step::Draw => self.draw_outage(),
+            Step::Kill { nodes, until } => {
+                self.note(&format!("nodes {nodes:?} are dead until {until:?}"));
+                for node in nodes {
+                    let death = if self.dice.happens(500) {
+                        Death::Killed
+                    } else {
+                        Death::PowerLoss
+                    };
+                    let back = until - self.now - self.dice.millis(0, 3_000);
+                    self.die(node, death, back);
+                }
+            }
+            Step::Protect(survivors) => {
+                let known = survivors.iter().map(|node| self.tunnels_in_use(*node));
+                self.outages.protected = known.reduce(|all, next| &all & &next).unwrap_or_default();
+            }
+            Step::Wrap => {
+                for lac in 0..self.lacs.len() {
+                    self.outages
+                        .discarded
+                        .extend(self.lacs[lac].approach_wrap(self.now));
+                    self.settle_lac(lac);
+                }
+            }
+            Step::Route(node) => self.outages.forced_route = node,
+        }
+    }
+
+    fn draw_outage(&mut self) {
+        let lasts = self.dice.millis(40_000, 90_000);
+        let until = self.now + lasts;
+        if until > self.setup.troubled {
+            return;
+        }
+        self.outages.protected.clear();
+        self.disturb(lasts);
+        self.after(lasts + PAUSE, Step::Draw);
+        let mut majority: Vec<u64> = (1..=self.setup.nodes).collect();
+        // A witness comes last and has no LACs, so it is never the survivor.
+        let serving = majority.len() - self.setup.witness.iter().len();
+        majority[..serving].rotate_left(self.dice.index(serving));
+        let mut survivors: Vec<u64> = majority.drain(..majority.len() / 2).collect();
+        match self.dice.below(6) {
+            0 => return self.flap(&survivors, &majority, lasts),
+            1 => {
+                self.sicken(Sickness::StalledDisks, lasts);
+                survivors.extend(majority);
+            }
+            2 => {
+                self.after(
+                    Duration::ZERO,
+                    Step::Kill {
+                        nodes: majority,
+                        until,
+                    },
+                );
+                let nodes = survivors.pop().into_iter().collect();
+                self.after(RIDING_FROM + lasts / 4, Step::Kill { nodes, until });
+            }
+            _ => {
+                // The survivors miss the majority's last changes.
+                let lag = self.dice.millis(0, 4_000);
+                self.partition(&survivors, &majority, lasts / 2);
+                self.after(
+                    lag,
+                    Step::Kill {
+                        nodes: majority,
+                        until,
+                    },
+                );
+                self.after(RIDING_FROM, Step::Wrap);
+            }
+        }
+        // On a lossy network, the few retransmissions that remain after the first five seconds may all be lost.
+        if !self.is_lossy() && lasts < self.setup.isolation_limit {
+            self.after(RIDING_FROM, Step::Protect(survivors));
+        }
+    }
+
+    fn flap(&mut self, minority: &[u64], majority: &[u64], lasts: Duration) {
+        self.partition(minority, majority, lasts);
+        let mut at = Duration::ZERO;
+        while at < lasts {
+            let node = self.dice.pick(minority).filter(|_| self.dice.happens(500));
+            self.after(at, Step::Route(node));
+            at += self.dice.millis(100, 8_000);
+        }
+        self.after(lasts, Step::Route(None));
+    }
+
+    fn partition(&mut self, one: &[u64], other: &[u64], lasts: Duration) {
+        let pairs = one
+            .iter()
+            .flat_map(|a| other.iter().map(|b| (Place::Node(*a), Place::Node(*b))));
+        let ways = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
+        self.inflict(Fault::Cut { ways, lasts });
+    }
+
+    fn tunnels_in_use(&self, node: u64) -> BTreeSet<TunnelId> {
+        let tunnels = self
+            .process(node)
+            .into_iter()
+            .flat_map(|process| process.replica().table().tunnels());
+        tunnels
+            .filter(|(_, tunnel)| tunnel.row().state() == TunnelState::Established)
+            .filter(|(_, tunnel)| tunnel.sessions().any(|(_, row)| row.is_open()))
+            .map(|(id, _)| id)
+            .collect()
+    }
+
+    fn after(&mut self, delay: Duration, step: Step) {
+        self.agenda.at(self.now + delay, Happening::Outage(step));
+    }
+}

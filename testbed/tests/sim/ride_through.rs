@@ -1,0 +1,45 @@
+//! Runs with long losses of the quorum.
+
+use holdfast::metrics::Counter;
+use holdfast_testbed::sim::{Bug, Run, Setup, run};
+
+fn run_outages(seed: u64, bug: Option<Bug>) -> Run {
+    run(&Setup::of_seed(seed, None, 3, bug).with_outages())
+}
+
+#[test]
+fn tunnels_survive_and_are_resynchronized() {
+    let runs = [1, 2, 3].map(|seed| run_outages(seed, None));
+    for run in &runs {
+        assert!(run.failure.is_none(), "seed {}: {:?}", run.seed, run.failure);
+    }
+    for counter in [
+        Counter::RideThroughDiscarded,
+        Counter::TunnelsResynchronized,
+        Counter::SessionsAuditCleared,
+    ] {
+        assert!(runs.iter().any(|run| run.metrics.get(counter) > 0), "{counter:?}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn each_planted_bug_is_found_in_thirty_seeds() {
+        for (bug, invariant) in [
+            (Bug::NsOnlyFromRow, "kept"),
+            (Bug::TunnelsNotPaused, "ride-through"),
+            (Bug::SkipOnFirstCopy, "ride-through"),
+            (Bug::NoAudit, "half-dead"),
+        ] {
+            let failure = (1..=30).find_map(|seed| run_outages(seed, Some(bug)).failure);
+            assert_eq!(
+                failure.map(|failure| failure.invariant),
+                Some(invariant),
+                "{bug:?}"
+            );
+        }
+    }
+}
