@@ -4,8 +4,8 @@
 use holdfast_cluster::Table;
 use holdfast_cluster::commands::{
     Acknowledge, Assign, ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange,
-    FinalTraffic, Finalize, Move, PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey, Take,
-    Tick, TunnelUpdate,
+    FinalTraffic, Finalize, Move, PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey,
+    StopTime, Take, Tick, TunnelUpdate,
 };
 use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
@@ -124,12 +124,15 @@ impl Script {
             14 if argument & 8 == 0 => self.push(Acknowledge {
                 sequences: vec![sequence],
             }),
-            14 => self.push(Finalize {
-                records: vec![FinalTraffic {
+            14 => {
+                let records = vec![FinalTraffic {
                     sequence,
                     traffic: Some(Default::default()),
-                }],
-            }),
+                }];
+                let elapsed_ms = [0, 1, self.table.elapsed_ms() / 2, u64::MAX][usize::from(argument >> 6)];
+                let times = (argument & 16 != 0).then_some(StopTime { sequence, elapsed_ms });
+                self.push(Finalize { records }.with_stop_times(Vec::from_iter(times)));
+            }
             _ => self.push(self.last.clone()),
         }
     }
@@ -182,7 +185,8 @@ impl Script {
     fn tick(&self) -> Tick {
         Tick {
             now_ms: self.table.now_ms() + TABLE_TIME_JUMP_MAX_MS,
-            ..Tick::default()
+            unix_s: self.table.unix_s().saturating_add(6),
+            missed_ms: 1_000,
         }
     }
 
