@@ -192,3 +192,16 @@ tests:
             exp_annotations:
               summary: "a uses more than 90% of max_sessions"
               description: "Raise the limit or add a cluster. The manual's page on sizing lists the limits and their effects."
+  - name: a node cannot decode a row
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_unserved_rows{instance="a"}', values: '1x5'}
+      - {series: 'holdfast_unserved_rows{instance="b"}', values: '0x5'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: HoldfastUndecodableRows
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a does not serve some sessions"
+              description: "The node cannot decode their stored state. Upgrade it if another member runs a newer release, or else disconnect the sessions that its log names."

@@ -164,6 +164,12 @@ groups:
         annotations:
           summary: "The cluster certificate of {{ $labels.instance }} expires within 30 days or is invalid"
           description: "Without a valid certificate, the node cannot connect to the other members. Renew it with holdfast cluster certificate --replace."
+      - alert: HoldfastUndecodableRows
+        expr: holdfast_unserved_rows > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not serve some sessions"
+          description: "The node cannot decode their stored state. Upgrade it if another member runs a newer release, or else disconnect the sessions that its log names."
       - alert: HoldfastPanics
         expr: increase(holdfast_session_actor_restarts_total[15m]) + increase(holdfast_tunnel_actor_restarts_total[15m]) > 0
         labels: {severity: warning}

@@ -157,11 +157,20 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
         .chain(each(Code::TrunkDown, pseudowires::warnings(shared)))
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
         .chain(of_supervision(process))
+        .chain(of_undecodable_rows(shared))
         .chain(when(
             Code::UnknownNames,
             shared.engine.subscribers.unknown_names().warning(),
         ))
         .collect()
+}
+
+fn of_undecodable_rows(shared: &Shared) -> Option<Condition> {
+    let rows = shared.directory.undecodable().unserved() as u64;
+    (rows > 0).then(|| Code::UndecodableRows.with(format!(
+            "this node cannot decode {} of the session table, and does not serve the affected sessions; upgrade it \
+             if another member runs a newer release, or else disconnect the sessions that its log names",
+human::count(rows, "row"))))
 }
 
 fn of_radius(shared: &Shared) -> impl Iterator<Item = Condition> {

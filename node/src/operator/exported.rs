@@ -193,6 +193,12 @@ fn table(out: &mut Exposition, shared: &Shared) {
         has_leader,
     );
     out.gauge(
+        "unserved_rows",
+        "Tunnels and sessions that this node does not serve because it cannot decode their stored state.",
+        &[],
+        shared.directory.undecodable().unserved(),
+    );
+    out.gauge(
         "table_leads",
         "1 if this node is the Raft leader.",
         &[],

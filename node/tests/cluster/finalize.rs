@@ -21,7 +21,9 @@ pub fn run_previous_release(site: &Site) -> u32 {
     let (node, log) = (NodeId::new(1), DiskLog::open(&site.path("1")).unwrap());
     let (mut replica, _) = Replica::open(ReplicaConfig::single(node, rand::random()), log).unwrap();
     replica.set_version_ceiling(VersionCeiling::At(ROLLBACK_VERSION));
-    replica.propose(0, take_command(replica.table(), node, false).into()).unwrap();
+    replica
+        .propose(0, take_command(replica.table(), node, false).into())
+        .unwrap();
     for _ in 0..10 {
         replica.tick(Duration::ZERO, Duration::ZERO).unwrap();
         replica.advance().unwrap();
@@ -32,7 +34,10 @@ pub fn run_previous_release(site: &Site) -> u32 {
 fn standalone() -> Site {
     let site = Site::new();
     let mut config = fs::read_to_string(site.path("1.toml")).unwrap();
-    config.replace_range(config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(), "");
+    config.replace_range(
+        config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(),
+        "",
+    );
     fs::write(site.path("1.toml"), config).unwrap();
     site
 }
@@ -49,7 +54,9 @@ fn until_pending(site: &Site, node: u8, what: &str, is_wanted: impl Fn(&Value) -
 }
 
 fn until_reason(site: &Site, node: u8, reason: &str) {
-    until_pending(site, node, reason, |it| it["reason"].as_str().is_some_and(|it| it.contains(reason)));
+    until_pending(site, node, reason, |it| {
+        it["reason"].as_str().is_some_and(|it| it.contains(reason))
+    });
 }
 
 fn counted_s(pending: &Value) -> Option<u64> {
@@ -57,7 +64,12 @@ fn counted_s(pending: &Value) -> Option<u64> {
 }
 
 fn set_auto_finalize(site: &Site, node: u8, value: &str) {
-    site.edit(node, |config| format!("[node]\nauto_finalize = '{value}'{}", &config[config.find("\nid =").unwrap()..]));
+    site.edit(node, |config| {
+        format!(
+            "[node]\nauto_finalize = '{value}'{}",
+            &config[config.find("\nid =").unwrap()..]
+        )
+    });
 }
 
 #[test]
@@ -68,18 +80,27 @@ fn the_countdown_survives_a_restart_but_not_a_rollback() {
     let pending = until_pending(&site, 1, "time is counted", |it| counted_s(it) > Some(6));
     assert_eq!(pending["waiting_features"][0], "ride-through");
     let status = text(&site.holdfast(&["status", "--config", "1.toml"]).stdout);
-    assert!(status.contains("automatic finalization at") && status.contains("ride-through"), "{status}");
+    assert!(
+        status.contains("automatic finalization at") && status.contains("ride-through"),
+        "{status}"
+    );
     daemon.stop(Signal::SIGKILL);
 
     // Without the edit, a slow machine could not tell a kept count from a new one.
     let file = site.path("1/finalization");
     let mut stored: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
-    assert!(stored["countdown"]["counted"]["secs"].as_u64() > Some(0), "{stored}");
+    assert!(
+        stored["countdown"]["counted"]["secs"].as_u64() > Some(0),
+        "{stored}"
+    );
     stored["countdown"]["counted"]["secs"] = json!(WEEK_S / 2);
     fs::write(&file, stored.to_string()).unwrap();
     let counted_after_start = || {
         let _daemon = site.start(1);
-        counted_s(&until_pending(&site, 1, "there is a deadline", |it| counted_s(it).is_some())).unwrap()
+        counted_s(&until_pending(&site, 1, "there is a deadline", |it| {
+            counted_s(it).is_some()
+        }))
+        .unwrap()
     };
     assert!(counted_after_start() >= WEEK_S / 2);
     assert!(counted_after_start() >= WEEK_S / 2);
@@ -103,7 +124,12 @@ fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
     let binary = directory.path().join("holdfast");
     fs::hard_link(env!("CARGO_BIN_EXE_holdfast"), &binary).unwrap();
     let log = fs::File::create(site.path("1.log")).unwrap();
-    let daemon = Daemon::spawn(Command::new(&binary).args(["run", "--config"]).arg(site.path("1.toml")).stderr(log));
+    let daemon = Daemon::spawn(
+        Command::new(&binary)
+            .args(["run", "--config"])
+            .arg(site.path("1.toml"))
+            .stderr(log),
+    );
     until_pending(&site, 1, "the node runs", |it| counted_s(it).is_some());
     fs::remove_file(binary).unwrap();
     assert!(!site.cluster(1, &["finalize"]).status.success());
@@ -112,22 +138,30 @@ fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
 
     let _daemon = site.start(1);
     let finalize = || text(&site.cluster(1, &["finalize"]).stdout);
-    site.until("it is finalized", || finalize().contains("Now available: ride-through"));
+    site.until("it is finalized", || {
+        finalize().contains("Now available: ride-through")
+    });
     assert!(finalize().contains("Nothing to finalize"));
-    site.until("the audit log has it", || site.log(1).contains("an operator asked to finalize"));
+    site.until("the audit log has it", || {
+        site.log(1).contains("an operator asked to finalize")
+    });
 }
 
 #[test]
 fn every_member_must_agree_and_empty_nodes_do_not_finalize_the_cluster_that_they_join() {
     let site = Site::new();
     run_previous_release(&site);
-    [2, 3].into_iter().for_each(|node| site.configure(node, &[1, 2, 3], POOL, "join = true"));
+    [2, 3]
+        .into_iter()
+        .for_each(|node| site.configure(node, &[1, 2, 3], POOL, "join = true"));
     let [first, _second, _third] = [1, 2, 3].map(|node| site.start(node));
     site.until_ordered(1, &["add", "2"]);
     site.until_ordered(1, &["add", "3"]);
     until_pending(&site, 2, "there is a deadline", |it| counted_s(it).is_some());
     set_auto_finalize(&site, 3, "never");
-    [1, 2].into_iter().for_each(|node| set_auto_finalize(&site, node, "1s"));
+    [1, 2]
+        .into_iter()
+        .for_each(|node| set_auto_finalize(&site, node, "1s"));
     until_reason(&site, 2, "\"never\" on node 3");
 
     // The new leader remembers that node 1 supports the new version.
@@ -152,7 +186,9 @@ fn a_new_cluster_is_finalized_even_if_its_founders_restart_before_the_last_one_s
     let site = Site::new();
     let start_two = || {
         let daemons = [1, 2].map(|node| site.start(node));
-        [1, 2].into_iter().for_each(|node| until_reason(&site, node, "node 3 does not answer"));
+        [1, 2]
+            .into_iter()
+            .for_each(|node| until_reason(&site, node, "node 3 does not answer"));
         daemons
     };
     drop(start_two());
@@ -169,9 +205,19 @@ fn check_lists_the_keys_to_remove_before_a_rollback() {
     assert!(!printed(&mut check()).contains("rollback"));
     let report = printed(check().arg("--json").env("HOLDFAST_NODE__AUTO_FINALIZE", "never"));
     let report: Value = serde_json::from_str(&report).unwrap();
-    assert_eq!(report["remove_before_rollback"][0]["variable"], "HOLDFAST_NODE__AUTO_FINALIZE");
+    assert_eq!(
+        report["remove_before_rollback"][0]["variable"],
+        "HOLDFAST_NODE__AUTO_FINALIZE"
+    );
     let config = fs::read_to_string(site.path("1.toml")).unwrap();
-    fs::write(site.path("1.toml"), config.replacen('\n', "\nauto_finalize = '7d'\n", 1)).unwrap();
+    fs::write(
+        site.path("1.toml"),
+        config.replacen('\n', "\nauto_finalize = '7d'\n", 1),
+    )
+    .unwrap();
     let report = printed(&mut check());
-    assert!(report.contains("1.toml:2: node.auto_finalize: remove this key before a rollback"), "{report}");
+    assert!(
+        report.contains("1.toml:2: node.auto_finalize: remove this key before a rollback"),
+        "{report}"
+    );
 }

@@ -48,6 +48,7 @@ mod recover;
 mod simulated_lac;
 mod site;
 mod sites;
+mod undecodable;
 mod web;
 mod whole;
 mod why;

@@ -62,6 +62,7 @@ codes! {
     Unsupervised => "unsupervised", "No supervisor would restart the daemon.";
     Unwatched => "unwatched", "No watch process would withdraw the routes of a frozen daemon.";
     UnknownNames => "unknown_names", "RADIUS has named a policy, filter or pool that is not configured.";
+    UndecodableRows => "undecodable_rows", "The node does not serve some sessions, because it cannot decode their stored state.";
     CertificateExpires => "certificate_expires", "The node's cluster certificate expires within a month.";
     CertificateRevoked => "certificate_revoked", "The node's cluster certificate was revoked.";
     RadiusDown => "radius_down", "A RADIUS server does not answer.";

@@ -1,0 +1,65 @@
+//! A session whose row has a mandatory extension from a later release.
+
+use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange};
+use holdfast_cluster::log::DiskLog;
+use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
+use nix::sys::signal::Signal;
+
+use crate::caller::Caller;
+use crate::site::{POOL, Site, stop_all, text};
+
+/// Adds the extension to the session of user 257 while the node is stopped.
+fn extend(site: &Site) {
+    let log = DiskLog::open(&site.path("1")).expect("the node has stopped");
+    let (mut replica, _) =
+        Replica::open(ReplicaConfig::single(NodeId::new(1), 1), log).expect("the log replays");
+    let (id, tunnel) = replica.table().tunnels().next().expect("a tunnel");
+    let (session, _) = tunnel
+        .sessions()
+        .find(|(_, row)| row.user() == Some(b"257"))
+        .expect("it was online");
+    let change = ChangeTunnel {
+        tunnel_id: id.get().into(),
+        life: replica.table().current_life(tunnel.row()).get(),
+        revision: tunnel.row().revision + 1,
+        ..ChangeTunnel::default()
+    };
+    let entry = ExtensionChange::set_encoded(9_000, true, Vec::new()).of_session(session);
+    replica
+        .propose_extended(1, ExtendedCommand::from(change).with_extensions(vec![entry]))
+        .expect("room");
+    replica.advance().expect("the disk works");
+}
+
+#[test]
+fn a_session_that_is_not_served_is_reported_and_can_be_disconnected() {
+    let site = Site::new();
+    site.configure(1, &[1], POOL, "");
+    let daemon = site.start(1);
+    site.until_whole(1, &[1]);
+    let mut caller = Caller::new(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let calls = [1, 2].map(|number| caller.place_call(number));
+    caller.until("both are online", |caller| {
+        calls.iter().all(|call| caller.lac.call(*call).client.is_up())
+    });
+    stop_all([daemon], Signal::SIGTERM);
+    extend(&site);
+
+    let _daemon = site.start(1);
+    let said = |command: &[&str]| text(&site.holdfast(&[command, &["--config", "1.toml"]].concat()).stdout);
+    let finding =
+        "Node 1 does not serve the session, because it cannot decode the stored mandatory extension 9000.";
+    caller.until("why names the cause", |_| said(&["why", "257"]).contains(finding));
+    assert!(said(&["why", "258"]).contains("nothing is wrong"));
+    assert!(said(&["status"]).contains("cannot decode 1 row"));
+    assert_eq!(site.counter(1, "rows_undecodable_total"), 1);
+    assert!(site.log(1).contains("cannot decode a row"));
+
+    caller.until("the call is cleared", |caller| {
+        said(&["disconnect", "--user", "257"]);
+        caller.lac.call(calls[0]).over
+    });
+    assert!(!said(&["status"]).contains("cannot decode"));
+    assert!(caller.lac.call(calls[1]).client.is_up());
+}
