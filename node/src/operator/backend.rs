@@ -319,12 +319,11 @@ impl Backend for NodeBackend {
 
     async fn tunnels(&self, after: Option<Target>, limit: usize) -> Result<Page<TunnelInfo>, ApiError> {
         let (shared, shards) = (self.shared.clone(), self.shared.engine.shards.len());
-        self.ask(move |table| {
+        let of_table = self.ask(move |table| {
             let rest = table
                 .tunnels()
                 .filter(|(id, _)| after.is_none_or(|after| Target::Tunnel(*id) > after));
-            let items: Vec<_> = rest
-                .take(limit)
+            rest.take(limit)
                 .map(|(id, entry)| {
                     let owner = table.ownership(id.group()).owner;
                     TunnelInfo {
@@ -333,14 +332,16 @@ impl Backend for NodeBackend {
                         ..tunnel_info(id, entry.row(), entry.session_count(), shards, table.now_ms())
                     }
                 })
-                .collect();
-            let after = (items.len() == limit).then(|| items.last()).flatten();
-            let after = after
-                .and_then(|info| TunnelId::new(info.tunnel_id))
-                .map(Target::Tunnel);
-            Page { items, after }
-        })
-        .await
+                .collect()
+        });
+        let items = of_table
+            .await
+            .unwrap_or_else(|_| frozen::tunnel_infos(&self.shared, after, limit));
+        let last = items.last().filter(|_| items.len() == limit);
+        let after = last
+            .and_then(|info| TunnelId::new(info.tunnel_id))
+            .map(Target::Tunnel);
+        Ok(Page { items, after })
     }
 
     async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
@@ -634,7 +635,7 @@ pub(super) fn page_of(mut all: Vec<There>, after: Option<Target>, limit: usize) 
     all
 }
 
-const fn tunnel_state(state: TunnelState) -> &'static str {
+pub(super) const fn tunnel_state(state: TunnelState) -> &'static str {
     match state {
         TunnelState::HalfOpen => "half_open",
         TunnelState::Established => "established",

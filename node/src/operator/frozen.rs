@@ -4,13 +4,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
+use holdfast_cluster::{Initiator, NodeId};
 use holdfast_protocol::{Group, TunnelId};
 
-use super::Process;
-use crate::api::{ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure};
+use super::backend::tunnel_state;
+use super::{Process, ipsec};
+use crate::actors::context::Shared;
+use crate::api::{
+    ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, Target, TunnelInfo,
+};
 use crate::http::exposition::Exposition;
+use crate::names;
 use crate::table::Common;
 use crate::table::directory::TunnelFacts;
 use crate::watchers::frozen::text;
@@ -47,6 +52,43 @@ pub(super) fn tunnels(common: &Common) -> Vec<(TunnelId, TunnelFacts, u64)> {
         all.entry(id).and_modify(|(_, _, sessions)| *sessions += count);
     }
     all.into_values().collect()
+}
+
+/// One page of `holdfast tunnels`. The directory lacks the peer's vendor name and receive window.
+pub(super) fn tunnel_infos(shared: &Shared, after: Option<Target>, limit: usize) -> Vec<TunnelInfo> {
+    let published = shared.table.published();
+    let info = |(id, facts, sessions): (TunnelId, TunnelFacts, u64)| TunnelInfo {
+        tunnel_id: id.get(),
+        peer_tunnel_id: facts.peer_tunnel,
+        version: if facts.is_v3 { 3 } else { 2 },
+        transport: if facts.peer.port() == 0 { "ip" } else { "udp" }.into(),
+        digest: facts
+            .control
+            .and_then(|control| Some(format!("{:?}", control.digest?).to_lowercase())),
+        peer: facts.peer.to_string(),
+        local: facts.local.map(|local| local.to_string()).unwrap_or_default(),
+        profile: facts.profile.to_string(),
+        dialled: facts.initiator == Initiator::Local,
+        host_name: names::text(&facts.host_name),
+        state: tunnel_state(facts.state).into(),
+        owner: published.owner(id.group()),
+        ipsec: ipsec::of_tunnel(shared, id),
+        sessions: sessions as u32,
+        shard: id.shard(shared.engine.shards.len()) as u32,
+        ns: facts.progress.queued,
+        nr: facts.progress.received,
+        unacknowledged: facts
+            .progress
+            .queued
+            .wrapping_sub(facts.progress.acknowledged)
+            .into(),
+        age_seconds: published.table_ms().saturating_sub(facts.created_ms) / 1000,
+        ..TunnelInfo::default()
+    };
+    let rest = tunnels(shared)
+        .into_iter()
+        .filter(|(id, ..)| Some(Target::Tunnel(*id)) > after);
+    rest.take(limit).map(info).collect()
 }
 
 /// Groups, tunnels and sessions by their owner.

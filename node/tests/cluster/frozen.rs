@@ -97,6 +97,13 @@ fn check_reports(site: &Site, node: u8) -> String {
         assert_contains(&report, &position);
         assert_contains(&report, &format!("--before {index} --drop-tunnel {tunnel}"));
     }
+    let tunnels = json("tunnels");
+    let fatal = tunnels
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|it| it["host_name"] == "lac-2");
+    assert_eq!(fatal.map(|it| &it["tunnel_id"]), Some(tunnel));
     assert_contains(&answer(&["sessions"]), "257");
     assert_contains(&answer(&["why", "257"]), "frozen");
     assert_contains(&get(site, node, "/live"), "200 OK");
@@ -132,12 +139,17 @@ fn all_members_freeze_and_are_replaced_one_by_one() {
     let [first, second, third] = start_cluster(&site, ["apply", "apply", "derive"]);
     let mut line = Line::dial(&site, 1, 1);
     line.until_up();
+    site.until("ride-through is possible", || {
+        (1..=3).all(|node| site.status(node)["table_version"].as_u64() >= Some(12))
+    });
     let mut fatal = trigger(&site, &[1, 2, 3]);
     let position = check_reports(&site, 1);
     assert_eq!(check_reports(&site, 3), position);
     site.until("all are shown as frozen", || {
         (1..=3).all(|node| member(&site.status(2), node, "state") == "frozen")
     });
+
+    line.until_answered();
 
     assert_eq!([stop_in_turn(&site, 1), first].map(Daemon::end), [Some(0); 2]);
     check_failed_start(&site, "apply", &position);
