@@ -50,8 +50,18 @@ impl<'a> Acknowledger<'a> {
 
     /// Checks the version, the tunnel ID and the digest of a datagram. The caller checks its source.
     pub fn read(&self, datagram: &[u8]) -> Option<Sequenced> {
-        let header = Header::decode(datagram).ok()??;
+        let header = self.authentic(datagram)?;
         let kind = header.message_type().filter(|kind| *kind != ACK)?;
+        Some(Sequenced {
+            ns: header.ns,
+            nr: header.nr,
+            kind: MessageType::from_wire(kind),
+        })
+    }
+
+    /// The header of any control message of this tunnel, including a ZLB or an ACK.
+    pub(crate) fn authentic<'d>(&self, datagram: &'d [u8]) -> Option<Header<'d>> {
+        let header = Header::decode(datagram).ok()??;
         let is_authentic = match self.v3 {
             None => header.version == header::VERSION && header.id >> u16::BITS == self.local.get().into(),
             Some((control, secrets)) => {
@@ -60,11 +70,7 @@ impl<'a> Acknowledger<'a> {
                     && control.verify(&header, secrets, true).is_ok()
             }
         };
-        is_authentic.then(|| Sequenced {
-            ns: header.ns,
-            nr: header.nr,
-            kind: MessageType::from_wire(kind),
-        })
+        is_authentic.then_some(header)
     }
 
     /// A ZLB with these sequence numbers, or a signed ACK if the tunnel uses digests.

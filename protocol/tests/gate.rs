@@ -204,3 +204,32 @@ fn reborn_tunnels_do_not_send_their_hellos_together() {
     due.dedup();
     assert!(due.len() > 16, "{due:?}");
 }
+
+#[test]
+fn catching_up_uses_the_lost_numbers_and_passes_the_gate() {
+    let mut lns = Scripted::open();
+    let before = lns.connection.progress();
+    let acknowledge = |lns: &mut Scripted, ahead: u16| {
+        let (tunnel, session) = (Some(lns.connection.local()), None);
+        let (ns, nr) = (lns.ns, before.queued + ahead);
+        let zlb = header::ControlHeader {
+            tunnel,
+            session,
+            ns,
+            nr,
+        }
+        .encode(0);
+        let lost = lns.connection.catch_up(&zlb);
+        lns.connection.handle_input(lns.now, &zlb).expect("a ZLB");
+        (lost, lns.connection.progress().acknowledged - before.acknowledged)
+    };
+    assert_eq!(acknowledge(&mut lns, 2_000), (0, 0), "too far ahead");
+    assert_eq!(acknowledge(&mut lns, 50), (50, 0));
+    assert_eq!(acknowledge(&mut lns, 50), (0, 0), "not accepted yet");
+    lns.drain();
+    assert_eq!(acknowledge(&mut lns, 50), (0, 50));
+    assert_eq!(
+        lns.offer(1, 7).last().expect("an ICRP").header.ns,
+        before.queued + 50
+    );
+}

@@ -242,6 +242,8 @@ counters! {
          far from the stored ones.";
     TunnelsResynchronized => "tunnels_resynchronized_total",
         "Times that a tunnel skipped the control messages that were discarded during ride-through.";
+    TunnelsCaughtUp => "tunnels_caught_up_total",
+        "Times that a peer had received control messages which the table lacked after a promotion or recovery.";
     SessionsAuditCleared => "sessions_audit_cleared_total",
         "Sessions ended because they answered no LCP echo after ride-through.";
     RelaysDropped => "relays_dropped_total",

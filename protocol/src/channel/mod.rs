@@ -190,6 +190,10 @@ impl Channel {
         self.receiver.skip_to(ns);
     }
 
+    pub(crate) fn assume_sent(&mut self, ns: u16) {
+        self.sender.assume_sent(ns);
+    }
+
     pub(crate) fn next_early(&mut self) -> Option<Early> {
         self.receiver.next_early()
     }

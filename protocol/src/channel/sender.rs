@@ -127,6 +127,13 @@ impl Sender {
         }
     }
 
+    /// Treats the messages below `ns` as sent, if they are all released.
+    pub(super) fn assume_sent(&mut self, ns: u16) {
+        if distance(ns, self.highest) <= distance(self.released, self.highest) {
+            self.highest = ns;
+        }
+    }
+
     /// The peer expects `nr` next. Whether that acknowledged anything new; what it cannot mean is ignored.
     pub(super) fn acknowledge(&mut self, now: Duration, nr: u16, timing: &Timing) -> bool {
         let count = distance(nr, self.oldest);

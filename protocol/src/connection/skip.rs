@@ -1,7 +1,13 @@
-//! Resynchronizes with a peer whose messages an [`Acknowledger`] has acknowledged and discarded.
+//! Resynchronizes with a peer whose messages an [`Acknowledger`] has acknowledged and discarded, or that has
+//! received messages which the restored state lacks.
 
 use super::{Connection, State};
 use crate::Acknowledger;
+use crate::message::Message;
+use crate::sequence::distance;
+
+/// How many lost messages [`Connection::catch_up`] replaces at most.
+const LOST_MESSAGES_MAX: u16 = 1_024;
 
 impl Connection {
     /// `None` unless the tunnel is established.
@@ -11,6 +17,24 @@ impl Connection {
             peer: self.peer.tunnel,
             v3: self.v3.as_ref().map(|v3| (&v3.control, &v3.secrets)),
         })
+    }
+
+    /// For a connection that may have been restored from an outdated state; call it before each datagram is handled.
+    ///
+    /// If the peer acknowledges messages that were never sent from here, it would take the next ones for duplicates. This
+    /// uses up their sequence numbers with HELLOs, and returns how many. The peer's first acknowledgement after
+    /// [`Self::accept`] covers them all.
+    pub fn catch_up(&mut self, datagram: &[u8]) -> u16 {
+        let Some(header) = self.acknowledger().and_then(|tunnel| tunnel.authentic(datagram)) else {
+            return 0;
+        };
+        self.channel.assume_sent(header.nr);
+        match distance(header.nr, self.channel.progress().queued) {
+            lost @ ..=LOST_MESSAGES_MAX => (0..lost)
+                .map_while(|_| self.send(None, &Message::Hello).ok())
+                .count() as u16,
+            _ => 0,
+        }
     }
 
     /// Gives up the peer's messages before `ns`, and expects `ns` next. Like any other progress, the new Nr is sent only

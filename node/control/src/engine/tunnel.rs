@@ -204,8 +204,12 @@ impl TunnelEngine {
             TunnelInput::Datagram(from, datagram) => {
                 self.trace(true, &datagram);
                 let (from, doubt) = (from.unwrap_or(self.peer), self.doubt());
+                let is_recovered = self.shard.shared.table.published().is_recovered();
                 self.run(|core, now| {
                     core.set_doubt(doubt);
+                    if is_recovered {
+                        core.catch_up(now, &datagram);
+                    }
                     core.handle_input_from(now, from, &datagram);
                 });
             }

@@ -113,6 +113,8 @@ pub struct Tunnel {
     life: Life,
     connection: Connection,
     gap: GapDetector,
+    /// See [`Self::catch_up`].
+    catch_up_until: Option<Duration>,
     state: TunnelState,
     /// Table time; a tombstone's end.
     deadline_ms: u64,
@@ -196,6 +198,7 @@ impl Tunnel {
             proposed: connection.progress(),
             connection,
             gap: GapDetector::new(now.monotonic),
+            catch_up_until: None,
             state: birth.row.state(),
             deadline_ms: birth.row.deadline_ms,
             proposals: Proposals::new(birth.row.revision),

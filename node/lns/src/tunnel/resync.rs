@@ -12,15 +12,25 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 
-use super::{Command, Purpose, Tunnel, control_ns};
+use super::{Command, Occurrence, Purpose, Tunnel, control_ns};
 use crate::reason::{self, End};
 use crate::ride_through::audit;
+use crate::ride_through::gap::DOUBT;
 use crate::{Now, terminate_cause};
 
 impl Tunnel {
     /// See [`crate::ride_through::gap::GapDetector::set_doubt`].
     pub fn set_doubt(&mut self, doubt: Option<Range<Duration>>) {
         self.gap.set_doubt(doubt);
+    }
+
+    /// For a recovered table, which may lack messages that the peer has received. Call it before the datagram is handled.
+    /// It acts only on the first datagrams after a restore, because a forged Nr would break the tunnel.
+    pub fn catch_up(&mut self, now: Now, datagram: &[u8]) {
+        let until = *self.catch_up_until.get_or_insert(now.monotonic + DOUBT);
+        if now.monotonic < until && !self.abandoned && self.connection.catch_up(datagram) > 0 {
+            self.count(Occurrence::CaughtUp);
+        }
     }
 
     /// The sessions that the table has or is about to have.

@@ -100,6 +100,8 @@ pub enum Occurrence {
     ControlReceived,
     /// One that had arrived before.
     ControlDuplicate,
+    /// The peer had received messages that the recovered table lacks.
+    CaughtUp,
     /// A control message was dropped: malformed header, out of window, not for this tunnel.
     ControlDropped,
     /// A control message of ours is sent again.

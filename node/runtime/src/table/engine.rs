@@ -305,6 +305,9 @@ impl TableEngine {
         self.published
             .version
             .store(self.replica.table().version(), Relaxed);
+        self.published
+            .is_recovered
+            .store(self.replica.table().generation() != 0, Relaxed);
         self.published.set_time(self.replica.table());
         let sizes = self.replica.log_sizes();
         self.published.log_octets.store(sizes.log, Relaxed);

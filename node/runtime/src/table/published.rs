@@ -32,6 +32,7 @@ pub struct Published {
     pub(super) term: AtomicU64,
     pub(super) leader: AtomicU64,
     pub(super) version: AtomicU32,
+    pub(super) is_recovered: AtomicBool,
     pub(super) is_leader: AtomicBool,
     pub(super) waiting: AtomicUsize,
     /// See [`super::TableHandle::entry_capacity`].
@@ -72,6 +73,7 @@ impl Published {
             term: AtomicU64::new(0),
             leader: AtomicU64::new(0),
             version: AtomicU32::new(1),
+            is_recovered: AtomicBool::new(false),
             is_leader: AtomicBool::new(false),
             waiting: AtomicUsize::new(0),
             entry_capacity: AtomicUsize::new(holdfast_cluster::limits::BATCH_COMMANDS_MAX),
@@ -149,6 +151,11 @@ impl Published {
     /// The same by [`Table::elapsed_ms`].
     pub fn elapsed_ms(&self) -> u64 {
         self.elapsed_ms.load(Relaxed)
+    }
+
+    /// Whether the table comes from a promotion or recovery, and so may lack changes that were committed before.
+    pub fn is_recovered(&self) -> bool {
+        self.is_recovered.load(Relaxed)
     }
 
     /// The version of commands and rows that all members know.

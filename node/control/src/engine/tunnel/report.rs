@@ -131,6 +131,7 @@ impl TunnelEngine {
                 return v3::report_digest(&self.shard.shared, self.peer, error);
             }
             Occurrence::ControlReceived => Counter::ControlReceived,
+            Occurrence::CaughtUp => Counter::TunnelsCaughtUp,
             Occurrence::ControlDuplicate => Counter::ControlDuplicate,
             Occurrence::ControlDropped => Counter::ControlDropped,
             Occurrence::ControlRetransmitted => Counter::ControlRetransmitted,
