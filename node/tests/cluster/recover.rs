@@ -1,5 +1,8 @@
 //! The quorum is gone for good: one node goes on by itself.
 
+mod pair;
+mod repair;
+
 use std::fs;
 
 use nix::sys::signal::Signal;

@@ -187,8 +187,10 @@ impl Options {
     fn programs(&self, kind: BedKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
         let current = current.to_owned();
         Ok(match (kind, &self.previous) {
-            (BedKind::RolledBack, Some(previous)) => (previous.canonicalize()?, Some(current)),
-            (BedKind::RolledBack, None) => (
+            (BedKind::RolledBack | BedKind::PreviousPair, Some(previous)) => {
+                (previous.canonicalize()?, Some(current))
+            }
+            (BedKind::RolledBack | BedKind::PreviousPair, None) => (
                 node_program::build_release(node_program::PREVIOUS_RELEASE)?,
                 Some(current),
             ),
@@ -207,7 +209,11 @@ impl Options {
         Settings {
             program: program.to_owned(),
             next_program: next_program.map(Path::to_owned),
-            nodes: if witness { WITH_WITNESS } else { self.nodes },
+            nodes: match kind {
+                BedKind::WithWitness => WITH_WITNESS,
+                BedKind::Pair | BedKind::PreviousPair => 2,
+                _ => self.nodes,
+            },
             witness,
             bfd_ms: self.bfd_ms,
             radius: matches!(kind, BedKind::WithRadius | BedKind::RolledBack),
@@ -267,6 +273,9 @@ enum BedKind {
     RolledBack,
     Apart,
     WithWitness,
+    Pair,
+    PreviousPair,
+    Recovered,
     WithRadius,
     WithNextLns,
     WithIpsec,
@@ -281,6 +290,9 @@ impl BedKind {
             Needs::Upgrade => Self::Upgraded,
             Needs::PreviousRelease => Self::RolledBack,
             Needs::Apart => Self::Apart,
+            Needs::Pair => Self::Pair,
+            Needs::PreviousPair => Self::PreviousPair,
+            Needs::Recovery => Self::Recovered,
             Needs::Witness => Self::WithWitness,
             Needs::Radius => Self::WithRadius,
             Needs::Onward => Self::WithNextLns,

@@ -11,6 +11,7 @@ mod members;
 mod moments;
 pub mod mppe;
 mod network;
+mod pair;
 pub mod radius;
 mod redial;
 mod restart;
@@ -49,6 +50,12 @@ pub enum Needs {
     Apart,
     /// Two nodes that serve and a witness.
     Witness,
+    /// Two nodes without a witness.
+    Pair,
+    /// Two nodes that start with the previous release.
+    PreviousPair,
+    /// Several nodes that serve, whose cluster is replaced by a promotion.
+    Recovery,
     /// Several nodes that serve, FreeRADIUS, and IPv6.
     Radius,
     /// Several nodes that pass all sessions on to another LNS in the core.
@@ -331,6 +338,42 @@ pub const ALL: &[Scenario] = &[
         about: "two nodes and a witness: kill -9 each of the three in turn",
         needs: Needs::Witness,
         play: kill::each,
+    },
+    Scenario {
+        name: "pair-promote",
+        about: "two nodes: power off one for 45 s, promote the other, and bring the first back with its old data",
+        needs: Needs::Pair,
+        play: pair::promote_each,
+    },
+    Scenario {
+        name: "pair-mistake",
+        about: "two nodes: promote one during a partition, then heal the partition",
+        needs: Needs::Pair,
+        play: pair::mistake_on_one_side,
+    },
+    Scenario {
+        name: "pair-restart",
+        about: "two nodes: request a restart of both at once, then take one out for maintenance",
+        needs: Needs::Pair,
+        play: pair::maintenance,
+    },
+    Scenario {
+        name: "pair-split",
+        about: "two nodes: promote both during a partition; only node 1 may carry on when it heals",
+        needs: Needs::Pair,
+        play: pair::mistake_on_both_sides,
+    },
+    Scenario {
+        name: "pair-upgrade",
+        about: "two nodes: upgrade from the previous release, promote one, roll back, upgrade and finalize",
+        needs: Needs::PreviousPair,
+        play: pair::upgrade,
+    },
+    Scenario {
+        name: "promote-survivor",
+        about: "power off all nodes but one that lacks their last changes, and promote it after 45 s",
+        needs: Needs::Recovery,
+        play: pair::promote_one_of_three,
     },
     Scenario {
         name: "forwarded",

@@ -105,7 +105,7 @@ fn request<'a>(route: &'a str, rest: &str) -> (&'a str, String) {
 fn every_route_refuses_lesser_roles_and_answers_as_described() {
     let site = Site::new();
     configure(&site, &[1, 2, 3], "requests_per_second = 10000\n");
-    let [_first, _second, third] = site.start_three();
+    let [_first, second, third] = site.start_three();
     let description = Client::anonymous(&site, 1).get("/api/v1/openapi.json").json();
     schema::check_references(&description, &description);
     let mut survey = Survey {
@@ -182,6 +182,19 @@ fn every_route_refuses_lesser_roles_and_answers_as_described() {
             && event["problem_raised"]["subject"] == "3")
     );
     assert_eq!(reader.get("/api/v1/status?node=3").status, 503);
+    second.stop(Signal::SIGKILL);
+    for body in [json!({ "node": 1 }), json!({ "node": 2, "force": true })] {
+        let refused =
+            Client::of(&site, 1, "operate").send("POST", "/api/v1/cluster/promote", &body.to_string());
+        assert_eq!(refused.status, 400, "{refused:?}");
+    }
+    survey.ask(
+        "operate",
+        "POST /cluster/promote",
+        "",
+        json!({ "node": 1, "force": true }),
+    );
+    site.until_whole(1, &[1]);
     let paths = survey.description["paths"].as_object().unwrap().iter();
     let routes = paths.flat_map(|(path, methods)| {
         methods
@@ -196,6 +209,7 @@ fn every_route_refuses_lesser_roles_and_answers_as_described() {
         ("read", "who=257"),
         ("support", "disconnect-user"),
         ("operate", "/api/v1/forget"),
+        ("operate", "/api/v1/cluster/promote"),
     ] {
         assert!(
             log.lines()
