@@ -180,10 +180,7 @@ pub(super) fn scan(
     if end < durable {
         return Err(LogError::damaged(path, end, what));
     }
-    let mut rest = octets.iter().skip(position);
-    let torn = rest
-        .rposition(|octet| *octet != 0)
-        .map_or(0, |last| last as u64 + 1);
+    let torn = length_without_zeros(octets.get(position..).unwrap_or_default()) as u64;
     Ok(Scan {
         octets,
         frames,
@@ -191,6 +188,17 @@ pub(super) fn scan(
         torn,
         marker_count,
     })
+}
+
+/// The length up to the last byte that is not zero. A segment can end in megabytes of zeros, so they are skipped in blocks.
+fn length_without_zeros(mut bytes: &[u8]) -> usize {
+    while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
+        bytes = rest;
+    }
+    bytes
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map_or(0, |last| last + 1)
 }
 
 /// All frames, and why there is no further one.
@@ -211,7 +219,8 @@ fn frames(octets: &[u8], number: u64) -> (Vec<Frame>, NoFrame) {
 /// The highest synced end that whole frames behind a broken one speak of: it tells a torn write, whose frames
 /// were all written together, from damage in the midst of what was durable.
 fn later_synced(octets: &[u8], position: usize, number: u64) -> u64 {
-    (position.next_multiple_of(ALIGNMENT)..octets.len())
+    // A frame starts with its magic number, so none starts among the final zeros.
+    (position.next_multiple_of(ALIGNMENT)..length_without_zeros(octets))
         .step_by(ALIGNMENT)
         .filter_map(|offset| frame::read(octets, offset, number).ok())
         .map(|frame| frame.synced)
