@@ -17,9 +17,17 @@ use super::upgrade::{finalize, go_back_too_late, replace, wait_raised};
 use super::{ethernet, radius};
 use crate::lab::capture::retry;
 use crate::lab::error::{LabError, expect_that};
+use crate::load_generator::Command;
+
+/// Each HELLO is a log entry, which every later start replays. The usual rate would make ten restarts too slow on a busy machine.
+const HELLO_INTERVAL_MS: u64 = 200;
 
 pub fn there_and_back(stage: &mut Stage) -> Result<()> {
     let [previous, new] = stage.bed.programs()?;
+    stage.simulator.ask(&Command::Probe {
+        interval_ms: HELLO_INTERVAL_MS,
+        repeat_ms: HELLO_INTERVAL_MS,
+    })?;
     wait_raised(&stage.bed, |version| version == ROLLBACK_VERSION)?;
     let mut callers = Callers::start(&stage.bed)?;
     callers.place_and_check(&stage.bed)?;

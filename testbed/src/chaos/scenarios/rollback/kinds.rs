@@ -59,7 +59,7 @@ const KINDS: [Kind; 7] = [
     Kind {
         name: "switched",
         keys: "",
-        adjust: |_| {},
+        adjust: |plan| plan.proxy = true,
     },
 ];
 
