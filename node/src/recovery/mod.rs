@@ -5,6 +5,7 @@
 //! protects the addresses that they may still forward, and [`obsolete`] keeps them out of service when they return.
 
 pub mod hold_down;
+pub mod last_heard;
 pub mod obsolete;
 pub mod others;
 pub mod promotion;

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use super::last_heard::LastHeard;
 use super::others::{self, WithoutDns};
 use super::{hold_down, obsolete};
 use crate::api::{ApiError, ClusterStatus, Condition, ConditionCode, ErrorCode};
@@ -200,18 +201,19 @@ pub fn restart_if_due() -> Result<(), String> {
     ))
 }
 
-/// Completes the promotion that the previous process has begun, if any. Call it before the log is opened.
+/// Completes the promotion that the previous process has begun, or returns `None`. Call it before the log is opened.
 ///
 /// # Errors
 /// The log cannot be recovered. The marker is used up, so the next start is an ordinary one.
-pub fn complete(config: &Config) -> Result<(), String> {
+pub fn complete(config: &Config) -> Result<Option<LastHeard>, String> {
     let data_dir = &config.node.data_dir;
     let Ok(text) = fs::read(data_dir.join(MARKER)) else {
-        return Ok(());
+        return Ok(None);
     };
     let failed = |error: &dyn std::fmt::Display| format!("the promotion failed: {error}");
     let log = DiskLog::open(data_dir).map_err(|error| failed(&error))?;
     super::remove_file(data_dir, MARKER).map_err(|error| failed(&error))?;
+    let last_heard = LastHeard::take(data_dir);
     let marker = serde_json::from_slice::<Marker>(&text).ok();
     let is_valid =
         |it: &Marker| it.is_current(&boot_id(), clock::since_boot()) && !obsolete::is_marked(data_dir);
@@ -219,7 +221,7 @@ pub fn complete(config: &Config) -> Result<(), String> {
         tracing::warn!(
             "ignoring an interrupted promotion; run \"holdfast cluster promote\" again if it is needed"
         );
-        return Ok(());
+        return Ok(None);
     };
     // The name only matters to tools such as ps.
     let _ = CString::new(marker.process_name).map(|name| prctl::set_name(&name));
@@ -230,7 +232,7 @@ pub fn complete(config: &Config) -> Result<(), String> {
         generation,
         "this node was promoted and is now the only member of the cluster"
     );
-    Ok(())
+    Ok(Some(last_heard))
 }
 
 impl Marker {

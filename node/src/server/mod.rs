@@ -45,6 +45,7 @@ use crate::operator::{
     NodeBackend, Stop, Watched, automatic, coa, handover, leader_orders, observer, role, service_manager,
     trace, turns,
 };
+use crate::recovery::last_heard::LastHeard;
 use crate::recovery::promotion;
 use crate::watchers::health::HealthMonitor;
 use crate::watchers::own_files::Seen;
@@ -217,7 +218,10 @@ async fn wait(
         tokio::select! {
             _ = signals.terminate.recv() => return Stop::Keep,
             _ = signals.interrupt.recv() => return Stop::Keep,
-            () = promotion::restart_due() => return Stop::Keep,
+            () = promotion::restart_due() => {
+                LastHeard::save(&shared.config.load().node.data_dir, &shared.directory);
+                return Stop::Keep;
+            }
             () = changed => {
                 if backend.reload_now().await.is_err() {
                     seen.refused();

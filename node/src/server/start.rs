@@ -141,12 +141,13 @@ impl Node {
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
         let (senders, mut receivers) = inbound::channels(count);
         let call = (!is_tried_out(&config)).then(Call::place).unwrap_or_default();
-        promotion::complete(&config).map_err(StartError::Recovery)?;
+        let promoted = promotion::complete(&config).map_err(StartError::Recovery)?;
         obsolete::set_aside(&config).map_err(StartError::Recovery)?;
         let log = DiskLog::open(&config.node.data_dir)?;
         history::expire(&config);
         let front = Arc::new(Front::open(&config, &metrics).await?);
-        let entering = enter_cluster(&config, boot, log, &table, &senders, &metrics, &front);
+        let stored = (log, promoted.is_some());
+        let entering = enter_cluster(&config, boot, stored, &table, &senders, &metrics, &front);
         let (mut replica, members) = front.during(entering).await?;
         let finalization = Finalization::open(&config, &mut replica);
         let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
@@ -223,6 +224,7 @@ impl Node {
         protect::before_sessions(&common, replica.table()).await;
         let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
         front.during(report_panic(&front, rebuild)).await?;
+        promoted.unwrap_or_default().restore(&common.directory);
         let deposit = own.map(|own| Deposit::start(own, claim, dataplane.clone()));
         let deposit = deposit.transpose().map_err(StartError::Keeper)?;
         // Before the table's thread runs: until then this node does not vote, own groups or announce routes.
@@ -405,7 +407,7 @@ fn shard_count(config: &Config) -> usize {
 async fn enter_cluster(
     config: &Config,
     boot: u64,
-    log: DiskLog,
+    (log, is_promoted): (DiskLog, bool),
     table: &TableHandle,
     shards: &[mpsc::Sender<Inbound>],
     metrics: &Arc<Metrics>,
@@ -429,9 +431,12 @@ async fn enter_cluster(
         front.waits.know(members.clone());
         transport.connect(members.peers().clone());
         let memory = Memory::of(&remembered, replica.last_index() == 0, joins);
-        data_folder::compare(config, memory, members)
-            .await
-            .map_err(StartError::WrongFolder)?;
+        // A promotion has just found the others gone, and traffic pauses until this node is ready.
+        if !is_promoted {
+            data_folder::compare(config, memory, members)
+                .await
+                .map_err(StartError::WrongFolder)?;
+        }
     }
     Ok((replica, members))
 }

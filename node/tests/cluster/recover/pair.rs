@@ -192,6 +192,40 @@ mod long {
 
     const ISOLATION_LIMIT: Duration = Duration::from_secs(60);
 
+    #[test]
+    fn a_call_that_is_cleared_before_the_promotion_is_billed_until_it_was_last_heard() {
+        const SESSION_TIME: u8 = 46;
+        const PERIOD: Duration = Duration::from_secs(15);
+        // The table's clocks and the session time each have a resolution of one second.
+        const ROUNDING_S: u64 = 3;
+        let site = Site::new();
+        let server = Server::start(&site.address(0));
+        let [_first, second] = start_pair(&site, POOL, &radius(&server));
+        site.edit(1, |text| {
+            text.replace("[ppp]\n", "[ppp]\necho_interval = \"2s\"\n")
+        });
+        let dialled = Instant::now();
+        let mut line = data::Line::dial(&site, 1, false);
+        until_heard(&site, &mut line, &server, START, 1);
+        second.stop(Signal::SIGKILL);
+        let lost = Instant::now();
+        while lost.elapsed() < PERIOD {
+            line.ping_evenly(&site, &[1]);
+        }
+        line.hang_up();
+        site.until("the CDN is discarded", || {
+            line.turn();
+            site.counter(1, "ride_through_discarded_total") > 0
+        });
+        let longest = dialled.elapsed();
+        std::thread::sleep(PERIOD);
+        promote(&site, 1);
+        let stop = until_heard(&site, &mut line, &server, STOP, 1).remove(0);
+        let billed = u64::from(stop.number(SESSION_TIME).expect("a session time"));
+        let expected = PERIOD.as_secs() - ROUNDING_S..=longest.as_secs() + ROUNDING_S;
+        assert!(expected.contains(&billed), "{billed} s is not in {expected:?}");
+    }
+
     /// The address that a call of a new tunnel gets, if any.
     fn dial(site: &Site, node: u8, call: u16) -> Option<Ipv4Addr> {
         let mut caller = Caller::new(&site.address(node), 1);

@@ -11,6 +11,7 @@ use super::restart::{self, CALL_RATE, order};
 use super::upgrade;
 use crate::lab::capture::retry;
 use crate::lab::process::run;
+use crate::load_generator::{Command, HangUp};
 
 /// Longer than the 31 s after which a LAC gives up a tunnel.
 const OUTAGE: Duration = Duration::from_secs(45);
@@ -27,15 +28,20 @@ pub fn promote_each(stage: &mut Stage) -> Result<()> {
 /// The survivor is cut off first, so it lacks the calls that the majority has answered since.
 pub fn promote_one_of_three(stage: &mut Stage) -> Result<()> {
     let survivor = stage.bystander()?;
-    stage.event(|bed| partition(bed, survivor))?;
-    survive(stage, survivor, OUTAGE)
+    disturb(stage, BRIEF, |bed| partition(bed, survivor))?;
+    survive(stage, survivor, OUTAGE)?;
+    match stage.bed.counted(|name| name == "tunnels_caught_up_total")? {
+        0 => Err(Error::Unmet(
+            "the survivor lacked no message of any tunnel".into(),
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Node 2 is promoted although node 1 runs. It must win despite its higher ID.
 pub fn mistake_on_one_side(stage: &mut Stage) -> Result<()> {
-    stage.event_for(BRIEF, |bed| partition(bed, 2))?;
-    stage.event_for(OUTAGE, |bed| promote(bed, 2))?;
-    stage.conclude()?;
+    disturb(stage, BRIEF, |bed| partition(bed, 2))?;
+    disturb(stage, OUTAGE, |bed| promote(bed, 2))?;
     expect_new_calls(stage)?;
     stage.event(|bed| heal(bed, 1))?;
     add_again(stage, 2, 1)?;
@@ -44,13 +50,13 @@ pub fn mistake_on_one_side(stage: &mut Stage) -> Result<()> {
 
 /// Both nodes are promoted and answer calls. Node 1 must win, although node 2 was promoted later.
 pub fn mistake_on_both_sides(stage: &mut Stage) -> Result<()> {
-    stage.event(|bed| {
+    disturb(stage, BRIEF, |bed| {
         partition(bed, 2)?;
         promote(bed, 1)?;
         promote(bed, 2)?;
         bed.wait_routes()
     })?;
-    stage.event(|bed| heal(bed, 2))?;
+    disturb(stage, BRIEF, |bed| heal(bed, 2))?;
     // Node 2 needs no quorum, and must still not serve when it restarts out of node 1's reach.
     partition(&mut stage.bed, 2)?;
     start_obsolete(&mut stage.bed, 2)?;
@@ -87,7 +93,8 @@ pub fn upgrade(stage: &mut Stage) -> Result<()> {
 
 /// The manual's procedure for a reboot.
 pub fn maintenance(stage: &mut Stage) -> Result<()> {
-    restart::together(stage)?;
+    disturb(stage, BRIEF, |bed| restart::all_in_turn(bed).map(drop))?;
+    stage.restore()?;
     stage.event_under_load(CALL_RATE, |bed| {
         retry(|| command(bed, 1, &["remove", "2"]))?;
         bed.node(2)?.terminate()
@@ -106,7 +113,9 @@ fn survive(stage: &mut Stage, survivor: u8, outage: Duration) -> Result<()> {
         .copied()
         .filter(|id| *id != survivor)
         .collect();
-    stage.event_for(outage, |bed| lost.iter().try_for_each(|id| power_off(bed, *id)))?;
+    disturb(stage, outage, |bed| {
+        lost.iter().try_for_each(|id| power_off(bed, *id))
+    })?;
     let mut took = Duration::ZERO;
     stage.event(|bed| {
         let begun = Instant::now();
@@ -126,6 +135,19 @@ fn survive(stage: &mut Stage, survivor: u8, outage: Duration) -> Result<()> {
         add_again(stage, survivor, id)?;
     }
     stage.restore()
+}
+
+/// An event whose calls may be discarded by a node that rides through. The simulated LACs have no call timeout, so
+/// they clear those calls afterwards.
+fn disturb(stage: &mut Stage, time: Duration, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
+    stage.event_for(time, action)?;
+    stage.simulator.dial(0, None)?;
+    stage.simulator.ask(&Command::HangUp {
+        from: stage.setting.sessions,
+        sessions: None,
+        by: HangUp::Disconnect,
+    })?;
+    Ok(())
 }
 
 fn partition(bed: &mut Bed, id: u8) -> Result<()> {

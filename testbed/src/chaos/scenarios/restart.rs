@@ -44,15 +44,7 @@ pub fn rolling(stage: &mut Stage) -> Result<()> {
 pub fn together(stage: &mut Stage) -> Result<()> {
     let mut away: Vec<(Instant, Instant)> = Vec::new();
     stage.event_under_load(CALL_RATE, |bed| {
-        let restarted: Result<Vec<_>> = std::thread::scope(|scope| {
-            let nodes = bed.nodes.values_mut();
-            let tasks: Vec<_> = nodes.map(|node| scope.spawn(|| restart_in_turn(node))).collect();
-            let ended = tasks
-                .into_iter()
-                .map(|task| task.join().expect("a restart does not panic"));
-            ended.collect()
-        });
-        away = restarted?;
+        away = all_in_turn(bed)?;
         Ok(())
     })?;
     away.sort();
@@ -74,6 +66,18 @@ pub fn together(stage: &mut Stage) -> Result<()> {
     })?;
     stage.restore()?;
     stage.expect_no_failures()
+}
+
+/// Requests a restart of all nodes at once, and returns when each was down.
+pub(super) fn all_in_turn(bed: &mut Bed) -> Result<Vec<(Instant, Instant)>> {
+    std::thread::scope(|scope| {
+        let nodes = bed.nodes.values_mut();
+        let tasks: Vec<_> = nodes.map(|node| scope.spawn(|| restart_in_turn(node))).collect();
+        tasks
+            .into_iter()
+            .map(|task| task.join().expect("a restart does not panic"))
+            .collect()
+    })
 }
 
 /// From when until when it was away.
