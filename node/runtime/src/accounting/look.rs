@@ -38,13 +38,17 @@ pub(super) struct Page {
 
 /// The records from the number `from` on.
 pub(super) async fn page(table: &TableHandle, from: u64) -> Option<Page> {
+    let handle = table.clone();
     let read = move |table: &holdfast_cluster::Table| {
-        let records: Vec<_> = table.outbox_from(from).take(PAGE).cloned().collect();
+        // A Stop must not be finalized before this node has noted when its session was last heard.
+        let end = handle.published().accounting.followed_before();
+        let records = table.outbox_from(from).take_while(|owed| owed.sequence < end);
+        let records: Vec<_> = records.take(PAGE).cloned().collect();
         let next_owed = table.next_owed();
         let is_last = records.len() < PAGE;
         let next = match records.last().filter(|_| !is_last) {
             Some(last) => last.sequence + 1,
-            None => next_owed,
+            None => end,
         };
         Page {
             first: table.outbox().next().map_or(next_owed, |owed| owed.sequence),

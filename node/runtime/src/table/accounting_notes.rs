@@ -20,6 +20,7 @@ pub struct AccountingNotes {
     /// Seconds, of sessions that have no interval of their own; 0: none.
     interval_s: AtomicU32,
     closed_before: AtomicU64,
+    followed_before: AtomicU64,
     /// The last Stop of each of the newest sessions that have ended, by its number.
     stops: Mutex<HashMap<SessionIds, u64>>,
     /// Records that were dropped undelivered since this was last asked.
@@ -46,6 +47,7 @@ impl AccountingNotes {
             Effect::SessionRemoved { tunnel, session, .. } => self.interims().remove((*tunnel, *session)),
             Effect::AccountingOwed { sequence } => {
                 self.note_stop(table, *sequence);
+                self.followed_before.store(sequence + 1, Relaxed);
                 self.news.notify_one();
             }
             Effect::AccountingLost { sequence } => self.lost().push(*sequence),
@@ -84,6 +86,7 @@ impl AccountingNotes {
 
     /// Derives the schedule from the table.
     pub fn rebuild(&self, table: &Table) {
+        self.followed_before.store(table.next_owed(), Relaxed);
         let mut interims = self.interims();
         let before = std::mem::take(&mut *interims);
         interims.set_default(self.interval_s.load(Relaxed));
@@ -100,6 +103,12 @@ impl AccountingNotes {
     /// The sessions, of all nodes, that are due at this table time, `max` at most.
     pub fn take_due(&self, now_ms: u64, max: usize) -> Vec<SessionIds> {
         self.interims().take_due(now_ms, max)
+    }
+
+    /// The effects of the records below this number have reached the node. The table may already have later ones,
+    /// because the effects of a large entry take several rounds.
+    pub fn followed_before(&self) -> u64 {
+        self.followed_before.load(Relaxed)
     }
 
     /// See [`Interims::note_reported`].
