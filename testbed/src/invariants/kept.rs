@@ -28,9 +28,24 @@ pub(super) struct Kept {
     given_up: BTreeMap<usize, Duration>,
     /// Calls that a RADIUS server wants ended.
     disconnected: BTreeSet<CallNumber>,
+    /// When a node last discarded a message.
+    discarded_at: Option<Duration>,
 }
 
 impl Kept {
+    fn may_give_up(&self, world: &World) -> bool {
+        // A skip needs three copies of a message, and a fault may have left the peer fewer retransmissions.
+        let needs_skip = self
+            .discarded_at
+            .is_some_and(|at| world.now() < at + LONGEST_HELLO + 2 * CYCLE);
+        let enough = match () {
+            () if needs_skip => CYCLE,
+            () if world.is_lossy() => CALM_LOSSY,
+            () => CALM,
+        };
+        world.longest_calm(CYCLE) < enough
+    }
+
     fn note_given_up(&mut self, peer: usize, at: Duration) {
         let latest = self.given_up.entry(peer).or_default();
         *latest = at.max(*latest);
@@ -50,7 +65,7 @@ impl Invariant for Kept {
             Fact::Effect {
                 effect: Effect::TunnelChanged { row, .. },
                 ..
-            } if row.state() != TunnelState::Established && may_give_up(world) => {
+            } if row.state() != TunnelState::Established && self.may_give_up(world) => {
                 lac_of(row)
                     .into_iter()
                     .for_each(|lac| self.note_given_up(lac, world.now()));
@@ -61,7 +76,7 @@ impl Invariant for Kept {
                 Ok(())
             }
             // It acknowledges messages for a while yet, so the cluster finds out that much later.
-            Fact::FarGaveUp { line } if may_give_up(world) => {
+            Fact::FarGaveUp { line } if self.may_give_up(world) => {
                 self.note_given_up(far_end(*line), world.now() + far::MOURNING);
                 Ok(())
             }
@@ -77,6 +92,10 @@ impl Invariant for Kept {
                     "LAC {lac} gave up a tunnel that ride-through must keep alive"
                 ))
             }
+            Fact::RideThroughReply { .. } => {
+                self.discarded_at = Some(world.now());
+                Ok(())
+            }
             Fact::DisconnectOrdered { serial } => {
                 self.disconnected.insert(*serial);
                 Ok(())
@@ -84,26 +103,26 @@ impl Invariant for Kept {
             Fact::ClientDown { lac, serial, loss } => match loss {
                 Loss::Terminated | Loss::Cleared(_) if self.disconnected.contains(serial) => Ok(()),
                 Loss::Wanted => Ok(()),
-                Loss::GaveUp if may_give_up(world) || knew(lac) => Ok(()),
+                Loss::GaveUp if self.may_give_up(world) || knew(lac) => Ok(()),
                 // The end of the call that carries him is the end of his own.
                 Loss::Cleared(_)
                     if world
                         .next_lns(*lac)
-                        .is_some_and(|next| may_give_up(world) || knew(&far_end(next.line))) =>
+                        .is_some_and(|next| self.may_give_up(world) || knew(&far_end(next.line))) =>
                 {
                     Ok(())
                 }
                 _ => Err(format!("call {serial} of LAC {lac} is lost: {loss:?}")),
             },
             // Whichever end gave up, the other one hears of it, or finds out.
-            Fact::LineDown { line, loss } if !may_give_up(world) && !knew(&far_end(*line)) => {
+            Fact::LineDown { line, loss } if !self.may_give_up(world) && !knew(&far_end(*line)) => {
                 Err(format!("line {line} is lost: {loss:?}"))
             }
             Fact::TunnelLost {
                 lac,
                 loss: Loss::GaveUp,
                 ..
-            } if !may_give_up(world) && !knew(lac) => Err(format!(
+            } if !self.may_give_up(world) && !knew(lac) => Err(format!(
                 "LAC {lac} got no answer for {CYCLE:?}, although all was well"
             )),
             _ => Ok(()),
@@ -131,9 +150,4 @@ fn far_end(line: usize) -> usize {
 fn each_echo_met_a_fault(world: &World) -> bool {
     let mut sent = (1..=far::ECHO_FAILURES).map(|ago| world.now().saturating_sub(far::ECHO_INTERVAL * ago));
     sent.all(|at| !world.was_calm(at, at + ROUND_TRIP))
-}
-
-fn may_give_up(world: &World) -> bool {
-    let enough = if world.is_lossy() { CALM_LOSSY } else { CALM };
-    world.longest_calm(CYCLE) < enough
 }

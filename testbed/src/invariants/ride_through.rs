@@ -85,6 +85,7 @@ impl Invariant for RideThrough {
 impl RideThrough {
     fn check_once(&mut self, ids: SessionIds, row: &SessionRow) -> Result<(), String> {
         if SessionKind::of(row).has_subscriber()
+            && SessionKind::of(row).is_listed()
             && let Some(first) = self
                 .calls
                 .insert(row.call_serial, ids)

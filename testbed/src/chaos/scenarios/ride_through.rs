@@ -179,16 +179,16 @@ fn end(stage: &mut Stage) -> Result<()> {
         interval_ms: 100,
         repeat_ms: 0,
     })?;
-    stage.event(|bed| {
-        restart(bed)?;
-        let deadline = Instant::now() + TIMEOUT;
-        // A call that a survivor still discards would wait for ever, because these LACs have no call timeout.
+    restart(&mut stage.bed)?;
+    // A call that a survivor still discards would wait for ever, because these LACs have no call timeout.
+    wait_for(stage, "the quorum", |stage| {
         let rides = |node| problem(node, "riding_through").is_ok_and(|text| text.is_some());
-        while bed.nodes.values().any(rides) && Instant::now() < deadline {
-            sleep(POLL);
-        }
-        Ok(())
+        Ok(!stage.bed.nodes.values().rev().any(rides))
     })?;
+    stage.simulator.ask(&Command::Mark)?;
+    stage.simulator.dial(stage.setting.tunnels, None)?;
+    stage.observe(ROUND, SHORT)?;
+    stage.conclude()?;
     stage.restore()?;
     let skips = stage.bed.counted(|name| name == "tunnels_resynchronized_total")?;
     stage.note(format!("{skips} resynchronizations"));
