@@ -108,7 +108,7 @@ pub fn run(
         shared.radius.sign_on(&process.pulses);
         let health = HealthMonitor::start(process.sources(&shared), node.presence.clone())?;
         let mut watchers = watch(&node);
-        watchers.push(tokio::spawn(frozen::keep(process.sources(&shared), stop.clone())));
+        watchers.push(tokio::spawn(end_freeze(process.sources(&shared), stop.clone())));
         watchers.extend(node.protecting.take());
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
         let all_members = AllMembers::start(backend.for_frequent_requests());
@@ -177,6 +177,13 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
         )),
         tokio::spawn(too_early::look(common())),
     ]
+}
+
+async fn end_freeze(sources: serving::Sources, stop: mpsc::Sender<Stop>) {
+    if let Some(why) = frozen::keep(sources).await {
+        // A node that is already stopping needs no second reason.
+        let _ = stop.send(Stop::Broken(why)).await;
+    }
 }
 
 /// What the operating system may want of the process.

@@ -1,15 +1,13 @@
-//! Exchanges notes with the other members while any member is frozen, and stops this node when its own freeze has to end.
+//! Exchanges notes with the other members while any member is frozen, and says when this node's own freeze has to end.
 //! [`crate::members::frozen`] has the rules.
 
 use holdfast_cluster::liveness::Health;
-use tokio::sync::mpsc;
 
 use super::serving::{Facts, Silence, Sources};
 use crate::anycast::Standing;
 use crate::api::TableFailure;
 use crate::io::clock;
 use crate::members::frozen::{Exit, NOTE_INTERVAL, Note, Rank};
-use crate::operator::Stop;
 
 /// What a frozen node says about itself.
 pub fn text(failure: &TableFailure) -> String {
@@ -22,11 +20,9 @@ pub fn text(failure: &TableFailure) -> String {
     )
 }
 
-/// To be spawned; ends with its task.
-pub async fn keep(sources: Sources, stop: mpsc::Sender<Stop>) {
-    let Some(members) = &sources.common.members else {
-        return;
-    };
+/// Returns when this frozen node must exit, with the reason. `None` on a standalone node.
+pub async fn keep(sources: Sources) -> Option<String> {
+    let members = sources.common.members.as_ref()?;
     let published = sources.common.table.published();
     let failure = loop {
         if let Some(failure) = published.frozen() {
@@ -63,8 +59,7 @@ pub async fn keep(sources: Sources, stop: mpsc::Sender<Stop>) {
         });
         tokio::time::sleep(NOTE_INTERVAL).await;
     };
-    // A node that is already stopping needs no second reason.
-    let _ = stop.send(Stop::Broken(format!("{}; {why}", failure.cause))).await;
+    Some(format!("{}; {why}", failure.cause))
 }
 
 fn rank(facts: &Facts) -> Rank {
