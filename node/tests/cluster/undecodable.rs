@@ -51,7 +51,11 @@ fn a_session_that_is_not_served_is_reported_and_can_be_disconnected() {
     let finding =
         "Node 1 does not serve the session, because it cannot decode the stored mandatory extension 9000.";
     caller.until("why names the cause", |_| said(&["why", "257"]).contains(finding));
-    assert!(said(&["why", "258"]).contains("nothing is wrong"));
+    let other = said(&["why", "258"]);
+    assert!(
+        other.contains("has been online") && !other.contains("does not serve"),
+        "{other}"
+    );
     assert!(said(&["status"]).contains("cannot decode 1 row"));
     assert_eq!(site.counter(1, "rows_undecodable_total"), 1);
     assert!(site.log(1).contains("cannot decode a row"));
