@@ -67,6 +67,12 @@ const STORED: &[Stored] = &[
         sessions: 20,
         records: 50,
     },
+    Stored {
+        version: 12,
+        archive: include_bytes!("../../stored/12.tgz"),
+        sessions: 20,
+        records: 50,
+    },
 ];
 
 /// A server that does not answer: what is owed stays so.
