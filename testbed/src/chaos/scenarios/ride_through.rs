@@ -20,7 +20,7 @@ const ROUND: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(260);
 const POLL: Duration = Duration::from_millis(200);
 const FAST_AUDIT: &str = "\n[ppp]\necho_interval = \"2s\"\n";
-const SHORT_ISOLATION: &str = "[cluster]\nisolation_limit = \"60s\"\n";
+const SHORT_ISOLATION: &str = "[cluster]\nisolation_limit = 60\n";
 
 /// A majority is dead for 40 seconds.
 pub fn short(stage: &mut Stage) -> Result<()> {

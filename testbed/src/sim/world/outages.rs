@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use holdfast::metrics::Counter;
 use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::TunnelId;
 
@@ -37,6 +38,8 @@ pub(super) enum Step {
 pub(super) struct Outages {
     pub(super) forced_route: Option<u64>,
     protected: BTreeSet<TunnelId>,
+    /// While the disks stall: how many shards had restarted before.
+    shard_restarts: Option<u64>,
     /// The tunnels of which a node has ever discarded a message.
     pub(super) discarded: BTreeSet<TunnelId>,
 }
@@ -44,7 +47,13 @@ pub(super) struct Outages {
 impl World {
     /// Whether ride-through must keep this tunnel alive in the present outage.
     pub fn protects(&self, tunnel: TunnelId) -> bool {
+        // A shard that has panicked needs the table's thread to start again.
+        let restarts = self.metrics.get(Counter::ArbiterRestarts);
         self.outages.protected.contains(&tunnel)
+            && self
+                .outages
+                .shard_restarts
+                .is_none_or(|before| before == restarts)
     }
 
     /// The tunnels of which a node has ever discarded a message.
@@ -95,6 +104,7 @@ impl World {
             return;
         }
         self.outages.protected.clear();
+        self.outages.shard_restarts = None;
         self.disturb(lasts);
         self.after(lasts + PAUSE, Step::Draw);
         let mut majority: Vec<u64> = (1..=self.setup.nodes).collect();
@@ -106,6 +116,7 @@ impl World {
             0 => return self.flap(&survivors, &majority, lasts),
             1 => {
                 self.sicken(Sickness::StalledDisks, lasts);
+                self.outages.shard_restarts = Some(self.metrics.get(Counter::ArbiterRestarts));
                 survivors.extend(majority);
             }
             2 => {
