@@ -76,6 +76,7 @@ struct Heard {
     versions: (u32, u32),
     agreement: Option<Agreement>,
     past: Past,
+    generation: u64,
     /// By how many seconds its clock is ahead of ours, if that is worth a word.
     ahead: Option<i64>,
     /// As last logged.
@@ -400,6 +401,7 @@ impl Agreements {
             versions: (hello.oldest_version, hello.newest_version),
             agreement: Agreement::decode(&hello.configuration),
             past: hello.past.clone(),
+            generation: hello.lineage.generation,
             ahead: None,
             logged,
         };
@@ -449,13 +451,16 @@ impl Agreements {
         self.differences(node).contains(&Difference::Members)
     }
 
-    /// What those who were heard remember of the cluster, as they said last.
+    /// What those who were heard remember of the cluster, as they said last. After a recovery, a joining node also hears
+    /// nodes with obsolete data, whose memory counts as empty.
     pub fn pasts(&self) -> BTreeMap<NodeId, Past> {
         let heard = &self.state().heard;
-        heard
-            .iter()
-            .map(|(node, heard)| (*node, heard.past.clone()))
-            .collect()
+        let newest = heard.values().map(|heard| heard.generation).max();
+        let past = |heard: &Heard| match Some(heard.generation) == newest {
+            true => heard.past.clone(),
+            false => Past::default(),
+        };
+        heard.iter().map(|(node, heard)| (*node, past(heard))).collect()
     }
 
     /// Why this node, which is about to start, must not: it differs gravely from most of those heard, itself among them; or

@@ -213,6 +213,7 @@ mod long {
             line.ping_evenly(&site, &[1]);
         }
         line.hang_up();
+        line.deaf = true;
         site.until("the CDN is discarded", || {
             line.turn();
             site.counter(1, "ride_through_discarded_total") > 0
