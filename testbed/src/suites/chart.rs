@@ -38,6 +38,8 @@ pub fn run(context: &Context) -> Outcome {
         for (name, test) in tests {
             outcome.add(name, test().map_err(|error| error.to_string()));
         }
+        let left = chart.leaves_finalization().map_err(|error| error.to_string());
+        outcome.add("the operator decides about finalization", left);
         let taken = chart.is_taken_by(node).map_err(|error| error.to_string());
         outcome.add("holdfast takes the configuration", taken);
         outcome
@@ -131,6 +133,27 @@ impl Chart {
             })?;
         }
         Ok(())
+    }
+
+    fn leaves_finalization(&self) -> Result<()> {
+        let mut values = values();
+        let mut runs = self.objects(&values)?;
+        runs.retain(|object| {
+            ["StatefulSet", "Job", "Pod"]
+                .iter()
+                .any(|kind| object["kind"] == *kind)
+        });
+        expect_that(!json!(runs).to_string().contains("finalize"), || {
+            "a hook or a pod finalizes".into()
+        })?;
+        values["config"]["node"] = json!({ "auto_finalize": "never" });
+        let changed = self.objects(&values)?;
+        expect_that(json!(changed).to_string().contains("auto_finalize = "), || {
+            "auto_finalize has no effect".into()
+        })?;
+        expect_that(runs.iter().all(|object| changed.contains(object)), || {
+            "auto_finalize restarts the pods".into()
+        })
     }
 
     fn adds_net_raw(&self) -> Result<()> {
@@ -294,6 +317,10 @@ impl Chart {
                 .env("HOLDFAST_CLUSTER__LISTEN", "10.0.0.5:1710")
                 .stdin(Stdio::null()),
         )?;
+        // During `helm upgrade`, the pods of the previous release read the new configuration too.
+        expect_that(!check.contains("rollback"), || {
+            format!("the chart sets a new key: {check}")
+        })?;
         expect_that(check.contains("no errors") && check.contains("5 members"), || {
             check
         })

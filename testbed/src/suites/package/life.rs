@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{NEXT, PATIENCE, install, install_first, is_new, wait_for, with_log};
+use super::{FIRST, NEXT, PATIENCE, PREVIOUS, install, install_first, is_new, wait_for, with_log};
 use crate::lab::Lab;
 use crate::lab::debian::Debian;
 use crate::lab::dialup::{Client, Dialup};
@@ -30,6 +30,36 @@ pub fn life(packages: &[PathBuf]) -> Result<()> {
     host.take_address(address)?;
     stays_online(&host, &client, "a reboot")?;
     remove(&host)
+}
+
+/// Follows docs/upgrade.md under a real client, but first forgets to remove a new key.
+pub fn rollback(packages: &[PathBuf]) -> Result<()> {
+    let image = Image::prepare()?;
+    let lab = Lab::build(&image)?;
+    let host = lab.boot_system(&Debian::prepare(&image)?.system(&lab.directory().join("disk")))?;
+    packages.iter().try_for_each(|package| host.put(package))?;
+    install(&host, PREVIOUS)?;
+    let configuration = set_up(&host)?;
+    let guest = lab.boot_guest()?;
+    let (client, _) = Client::connect(&guest, &subscriber(&host, &configuration)?)?;
+    let has_restarted = |what| is_new(&host).and_then(|()| stays_online(&host, &client, what));
+    install(&host, FIRST)?;
+    has_restarted("the upgrade")?;
+
+    let downgrade = format!("dpkg --install /share/holdfast_{PREVIOUS}_*.deb");
+    host.check(r#"sed -i '/^.node.$/a auto_finalize = "30d"' /etc/holdfast/holdfast.toml"#)?;
+    host.check("holdfast check | grep 'auto_finalize: remove' && cp /usr/bin/holdfast /root/new")?;
+    host.check(&format!("{downgrade} 2>&1 | grep 'rejects the configuration'"))?;
+    host.check("/root/new cluster finalize 2>&1 | grep 'was replaced'")?;
+    host.check(&format!(
+        "sed -i /^auto_finalize/d /etc/holdfast/holdfast.toml && {downgrade}"
+    ))?;
+    has_restarted("the rollback")?;
+
+    install(&host, FIRST)?;
+    has_restarted("the second upgrade")?;
+    host.check("holdfast cluster finalize | grep 'is finalized'")?;
+    stays_online(&host, &client, "the finalization")
 }
 
 /// Whoever starts it too early is told what to do.

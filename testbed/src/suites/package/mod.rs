@@ -15,8 +15,11 @@ use crate::lab::error::{LabError, Result};
 use crate::lab::guest::Guest;
 use crate::{cleanup, node_program, package};
 
+const PREVIOUS: &str = "0.9";
 const FIRST: &str = "1.0";
 const NEXT: &str = "1.1";
+const ROLLBACK: &str = "an upgrade is rolled back, repeated and finalized";
+const LATER_RELEASE: &str = "an upgrade to a later release";
 const LOOK: Duration = Duration::from_millis(500);
 
 pub fn run(context: &Context) -> Outcome {
@@ -25,7 +28,10 @@ pub fn run(context: &Context) -> Outcome {
             "its contents",
             contents::check(node).map_err(|error| error.to_string()),
         );
-        if context.long {
+        if context.long && ROLLBACK.contains(&context.filter) {
+            outcome.add(ROLLBACK, roll_back(node).map_err(|error| error.to_string()));
+        }
+        if context.long && LATER_RELEASE.contains(&context.filter) {
             let next = node_program::build_next().map_err(LabError::unmet);
             let played = next.and_then(|next| play(node, &next));
             outcome
@@ -35,6 +41,15 @@ pub fn run(context: &Context) -> Outcome {
         }
         outcome
     })
+}
+
+fn roll_back(node: &Path) -> Result<()> {
+    let previous = node_program::build_release(node_program::PREVIOUS_RELEASE).map_err(LabError::unmet)?;
+    let folder = cleanup::temporary_folder("holdfast-packages-").map_err(LabError::unmet)?;
+    life::rollback(&[
+        package::build(&previous, PREVIOUS, folder.path())?,
+        package::build(node, FIRST, folder.path())?,
+    ])
 }
 
 /// Side by side, since guests mostly wait.
