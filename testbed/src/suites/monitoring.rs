@@ -21,6 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// What alerts and dashboard may name that a node alone does not export.
 const OF_CLUSTERS: &[&str] = &[
+    "holdfast_promotion_needed",
+    "holdfast_ride_through_remaining_seconds",
     "holdfast_member_up",
     "holdfast_failure_timeout_seconds",
     "holdfast_failure_timeout_needed_seconds",
