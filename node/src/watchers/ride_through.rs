@@ -62,10 +62,16 @@ pub fn condition(common: &Common) -> Option<Condition> {
             cause(obstacle)
         )));
     }
+    let remedy = match common.table.published().frozen() {
+        Some(_) => "restart the frozen members one at a time",
+        None => {
+            "do not restart this node. If the other members are powered off and cannot return in time, see \
+                 \"holdfast cluster promote\""
+        }
+    };
     Some(ConditionCode::RidingThrough.with(format!(
         "this node is riding through the loss of its quorum for another {}: established sessions stay online, but new \
-         calls fail. Restore a quorum before then; if the other members are powered off and cannot return in time, see \
-         \"holdfast cluster promote\"",
+         calls fail. Restore a quorum before then; {remedy}",
         human::duration(remaining(common)?.as_secs())
     )))
 }
