@@ -338,8 +338,9 @@ impl Stage {
         self.dismiss()
     }
 
-    /// No more calls; those of an event hang up.
-    fn dismiss(&mut self) -> Result<()> {
+    /// No more calls; those of an event hang up. Calls that ride-through has discarded need this, because the simulated
+    /// LACs have no call timeout.
+    pub fn dismiss(&mut self) -> Result<()> {
         self.simulator.dial(0, None)?;
         self.simulator.ask(&Command::HangUp {
             from: self.setting.sessions,

@@ -11,7 +11,6 @@ use super::restart::{self, CALL_RATE, order};
 use super::upgrade;
 use crate::lab::capture::retry;
 use crate::lab::process::run;
-use crate::load_generator::{Command, HangUp};
 
 /// Longer than the 31 s after which a LAC gives up a tunnel.
 const OUTAGE: Duration = Duration::from_secs(45);
@@ -141,13 +140,7 @@ fn survive(stage: &mut Stage, survivor: u8, outage: Duration) -> Result<()> {
 /// they clear those calls afterwards.
 fn disturb(stage: &mut Stage, time: Duration, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
     stage.event_for(time, action)?;
-    stage.simulator.dial(0, None)?;
-    stage.simulator.ask(&Command::HangUp {
-        from: stage.setting.sessions,
-        sessions: None,
-        by: HangUp::Disconnect,
-    })?;
-    Ok(())
+    stage.dismiss()
 }
 
 fn partition(bed: &mut Bed, id: u8) -> Result<()> {

@@ -83,6 +83,7 @@ pub fn isolation_limit(stage: &mut Stage) -> Result<()> {
     expect_that(checked.tunnels_answered + checked.pings_answered == 0, || {
         format!("the isolated node still serves: {checked:?}")
     })?;
+    stage.dismiss()?;
     // These LACs retransmit at a steady pace, so the owners get three copies in the time that is left.
     stage.event(restart)?;
     stage.restore()?;
@@ -163,7 +164,7 @@ fn begin(stage: &mut Stage, fault: fn(&mut Bed) -> Result<()>) -> Result<u8> {
 }
 
 /// Ends the outage. A call on each tunnel must then succeed, with the retransmission timers of RFC 2661.
-fn end(stage: &mut Stage) -> Result<()> {
+pub(super) fn end(stage: &mut Stage) -> Result<()> {
     let gaps = stage
         .simulator
         .report()?
@@ -174,7 +175,7 @@ fn end(stage: &mut Stage) -> Result<()> {
         "longest data gap in the outage {:.0} ms",
         gaps.into_iter().fold(0.0, f64::max)
     ));
-    hang_up(stage, stage.setting.sessions)?;
+    stage.dismiss()?;
     stage.simulator.ask(&Command::Probe {
         interval_ms: 100,
         repeat_ms: 0,

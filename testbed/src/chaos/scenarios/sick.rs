@@ -129,8 +129,7 @@ pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
             node.ask(command)?;
         }
     }
-    stage.event(Bed::heal)?;
-    stage.restore()
+    super::ride_through::end(stage)
 }
 
 /// Calls succeed and failover works, without any configuration.

@@ -13,7 +13,7 @@ use super::super::node::Node;
 use super::super::stage::Stage;
 use super::sick::{expect_announced, recover};
 use crate::lab::process::own_program;
-use crate::load_generator::{Command, HangUp, Plan, Simulator};
+use crate::load_generator::{Command, Plan, Simulator};
 
 /// Longer than a LAC retransmits, and than the parent process tolerates a dead thread.
 const FROZEN: Duration = Duration::from_secs(75);
@@ -104,13 +104,7 @@ fn restart_all(stage: &mut Stage) -> Result<()> {
 }
 
 fn expect_new_calls(stage: &mut Stage) -> Result<()> {
-    // Ride-through has discarded the calls of the outage, and the simulated LACs have no call timeout.
-    stage.simulator.dial(0, None)?;
-    stage.simulator.ask(&Command::HangUp {
-        from: stage.setting.sessions,
-        sessions: None,
-        by: HangUp::Disconnect,
-    })?;
+    stage.dismiss()?;
     stage.event(|_| Ok(()))?;
     let since = stage.simulator.report()?.since_mark.unwrap_or_default();
     if since.new_calls_ms.iter().all(Option::is_none) {
