@@ -52,6 +52,7 @@ fn the_encoding_of_version_12_is_unchanged() {
 
 #[test]
 fn recovery_keeps_extensions() {
+    let _guard = crate::NO_CHILDREN.lock();
     let mark = AuditDue::new(7, 8);
     let create = CreateTunnel {
         life: Life::first_of(Epoch::new(1)).get(),

@@ -6,6 +6,7 @@ mod extensions;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 
 use holdfast::lns::line_rate::LineRate;
 use holdfast::lns::{ending, ipsec, mppe, rows, tunnel};
@@ -19,11 +20,15 @@ const RECORDINGS: [(&str, &[&str]); 3] = [
     ("kinds-12", &["log", "snapshot"]),
 ];
 
+/// A child process inherits the lock of an open log until its exec. So `tar` must not start while a test reopens a log.
+static NO_CHILDREN: Mutex<()> = Mutex::new(());
+
 fn path(name: &str, extension: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("stored/{name}.{extension}"))
 }
 
 fn read(name: &str, directory: &str) -> Table {
+    let _guard = NO_CHILDREN.lock();
     let unpacked = tempfile::tempdir().expect("a temporary directory");
     let mut tar = Command::new("tar");
     tar.arg("-xzf")
