@@ -9,7 +9,8 @@ fn run_outages(seed: u64, bug: Option<Bug>) -> Run {
 
 #[test]
 fn tunnels_survive_and_are_resynchronized() {
-    let runs = [1, 2, 3].map(|seed| run_outages(seed, None));
+    // In most runs, a redial or a keepalive ends a lost session first. Seed 6 has one that only the audit finds.
+    let runs = [1, 6].map(|seed| run_outages(seed, None));
     for run in &runs {
         assert!(run.failure.is_none(), "seed {}: {:?}", run.seed, run.failure);
     }
