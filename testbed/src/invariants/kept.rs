@@ -58,8 +58,7 @@ impl Invariant for Kept {
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
         let knew = |lac: &usize| {
             let given_up = self.given_up.get(lac);
-            // An idle peer finds out when its next HELLO gets no answer.
-            given_up.is_some_and(|at| *at + LONGEST_HELLO + CYCLE + ROUND_TRIP > world.now())
+            given_up.is_some_and(|at| may_be_unnoticed(*at, world))
         };
         match fact {
             Fact::Effect {
@@ -94,6 +93,14 @@ impl Invariant for Kept {
             }
             Fact::RideThroughReply { .. } => {
                 self.discarded_at = Some(world.now());
+                // A partitioned minority keeps answering for a tunnel that the majority has given up.
+                for at in self
+                    .given_up
+                    .values_mut()
+                    .filter(|at| may_be_unnoticed(**at, world))
+                {
+                    *at = world.now().max(*at);
+                }
                 Ok(())
             }
             Fact::DisconnectOrdered { serial } => {
@@ -128,6 +135,11 @@ impl Invariant for Kept {
             _ => Ok(()),
         }
     }
+}
+
+/// An idle peer notices that its tunnel was given up only when its next HELLO gets no answer.
+fn may_be_unnoticed(given_up_at: Duration, world: &World) -> bool {
+    given_up_at + LONGEST_HELLO + CYCLE + ROUND_TRIP > world.now()
 }
 
 /// LACs have their numbers in their addresses.
