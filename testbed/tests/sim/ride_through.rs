@@ -23,6 +23,12 @@ fn tunnels_survive_and_are_resynchronized() {
     }
 }
 
+#[test]
+fn a_survivor_that_missed_a_takeover_keeps_the_tunnel_of_a_strict_lac() {
+    let failure = run_outages(319, None).failure;
+    assert!(failure.is_none(), "{failure:?}");
+}
+
 mod long {
     use super::*;
 

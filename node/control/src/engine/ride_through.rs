@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{AuditDue, TunnelState};
 use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{Acknowledger, TunnelId};
 
 use super::{Output, ShardContext, SharedState, TimerKey, traced, v3};
@@ -22,6 +23,9 @@ pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
 /// After an outage the tunnels wake up this far apart, so that their changes do not crowd out new calls.
 const WAKE_SPACING: Duration = Duration::from_micros(200);
 
+/// How many of the owner's last messages a row may lack before xl2tpd accepts none of the acknowledgements.
+const MISSED_MAX: u16 = 8;
+
 /// The shard's copy of the node's state, and its rate limit.
 #[derive(Debug, Default)]
 pub(super) struct RideThrough {
@@ -31,6 +35,37 @@ pub(super) struct RideThrough {
     /// The second since boot in which `replies` were counted.
     second: u64,
     replies: HashMap<TunnelId, u16>,
+    /// The highest Ns of each tunnel that was acknowledged in this outage.
+    acknowledged: HashMap<TunnelId, u16>,
+}
+
+impl RideThrough {
+    /// More ZLBs for a message that is retransmitted although it was acknowledged. xl2tpd accepts only the Ns that it
+    /// expects. If it has since received messages that this node's row lacks, that Ns can only be guessed.
+    fn guesses(&mut self, tunnel: TunnelId, facts: &TunnelFacts, datagram: &[u8]) -> Vec<Vec<u8>> {
+        let peer = TunnelId::new(facts.peer_tunnel as u16)
+            .filter(|_| !facts.is_v3 && !is_planted(Bug::NsOnlyFromRow));
+        let (Some(peer), Ok(Packet::Control(message))) = (peer, header::decode(datagram)) else {
+            return Vec::new();
+        };
+        let ns = message.header.ns;
+        if self
+            .acknowledged
+            .get(&tunnel)
+            .is_none_or(|highest| highest.wrapping_sub(ns) >= 0x8000)
+        {
+            self.acknowledged.insert(tunnel, ns);
+            return Vec::new();
+        }
+        let guess = |missed| {
+            let mut row = facts.progress;
+            row.queued = row.queued.wrapping_add(missed);
+            responder::respond(Acknowledger::v2(tunnel, peer), row, datagram)
+                .ok()?
+                .pop()
+        };
+        (1..=MISSED_MAX).filter_map(guess).collect()
+    }
 }
 
 impl ShardContext {
@@ -54,6 +89,9 @@ pub(super) fn follow(shard: &ShardContext) {
                 Some(now.monotonic + WAKE_SPACING * index),
             );
         }
+    }
+    if resumes {
+        state.acknowledged = HashMap::new();
     }
     (state.decision, state.outage) = (decision, outage);
     if state.second != now.monotonic.as_secs() {
@@ -115,7 +153,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     *sent += 1;
     shared.metrics.count(Counter::RideThroughDiscarded);
     traced::discarded(shared, tunnel, datagram);
-    for datagram in replies {
+    for datagram in replies.into_iter().chain(state.guesses(tunnel, &facts, datagram)) {
         let (local, peer) = (facts.local, facts.peer);
         shard.emit(Output::Control {
             tunnel: Some(tunnel),
