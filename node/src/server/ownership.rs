@@ -75,12 +75,13 @@ fn remind(node: NodeId, waited: Duration, members: Option<&Members>) {
 
 /// `None`: ask again.
 async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Result<Option<u64>, String> {
-    let Some(take) = table
-        .ask(move |table| take_command(table, node, in_cluster))
+    let Some((take, generation)) = table
+        .ask(move |table| (take_command(table, node, in_cluster), table.generation()))
         .await
     else {
         return Ok(None);
     };
+    table.published().set_generation(generation);
     let (incarnation, (waiter, verdict)) = (take.incarnation, oneshot::channel());
     table.propose(ReplyTo::Waiter(waiter), take);
     match timeout(ANSWER, verdict).await {

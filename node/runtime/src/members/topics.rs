@@ -24,6 +24,8 @@ pub enum Topic {
     HoldDown,
     /// The notes of frozen members, and the replies to them.
     Frozen,
+    /// The traffic counters of sessions, by node and incarnation.
+    Counters,
 }
 
 /// Takes the messages of a topic. It is called on the peers thread, and must not wait.
@@ -36,7 +38,7 @@ pub trait Listener: std::fmt::Debug + Send + Sync {
 pub struct Listeners([OnceLock<Arc<dyn Listener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Quality,
         Self::Management,
         Self::Keyring,
@@ -44,6 +46,7 @@ impl Topic {
         Self::LastHeard,
         Self::HoldDown,
         Self::Frozen,
+        Self::Counters,
     ];
 
     /// The order that carries a message.
@@ -60,6 +63,7 @@ impl Topic {
             Self::LastHeard => 0xea,
             Self::HoldDown => 0xed,
             Self::Frozen => 0xec,
+            Self::Counters => 0xe8,
         }; TAG_BYTES]
     }
 }

@@ -43,6 +43,7 @@ pub struct Published {
     pub(super) snapshot_octets: AtomicU64,
     pub(super) caught_up: AtomicBool,
     pub(super) incarnation: AtomicU64,
+    generation: AtomicU64,
     pub(super) stopped: AtomicBool,
     failure: OnceLock<TableFailure>,
     is_frozen: AtomicBool,
@@ -83,6 +84,7 @@ impl Published {
             snapshot_octets: AtomicU64::new(0),
             caught_up: AtomicBool::new(false),
             incarnation: AtomicU64::new(0),
+            generation: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_frozen: AtomicBool::new(false),
@@ -126,6 +128,16 @@ impl Published {
     /// See [`Self::set_incarnation`]; 0 before that.
     pub fn incarnation(&self) -> u64 {
         self.incarnation.load(Relaxed)
+    }
+
+    /// The generation of the table in which this process has taken its groups.
+    pub fn set_generation(&self, generation: u64) {
+        self.generation.store(generation, Relaxed);
+    }
+
+    /// See [`Self::set_generation`].
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Relaxed)
     }
 
     /// The table's clocks, together with this node's.
