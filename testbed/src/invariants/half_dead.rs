@@ -10,7 +10,6 @@ use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::Life;
 use holdfast_protocol::SessionIds;
 
-use super::service::may_linger;
 use super::{AUDIT, Invariant};
 use crate::sim::{Fact, World};
 
@@ -53,10 +52,7 @@ impl Invariant for HalfDead {
             .flat_map(|lac| lac.online().map(|(tunnel, session, _)| (tunnel, session)))
             .collect();
         let passed = if world.is_calm() { passed } else { Duration::ZERO };
-        let halves = open
-            .symmetric_difference(&online)
-            .filter(|ids| !may_linger(world, table, **ids));
-        let halves = halves.map(|key| {
+        let halves = open.symmetric_difference(&online).map(|key| {
             let life = table
                 .tunnel(key.0)
                 .map_or_else(Life::default, |found| table.current_life(found.row()));

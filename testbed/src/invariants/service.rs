@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast::lns::kind::SessionKind;
-use holdfast_cluster::{NodeId, Table};
-use holdfast_protocol::SessionIds;
+use holdfast_cluster::NodeId;
 
 use super::Violation;
 use crate::sim::{Machine, World};
@@ -81,7 +80,6 @@ pub fn rows_are_clients(world: &World) -> Result<(), Violation> {
             .flat_map(|(id, tunnel)| tunnel.sessions().map(move |(session, row)| ((id, session), row)))
             .filter(|(_, row)| row.is_open() && SessionKind::of(row).has_subscriber())
             .map(|(key, _)| key)
-            .filter(|ids| online.contains(ids) || !may_linger(world, table, *ids))
             .collect();
         if open != online {
             return Err(Violation {
@@ -95,12 +93,6 @@ pub fn rows_are_clients(world: &World) -> Result<(), Violation> {
         }
     }
     Ok(())
-}
-
-/// Whether this is a switched session whose CDN may have been discarded. Only the next LNS's keepalives would end it.
-pub(super) fn may_linger(world: &World, table: &Table, (tunnel, session): SessionIds) -> bool {
-    let row = table.tunnel(tunnel).and_then(|found| found.session(session));
-    world.discarded().contains(&tunnel) && row.is_some_and(|row| SessionKind::of(row).next_lns().is_some())
 }
 
 /// Every CoA and Disconnect request has been carried out, or its session is gone.

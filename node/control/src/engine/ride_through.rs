@@ -7,13 +7,12 @@ use std::time::Duration;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{AuditDue, TunnelState};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{Acknowledger, TunnelId};
 
 use super::{Output, ShardContext, SharedState, TimerKey, traced, v3};
 use crate::io::Inbound;
 use crate::lns::ride_through::decision::{Decision, Mode};
-use crate::lns::ride_through::responder::{self, Unanswered};
+use crate::lns::ride_through::responder::{Responder, Unanswered};
 use crate::metrics::{Counter, Limit};
 use crate::table::directory::TunnelFacts;
 
@@ -22,9 +21,6 @@ pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
 
 /// After an outage the tunnels wake up this far apart, so that their changes do not crowd out new calls.
 const WAKE_SPACING: Duration = Duration::from_micros(200);
-
-/// How many of the owner's last messages a row may lack before xl2tpd accepts none of the acknowledgements.
-const MISSED_MAX: u16 = 8;
 
 /// The shard's copy of the node's state, and its rate limit.
 #[derive(Debug, Default)]
@@ -35,37 +31,7 @@ pub(super) struct RideThrough {
     /// The second since boot in which `replies` were counted.
     second: u64,
     replies: HashMap<TunnelId, u16>,
-    /// The highest Ns of each tunnel that was acknowledged in this outage.
-    acknowledged: HashMap<TunnelId, u16>,
-}
-
-impl RideThrough {
-    /// More ZLBs for a message that is retransmitted although it was acknowledged. xl2tpd accepts only the Ns that it
-    /// expects. If it has since received messages that this node's row lacks, that Ns can only be guessed.
-    fn guesses(&mut self, tunnel: TunnelId, facts: &TunnelFacts, datagram: &[u8]) -> Vec<Vec<u8>> {
-        let peer = TunnelId::new(facts.peer_tunnel as u16)
-            .filter(|_| !facts.is_v3 && !is_planted(Bug::NsOnlyFromRow));
-        let (Some(peer), Ok(Packet::Control(message))) = (peer, header::decode(datagram)) else {
-            return Vec::new();
-        };
-        let ns = message.header.ns;
-        if self
-            .acknowledged
-            .get(&tunnel)
-            .is_none_or(|highest| highest.wrapping_sub(ns) >= 0x8000)
-        {
-            self.acknowledged.insert(tunnel, ns);
-            return Vec::new();
-        }
-        let guess = |missed| {
-            let mut row = facts.progress;
-            row.queued = row.queued.wrapping_add(missed);
-            responder::respond(Acknowledger::v2(tunnel, peer), row, datagram)
-                .ok()?
-                .pop()
-        };
-        (1..=MISSED_MAX).filter_map(guess).collect()
-    }
+    responders: HashMap<TunnelId, Responder>,
 }
 
 impl ShardContext {
@@ -91,7 +57,7 @@ pub(super) fn follow(shard: &ShardContext) {
         }
     }
     if resumes {
-        state.acknowledged = HashMap::new();
+        state.responders = HashMap::new();
     }
     (state.decision, state.outage) = (decision, outage);
     if state.second != now.monotonic.as_secs() {
@@ -134,7 +100,9 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     else {
         return false;
     };
-    let replies = match replies(shared, tunnel, &facts, datagram) {
+    let mut state = shard.ride_through.borrow_mut();
+    let responder = state.responders.entry(tunnel).or_default();
+    let replies = match replies(shared, responder, tunnel, &facts, datagram) {
         Ok(replies) => replies,
         Err(why) => {
             shared.metrics.add(
@@ -144,7 +112,6 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
             return false;
         }
     };
-    let mut state = shard.ride_through.borrow_mut();
     let sent = state.replies.entry(tunnel).or_default();
     if *sent >= REPLIES_PER_SECOND_MAX {
         shared.metrics.hit(Limit::RideThroughReplies);
@@ -153,7 +120,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     *sent += 1;
     shared.metrics.count(Counter::RideThroughDiscarded);
     traced::discarded(shared, tunnel, datagram);
-    for datagram in replies.into_iter().chain(state.guesses(tunnel, &facts, datagram)) {
+    for datagram in replies {
         let (local, peer) = (facts.local, facts.peer);
         shard.emit(Output::Control {
             tunnel: Some(tunnel),
@@ -174,11 +141,12 @@ fn is_protected(shared: &SharedState, tunnel: TunnelId, facts: &TunnelFacts) -> 
 
 fn replies(
     shared: &SharedState,
+    responder: &mut Responder,
     tunnel: TunnelId,
     facts: &TunnelFacts,
     datagram: &[u8],
 ) -> Result<Vec<Vec<u8>>, Unanswered> {
-    let respond = |tunnel: Acknowledger<'_>| responder::respond(tunnel, facts.progress, datagram);
+    let mut respond = |tunnel: Acknowledger<'_>| responder.respond(tunnel, facts.progress, datagram);
     match (&facts.control, TunnelId::new(facts.peer_tunnel as u16)) {
         (Some(control), _) => {
             let settings = v3::settings(shared, tunnel, facts.initiator, &facts.profile).unwrap_or_default();

@@ -201,6 +201,8 @@ impl TunnelEngine {
         match input {
             TunnelInput::Restore(image) => self.on_image(&image),
             TunnelInput::Restarted => self.reclaim(),
+            // The core would run its timers, and could not reply. The peer retransmits.
+            TunnelInput::Datagram(..) if self.shard.is_paused() => {}
             TunnelInput::Datagram(from, datagram) => {
                 self.trace(true, &datagram);
                 let (from, doubt) = (from.unwrap_or(self.peer), self.doubt());

@@ -2,13 +2,13 @@
 //!
 //! Each silent session gets LCP echoes, even if keepalives are off, and ends if it answers none of them.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_cluster::records::{AuditDue, SessionRow};
 use holdfast_protocol::{SessionId, TunnelId};
 
-use crate::kind::{PppRole, SessionKind};
+use crate::kind::{Leg, SessionKind};
 
 /// A packet proves that a session has outlived the outage only if it arrives this long after the audit has begun. The
 /// table's clock and the fast path's arrival times each have a resolution of one second.
@@ -16,6 +16,12 @@ const MARGIN: Duration = Duration::from_secs(2);
 
 /// The echo interval if keepalives are off or slower.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// In this many rounds, the other nodes may still report packets from the time of the outage.
+const SETTLING_ROUNDS: u32 = 2;
+
+/// A session gets at least this many echoes before it is cleared.
+const ECHOES_MIN: u32 = 2;
 
 /// How long an audit waits for a lease before it tries again.
 const POSTPONEMENT: Duration = Duration::from_millis(500);
@@ -30,12 +36,14 @@ pub fn has_outlived(audit: AuditDue, heard_ms: u64) -> bool {
     Duration::from_millis(heard_ms.saturating_sub(audit.begun_ms)) >= MARGIN
 }
 
-/// Whether the audit checks this session. A switched session relies on the keepalives of its endpoints, and a session
-/// that is not open has its own timeout.
+/// Whether the audit checks this session. An outbound leg ends with its inbound leg, and a session that is not open has
+/// its own timeout.
 pub fn gets_echoes(row: &SessionRow) -> bool {
-    match SessionKind::of(row).ppp_role() {
-        PppRole::Server | PppRole::Client => row.is_open(),
-        PppRole::Relay | PppRole::Absent => false,
+    match SessionKind::of(row) {
+        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Switched(Leg::Inbound(_)) => {
+            row.is_open()
+        }
+        SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Ethernet => false,
     }
 }
 
@@ -46,6 +54,8 @@ pub struct Activity {
     pub heard_at: Option<Duration>,
     /// The subscriber's packets that other nodes have reported.
     pub packets_elsewhere: u64,
+    /// The session's PPP ends at another LNS.
+    pub is_switched: bool,
 }
 
 /// What the tunnel has to do.
@@ -66,17 +76,18 @@ pub struct Audit {
     proof_from: Duration,
     interval: Duration,
     echoes: u32,
-    /// By ascending due time.
-    silent: VecDeque<Silent>,
+    silent: BTreeSet<Silent>,
+    postponed_until: Duration,
     /// The audit outlasts its last action, so that accounting still sees it when the session's removal is applied.
     ends_at: Duration,
 }
 
-#[derive(Debug)]
+/// Ordered by its due time.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Silent {
     due: Duration,
     session: SessionId,
-    echoes: u32,
+    rounds: u32,
     packets_elsewhere: u64,
 }
 
@@ -101,13 +112,14 @@ impl Audit {
         let silent = (0..).zip(sessions).map(|(index, session)| Silent {
             due: proof_from + MARGIN + phase + spacing * index,
             session: *session,
-            echoes: 0,
+            rounds: 0,
             packets_elsewhere: 0,
         });
         Self {
             proof_from,
             interval,
-            echoes: failures.max(2),
+            echoes: failures.max(ECHOES_MIN),
+            postponed_until: now,
             silent: silent.collect(),
             ends_at: proof_from,
         }
@@ -115,14 +127,13 @@ impl Audit {
 
     /// Delays the next action a little.
     pub fn postpone(&mut self, now: Duration) {
-        if let Some(next) = self.silent.front_mut() {
-            next.due = next.due.max(now + POSTPONEMENT);
-        }
+        self.postponed_until = now + POSTPONEMENT;
     }
 
     /// When [`Self::poll_output`] has something.
     pub fn poll_timeout(&self) -> Duration {
-        self.silent.front().map_or(self.ends_at, |silent| silent.due)
+        let next = self.silent.first().map_or(self.ends_at, |silent| silent.due);
+        next.max(self.postponed_until)
     }
 
     /// The next action that is due. `activity` returns `None` for a session that needs no audit.
@@ -131,26 +142,36 @@ impl Audit {
         now: Duration,
         activity: impl Fn(SessionId) -> Option<Activity>,
     ) -> Option<Action> {
-        while let Some(mut silent) = self.silent.pop_front_if(|silent| silent.due <= now) {
+        while self.poll_timeout() <= now {
+            let Some(mut silent) = self.silent.pop_first() else {
+                return Some(Action::Finish);
+            };
             self.ends_at = now + MARGIN;
             let Some(seen) = activity(silent.session).filter(|seen| seen.heard_at < Some(self.proof_from))
             else {
                 continue;
             };
-            // Until the second echo, the other nodes may still report packets from the time of the outage.
-            if silent.echoes >= 2 && seen.packets_elsewhere > silent.packets_elsewhere {
+            if silent.rounds >= SETTLING_ROUNDS && seen.packets_elsewhere > silent.packets_elsewhere {
                 continue;
             }
-            let session = silent.session;
-            if silent.echoes >= self.echoes {
+            // A node that switches a reply does not relay it, so the owner must wait for that node's counters. The echoes
+            // also lack the next LNS's magic number, so the endpoints' own keepalives get the first chance.
+            let (interval, rounds_without_echo) = match seen.is_switched {
+                true => (INTERVAL_MAX, SETTLING_ROUNDS),
+                false => (self.interval, 0),
+            };
+            let (session, round) = (silent.session, silent.rounds);
+            if round >= self.echoes.max(rounds_without_echo + ECHOES_MIN) {
                 return Some(Action::Clear(session));
             }
-            silent.echoes += 1;
-            (silent.due, silent.packets_elsewhere) = (now + self.interval, seen.packets_elsewhere);
-            self.silent.push_back(silent);
-            return Some(Action::Echo(session));
+            silent.rounds += 1;
+            (silent.due, silent.packets_elsewhere) = (now + interval, seen.packets_elsewhere);
+            self.silent.insert(silent);
+            if round >= rounds_without_echo {
+                return Some(Action::Echo(session));
+            }
         }
-        (self.poll_timeout() <= now).then_some(Action::Finish)
+        None
     }
 }
 
@@ -180,6 +201,7 @@ mod tests {
             Activity {
                 heard_at: Some(heard_at),
                 packets_elsewhere,
+                is_switched: false,
             }
         });
         actions.into_iter().map(|(_, action)| action).collect()
@@ -199,6 +221,21 @@ mod tests {
             actions(|now| (Duration::ZERO, now.as_secs())),
             [Action::Echo(SESSION); 2]
         );
+    }
+
+    #[test]
+    fn a_switched_session_gets_echoes_only_if_no_node_has_heard_it() {
+        let actions = |packets_per_second: u64| {
+            let actions = run(&[SESSION], |now| Activity {
+                heard_at: None,
+                packets_elsewhere: packets_per_second * now.as_secs(),
+                is_switched: true,
+            });
+            actions.into_iter().map(|(_, action)| action).collect::<Vec<_>>()
+        };
+        let echo = Action::Echo(SESSION);
+        assert_eq!(actions(0), [echo, echo, Action::Clear(SESSION)]);
+        assert_eq!(actions(1), []);
     }
 
     #[test]

@@ -42,6 +42,8 @@ pub struct GapDetector {
 #[derive(Debug)]
 struct Candidate {
     ahead: u16,
+    /// xl2tpd retransmits the first copy's Nr, however many messages it has received since.
+    nr: u16,
     copies: u8,
     first_at: Duration,
 }
@@ -82,8 +84,12 @@ impl GapDetector {
             // The peer still retransmits a message that the owner has.
             self.candidates.clear();
         }
-        if !(1..=DISCARDED_MAX).contains(&ahead) || !is_plausible(own, nr) || self.in_doubt_since().is_none()
-        {
+        let is_authentic = is_plausible(own, nr)
+            || self
+                .candidates
+                .iter()
+                .any(|known| (known.ahead, known.nr) == (ahead, nr));
+        if !(1..=DISCARDED_MAX).contains(&ahead) || !is_authentic || self.in_doubt_since().is_none() {
             return false;
         }
         self.candidates.retain(|candidate| candidate.ahead <= ahead);
@@ -101,6 +107,7 @@ impl GapDetector {
                         .drain(..self.candidates.len().saturating_sub(CANDIDATES_MAX));
                     self.candidates.push(Candidate {
                         ahead,
+                        nr,
                         copies: 1,
                         first_at: now,
                     });
@@ -165,6 +172,20 @@ mod tests {
     fn a_message_that_another_node_has_acknowledged_since_does_not_block_the_skip() {
         let arrivals = [(0, 20), (1, 20), (5, 21), (9, 22), (10, 22), (12, 22)];
         assert_eq!(skip(&mut restored(), &arrivals), Some((12, 22)));
+    }
+
+    #[test]
+    fn copies_with_the_first_nr_count_while_the_owner_keeps_sending() {
+        let mut detector = restored();
+        let skips = [(0, 5), (1, 200), (3, 400)].map(|(second, sent)| {
+            let own = Progress {
+                queued: sent,
+                acknowledged: sent,
+                ..OWN
+            };
+            detector.handle_input(at(second), own, 20, 5)
+        });
+        assert_eq!(skips, [false, false, true]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Acknowledges a control message from the tunnel's row alone.
 //!
-//! The responder keeps no state and never takes a sequence number, so any number of nodes can answer beside the owner.
+//! The responder stores nothing and never takes a sequence number, so any number of nodes can answer beside the owner.
 
 use holdfast_cluster::records::TunnelRow;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -13,6 +13,9 @@ const NR_TOLERANCE: u16 = 64;
 
 /// How many messages of one tunnel may be discarded. An owner cannot skip 32,768, which is half of the number space.
 pub const DISCARDED_MAX: u16 = 30_000;
+
+/// How many of the owner's last messages a row may lack before xl2tpd accepts none of the acknowledgements.
+const MISSED_MAX: u16 = 8;
 
 /// Why a datagram is not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,26 +35,52 @@ pub fn progress(row: &TunnelRow) -> Progress {
     }
 }
 
-/// The acknowledgements for a datagram from the peer of a tunnel.
-///
-/// # Errors
-/// The datagram must not be acknowledged.
-pub fn respond(tunnel: Acknowledger<'_>, row: Progress, datagram: &[u8]) -> Result<Vec<Vec<u8>>, Unanswered> {
-    let message = tunnel
-        .read(datagram)
-        .filter(|message| message.kind != Some(MessageType::StopCcn));
-    let message = message.ok_or(Unanswered::NotEligible)?;
-    let nr = match message.ns.wrapping_sub(row.received) {
-        _ if !is_plausible(row, message.nr) => return Err(Unanswered::OutOfRange),
-        ..DISCARDED_MAX => message.ns.wrapping_add(1),
-        DISCARDED_MAX..0x8000 => return Err(Unanswered::OutOfRange),
-        0x8000.. => row.received,
-    };
-    // xl2tpd ignores a ZLB unless it has the expected Ns. That is the message's Nr, except that xl2tpd does not refresh
-    // the Nr of a retransmission. The second copy covers that case.
-    let mirrored = Some(message.nr).filter(|ns| *ns != row.queued && !is_planted(Bug::NsOnlyFromRow));
-    let copies = mirrored.into_iter().chain([row.queued]);
-    Ok(copies.map(|ns| tunnel.acknowledgement(ns, nr)).collect())
+/// Acknowledges the messages of one tunnel during one outage.
+#[derive(Debug, Default)]
+pub struct Responder {
+    highest_ns: Option<u16>,
+}
+
+impl Responder {
+    /// The acknowledgements for a datagram from the peer of a tunnel.
+    ///
+    /// # Errors
+    /// The datagram must not be acknowledged.
+    pub fn respond(
+        &mut self,
+        tunnel: Acknowledger<'_>,
+        row: Progress,
+        datagram: &[u8],
+    ) -> Result<Vec<Vec<u8>>, Unanswered> {
+        let message = tunnel
+            .read(datagram)
+            .filter(|message| message.kind != Some(MessageType::StopCcn));
+        let message = message.ok_or(Unanswered::NotEligible)?;
+        let nr = match message.ns.wrapping_sub(row.received) {
+            _ if !is_plausible(row, message.nr) => return Err(Unanswered::OutOfRange),
+            ..DISCARDED_MAX => message.ns.wrapping_add(1),
+            DISCARDED_MAX..0x8000 => return Err(Unanswered::OutOfRange),
+            0x8000.. => row.received,
+        };
+        let is_repeated = self
+            .highest_ns
+            .is_some_and(|highest| highest.wrapping_sub(message.ns) < 0x8000);
+        if !is_repeated {
+            self.highest_ns = Some(message.ns);
+        }
+        if is_planted(Bug::NsOnlyFromRow) {
+            return Ok(vec![tunnel.acknowledgement(row.queued, nr)]);
+        }
+        // xl2tpd ignores a ZLB unless it has the expected Ns. That is the message's Nr, except that xl2tpd does not refresh
+        // the Nr of a retransmission. The row's Ns covers that case. If neither has worked, the row lacks the owner's last
+        // messages, and the Ns can only be guessed.
+        let missed = if is_repeated { MISSED_MAX } else { 0 };
+        let from_row = (0..=missed).map(|missed| row.queued.wrapping_add(missed));
+        let copies = [message.nr]
+            .into_iter()
+            .chain(from_row.filter(|ns| *ns != message.nr));
+        Ok(copies.map(|ns| tunnel.acknowledgement(ns, nr)).collect())
+    }
 }
 
 /// Whether the real peer can have sent this Nr.
@@ -91,21 +120,22 @@ mod tests {
     }
 
     /// The Ns and Nr of each reply.
-    fn replies(datagram: &[u8]) -> Result<Vec<(u16, u16)>, Unanswered> {
+    fn replies(responder: &mut Responder, datagram: &[u8]) -> Result<Vec<(u16, u16)>, Unanswered> {
         let numbers = |reply: &Vec<u8>| match header::decode(reply) {
             Ok(Packet::Control(zlb)) if zlb.is_zlb() && zlb.header.tunnel == Some(PEER) => {
                 (zlb.header.ns, zlb.header.nr)
             }
             other => panic!("not a ZLB for the peer: {other:?}"),
         };
-        Ok(respond(Acknowledger::v2(LOCAL, PEER), ROW, datagram)?
+        Ok(responder
+            .respond(Acknowledger::v2(LOCAL, PEER), ROW, datagram)?
             .iter()
             .map(numbers)
             .collect())
     }
 
     fn hello(ns: u16, nr: u16) -> Result<Vec<(u16, u16)>, Unanswered> {
-        replies(&encode(&Message::Hello, LOCAL, ns, nr))
+        replies(&mut Responder::default(), &encode(&Message::Hello, LOCAL, ns, nr))
     }
 
     #[test]
@@ -113,6 +143,15 @@ mod tests {
         assert_eq!(hello(65_000, 10), Ok(vec![(10, 65_001)]));
         assert_eq!(hello(65_535, 12), Ok(vec![(12, 0), (10, 0)]));
         assert_eq!(hello(64_990, 10), Ok(vec![(10, 65_000)]));
+    }
+
+    #[test]
+    fn only_a_retransmission_gets_guesses_of_the_expected_ns() {
+        let mut responder = Responder::default();
+        let mut hello = |ns| replies(&mut responder, &encode(&Message::Hello, LOCAL, ns, 10));
+        assert_eq!(hello(65_535), Ok(vec![(10, 0)]));
+        assert_eq!(hello(65_535), Ok((10..=18).map(|ns| (ns, 0)).collect()));
+        assert_eq!(hello(0), Ok(vec![(10, 1)]));
     }
 
     #[test]
@@ -140,7 +179,10 @@ mod tests {
             Acknowledger::v2(PEER, LOCAL).acknowledgement(0, 10),
             vec![0xc8],
         ] {
-            assert_eq!(replies(&datagram), Err(Unanswered::NotEligible));
+            assert_eq!(
+                replies(&mut Responder::default(), &datagram),
+                Err(Unanswered::NotEligible)
+            );
         }
     }
 }

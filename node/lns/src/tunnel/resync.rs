@@ -75,7 +75,10 @@ impl Tunnel {
             self.connection.skip_to(message.ns);
             self.commands
                 .push_back(Command::Skipped(message.ns.wrapping_sub(own.received)));
-            self.mark_audit(AuditDue::new(now.elapsed_ms_at(since), now.elapsed_ms));
+            // The doubt can be much older than the outage, whose start a running audit already knows.
+            let running: Option<AuditDue> = self.extension(None);
+            let since_ms = running.map_or(now.elapsed_ms_at(since), |audit| audit.since_ms);
+            self.mark_audit(AuditDue::new(since_ms, now.elapsed_ms));
             // A pseudowire has no echo that would reveal a lost CDN or SLI.
             for session in self.circuit_names.values().copied().collect::<Vec<_>>() {
                 self.clear_lost(

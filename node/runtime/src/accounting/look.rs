@@ -9,7 +9,7 @@ use holdfast_cluster::table::Owed;
 use holdfast_protocol::SessionIds;
 
 use crate::lns::ride_through::audit::{gets_echoes, has_outlived};
-use crate::table::{Common, TableHandle};
+use crate::table::{Common, TableHandle, stop_times};
 
 /// An Interim-Update that waits for an audit is due again after this many milliseconds.
 const RETRY_MS: u64 = 5_000;
@@ -70,6 +70,7 @@ pub(super) struct Due {
     pub session: Arc<SessionRow>,
     /// The table's elapsed time.
     pub elapsed_ms: u64,
+    is_audited: bool,
 }
 
 /// The rows of those due sessions for which this node sends an Interim-Update now.
@@ -78,17 +79,34 @@ pub(super) async fn sessions(common: &Common, these: Vec<SessionIds>) -> Vec<Due
     let read = move |table: &holdfast_cluster::Table| {
         let own = these.iter().filter(|ids| takes_turn(&node, table, **ids));
         let found = own.filter_map(|(tunnel, session)| {
+            let is_audited = node
+                .table
+                .published()
+                .ride_through
+                .audit_of(table, *tunnel)
+                .is_some();
             let tunnel = table.tunnel(*tunnel)?;
             let session = tunnel.session(*session).filter(|row| row.is_open())?;
             Some(Due {
                 tunnel: tunnel.row().clone(),
                 session: session.clone(),
                 elapsed_ms: table.elapsed_ms(),
+                is_audited,
             })
         });
         found.collect()
     };
-    common.table.peek(read).await.unwrap_or_default()
+    let due: Vec<Due> = common.table.peek(read).await.unwrap_or_default();
+    // During an audit the other members cannot predict these records, and a next owner's Stop must not be earlier.
+    if let Some(members) = &common.members {
+        let audited = due.iter().filter(|due| due.is_audited);
+        for message in
+            stop_times::encode(audited.map(|due| (due.session.acct_session_id.as_str(), due.elapsed_ms)))
+        {
+            members.peers().order_all(&message);
+        }
+    }
+    due
 }
 
 /// Whether this node reports a due session now. Records the time, because the session's Stop must not be earlier.

@@ -57,17 +57,9 @@ impl StopTimes {
     /// The messages that tell the other members when this node last heard these sessions.
     pub fn reports<'a>(&self, now: Now, names: impl Iterator<Item = &'a str>) -> Vec<Vec<u8>> {
         let state = self.state();
-        let line = |name| {
-            Some(format!(
-                "{} {name}\n",
-                now.elapsed_ms_at(state.sessions.get(name)?.heard_here?)
-            ))
-        };
-        let lines: Vec<String> = names.filter_map(line).collect();
-        let messages = lines.chunks(SESSIONS_PER_MESSAGE);
-        messages
-            .map(|lines| Topic::LastHeard.encode(lines.concat().as_bytes()))
-            .collect()
+        encode(
+            names.filter_map(|name| Some((name, now.elapsed_ms_at(state.sessions.get(name)?.heard_here?)))),
+        )
     }
 
     /// The table's elapsed time at which a session really ended; `None` if it ended when it was removed.
@@ -97,6 +89,17 @@ impl StopTimes {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The messages that tell the other members that these sessions have lasted at least until these elapsed times.
+pub fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>> {
+    let lines: Vec<String> = sessions
+        .map(|(name, elapsed_ms)| format!("{elapsed_ms} {name}\n"))
+        .collect();
+    let messages = lines.chunks(SESSIONS_PER_MESSAGE);
+    messages
+        .map(|lines| Topic::LastHeard.encode(lines.concat().as_bytes()))
+        .collect()
 }
 
 impl Listener for StopTimes {
@@ -152,6 +155,15 @@ mod tests {
                 "{heard_s:?}, {reported_s}"
             );
         }
+    }
+
+    #[test]
+    fn a_stop_is_not_backdated_behind_an_interim_update_of_the_previous_owner() {
+        let (successor, listeners) = (Arc::new(StopTimes::default()), Listeners::default());
+        listeners.listen(Topic::LastHeard, successor.clone());
+        assert!(listeners.take(NodeId::new(3), &encode([("a", 420_000)].into_iter())[0]));
+        successor.note("a", AuditDue::new(100_000, 450_000), 90_000, None);
+        assert_eq!(successor.end_ms(NOW, "a"), Some(420_000));
     }
 
     #[test]

@@ -89,13 +89,7 @@ impl ClusterView for Cluster {
     }
 
     fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals {
-        // The simulation invents traffic even for calls that the LAC has cleared, so it must not show that one is alive.
-        let totals = self.reports.of(acct_session_id);
-        Totals {
-            rx_packets: 0,
-            tx_packets: totals.rx_packets,
-            ..totals
-        }
+        self.reports.of(acct_session_id)
     }
 
     fn send(&self, to: NodeId, frame: Frame) -> bool {

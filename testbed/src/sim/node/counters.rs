@@ -82,8 +82,9 @@ impl Process {
             let ids: Vec<_> = self.session_ids();
             let at = self.dice.index(ids.len());
             if let Some(id) = ids.into_iter().nth(at) {
+                // This traffic is invented even for a cleared call. A received packet would tell an audit that it is alive.
                 let packet = Totals {
-                    rx_packets: 1,
+                    tx_packets: 1,
                     rx_octets: 40 + self.dice.below(1400),
                     ..Totals::default()
                 };
@@ -92,7 +93,26 @@ impl Process {
             }
         }
         if self.ticks.is_multiple_of(WRITE_TICKS) {
+            self.count_switched_frames();
             self.write_counters();
+        }
+    }
+
+    /// The counters are the only way in which an owner learns of the frames that other nodes have switched.
+    fn count_switched_frames(&mut self) {
+        let tunnels = self.replica().table().tunnels();
+        let ids =
+            tunnels.flat_map(|(tunnel, found)| found.sessions().map(move |(session, _)| (tunnel, session)));
+        let sessions: Vec<_> = ids
+            .filter_map(|(tunnel, session)| self.runtime.shared.directory.session(tunnel, session))
+            .collect();
+        for facts in sessions {
+            let counted = self
+                .counters
+                .counted
+                .entry(facts.row.acct_session_id.clone())
+                .or_default();
+            counted.rx_packets = counted.rx_packets.max(facts.shared.totals().received_packets);
         }
     }
 

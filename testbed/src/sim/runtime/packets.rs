@@ -132,6 +132,7 @@ impl Packets {
             }
             Uplink::Onward { session, to, frame } => {
                 let (entry, frame) = (table.session(session), &octets[frame]);
+                entry.shared.count_received(POLICY.shard, frame.len());
                 let to = table.find_session(to.0.get(), to.1.get());
                 events.extend(to.map(|to| send(table, to, frame.to_vec())));
                 is_terminate_request(frame).then(|| ppp(table.tunnel_of(entry).id, entry.id, frame))

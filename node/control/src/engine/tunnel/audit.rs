@@ -10,6 +10,7 @@ use holdfast_protocol::{SessionId, SessionIds};
 
 use super::TunnelEngine;
 use crate::engine::{SharedState, session};
+use crate::lns::kind::SessionKind;
 use crate::lns::ride_through::audit::{Action, Activity, Audit, gets_echoes};
 use crate::metrics::Counter;
 use crate::throttled;
@@ -119,5 +120,6 @@ fn activity(shared: &SharedState, (tunnel, session): SessionIds) -> Option<Activ
     Some(Activity {
         heard_at: facts.shared.last_received(),
         packets_elsewhere: elsewhere.unwrap_or_default().rx_packets,
+        is_switched: SessionKind::of(&facts.row).next_lns().is_some(),
     })
 }
