@@ -21,6 +21,9 @@ use crate::config::Config;
 /// The tag of the one tunnel that a session came in on (RFC 2868 §3): none.
 const NO_TAG: u8 = 0;
 
+/// The User-Name in [`Content::login_check`].
+pub const CHECK_USER: &str = "holdfast-reachability-check";
+
 /// Who we are to a server: the same from every node of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NasIdentity {
@@ -200,6 +203,30 @@ impl Content {
             packet,
             password: None,
         }
+    }
+
+    /// An Access-Request with a random password, which a server is expected to reject.
+    pub fn login_check(nas: &NasIdentity, random: [u8; 16]) -> Self {
+        let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
+        packet
+            .message_authenticator()
+            .text(attribute::USER_NAME, CHECK_USER);
+        nas_attributes(&mut packet, nas);
+        // FreeRADIUS takes an unprintable password as a sign of a wrong shared secret.
+        let password = Some(Secret::new(random.map(|byte| b'a' + byte % 26)));
+        Self { packet, password }
+    }
+
+    /// The content of an encoded Accounting-Request; `None` for anything else.
+    pub fn of_accounting_packet(octets: &[u8]) -> Option<Self> {
+        let parsed = super::Packet::parse(octets)
+            .ok()
+            .filter(|it| it.code() == Code::ACCOUNTING_REQUEST)?;
+        let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
+        for attribute in parsed.attributes() {
+            packet.octets(attribute.kind, attribute.value);
+        }
+        Some(Self::accounting(packet))
     }
 
     /// An Accounting-Request (RFC 2866 §4.1) with these attributes.

@@ -1,7 +1,7 @@
 //! The state of one RADIUS server for one purpose (authentication or accounting): its health, its packet identifiers
 //! and its counters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::health::{Event, Health};
@@ -23,6 +23,9 @@ pub(super) enum Use {
     /// For an exchange, by its token.
     Exchange(u64),
     Probe,
+    /// For the two kinds of check in [`super::reach`].
+    StatusCheck,
+    LoginCheck,
 }
 
 /// An identifier in use.
@@ -51,7 +54,7 @@ pub struct Counts {
     pub unverified: u64,
     /// Replies to nothing that is under way.
     pub unknown: u64,
-    /// Status-Server packets sent.
+    /// Status-Server packets and other checks sent.
     pub probes: u64,
     /// From the last transmission to the reply, of the newest one.
     pub last_wait: Duration,
@@ -79,6 +82,8 @@ pub(super) struct Endpoint {
     /// The same of the watchdog of its connection.
     pub(super) ping: Option<Slot>,
     pub(super) watch_at: Option<Duration>,
+    /// The unanswered checks, oldest first.
+    pub(super) checks: VecDeque<Slot>,
     pub(super) window: Window,
     /// Questions for which it has no room now, by their tokens.
     pub(super) waiting: Turns,
@@ -103,6 +108,7 @@ impl Endpoint {
             probe_at: None,
             ping: None,
             watch_at: None,
+            checks: VecDeque::new(),
             window: Window::default(),
             waiting: Turns::default(),
             turns: 0,
@@ -126,12 +132,21 @@ impl Endpoint {
         }
     }
 
+    /// Gives up all but the newest `count` checks.
+    pub(super) fn keep_checks(&mut self, count: usize) {
+        while self.checks.len() > count
+            && let Some(slot) = self.checks.pop_front()
+        {
+            self.release(slot);
+        }
+    }
+
     /// The request that a packet on this socket claims to answer.
     pub(super) fn token_of(&self, socket: u16, octets: &[u8]) -> Option<u64> {
         let id = *octets.get(1)?;
         match self.open.get(&Slot { socket, id })?.by {
             Use::Exchange(token) => Some(token),
-            Use::Probe => None,
+            Use::Probe | Use::StatusCheck | Use::LoginCheck => None,
         }
     }
 
@@ -183,9 +198,10 @@ impl Endpoint {
             return Ok(None);
         };
         let probe = open.by == Use::Probe;
+        let is_check = matches!(open.by, Use::StatusCheck | Use::LoginCheck);
         let required = match self.settings.message_authenticator {
             // Accounting is signed itself, and a probe's answer lets nobody in.
-            _ if probe || self.settings.purpose == Purpose::Accounting => false,
+            _ if probe || is_check || self.settings.purpose == Purpose::Accounting => false,
             Requirement::Yes => true,
             Requirement::Auto => self.signs,
             Requirement::No => false,
@@ -196,14 +212,16 @@ impl Endpoint {
             &open.authenticator,
             required,
         );
-        let verified =
-            verified.and_then(
-                |packet| match is_answer(packet.code(), self.settings.purpose, probe) {
-                    true => Ok(packet),
-                    false => Err(Unverified::Code(packet.code().0)),
-                },
-            );
+        let verified = verified.and_then(|packet| {
+            match is_check || is_answer(packet.code(), self.settings.purpose, probe) {
+                true => Ok(packet),
+                false => Err(Unverified::Code(packet.code().0)),
+            }
+        });
         let packet = verified.inspect_err(|_| self.counts.unverified += 1)?;
+        if is_check {
+            return Ok(Some((slot, open, packet)));
+        }
         self.signs |= authenticator::has_message_authenticator(&packet);
         self.heard_at = Some(now);
         self.discarded = None;

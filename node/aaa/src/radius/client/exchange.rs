@@ -288,6 +288,9 @@ impl Client {
             socket: slot.socket,
             octets,
         });
+        if let Some(measurement) = self.measurement(id) {
+            measurement.on_request(now);
+        }
         self.note(now, id, Event::Asked);
         self.watch(now, id);
         self.set_exchange_timer(token, now + jittered(wait, random));

@@ -26,6 +26,7 @@ mod endpoint;
 mod exchange;
 mod health;
 mod probes;
+pub mod reach;
 mod settings;
 mod slots;
 mod turns;
@@ -184,6 +185,7 @@ pub struct Client {
     nas: NasIdentity,
     endpoints: BTreeMap<EndpointId, Endpoint>,
     next_endpoint: u32,
+    measurements: BTreeMap<reach::Service, reach::Measurement>,
     exchanges: BTreeMap<u64, Exchange>,
     timers: BTreeSet<(Duration, Timer)>,
     outputs: VecDeque<Output>,
@@ -219,6 +221,7 @@ impl Client {
         for gone in old {
             self.remove(now, gone);
         }
+        self.configure_measurements();
     }
 
     fn remove(&mut self, now: Duration, gone: EndpointId) {
@@ -312,6 +315,11 @@ impl Client {
             endpoint.settings.address.to_string(),
         );
         match open.by {
+            Use::StatusCheck | Use::LoginCheck => {
+                endpoint.release(slot);
+                endpoint.checks.retain(|check| *check != slot);
+                return self.on_check_reply(now, id, open.by);
+            }
             Use::Probe => {
                 endpoint.release(slot);
                 endpoint.probe.take_if(|probe| *probe == slot);
@@ -321,6 +329,9 @@ impl Client {
                 let secret = endpoint.settings.secret.expose();
                 let reply = authenticator::reveal_salted(&packet, secret, &open.authenticator);
                 self.forget(token);
+                if let Some(measurement) = self.measurement(id) {
+                    measurement.on_reply(now);
+                }
                 self.outputs.push_back(Output::Answered {
                     token,
                     group,

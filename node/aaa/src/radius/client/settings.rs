@@ -16,7 +16,8 @@ pub struct Settings {
 }
 
 /// What a server is asked for. It may answer for one and not for the other, so each has a state of its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Purpose {
     /// Authentication.
     Access,

@@ -6,7 +6,7 @@
 //!      '--- Answer ------------------'<-------- Arrival (bounded) -------'
 //! ```
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,6 +17,7 @@ use tracing::{info, warn};
 
 use self::connection::RadiusConnection;
 use super::clock;
+use crate::aaa::radius::client::reach::{Reach, Service};
 use crate::aaa::radius::client::{
     Ask, AskError, Client, Discarded, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState,
     Settings,
@@ -96,6 +97,7 @@ impl fmt::Debug for Radius {
 enum ToThread {
     Ask(Box<Ask>, Taker),
     Configure,
+    Check(BTreeSet<Service>),
     Watch(Pulse),
 }
 
@@ -174,6 +176,22 @@ impl Radius {
         lock(&self.client).discarded(token)
     }
 
+    /// See [`Client::check`].
+    pub fn check(&self, wanted: BTreeSet<Service>) {
+        // If the queue is full, the caller's next call makes up for this one.
+        let _ = self.orders.try_send(ToThread::Check(wanted));
+    }
+
+    /// See [`Client::reach`].
+    pub fn reach(&self) -> BTreeMap<Service, Reach> {
+        let mut client = lock(&self.client);
+        // The thread applies new settings only with its next order.
+        if let Some(settings) = lock(&self.settings).take() {
+            client.configure(clock::since_boot(), settings);
+        }
+        client.reach(clock::since_boot())
+    }
+
     /// All servers and how they do.
     pub fn servers(&self) -> Vec<ServerState> {
         lock(&self.client).servers()
@@ -237,9 +255,14 @@ impl Worker {
 
     fn on_order(&mut self, order: ToThread) {
         let now = clock::since_boot();
+        let mut client = lock(&self.client);
         if let Some(settings) = lock(&self.settings).take() {
-            lock(&self.client).configure(now, settings);
+            client.configure(now, settings);
         }
+        if let ToThread::Check(wanted) = &order {
+            client.check(now, &mut random, wanted);
+        }
+        drop(client);
         let ToThread::Ask(ask, taker) = order else { return };
         let token = ask.token;
         let asked = lock(&self.client).ask(now, &mut random, *ask);
