@@ -12,7 +12,8 @@
 //! Each session has one request in flight at a time, in the order of its records. The RADIUS client retransmits a
 //! request and tries all servers of a group. When the client gives up, the group counts as unresponsive: one record at
 //! a time is retried, with exponential backoff, until one is answered. Interim-Updates are not retried. They are
-//! dropped while the group is unresponsive, and so is one that is still unsent when the next is due.
+//! dropped while the group is unresponsive, unless nothing else could test the group, and so is one that is still
+//! unsent when the next is due.
 //!
 //! A group counts as unresponsive only if it has answered nothing since the request was sent. [`left_out`] handles a
 //! single record that gets no reply while others do.
@@ -266,7 +267,10 @@ impl Sender {
     pub fn interim(&mut self, group: &str, interim: Interim) {
         let name = interim.session.acct_session_id.clone();
         let (group, state) = self.group(group);
-        let has_room = state.interims.len() < INTERIMS_MAX && state.silent.is_none() && state.on.is_none();
+        // Without a pending record, only an update can find out that the servers are back.
+        let is_idle = state.under_way == 0 && state.ready.is_empty() && state.interims.is_empty();
+        let has_room =
+            state.interims.len() < INTERIMS_MAX && (state.silent.is_none() || is_idle) && state.on.is_none();
         let queue = self.queues.entry(name.clone()).or_default();
         match queue.interim {
             // Not even the last one is answered.
@@ -404,6 +408,25 @@ impl Sender {
     /// It is not wanted any more, whatever has become of it.
     pub fn cancelled(&mut self, key: Key) {
         self.landed(key);
+        match key {
+            Key::On(_) => {}
+            // The tunnel may have returned to this node meanwhile.
+            Key::Owed(sequence) => {
+                if let Some(owed) = self.owed(sequence).cloned() {
+                    self.refresh(&owed.session.acct_session_id);
+                }
+            }
+            Key::Interim(number) => self.end_interim(number),
+        }
+    }
+
+    /// No server will ever get it, so it leaves the table without counting as delivered.
+    pub fn discarded(&mut self, now: Duration, key: Key) {
+        self.cancelled(key);
+        if let Key::Owed(sequence) = key {
+            self.drop_record(sequence);
+            self.settle(now, sequence);
+        }
     }
 
     /// The table's answer to [`Command::Acknowledge`]; without one they are acknowledged again.
@@ -421,6 +444,17 @@ impl Sender {
         let dropped: Vec<u64> = dropped.map(|record| record.owed.sequence).collect();
         for sequence in dropped {
             self.drop_record(sequence);
+        }
+        let waiting = self.groups.values().flat_map(|group| &group.interims).copied();
+        let has_moved = |number: &u64| {
+            let tunnel = self
+                .interims
+                .get(number)
+                .and_then(|(_, interim)| interim.tunnel.id());
+            tunnel.is_some_and(|tunnel| !is_own(tunnel))
+        };
+        for number in Vec::from_iter(waiting.filter(has_moved)) {
+            self.drop_interim(number);
         }
     }
 
@@ -520,7 +554,7 @@ impl ServerGroup {
     }
 
     fn retry_at(&self) -> Option<Duration> {
-        let has_work = self.on.is_some() || !self.ready.is_empty();
+        let has_work = self.on.is_some() || !self.ready.is_empty() || !self.interims.is_empty();
         self.silent
             .filter(|_| has_work && self.under_way == 0)
             .map(|silence| silence.until)

@@ -247,16 +247,33 @@ fn an_interim_is_dropped_rather_than_late() {
         "the group is silent, and its interims are dropped"
     );
     sender.interim("isp", interim("d", 1));
-    assert!(
-        sent(&mut sender, ms(60_000)).is_empty(),
-        "an interim is no reason to ask"
-    );
+    sender.interim("isp", interim("e", 1));
+    let keys = sent(&mut sender, ms(60_000));
+    assert_eq!(keys.len(), 1, "one update tests the servers");
+    sender.answered(ms(60_001), keys[0]);
+    assert_eq!(sender.silent().count(), 0);
     let tally = sender.take_tally();
     assert_eq!(
         (tally.unanswered, tally.interims_dropped, tally.interims),
-        (1, 6, 0)
+        (1, 6, 1)
     );
     assert!(sender.queues.is_empty() && sender.interims.is_empty());
+}
+
+#[test]
+fn cancelled_and_discarded_requests_block_nothing() {
+    let mut sender = Sender::default();
+    sender.interim("isp", interim("a", 1));
+    let update = sent(&mut sender, ms(0))[0];
+    sender.owe(ms(1), &stop(9, "a"), GROUP);
+    sender.finalize(9, traffic(2));
+    for key in [update, Key::Owed(9)] {
+        sender.cancelled(key);
+        assert_eq!(sent(&mut sender, ms(2)), [Key::Owed(9)]);
+    }
+    sender.discarded(ms(3), Key::Owed(9));
+    assert_eq!(acknowledges(&mut sender, ms(203)), [9]);
+    assert_eq!(sender.take_tally().delivered, 0);
 }
 
 #[test]
