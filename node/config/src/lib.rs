@@ -53,6 +53,7 @@ pub mod secret;
 mod secret_file;
 mod sections;
 mod sense;
+mod shared;
 mod site;
 mod starter;
 #[cfg(test)]

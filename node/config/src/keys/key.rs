@@ -11,7 +11,7 @@ use std::fmt::{Debug, Display};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{Change, Declaration, KeyInfo, Kind, Missing};
+use super::{Change, Declaration, KeyInfo, Kind, Missing, Visitor};
 use crate::Secret;
 use crate::read::{MISSING, Scalar, Section};
 use crate::values::Name;
@@ -282,6 +282,12 @@ impl<T: Field> Declaration<T> for Key<T> {
                 old: (self.show)(old),
                 new: (self.show)(new),
             });
+        }
+    }
+
+    fn visit(&self, value: &T, visitor: Visitor<'_>) {
+        if let Some(key) = self.keys.first() {
+            visitor(key.name, value, value);
         }
     }
 

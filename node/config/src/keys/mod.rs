@@ -20,18 +20,24 @@
 //!
 //! After a change, `cargo testbed chart-schema` regenerates `docs/configuration.md` and the chart's schema.
 //!
+//! Members report a key whose values differ between them, unless `shared.rs` lists it as a per-node key.
+//!
 //! Members of a cluster compare digests of the `Debug` output of several of these structs, such as `LoginConfig`
 //! and `PolicyConfig`. Reordering their fields makes a node disagree with nodes of earlier releases.
 
 mod info;
 mod key;
 
+use std::any::Any;
 use std::fmt;
 
 pub use info::{KeyInfo, Kind, Missing};
 pub use key::*;
 
 use crate::read::Section;
+
+/// Takes the name of a key, and its value both for downcasting and for formatting.
+pub type Visitor<'a> = &'a mut dyn FnMut(&'static str, &dyn Any, &dyn fmt::Debug);
 
 /// The declaration of one key, or of all keys of a struct, whose value has the type `T`.
 pub trait Declaration<T>: Send + Sync {
@@ -43,6 +49,8 @@ pub trait Declaration<T>: Send + Sync {
     fn compare(&self, old: &T, new: &T, changes: &mut Vec<Change>);
     /// Copies the values of the keys that need a restart from `running` to `new`.
     fn keep_running(&self, running: &T, new: &mut T);
+    /// Visits the value of each key.
+    fn visit(&self, value: &T, visitor: Visitor<'_>);
 }
 
 impl<T> dyn Declaration<T> {
@@ -120,6 +128,10 @@ macro_rules! keys_of {
 
             fn compare(&self, old: &$name, new: &$name, changes: &mut Vec<Change>) {
                 $(self.$field.compare(&old.$field, &new.$field, changes);)*
+            }
+
+            fn visit(&self, value: &$name, visitor: $crate::keys::Visitor<'_>) {
+                $(self.$field.visit(&value.$field, visitor);)*
             }
 
             fn keep_running(&self, running: &$name, new: &mut $name) {

@@ -1,0 +1,227 @@
+//! The settings that must be equal on all members of a cluster.
+//!
+//! Every declared key is compared unless [`PER_NODE`] lists it, so a new key needs no change here. A new section does
+//! not compile until it is listed.
+
+use std::any::Any;
+use std::fmt::Debug;
+use std::net::SocketAddr;
+
+use crate::keys::Declared;
+use crate::{Config, Secret, Transport};
+
+/// Keys that describe the host or its place in the network.
+const PER_NODE: &[(&str, &[&str])] = &[
+    (
+        "[node]",
+        &[
+            "name",
+            "id",
+            "data_dir",
+            "listen",
+            "shards",
+            "host_name",
+            "reload_on_change",
+            "auto_finalize",
+        ],
+    ),
+    (
+        "[tun]",
+        &["name", "enabled", "offload", "conntrack", "linger", "fast_path"],
+    ),
+    ("[api]", &["socket"]),
+    (
+        "[cluster]",
+        &["listen", "ca", "certificate", "key", "join", "failure_timeout"],
+    ),
+    ("[ipsec]", &["interfaces"]),
+    (
+        "[anycast]",
+        &[
+            "local_as",
+            "neighbour_as",
+            "neighbours",
+            "lac_neighbours",
+            "core_neighbours",
+            "bfd_interval",
+            "bfd_multiplier",
+            "router_id",
+            "bird_socket",
+            "table",
+        ],
+    ),
+    ("[history]", &["megabytes"]),
+    ("[quality]", &["cpu_percent", "megabytes"]),
+    ("[web]", &["listen", "certificate"]),
+    ("[[lac]]", &["path_mtu"]),
+];
+
+/// Takes a section's header, a key and the key's value, which may be a secret.
+type Visit<'a> = &'a mut dyn FnMut(&'static str, &'static str, &[u8]);
+
+impl Config {
+    /// In place of a key: the number of times that the section occurs.
+    pub const ENTRIES: &str = "";
+
+    /// Visits every value that must be equal on all members. Sections that this node does not use are left out.
+    // Longer than usual, because it is a table of all sections.
+    pub fn visit_shared(&self, visit: Visit<'_>) {
+        let Self {
+            node,
+            tun,
+            api,
+            cluster,
+            l2tp,
+            ipsec,
+            ppp,
+            aaa,
+            radius,
+            coa,
+            realms,
+            login,
+            pools,
+            lacs,
+            forwards,
+            sites,
+            pseudowires,
+            policies,
+            aggregates,
+            filters,
+            users,
+            anycast,
+            accounting,
+            history,
+            quality,
+            protect,
+            web,
+            accounts,
+            // The member list has its own digest, on which automatic membership depends.
+            members,
+            log: _,
+            http: _,
+            secret_files: _,
+        } = self;
+        section(visit, "[cluster]", cluster);
+        // Some members may offer no API at all.
+        if web.is_some() {
+            section(visit, "[web]", web);
+            section(visit, "[[account]]", sorted(accounts, |it| &it.name));
+        }
+        if members
+            .iter()
+            .any(|member| member.id == node.id && member.witness)
+        {
+            return;
+        }
+        section(visit, "[node]", [node]);
+        section(visit, "[tun]", [tun]);
+        section(visit, "[api]", [api]);
+        section(visit, "[l2tp]", [l2tp]);
+        section(visit, "[ipsec]", [ipsec]);
+        section(visit, "[ppp]", [ppp]);
+        section(visit, "[login]", [login]);
+        section(visit, "[aaa]", [aaa]);
+        section(visit, "[coa]", [coa]);
+        section(visit, "[anycast]", anycast);
+        section(visit, "[accounting]", [accounting]);
+        section(visit, "[history]", [history]);
+        section(visit, "[quality]", [quality]);
+        section(visit, "[protect]", [protect]);
+        section(visit, "[[pool]]", pools);
+        section(visit, "[[lac]]", lacs);
+        section(visit, "[[forward]]", forwards);
+        section(visit, "[[aggregate]]", aggregates);
+        section(visit, "[[rate_attribute]]", &aaa.attributes.rates);
+        section(visit, "[[radius]]", sorted(radius, |it| &it.label));
+        section(visit, "[[realm]]", sorted(realms, |it| &it.name));
+        section(
+            visit,
+            "[[coa_client]]",
+            sorted(&coa.policy.clients, |it| &it.label),
+        );
+        section(visit, "[[site]]", sorted(sites, |it| &it.name));
+        section(visit, "[[pseudowire]]", sorted(pseudowires, |it| &it.name));
+        section(visit, "[[policy]]", sorted(policies, |it| &it.name));
+        section(visit, "[[filter]]", sorted(filters, |it| &it.name));
+        section(visit, "[[user]]", sorted(users, |it| &it.name));
+    }
+}
+
+/// For sections whose order has no effect.
+fn sorted<T>(entries: &[T], name: fn(&T) -> &String) -> Vec<&T> {
+    let mut entries = Vec::from_iter(entries);
+    entries.sort_by_key(|entry| name(entry));
+    entries
+}
+
+fn section<'c, T: Declared>(
+    visit: Visit<'_>,
+    header: &'static str,
+    entries: impl IntoIterator<Item = &'c T>,
+) {
+    let per_node = PER_NODE
+        .iter()
+        .find(|(of, _)| *of == header)
+        .map_or(&[][..], |(_, keys)| keys);
+    let mut count = 0_u64;
+    for entry in entries {
+        count += 1;
+        T::declaration().visit(entry, &mut |key, value, shown| {
+            if !per_node.contains(&key) {
+                visit(header, key, comparable(key, value, shown).expose());
+            }
+        });
+    }
+    visit(header, Config::ENTRIES, &count.to_be_bytes());
+}
+
+/// The part of a value that members compare.
+fn comparable(key: &str, value: &dyn Any, shown: &dyn Debug) -> Secret {
+    let optional = || value.downcast_ref::<Option<Secret>>()?.as_ref();
+    if let Some(secret) = value.downcast_ref::<Secret>().or_else(optional) {
+        return Secret::new([b"=", secret.expose()].concat());
+    }
+    // Each node has its own certificate files and addresses.
+    if let Some(Transport::Tls(tls)) = value.downcast_ref() {
+        return Secret::new(format!("tls {:?}", tls.server_name));
+    }
+    match value
+        .downcast_ref::<Vec<SocketAddr>>()
+        .filter(|_| key == "listen")
+    {
+        Some(addresses) => Secret::new([u8::from(addresses.is_empty())]),
+        None => Secret::new(format!("{shown:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sections::SECTIONS;
+
+    #[test]
+    fn every_exception_names_a_key() {
+        for (header, keys) in PER_NODE {
+            let section = SECTIONS
+                .iter()
+                .find(|section| section.header() == *header)
+                .expect(header);
+            for key in *keys {
+                assert!(
+                    (section.keys)().iter().any(|it| it.name == *key),
+                    "{header} {key}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn every_section_is_compared_or_a_known_exception() {
+        let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"l\"\nhost_name = \"*\"\n\
+                    [[user]]\nname = \"u\"\npassword = \"p\"\n[web]\n";
+        let config = Config::parse("h.toml".as_ref(), text, []).expect("valid");
+        let mut left = Vec::from_iter(SECTIONS.iter().map(|section| section.header()));
+        config.visit_shared(&mut |header, _, _| left.retain(|it| it != header));
+        assert_eq!(left, ["[log]", "[http]", "[[member]]"]);
+    }
+}
