@@ -71,6 +71,12 @@ impl Liveness {
         self.peers.iter().filter_map(says).chain(own).collect()
     }
 
+    /// The members that cannot serve all calls for a reason that probes do not carry. They lose their groups as if
+    /// their disks were full, but may still lead.
+    pub fn set_unfit_members(&mut self, members: BTreeSet<NodeId>) {
+        self.unfit_members = members;
+    }
+
     /// This node's health, which it reports in its probes.
     pub fn set_health(&mut self, health: Health) {
         self.health = health;
@@ -95,10 +101,10 @@ impl Liveness {
 
     /// How much of their work the living members can do, this node among them.
     pub fn services(&self) -> BTreeMap<NodeId, Service> {
-        let full = self.full();
+        let limited = &self.full() | &self.unfit_members;
         let service = |(node, ways)| match self.health_of(node) {
             Some(Health::Hung) => (node, Service::NONE),
-            _ => (node, Service::of(ways, full.contains(&node))),
+            _ => (node, Service::of(ways, limited.contains(&node))),
         };
         self.ways().into_iter().map(service).collect()
     }

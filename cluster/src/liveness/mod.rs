@@ -162,6 +162,7 @@ pub struct Liveness {
     ways: Ways,
     /// This node's disk is full.
     full: bool,
+    unfit_members: BTreeSet<NodeId>,
     health: Health,
     aside: Aside,
     isolation: Isolation,
@@ -193,6 +194,7 @@ impl Liveness {
             takeover: Takeover::default(),
             ways: Ways::default(),
             full: false,
+            unfit_members: BTreeSet::new(),
             health: Health::Well,
             timers: Timers::default(),
             tuning: Tuning::default(),

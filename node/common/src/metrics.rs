@@ -143,6 +143,11 @@ counters! {
     AccountingGivenUp => "accounting_given_up_total",
         "Accounting records discarded after going unacknowledged for 24 hours while the servers acknowledged \
          other records.";
+    AccountingNoServer => "accounting_no_server_total",
+        "Accounting records discarded because no node has an accounting server in their server group.";
+    AccountingRelayed => "accounting_relayed_total",
+        "Accounting records of this node that another member delivered, because this node lacks or cannot \
+         reach their server group.";
     AccountingImpossible => "accounting_impossible_total",
         "Accounting records skipped because they do not fit in a RADIUS packet.";
     AccountingDropped => "accounting_dropped_total",
@@ -207,6 +212,9 @@ counters! {
     Takeovers => "takeovers_total",
         "Failovers that this node proposed as the leader, for a node that is down or has lost its route to \
          the LACs.";
+    Unfit => "unfit_total",
+        "Times that this node became unfit to own tunnels, because it lacked a filter, RADIUS servers or \
+         their replies.";
     WaysLost => "lac_ways_lost_total", "Times that this node lost its route to the LACs.";
     CoreWaysLost => "core_ways_lost_total", "Times that this node lost its route to the core.";
     WayLooksFailed => "lac_way_looks_failed_total",

@@ -66,6 +66,9 @@ codes! {
     CertificateExpires => "certificate_expires", "The node's cluster certificate expires within a month.";
     CertificateRevoked => "certificate_revoked", "The node's cluster certificate was revoked.";
     RadiusDown => "radius_down", "A RADIUS server does not answer.";
+    RadiusUnreachable => "radius_unreachable", "A RADIUS server group answers other members, but not the node.";
+    RadiusMissing => "radius_missing", "The node's configuration lacks RADIUS servers that the cluster uses.";
+    FilterMissing => "filter_missing", "The node's configuration lacks a filter that sessions use.";
     PoolNearlyFull => "pool_nearly_full", "At least 95 % of a pool's addresses or prefixes are in use.";
     MemberNotAdded => "member_not_added", "A configured node is not a member.";
     MemberNotVoter => "member_not_voter", "A member is not a voter yet.";

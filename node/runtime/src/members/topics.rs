@@ -16,6 +16,12 @@ pub enum Topic {
     Management,
     /// The keys that sign console logins and graph links.
     Keyring,
+    /// What a member lacks for its work.
+    Fitness,
+    /// The digests of a member's configuration keys.
+    Settings,
+    /// Accounting records that one member sends for another.
+    Records,
     /// The traffic of aggregates.
     Aggregates,
     /// When a member last heard sessions that were cleared during an outage.
@@ -38,10 +44,13 @@ pub trait Listener: std::fmt::Debug + Send + Sync {
 pub struct Listeners([OnceLock<Arc<dyn Listener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 11] = [
         Self::Quality,
         Self::Management,
         Self::Keyring,
+        Self::Fitness,
+        Self::Settings,
+        Self::Records,
         Self::Aggregates,
         Self::LastHeard,
         Self::HoldDown,
@@ -59,6 +68,9 @@ impl Topic {
             Self::Quality => 0xe3,
             Self::Management => 0xe4,
             Self::Keyring => 0xe5,
+            Self::Fitness => 0xf1,
+            Self::Settings => 0xf2,
+            Self::Records => 0xf3,
             Self::Aggregates => 0xe6,
             Self::LastHeard => 0xea,
             Self::HoldDown => 0xed,
