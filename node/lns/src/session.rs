@@ -395,6 +395,11 @@ impl Session {
         self.timeouts.note_traffic(now.monotonic);
     }
 
+    /// The traffic of other nodes is known only up to this time.
+    pub fn note_reports(&mut self, until: Duration) {
+        self.timeouts.note_reports(until);
+    }
+
     /// The subscriber is who they say and has an address.
     pub fn handle_grant(&mut self, now: Now, serial: u32, mut grant: Grant) {
         if !self.prepare_mppe(now, serial, &mut grant) {

@@ -2,6 +2,7 @@
 //!
 //! Both limits stand in the row. The first counts from when the session opened, by table time, whoever owned it since; the second
 //! counts anew with each owner. Whether there was data is looked at now and then, so a session without any may last an eighth longer.
+//! In a cluster, it also lasts until the other nodes have reported their traffic for the whole idle time.
 
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ struct Idle {
     /// The last look that found new data, or the first.
     since: Duration,
     next_look: Duration,
+    /// See [`Timeouts::note_reports`].
+    reported_until: Duration,
 }
 
 impl Timeouts {
@@ -47,6 +50,10 @@ impl Timeouts {
             Idle {
                 limit,
                 since,
+                reported_until: self
+                    .idle
+                    .as_ref()
+                    .map_or(Duration::MAX, |idle| idle.reported_until),
                 next_look: next_look(now.monotonic, since, limit),
             }
         });
@@ -59,6 +66,13 @@ impl Timeouts {
         }
     }
 
+    /// The traffic of other nodes is known only up to this time.
+    pub fn note_reports(&mut self, until: Duration) {
+        if let Some(idle) = &mut self.idle {
+            idle.reported_until = until;
+        }
+    }
+
     /// Why the session has to end now.
     pub fn expired(&mut self, now: Duration) -> Option<Cause> {
         if self.ends_at.is_some_and(|at| now >= at) {
@@ -68,6 +82,11 @@ impl Timeouts {
         let idle = self.idle.as_mut()?;
         if now < idle.since + idle.limit {
             idle.next_look = next_look(now, idle.since, idle.limit);
+            return None;
+        }
+        if idle.reported_until < idle.since + idle.limit {
+            // Backs off, because a member can be missing for a long time.
+            idle.next_look = now + ((now - idle.since - idle.limit) / LOOKS).max(LOOK_MIN);
             return None;
         }
         self.idle = None;

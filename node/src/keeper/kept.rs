@@ -157,7 +157,7 @@ impl Kept {
 
     /// By accounting id, of the sessions that the checkpoint or a ledger knows: so those that are accounted for drop out.
     fn sums(&self) -> io::Result<HashMap<String, Totals>> {
-        let parse = |file: &File| figures::parse(&text_of(file).ok()?);
+        let parse = |file: &File| text_of(file).map(|text| figures::salvage(&text).0);
         let mut files = self.all(BEFORE).map(|(_, file)| parse(file).unwrap_or_default());
         let mut sums = files.next().unwrap_or_default();
         let before = figures::highest(files);

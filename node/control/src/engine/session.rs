@@ -264,9 +264,11 @@ impl SessionEngine {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
         let carried = self.carried();
+        let reported_until = self.shard.shared.traffic_reported_until();
         let ((data, traffic), heard) = (self.new_data(core.row()), self.newly_heard());
         let survived = contain(|| {
             core.set_carried(carried);
+            core.note_reports(reported_until);
             if let Some(at) = heard {
                 core.note_heard(at);
             }

@@ -152,6 +152,13 @@ impl std::ops::Deref for SharedState {
 }
 
 impl SharedState {
+    /// See [`ClusterView::traffic_reported_until`]. It must be read before the counters.
+    pub fn traffic_reported_until(&self) -> Duration {
+        self.cluster
+            .as_ref()
+            .map_or(Duration::MAX, |cluster| cluster.traffic_reported_until())
+    }
+
     /// The state of a process that finds `table` on its disk. For `carries`, see [`Gate::carries`].
     pub fn new(surroundings: Surroundings, table: &Table, carries: bool) -> Self {
         let (config, now) = (surroundings.config.load_full(), surroundings.clock.since_boot());

@@ -1,14 +1,9 @@
-//! Persists traffic counters, so that they survive the process.
+//! Collects the traffic counters every few seconds, reports them to the other members, and writes them to disk.
 //!
-//! The packet threads count in memory. The totals are written to a file every few seconds, and for a query if that
-//! is quick. Only written totals are shown, so a reported value never decreases after the process is killed. A kill
-//! loses the packets counted since the last write, unless a keeper process holds the counters.
-//!
-//! The traffic that other members have reported is written too, and is shown only afterwards. Members repeat their
-//! reports only when they reconnect to this node, and until then the sum would be lower than before.
-//! [`crate::traffic::figures`] defines the file format.
+//! The report comes first, and needs neither the disk nor the table's thread. Totals are shown only once they would
+//! survive this process: after the write, or after the report if the disk fails. A kill loses the packets counted
+//! since then, unless a keeper process holds the counters. [`crate::traffic::figures`] defines the files.
 
-use std::collections::HashMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -22,14 +17,16 @@ use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::Owed;
 use holdfast_protocol::SessionIds;
 use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 use crate::dataplane::SessionTotals;
 use crate::io::clock;
 use crate::metrics::Counter;
-use crate::peers::Frame;
 use crate::table::Common;
-use crate::traffic::figures::{self, FILE, Figures, KEPT_FILE};
-use crate::traffic::{Reports, Sums, Totals, reports};
+use crate::throttled;
+use crate::traffic::figures::{FILE, Figures, KEPT_FILE};
+use crate::traffic::tally::Incarnation;
+use crate::traffic::{Reports, Sums, Totals};
 
 /// How often the totals are written.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -40,8 +37,18 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// With many sessions, the interval is at least this long for each of them. That bounds the CPU time.
 const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
 
-/// The pause after each frame of a report, so that Raft's messages never queue behind megabytes of counters.
-const FRAME_PAUSE: Duration = Duration::from_micros(500);
+/// A member that has connected gets its report early, but at least this long after the previous one.
+const EARLY_REPORT_PAUSE: Duration = Duration::from_millis(250);
+
+/// How long a report waits for the table's thread, which hangs while the disk stalls.
+const TABLE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often ended sessions are forgotten. It leaves time for the call history, and for a table that lags.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
+
+/// An owner that is in sync with the leader, but gets no answers from a majority, sends its Stops after this time.
+const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
+const GATHER_PAUSE: Duration = Duration::from_millis(250);
 
 /// A file is synced in pieces of this size, because the syncs of the Raft log may have to wait for each.
 const SYNC_BYTES: usize = 1 << 20;
@@ -77,63 +84,76 @@ impl Reading {
     }
 }
 
-/// The totals as last written, and those that earlier processes left.
+/// What one round of collecting, reporting and writing leaves for the next.
+#[derive(Debug, Default)]
+struct Round {
+    reported: Arc<Sums>,
+    swept_at: Duration,
+}
+
+/// The Stops that lack their traffic, and how far the log is applied.
+type OpenStops = (Vec<Arc<Owed>>, u64);
+
+/// See the module.
 #[derive(Debug)]
 pub struct Checkpoint {
     common: Common,
-    /// Held from reading the counters to replacing the file, so that no older figures replace newer ones.
+    reports: Arc<Reports>,
+    /// Held for a whole round, so that no older figures replace newer ones.
+    round: Arc<tokio::sync::Mutex<Round>>,
+    /// Held while the files are written, which outlasts the round if the disk stalls.
     writing: Arc<tokio::sync::Mutex<()>>,
-    /// How often this process has written them.
+    /// How often this process has updated the totals, not counting early reports.
     written: AtomicU32,
     /// When [`Self::refresh`] was last due.
     refreshed: Mutex<Duration>,
-    inherited: HashMap<String, Totals>,
     /// By accounting id, with what other members have reported.
     shown: Mutex<Reading>,
     /// An earlier one, by which rates are told.
     earlier: Mutex<Reading>,
-    /// By accounting id, as last reported to the other members.
-    reported: Mutex<Arc<Sums>>,
 }
 
 impl Checkpoint {
     /// Begins with what the process before left. A file that cannot be read costs the history of the counters, no session.
     pub fn load(common: Common) -> Self {
         let folder = common.config.load().node.data_dir.clone();
-        // It is empty until a keeper has had something to say.
-        let kept = |text: &str| {
-            text.is_empty()
-                .then(HashMap::new)
-                .or_else(|| figures::parse(text))
+        let published = common.table.published();
+        let incarnation = Incarnation {
+            generation: published.generation(),
+            number: published.incarnation(),
         };
-        let files = [
-            read(&folder.join(FILE), figures::parse),
-            read(&folder.join(KEPT_FILE), kept),
-        ];
-        let mut inherited = figures::highest(files.into_iter().flatten());
-        // The files also list the sessions for which only other nodes have forwarded.
-        inherited.retain(|_, totals| *totals != Totals::default());
-        inherited.shrink_to_fit();
-        if let Some(members) = &common.members {
-            read(&folder.join(OTHERS_FILE), |text| {
-                members.reports().restore(text).then_some(())
-            });
-        }
+        let identity = (common.config.load().node.id, incarnation);
+        let reports = common
+            .members
+            .as_ref()
+            .map_or_else(Arc::default, |members| members.exchange().reports.clone());
+        read(&folder.join(FILE), |text| reports.restore_own(identity, text));
+        // It is empty until a keeper has written to it.
+        read(&folder.join(KEPT_FILE), |text| {
+            text.is_empty() || reports.restore_own(identity, text)
+        });
+        read(&folder.join(OTHERS_FILE), |text| reports.restore(text));
+        reports.begin(identity);
         Self {
             common,
+            reports,
+            round: Arc::default(),
             writing: Arc::default(),
             written: AtomicU32::new(0),
             refreshed: Mutex::default(),
-            inherited,
             shown: Mutex::default(),
             earlier: Mutex::default(),
-            reported: Mutex::default(),
         }
     }
 
     /// A session's totals as last written, by its accounting id.
     pub fn totals(&self, id: &str) -> Totals {
         lock(&self.shown).of(id)
+    }
+
+    /// When [`Self::totals`] were last updated.
+    pub(super) fn updated_at(&self) -> Duration {
+        lock(&self.shown).at
     }
 
     /// What a session moves now, from the subscriber and to him, in bit/s: the mean of the last 4 to 20 seconds. `None` while there are none.
@@ -168,52 +188,65 @@ impl Checkpoint {
             is_due
         };
         if is_due && self.common.directory.sessions() <= REFRESH_SESSIONS_MAX {
-            self.write().await;
+            self.write_within(self.disk_timeout()).await;
         }
     }
 
     /// Writes the totals for an operator's command, unless the command would have to wait for about a second.
     pub async fn update(self: &Arc<Self>) {
         if self.common.directory.sessions() <= UPDATE_SESSIONS_MAX {
-            self.write().await;
+            self.write_within(self.disk_timeout()).await;
         }
     }
 
-    /// Writes the totals of all sessions now.
+    /// Reports and writes the totals of all sessions now, however long the disk takes.
     pub async fn write(self: &Arc<Self>) {
-        let (writing, checkpoint) = (self.writing.clone().lock_owned().await, self.clone());
-        let Ok(mut counted) = spawn_blocking(move || checkpoint.count_live()).await else {
-            return;
-        };
+        self.write_within(Duration::MAX).await;
+    }
+
+    async fn write_within(self: &Arc<Self>, disk_timeout: Duration) {
+        let is_updated = self.run_round(disk_timeout).await.is_some();
+        self.written.fetch_add(is_updated.into(), Relaxed);
+    }
+
+    /// `None` if the totals that are shown stay as they were.
+    async fn run_round(self: &Arc<Self>, disk_timeout: Duration) -> Option<()> {
+        let (mut round, checkpoint) = (self.round.clone().lock_owned().await, self.clone());
+        // Before the counters, which are then final for these Stops.
+        let closed_before = self.common.table.published().accounting.closed_before();
+        let mut counted = spawn_blocking(move || checkpoint.count_live()).await.ok()?;
         // Second, so that a session that ends meanwhile is in one of the two.
-        let stops = self.common.table.peek(open_stops).await;
-        let has_failed = stops.is_none() && self.common.table.published().failure().is_some();
-        let Some((stops, applied)) = stops.or_else(|| has_failed.then(Default::default)) else {
-            return;
-        };
+        let stops = timeout(TABLE_TIMEOUT, self.common.table.peek(open_stops))
+            .await
+            .ok()
+            .flatten();
         let checkpoint = self.clone();
-        let written = spawn_blocking(move || {
-            let _writing = writing;
-            let ended = stops.iter().filter_map(|owed| {
-                let name = owed.session.acct_session_id.as_str();
-                Some((
-                    name.into(),
-                    checkpoint.counted((owed.tunnel, owed.session.id()?), name),
-                ))
-            });
-            counted.reserve_exact(stops.len());
-            counted.extend(ended);
-            if has_failed {
-                counted = checkpoint.with_all_ended(counted);
+        let reporting = spawn_blocking(move || {
+            checkpoint.count_ended(&mut counted, stops.as_ref());
+            let files = checkpoint.report(&mut round, counted, closed_before);
+            if let Some((_, applied)) = stops {
+                checkpoint.sweep(&mut round, applied);
             }
-            checkpoint.store(counted.into_iter(), applied)
+            (round, files)
         });
-        if let Ok(Err(error)) = written.await {
-            tracing::warn!(
-                %error,
-                "cannot write the traffic counter checkpoint; the displayed counters are not updated"
-            );
+        let (round, files) = reporting.await.ok()?;
+        let stored = timeout(disk_timeout, self.store(files)).await;
+        if let Err(error) = stored.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            self.common.metrics.count(Counter::CounterWritesFailed);
+            let is_reported = self
+                .common
+                .members
+                .as_ref()
+                .is_some_and(|members| !members.peers().connected().is_empty());
+            let effect = match is_reported {
+                true => "the other members keep this node's counters",
+                false => "the displayed counters are not updated",
+            };
+            throttled!(warn, %error, "cannot write the traffic counter checkpoint; {effect}");
+            is_reported.then_some(())?;
         }
+        self.show(round.reported.clone());
+        Some(())
     }
 
     fn count_live(&self) -> Vec<(CompactString, Totals)> {
@@ -232,35 +265,77 @@ impl Checkpoint {
         live
     }
 
-    /// A failed table cannot say which ended sessions still need their Stop, so the counters of all of them are kept.
-    fn with_all_ended(&self, live: Vec<(CompactString, Totals)>) -> Vec<(CompactString, Totals)> {
-        let inherited = self.inherited.keys().map(|id| (id.into(), Totals::default()));
-        let departed = self.common.directory.departed().into_iter();
-        let departed = departed.map(|(id, shared)| (id.into(), totals(&shared.totals())));
-        let all: HashMap<CompactString, Totals> = inherited.chain(departed).chain(live).collect();
-        all.into_iter().collect()
+    fn count_ended(&self, counted: &mut Vec<(CompactString, Totals)>, stops: Option<&OpenStops>) {
+        let Some((stops, _)) = stops else {
+            // Without the table, any session may still need its Stop.
+            let departed = self.common.directory.departed().into_iter();
+            counted.extend(departed.map(|(id, shared)| (id.into(), totals(&shared.totals()))));
+            return counted.extend(self.reports.ids().into_iter().map(|id| (id, Totals::default())));
+        };
+        counted.reserve_exact(stops.len());
+        counted.extend(stops.iter().filter_map(|owed| {
+            let id = owed.session.acct_session_id.as_str();
+            Some((id.into(), self.counted((owed.tunnel, owed.session.id()?), id)))
+        }));
     }
 
-    fn store(&self, counted: impl Iterator<Item = (CompactString, Totals)>, applied: u64) -> io::Result<()> {
-        let folder = self.common.config.load().node.data_dir.clone();
-        let Figures { text, others, sums } = match &self.common.members {
-            Some(members) => Figures::new(&self.inherited, members.reports(), counted),
-            None => Figures::new(&self.inherited, &Reports::default(), counted),
-        };
-        if self.common.members.is_some() {
-            replace(&folder.join(OTHERS_FILE), &others)?;
+    /// Records the counters and tells the other members. Returns the names and contents of the files.
+    fn report(
+        &self,
+        round: &mut Round,
+        counted: Vec<(CompactString, Totals)>,
+        closed_before: u64,
+    ) -> Vec<(&'static str, String)> {
+        let planned = self
+            .common
+            .members
+            .as_ref()
+            .map(|members| (members, members.plan_report(self.interval())));
+        let Figures { text, others, sums } = Figures::of(&self.reports, counted.into_iter());
+        let mut files = vec![(FILE, text)];
+        if let Some((members, plan)) = planned {
+            members.send_report(
+                &plan,
+                [&sums, &round.reported],
+                closed_before,
+                self.common.directory.ways(),
+            );
+            files.push((OTHERS_FILE, others));
         }
-        replace(&folder.join(FILE), &text)?;
-        drop((text, others));
-        let sums = Arc::new(sums);
+        round.reported = Arc::new(sums);
+        files
+    }
+
+    fn sweep(&self, round: &mut Round, applied: u64) {
+        let (now, is_listed) = (clock::since_boot(), |id: &str| round.reported.get(id).is_some());
+        self.common.directory.forget_departed(applied, is_listed);
+        if now < round.swept_at + SWEEP_INTERVAL {
+            return;
+        }
         self.common
-            .directory
-            .forget_departed(applied, |name| sums.get(name).is_some());
-        // The others first: who takes a session over is to say no less than we have.
-        self.report(&sums);
-        self.show(sums);
-        self.written.fetch_add(1, Relaxed);
-        Ok(())
+            .metrics
+            .add(Counter::ReportsUnknown, self.reports.retain(is_listed));
+        if self
+            .common
+            .members
+            .as_ref()
+            .is_none_or(|members| members.exchange().take_settled())
+        {
+            self.reports.compact();
+        }
+        round.swept_at = now;
+    }
+
+    async fn store(&self, files: Vec<(&'static str, String)>) -> io::Result<()> {
+        let folder = self.common.config.load().node.data_dir.clone();
+        let writing = self.writing.clone().lock_owned().await;
+        let write = move || {
+            let _writing = writing;
+            files
+                .into_iter()
+                .try_for_each(|(name, text)| replace(&folder.join(name), &text))
+        };
+        spawn_blocking(write).await?
     }
 
     fn show(&self, sums: Arc<Sums>) {
@@ -273,32 +348,6 @@ impl Checkpoint {
         }
     }
 
-    /// Tells the other members what has changed since they were last told.
-    fn report(&self, sums: &Arc<Sums>) {
-        let Some(members) = &self.common.members else {
-            return;
-        };
-        let unknown = members.reports().retain(|id| sums.get(id).is_some());
-        self.common.metrics.add(Counter::ReportsUnknown, unknown);
-        let mut reported = lock(&self.reported);
-        if members.has_newcomer() {
-            *reported = Arc::default();
-        }
-        let changed = sums.changed_since(&reported);
-        let closed_before = self.common.table.published().accounting.closed_before();
-        let mut frames = reports::encode_closing(clock::unix(), changed, closed_before);
-        frames.push(reports::encode_ways(clock::unix(), self.common.directory.ways()));
-        let mut all_sent = true;
-        for frame in &frames {
-            std::thread::sleep(FRAME_PAUSE);
-            for node in members.peers().connected() {
-                all_sent &= members.peers().send(node, Frame::Counters(frame.clone()));
-            }
-        }
-        // What does not fit is made up for by the next: totals, not differences.
-        *reported = if all_sent { sums.clone() } else { Arc::default() };
-    }
-
     /// What this process has counted.
     fn counted(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
         let counted = self.common.directory.counted(ids, acct_session_id);
@@ -307,57 +356,105 @@ impl Checkpoint {
 
     /// What all processes of this node have counted of a session up to now.
     pub fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
-        let inherited = self.inherited.get(acct_session_id).copied();
-        inherited
-            .unwrap_or_default()
-            .plus(self.counted(ids, acct_session_id))
+        self.reports
+            .count_own(acct_session_id, self.counted(ids, acct_session_id))
     }
 
     /// The same with what the other members have reported.
     pub fn all_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
-        let others = self
-            .common
-            .members
-            .as_ref()
-            .map(|members| members.reports().of(acct_session_id));
-        self.own_totals(ids, acct_session_id)
-            .plus(others.unwrap_or_default())
+        self.reports
+            .count(acct_session_id, self.counted(ids, acct_session_id))
+            .sum()
     }
 
-    /// Writes the totals again and again.
-    pub async fn keep(self: Arc<Self>) {
-        let interval = match &self.common.members {
-            Some(_) => REPORT_INTERVAL,
-            None => INTERVAL,
-        };
-        loop {
-            self.write().await;
-            tokio::time::sleep(interval.max(INTERVAL_PER_SESSION * self.common.directory.sessions() as u32))
-                .await;
+    /// The counters for Interim-Updates of these sessions. They are no lower than in any earlier record, and a majority
+    /// of the members knows them. `None` if no majority has answered.
+    pub(super) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<Totals>> {
+        ids.iter().for_each(|id| self.reports.bill(id, self.totals(id)));
+        self.query(ids)
+            .await
+            .then(|| ids.iter().map(|id| self.reports.tally(id).billed).collect())
+    }
+
+    /// Fetches all that the other members know about these ended sessions. Returns `false` if their Stops must wait.
+    pub(super) async fn gather(&self, ids: &[&str]) -> bool {
+        let give_up_at = clock::since_boot() + GATHER_TIMEOUT;
+        while !self.query(ids).await && clock::since_boot() < give_up_at {
+            let fresh_until = self.common.members.as_ref().map(|members| members.fresh_until());
+            let has_lease = fresh_until >= Some(clock::since_boot());
+            sleep(GATHER_PAUSE).await;
+            if !has_lease {
+                return false;
+            }
         }
+        true
+    }
+
+    async fn query(&self, ids: &[&str]) -> bool {
+        let Some(members) = &self.common.members else {
+            return true;
+        };
+        let has_majority = members.query_counters(ids).await;
+        self.common
+            .metrics
+            .add(Counter::CounterQueriesFailed, u64::from(!has_majority));
+        has_majority
+    }
+
+    /// Runs a round in each interval, and in between when a member has connected.
+    pub async fn keep(self: Arc<Self>) {
+        loop {
+            let next = clock::since_boot() + self.interval();
+            self.write_within(self.disk_timeout()).await;
+            let pause = EARLY_REPORT_PAUSE.max(self.shortest_interval() / 2);
+            sleep(pause).await;
+            while clock::since_boot() + pause < next {
+                if self
+                    .common
+                    .members
+                    .as_ref()
+                    .is_some_and(|members| members.has_newcomer())
+                {
+                    self.run_round(self.disk_timeout()).await;
+                }
+                sleep(pause).await;
+            }
+            sleep(next.saturating_sub(clock::since_boot())).await;
+        }
+    }
+
+    /// The time between two periodic rounds.
+    pub fn interval(&self) -> Duration {
+        self.common
+            .members
+            .as_ref()
+            .map_or(INTERVAL, |_| REPORT_INTERVAL)
+            .max(self.shortest_interval())
+    }
+
+    fn shortest_interval(&self) -> Duration {
+        INTERVAL_PER_SESSION * self.common.directory.sessions() as u32
+    }
+
+    /// A member's next report must not wait for its disk.
+    fn disk_timeout(&self) -> Duration {
+        self.common
+            .members
+            .as_ref()
+            .map_or(Duration::MAX, |_| self.interval() / 2)
     }
 }
 
-fn read<T>(path: &Path, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
-    match fs::read_to_string(path) {
-        Ok(text) => {
-            let parsed = parse(&text);
-            if parsed.is_none() {
-                tracing::warn!(
-                    path = %path.display(),
-                    "the traffic counter checkpoint is corrupt; counters start at zero"
-                );
-            }
-            parsed
+fn read(path: &Path, restore: impl FnOnce(&str) -> bool) {
+    const EFFECT: &str = "the missing counters start at zero unless another member has them";
+    match fs::read(path).map(|bytes| restore(&String::from_utf8_lossy(&bytes))) {
+        Ok(true) => {}
+        Ok(false) => {
+            tracing::warn!(path = %path.display(), "the traffic counter checkpoint is corrupt; {EFFECT}")
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => {
-            tracing::warn!(
-                path = %path.display(),
-                %error,
-                "cannot read the traffic counter checkpoint; counters start at zero"
-            );
-            None
+            tracing::warn!(path = %path.display(), %error, "cannot read the traffic counter checkpoint; {EFFECT}")
         }
     }
 }
@@ -377,8 +474,7 @@ fn totals(counted: &SessionTotals) -> Totals {
     }
 }
 
-/// The Stops that lack their traffic, and how far the log is applied.
-fn open_stops(table: &Table) -> (Vec<Arc<Owed>>, u64) {
+fn open_stops(table: &Table) -> OpenStops {
     let open = table
         .outbox()
         .filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none());
@@ -388,13 +484,16 @@ fn open_stops(table: &Table) -> (Vec<Arc<Owed>>, u64) {
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let new: PathBuf = path.with_extension("new");
     let mut file = fs::File::create(&new)?;
-    for piece in text.as_bytes().chunks(SYNC_BYTES) {
+    let written = text.as_bytes().chunks(SYNC_BYTES).try_for_each(|piece| {
         file.write_all(piece)?;
         // What was shown must be there after a loss of power, too.
-        file.sync_data()?;
-    }
+        file.sync_data()
+    });
     drop(file);
-    fs::rename(&new, path)
+    // On a full disk, the Raft log needs the space of a partial file.
+    written
+        .and_then(|()| fs::rename(&new, path))
+        .inspect_err(|_| _ = fs::remove_file(&new))
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ use holdfast_protocol::{Group, SessionIds};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
-use self::look::Page;
+use self::look::{Due, Page};
 use crate::aaa::accounting::sender::{Command, Notice};
 use crate::aaa::accounting::{Closing, Interim, Key, Sender, server_group};
 use crate::config::duration;
@@ -44,7 +44,7 @@ use crate::metrics::{Counter, Limit};
 use crate::peers::Frame;
 use crate::table::{Common, ReplyTo};
 use crate::throttled;
-use crate::traffic::{Totals, reports};
+use crate::traffic::{Totals, exchange, reports};
 
 /// How often it looks for what nobody tells it: interims, groups that came or went.
 const TURN: Duration = Duration::from_millis(250);
@@ -54,6 +54,9 @@ const LOOK: Duration = Duration::from_millis(20);
 
 /// Interims that are made in one turn.
 const INTERIMS_PER_TURN: usize = 1_024;
+
+/// An Interim-Update whose counters no majority has confirmed is due again after this many milliseconds.
+const INTERIM_RETRY_MS: u64 = 1_000;
 
 /// How long a verdict of the table is waited for.
 const VERDICT_PATIENCE: Duration = Duration::from_secs(2);
@@ -65,7 +68,11 @@ const FINALIZING_MAX: usize = 2;
 enum Done {
     Sent(Key, Outcome),
     Acknowledged(Vec<u64>, bool),
+    /// The members were asked for the counters of these Stops; `false` if too few answered.
+    Gathered(Vec<u64>, bool),
     Finalized(Vec<(u64, Told)>),
+    /// See [`Checkpoint::interim_totals`].
+    Counted(Vec<Due>, Option<Vec<Totals>>),
 }
 
 /// What the table says of a Stop after it was told its traffic.
@@ -85,6 +92,8 @@ struct DeliveryTask {
     closing: Closing,
     /// See [`FINALIZING_MAX`].
     finalizing: usize,
+    /// Interim-Updates await their counters. One batch at a time keeps them in order.
+    is_counting: bool,
     /// Stops that this node has not closed.
     open_stops: BTreeMap<u64, Arc<Owed>>,
     /// The first record that is yet to be looked at.
@@ -95,6 +104,7 @@ struct DeliveryTask {
     has_news: bool,
     /// By group, the epoch under which it was ours when this was last looked at.
     epochs: Vec<Option<Epoch>>,
+    epochs_changed_at: Duration,
     /// Whether an Accounting-On is still to be thought of.
     may_begin: bool,
     /// Told when a first session begins: an Accounting-On that came later would end it.
@@ -119,11 +129,13 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
         sender: Sender::default(),
         closing: Closing::default(),
         finalizing: 0,
+        is_counting: false,
         open_stops: BTreeMap::new(),
         cursor: 0,
         looked_at: Duration::ZERO,
         has_news: true,
         epochs: vec![None; 256],
+        epochs_changed_at: Duration::ZERO,
         may_begin: true,
         begun: watch::Sender::new(false),
         dropped: None,
@@ -206,7 +218,7 @@ impl DeliveryTask {
         if epochs == self.epochs {
             return;
         }
-        self.epochs = epochs;
+        (self.epochs, self.epochs_changed_at) = (epochs, clock::since_boot());
         self.sender.retain(|tunnel| published.owns(tunnel));
         self.closing
             .forget(|sequence| !self.sender.wants_traffic(sequence));
@@ -336,6 +348,32 @@ impl DeliveryTask {
                 .collect()
         });
         let known = self.closing.take_final(clock::since_boot(), &members);
+        let stops: Vec<_> = known
+            .iter()
+            .filter_map(|sequence| self.sender.owed(*sequence).cloned())
+            .collect();
+        if stops.is_empty() {
+            return;
+        }
+        let checkpoint = self.checkpoint.clone();
+        self.finalizing += 1;
+        self.work.spawn(async move {
+            let ids: Vec<_> = stops
+                .iter()
+                .map(|owed| owed.session.acct_session_id.as_str())
+                .collect();
+            Done::Gathered(known, checkpoint.gather(&ids).await)
+        });
+    }
+
+    fn on_gathered(&mut self, now: Duration, mut known: Vec<u64>, is_complete: bool) {
+        self.finalizing -= 1;
+        known.retain(|sequence| self.sender.wants_traffic(*sequence));
+        if !is_complete {
+            return known
+                .into_iter()
+                .for_each(|sequence| self.closing.want(now, sequence));
+        }
         let records: Vec<FinalTraffic> = known
             .into_iter()
             .filter_map(|sequence| {
@@ -399,23 +437,58 @@ impl DeliveryTask {
             return;
         }
         // They stay due until this process can say no less than the one before it, or another owner.
-        if !self.checkpoint.is_complete() {
+        if !self.checkpoint.is_complete() || self.is_counting {
             return;
         }
         let published = self.common.table.published();
+        // A former owner of the previous release does not say what it has billed. Only newer totals are surely as high.
+        let may_be_mixed = self.common.members.is_some() && published.version() < exchange::SUPPORTED_FROM;
+        if may_be_mixed && self.checkpoint.updated_at() < self.epochs_changed_at {
+            return;
+        }
         let due = published
             .accounting
             .take_due(published.table_ms(), INTERIMS_PER_TURN);
         if due.is_empty() {
             return;
         }
-        for due in look::sessions(&self.common, due).await {
+        let (mut due, checkpoint) = (look::sessions(&self.common, due).await, self.checkpoint.clone());
+        due.retain(|due| server_group(&due.session).is_some());
+        self.is_counting = true;
+        self.work.spawn(async move {
+            let ids: Vec<_> = due
+                .iter()
+                .map(|due| due.session.acct_session_id.as_str())
+                .collect();
+            let totals = checkpoint.interim_totals(&ids).await;
+            Done::Counted(due, totals)
+        });
+    }
+
+    fn send_interims(&mut self, due: Vec<Due>, totals: Option<Vec<Totals>>) {
+        self.is_counting = false;
+        let published = self.common.table.published();
+        let ids = |due: &Due| due.tunnel.id().zip(due.session.id());
+        let Some(totals) = totals else {
+            let at_ms = published.table_ms() + INTERIM_RETRY_MS;
+            return due
+                .iter()
+                .filter_map(ids)
+                .for_each(|ids| published.accounting.retry(ids, at_ms));
+        };
+        for (due, totals) in due.into_iter().zip(totals) {
             let session = &due.session;
+            // The session may have ended or moved during the query.
+            let own = ids(&due).filter(|(tunnel, _)| published.owns(*tunnel));
+            let present = own.and_then(|(tunnel, session)| self.common.directory.session(tunnel, session));
+            if present.is_none_or(|facts| facts.row.acct_session_id != session.acct_session_id) {
+                continue;
+            }
             let Some(group) = server_group(session).filter(|group| self.courier.accounts(group)) else {
                 continue;
             };
             let interim = Interim {
-                traffic: traffic(self.checkpoint.totals(&session.acct_session_id)),
+                traffic: traffic(totals),
                 tunnel: due.tunnel,
                 session: session.clone(),
                 lasted: due
@@ -489,6 +562,8 @@ impl DeliveryTask {
                 self.sender.answered(now, key);
             }
             Done::Acknowledged(sequences, accepted) => self.sender.acknowledged(now, &sequences, accepted),
+            Done::Gathered(sequences, is_complete) => self.on_gathered(now, sequences, is_complete),
+            Done::Counted(due, totals) => self.send_interims(due, totals),
             Done::Finalized(told) => {
                 self.finalizing -= 1;
                 told.into_iter().for_each(|(sequence, told)| match told {

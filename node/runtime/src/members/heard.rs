@@ -9,6 +9,7 @@ use holdfast_cluster::NodeId;
 use tokio::sync::mpsc;
 
 use super::agreement::Agreements;
+use super::counters::CounterListener;
 use super::frozen::Notes;
 use super::handover::HandOver;
 use super::hosts::Hosts;
@@ -21,7 +22,6 @@ use super::stand_ins::StandIns;
 use super::topics::{Listeners, Topic};
 use super::turns::Turns;
 use crate::io::Entrance;
-use crate::traffic::Reports;
 
 /// Orders to hand groups over that may wait. One more is passed over, and whoever gave it moves the groups himself.
 const HAND_OVERS_MAX: usize = 64;
@@ -43,7 +43,7 @@ pub enum FromPeer {
 #[derive(Debug)]
 pub struct Heard {
     pub(crate) agreements: Agreements,
-    pub(crate) reports: Reports,
+    pub(crate) counters: Arc<CounterListener>,
     pub(crate) leader_orders: LeaderOrders,
     pub(crate) remote_orders: RemoteOrders,
     pub(crate) inquiries: Inquiries,
@@ -79,6 +79,8 @@ impl Heard {
         let (hand_overs, ordered) = mpsc::channel(HAND_OVERS_MAX);
         let (topics, frozen) = (Listeners::default(), Arc::<Notes>::default());
         topics.listen(Topic::Frozen, frozen.clone());
+        let counters = Arc::<CounterListener>::default();
+        topics.listen(Topic::Counters, counters.clone());
         Self {
             stopping: ArcSwap::default(),
             turns: Mutex::default(),
@@ -86,7 +88,7 @@ impl Heard {
             hand_overs,
             ordered: Mutex::new(Some(ordered)),
             agreements,
-            reports: Reports::default(),
+            counters,
             leader_orders: LeaderOrders::default(),
             remote_orders: RemoteOrders::default(),
             inquiries: Inquiries::default(),

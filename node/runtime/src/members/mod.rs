@@ -6,6 +6,7 @@
 //! need.
 
 pub mod agreement;
+mod counters;
 pub mod frozen;
 pub mod handover;
 mod heard;
@@ -111,6 +112,7 @@ impl Members {
         isolation_limit: Duration,
         heard: Arc<Heard>,
     ) -> Self {
+        let _ = heard.counters.peers.set(peers.clone());
         Self {
             peers,
             witnesses: ArcSwap::from_pointee(witnesses),
@@ -290,7 +292,7 @@ impl Members {
 
     /// Traffic that other members have counted.
     pub fn reports(&self) -> &Reports {
-        &self.heard.reports
+        &self.exchange().reports
     }
 
     /// Whether a member was connected since this was last asked, which may know nothing of earlier reports.

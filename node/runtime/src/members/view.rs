@@ -36,6 +36,11 @@ pub trait ClusterView: Debug + Send + Sync {
     /// The traffic of a session that other nodes have forwarded and reported.
     fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals;
 
+    /// The time up to which [`Self::traffic_elsewhere`] is complete.
+    fn traffic_reported_until(&self) -> Duration {
+        Duration::MAX
+    }
+
     /// Queues a frame for a member. Returns `false` if it was dropped.
     fn send(&self, to: NodeId, frame: Frame) -> bool;
 
@@ -79,6 +84,10 @@ impl ClusterView for Members {
 
     fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals {
         self.reports().of(acct_session_id)
+    }
+
+    fn traffic_reported_until(&self) -> Duration {
+        self.exchange().freshness.reported_until()
     }
 
     fn send(&self, to: NodeId, frame: Frame) -> bool {

@@ -19,7 +19,6 @@ use crate::metrics::{Counter, Metrics};
 use crate::peers::{Frame, Hello, Passed, PeerEvents};
 use crate::table::TableHandle;
 use crate::table::over::Event;
-use crate::traffic::reports::Taken;
 
 /// The way in: called on the peers thread, which it must not hold up.
 #[derive(Debug)]
@@ -40,6 +39,7 @@ impl Incoming {
         heard: Arc<Heard>,
         metrics: Arc<Metrics>,
     ) -> Self {
+        let _ = heard.counters.metrics.set(metrics.clone());
         Self {
             table,
             shards,
@@ -103,6 +103,17 @@ impl Incoming {
             from = from.get(),
             "ignoring an unknown command from a member with a newer version"
         );
+    }
+
+    fn on_totals(&self, from: NodeId, report: &[u8]) {
+        let exchange = &self.heard.counters.exchange;
+        let Some(taken) = exchange.handle_totals(clock::since_boot(), from, report) else {
+            return tracing::debug!(from = from.get(), "ignoring a malformed traffic report");
+        };
+        self.metrics.add(Counter::ReportsRefused, taken.refused);
+        if !taken.clock.is_zero() {
+            self.heard.agreements.clock(from, taken.clock, clock::unix());
+        }
     }
 
     fn on_probe(&self, from: NodeId, octets: Vec<u8>) {
@@ -169,18 +180,7 @@ impl PeerEvents for Incoming {
                 self.heard.probe_ways.by_stream(clock::since_boot(), from);
                 self.on_probe(from, octets);
             }
-            Frame::Counters(report) => match self.heard.reports.take(from, &report) {
-                None => tracing::debug!(from = from.get(), "ignoring a malformed traffic report"),
-                Some(Taken {
-                    clock: theirs,
-                    refused,
-                }) => {
-                    self.metrics.add(Counter::ReportsRefused, refused);
-                    if !theirs.is_zero() {
-                        self.heard.agreements.clock(from, theirs, clock::unix());
-                    }
-                }
-            },
+            Frame::Counters(report) => self.on_totals(from, &report),
         }
     }
 
@@ -192,6 +192,7 @@ impl PeerEvents for Incoming {
     fn on_up(&self, node: NodeId, hello: Hello) {
         self.seen().insert(node);
         self.heard.came_up(node, hello.boot);
+        self.heard.counters.exchange.resynchronize(node);
         self.heard.newcomer.store(true, Relaxed);
         tracing::info!(
             node = node.get(),
@@ -207,6 +208,11 @@ impl PeerEvents for Incoming {
 
     fn on_down(&self, node: NodeId, refused: bool) {
         if refused {
+            self.heard
+                .counters
+                .exchange
+                .freshness
+                .note_exit(clock::since_boot(), node);
             // A member that was never there has not died.
             if self.seen().remove(&node) {
                 self.table.from_peer(FromPeer::Gone(node));

@@ -1,15 +1,15 @@
-//! The file format of the traffic counters, and the sums that may be reported once the file is written.
+//! The two counter files, and the sums that they contain.
 //!
-//! The file with a node's own counters has a version line, and then one line per session with its accounting ID and
-//! four totals.
+//! Each file has a version line. The file with a node's own counters then has one line per session, and the other file
+//! one per session and node. The module `lines` defines them.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
 
 use compact_str::CompactString;
-use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_cluster::NodeId;
 
-use super::{Reports, Sum, Sums, Totals, reports};
+use super::tally::{Part, total};
+use super::{Reports, Sum, Sums, Totals, lines, reports};
 
 /// Its name in the data folder.
 pub const FILE: &str = "counters";
@@ -17,7 +17,7 @@ pub const FILE: &str = "counters";
 pub const KEPT_FILE: &str = "counters-kept";
 
 /// First line of the file.
-const HEADER: &str = "holdfast counters 1";
+pub(super) const HEADER: &str = "holdfast counters 1";
 
 /// What is to be written, and what is so once it is.
 #[derive(Debug)]
@@ -26,18 +26,25 @@ pub struct Figures {
     pub text: String,
     /// The file of what others have reported.
     pub others: String,
-    /// What may be shown and reported once both are written.
+    /// The totals in both.
     pub sums: Sums,
 }
 
 impl Figures {
-    /// For these sessions, by accounting id with what this process has counted. `inherited` is what the processes before it left,
-    /// `others` what other nodes have reported. Of a session that is listed twice, the higher totals count.
+    /// Like [`Self::of`], with the totals that this node's earlier processes have left.
     pub fn new(
         inherited: &HashMap<String, Totals>,
-        others: &Reports,
+        reports: &Reports,
         counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>,
     ) -> Self {
+        reports.restore_own(reports.identity(), &to_text(inherited));
+        Self::of(reports, counted)
+    }
+
+    /// Records what this process has counted for these sessions, and lists all that is known about them. Of a session
+    /// that is given twice, the higher totals count.
+    pub fn of(reports: &Reports, counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>) -> Self {
+        let (node, _) = reports.identity();
         let mut counted: Vec<(CompactString, Totals)> = counted.map(|(id, own)| (id.into(), own)).collect();
         counted.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         counted.dedup_by(|(id, own), (kept_id, kept)| {
@@ -45,9 +52,12 @@ impl Figures {
         });
         let (mut text, mut of_others) = (format!("{HEADER}\n"), format!("{}\n", reports::HEADER));
         let sums = Sums::of_sorted(counted.iter().map(|(id, own)| {
-            let own = inherited.get(id.as_str()).copied().unwrap_or_default().plus(*own);
-            write_line(&mut text, id.as_str(), own);
-            let shown = own.plus(others.write_lines(&mut of_others, id));
+            let tally = reports.count(id, *own);
+            lines::write(&mut text, id, tally.of(node));
+            for parts in tally.by_node().filter(|parts| parts[0].node != node) {
+                lines::write(&mut of_others, format_args!("{id} {}", parts[0].node), parts);
+            }
+            let (own, shown) = (total(tally.of(node)), tally.sum());
             (id.as_str(), Sum { own, shown })
         }));
         Self {
@@ -78,15 +88,7 @@ pub fn highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -> Hash
 
 /// A line of a file: words, then the four totals.
 pub fn write_line(text: &mut String, words: impl std::fmt::Display, totals: Totals) {
-    let Totals {
-        rx_packets,
-        rx_octets,
-        tx_packets,
-        tx_octets,
-        ..
-    } = totals;
-    writeln!(text, "{words} {rx_packets} {rx_octets} {tx_packets} {tx_octets}")
-        .expect("a String takes what is written");
+    lines::write(text, words, &[Part::at_least(NodeId::NONE, totals)]);
 }
 
 /// What [`write_line`] wrote behind the words.
@@ -103,16 +105,18 @@ pub fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Tota
 
 /// Reads [`Figures::text`]; `None`: it is damaged.
 pub fn parse(text: &str) -> Option<HashMap<String, Totals>> {
-    let mut lines = text.lines();
-    if lines.next()? != HEADER {
-        return None;
-    }
-    let mut all = HashMap::with_capacity(lines.clone().count());
-    for line in lines.filter(|_| !is_planted(Bug::CountersForgotten)) {
-        let mut words = line.split(' ');
-        all.insert(words.next()?.to_owned(), read_totals(&mut words)?);
-    }
-    Some(all)
+    let (all, is_intact) = salvage(text);
+    is_intact.then_some(all)
+}
+
+/// The totals in the undamaged lines of [`Figures::text`], and whether those are all.
+pub fn salvage(text: &str) -> (HashMap<String, Totals>, bool) {
+    let mut all = HashMap::with_capacity(text.lines().count());
+    let is_intact = lines::read_each(text, HEADER, |words| {
+        all.insert(words.next()?.to_owned(), read_totals(words)?);
+        Some(())
+    });
+    (all, is_intact)
 }
 
 #[cfg(test)]

@@ -1,12 +1,16 @@
 //! Per-session traffic counters, summed over processes and nodes. This module does no I/O, so the simulation uses the
 //! same code.
 //!
-//! Each node counts the packets that it forwards. `reports` holds the counters that other members have reported, and
-//! `figures` the counters that are written to disk.
+//! Each node counts the packets that it forwards. A `tally` has what is known about one session, and `reports` holds
+//! the tallies of all. `exchange` keeps them alike among the members, and `figures` turns them into files.
 
+pub mod exchange;
 pub mod figures;
+pub mod freshness;
+mod lines;
 pub mod reports;
 mod sums;
+pub mod tally;
 mod totals;
 
 pub use reports::Reports;

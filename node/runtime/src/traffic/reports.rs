@@ -1,27 +1,30 @@
-//! The traffic counters that other members report. Any node may forward for any session, so a session's counters are
-//! the sum over all nodes.
+//! The [tallies](super::tally) of all sessions. Any node may forward for any session, so a session's counters are the
+//! sum over all nodes.
 //!
-//! Each node reports totals since the start of the session, never deltas, so a lost, duplicated or late report does no
-//! harm. The highest value of each counter is kept, so a sum never decreases.
+//! This module also has the report that all releases know, with only the sender's own totals. It carries the final
+//! counters of ended sessions, and the periodic reports to and from the previous release.
 //!
-//! A report may name a session that this node's table does not have yet. Such a report is kept until the next sweep of
-//! the sessions, which runs every few seconds. If the session is still unknown then, the report is dropped and
-//! counted.
+//! A report may name a session that this node's table does not have yet. If the session stays unknown, a
+//! [sweep](Reports::retain) drops and counts it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use compact_str::CompactString;
-use dashmap::DashMap;
+use dashmap::{DashMap, Entry};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::SESSIONS_MAX;
+use holdfast_planted_bugs::{Bug, is_planted};
 use prost::Message;
 
-use super::Totals;
-use super::figures::{read_totals, write_line};
-use crate::peers::proto::{Counters, SessionCounters, Way};
+use super::tally::{Incarnation, Part, Tally, total};
+use super::{Totals, figures, lines};
+use crate::peers::proto::{Counters, SessionCounters, SessionTally, Way};
+
+/// Sessions that other members can add. Ended sessions stay until a sweep, so a mass redial needs twice the table's size.
+const TALLIES_MAX: usize = 2 * SESSIONS_MAX;
 
 /// Sessions in one frame: some 25 kB.
 const SESSIONS_PER_FRAME: usize = 500;
@@ -38,13 +41,21 @@ pub(super) const HEADER: &str = "holdfast counters of others 1";
 /// The sessions are split over this many locks, so that a sweep does not hold up the connections to the other members.
 const LOCKS: usize = 256;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 struct Session {
-    by_node: Vec<(NodeId, Totals)>,
+    /// Encoded, which takes a quarter of the memory.
+    tally: Box<[u8]>,
     /// The table here has or had it.
     found: bool,
-    /// It was written to the file since the last sweep, which then need not look it up.
-    is_written: bool,
+    /// It was used since the last sweep, and survives the next one.
+    is_recent: bool,
+}
+
+/// Where news about a session comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    ThisNode,
+    Member,
 }
 
 /// A report that was taken.
@@ -56,9 +67,10 @@ pub struct Taken {
     pub refused: u64,
 }
 
-/// What others have reported.
+/// See the module.
 #[derive(Debug)]
 pub struct Reports {
+    identity: OnceLock<(NodeId, Incarnation)>,
     /// By accounting id.
     known: DashMap<CompactString, Session>,
     /// By node, the Stop before which it has said its last word of all sessions.
@@ -70,6 +82,7 @@ pub struct Reports {
 impl Default for Reports {
     fn default() -> Self {
         Self {
+            identity: OnceLock::new(),
             known: DashMap::with_shard_amount(LOCKS),
             closed: Mutex::default(),
             ways: Mutex::default(),
@@ -78,19 +91,32 @@ impl Default for Reports {
 }
 
 impl Reports {
-    /// Takes a report of another node; `None`: it makes no sense.
+    /// The files have been restored, and this process counts under this identity from now on.
+    pub fn begin(&self, identity: (NodeId, Incarnation)) {
+        let _ = self.identity.set(identity);
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.identity.get().is_some()
+    }
+
+    pub(super) fn identity(&self) -> (NodeId, Incarnation) {
+        self.identity
+            .get()
+            .copied()
+            .unwrap_or((NodeId::NONE, Incarnation::default()))
+    }
+
+    /// Takes a report with another node's own totals; `None` if it is malformed.
     pub fn take(&self, node: NodeId, report: &[u8]) -> Option<Taken> {
-        let report = Counters::decode(report).ok()?;
-        let mut count = self.known.len();
-        let mut refused = 0;
+        Some(self.take_decoded(node, Counters::decode(report).ok()?))
+    }
+
+    pub(super) fn take_decoded(&self, node: NodeId, report: Counters) -> Taken {
+        let (admits, mut refused) = (self.admission(), 0);
         let closed_before = report.closed_before;
         self.take_ways(node, &report.ways);
         for session in report.sessions {
-            let has_room = count < SESSIONS_MAX || self.known.contains_key(session.acct_session_id.as_str());
-            if !has_room || !is_id(&session.acct_session_id) {
-                refused += 1;
-                continue;
-            }
             let totals = Totals {
                 rx_packets: session.rx_packets,
                 rx_octets: session.rx_octets,
@@ -98,16 +124,36 @@ impl Reports {
                 tx_octets: session.tx_octets,
                 drops: session.drops,
             };
-            count += usize::from(self.note(&session.acct_session_id, node, totals, false));
+            let (id, part) = (&session.acct_session_id, Part::at_least(node, totals));
+            refused += u64::from(!(admits(id) && self.change(id, Source::Member, |tally| tally.add(part))));
         }
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         let before = closed.entry(node).or_default();
         *before = closed_before.max(*before);
         drop(closed);
-        Some(Taken {
+        Taken {
             clock: Duration::from_millis(report.unix_ms),
             refused,
-        })
+        }
+    }
+
+    /// Merges tallies from another member. Returns how many were refused.
+    pub(super) fn merge(&self, sessions: &[SessionTally]) -> u64 {
+        let admits = self.admission();
+        let is_merged = |SessionTally {
+                             acct_session_id: id,
+                             tally,
+                         }: &SessionTally| {
+            let theirs = Tally::decode(tally).filter(|_| admits(id));
+            theirs.is_some_and(|theirs| self.change(id, Source::Member, |tally| tally.merge(&theirs)))
+        };
+        sessions.iter().filter(|session| !is_merged(session)).count() as u64
+    }
+
+    /// Decides which sessions of one message may be stored.
+    fn admission(&self) -> impl Fn(&str) -> bool {
+        let has_room = self.known.len() < TALLIES_MAX;
+        move |id| is_id(id) && (has_room || self.known.contains_key(id))
     }
 
     fn take_ways(&self, node: NodeId, ways: &[Way]) {
@@ -138,51 +184,94 @@ impl Reports {
         closed.get(&node).copied().unwrap_or(0)
     }
 
-    /// Writes one line for each node that has reported a session: the accounting id, the node and four totals. Returns their sum.
-    pub(super) fn write_lines(&self, text: &mut String, id: &str) -> Totals {
-        let Some(mut session) = self.known.get_mut(id) else {
-            return Totals::default();
-        };
-        session.is_written = true;
-        for (node, totals) in &session.by_node {
-            write_line(text, format_args!("{id} {node}"), *totals);
-        }
-        session.sum()
+    /// Records what this process has counted for a session. Returns the session's tally.
+    pub fn count(&self, id: &str, counted: Totals) -> Tally {
+        let (node, incarnation) = self.identity();
+        self.change(id, Source::ThisNode, |tally| {
+            tally.count(node, incarnation, counted);
+            tally.clone()
+        })
     }
 
-    /// Takes a file as [`super::figures::Figures::others`] has it. `false`, and nothing is taken: it is damaged.
+    /// Like [`Self::count`], but returns what all processes of this node have forwarded.
+    pub fn count_own(&self, id: &str, counted: Totals) -> Totals {
+        total(self.count(id, counted).of(self.identity().0))
+    }
+
+    /// Raises [`Tally::billed`].
+    pub fn bill(&self, id: &str, totals: Totals) {
+        self.change(id, Source::ThisNode, |tally| {
+            tally.billed = tally.billed.highest(totals.without_drops())
+        });
+    }
+
+    /// Merges the file [`figures::Figures::others`]. Returns `false` if lines had to be skipped.
     pub fn restore(&self, text: &str) -> bool {
-        let mut lines = text.lines();
-        if lines.next() != Some(HEADER) {
-            return false;
-        }
-        let read = |line: &str| {
-            let mut words = line.split(' ');
+        lines::read_each(text, HEADER, |words| {
             let (id, node) = (words.next()?, words.next()?.parse().ok()?);
-            Some((id.to_owned(), node, read_totals(&mut words)?))
-        };
-        let Some(read) = lines.map(read).collect::<Option<Vec<_>>>() else {
-            return false;
-        };
-        for (id, node, totals) in read {
-            self.note(&id, node, totals, true);
-        }
-        true
+            self.restore_parts(id, lines::read_parts(node, words)?)
+        })
     }
 
-    /// What all others have counted for a session.
-    pub fn of(&self, acct_session_id: &str) -> Totals {
+    /// Merges a file that this node's earlier processes have written. Returns `false` if lines had to be skipped.
+    pub fn restore_own(&self, (node, incarnation): (NodeId, Incarnation), text: &str) -> bool {
+        lines::read_each(text, figures::HEADER, |words| {
+            let (id, mut parts) = (words.next()?, lines::read_parts(node, words)?);
+            // If the file is newer than the session table, only its totals can be used.
+            parts.retain(|part| !(incarnation..Incarnation::UNKNOWN).contains(&part.incarnation));
+            self.restore_parts(id, parts)
+        })
+    }
+
+    fn restore_parts(&self, id: &str, parts: Vec<Part>) -> Option<()> {
+        let mut parts = parts.into_iter().filter(|_| !is_planted(Bug::CountersForgotten));
+        (is_id(id) && self.change(id, Source::ThisNode, |tally| parts.all(|part| tally.add(part))))
+            .then_some(())
+    }
+
+    /// All that is known about a session.
+    pub fn tally(&self, id: &str) -> Tally {
         self.known
-            .get(acct_session_id)
-            .map(|session| session.sum())
+            .get(id)
+            .map(|session| session.tally())
             .unwrap_or_default()
     }
 
-    /// Forgets the sessions that were not just written and for which `lives` is false. Returns how many of them never lived.
+    /// What all other nodes have counted for a session.
+    pub fn of(&self, acct_session_id: &str) -> Totals {
+        let tally = self.tally(acct_session_id);
+        tally.sum().minus(total(tally.of(self.identity().0)))
+    }
+
+    /// The sessions that have a tally.
+    pub fn ids(&self) -> Vec<CompactString> {
+        self.known.iter().map(|session| session.key().clone()).collect()
+    }
+
+    pub(super) fn encoded(&self, id: &str) -> SessionTally {
+        let known = self.known.get(id).map(|session| session.tally.to_vec());
+        SessionTally {
+            acct_session_id: id.to_owned(),
+            tally: known.unwrap_or_else(|| Tally::default().encode()),
+        }
+    }
+
+    pub(super) fn encoded_own(&self, id: &str) -> SessionTally {
+        SessionTally {
+            acct_session_id: id.to_owned(),
+            tally: self.tally(id).only(self.identity().0).encode(),
+        }
+    }
+
+    /// Forgets the sessions that were not used since the last call and for which `lives` is false. Returns how many of
+    /// them this node's table never had.
     pub fn retain(&self, lives: impl Fn(&str) -> bool) -> u64 {
         let mut never = 0;
         self.known.retain(|id, session| {
-            let lives = std::mem::take(&mut session.is_written) || lives(id);
+            if std::mem::take(&mut session.is_recent) {
+                return true;
+            }
+            let lives = lives(id);
             never += u64::from(!lives && !session.found);
             session.found |= lives;
             lives
@@ -190,27 +279,45 @@ impl Reports {
         never
     }
 
-    /// Returns whether the session is new here.
-    fn note(&self, id: &str, node: NodeId, totals: Totals, found: bool) -> bool {
-        let mut session = self.known.entry(id.into()).or_default();
-        session.found |= found;
-        let is_new = session.by_node.is_empty();
-        match session.by_node.iter_mut().find(|(reporter, _)| *reporter == node) {
-            Some((_, before)) => *before = before.highest(totals),
-            None => {
-                session.by_node.reserve_exact(1);
-                session.by_node.push((node, totals));
-            }
+    /// See [`Tally::compact`].
+    pub fn compact(&self) {
+        for mut session in self.known.iter_mut() {
+            let mut tally = session.tally();
+            tally.compact();
+            session.store(&tally);
         }
-        is_new
+    }
+
+    /// A session without traffic takes no memory.
+    fn change<R>(&self, id: &str, source: Source, change: impl FnOnce(&mut Tally) -> R) -> R {
+        let entry = self.known.entry(id.into());
+        let mut tally = match &entry {
+            Entry::Occupied(session) => session.get().tally(),
+            Entry::Vacant(_) => Tally::default(),
+        };
+        let result = change(&mut tally);
+        if tally != Tally::default() {
+            let mut session = entry.or_default();
+            session.store(&tally);
+            session.found |= source == Source::ThisNode;
+            session.is_recent = true;
+        }
+        result
     }
 }
 
 impl Session {
-    fn sum(&self) -> Totals {
-        self.by_node
-            .iter()
-            .fold(Totals::default(), |sum, (_, totals)| sum.plus(*totals))
+    fn tally(&self) -> Tally {
+        Tally::decode(&self.tally).expect("`store` has encoded it")
+    }
+
+    fn store(&mut self, tally: &Tally) {
+        let bytes = tally.encode();
+        // Several threads update a tally, and reallocating it each time would fragment their heaps.
+        match bytes.len() == self.tally.len() {
+            true => self.tally.copy_from_slice(&bytes),
+            false => self.tally = bytes.as_slice().into(),
+        }
     }
 }
 
@@ -293,6 +400,11 @@ mod tests {
         }
     }
 
+    fn sweep_twice(reports: &Reports, lives: fn(&str) -> bool) -> u64 {
+        assert_eq!(reports.retain(lives), 0, "recent sessions survive one sweep");
+        reports.retain(lives)
+    }
+
     fn file(reports: &Reports, ids: &[&str]) -> String {
         Figures::new(&HashMap::new(), reports, ids.iter().map(|id| (*id, totals(0)))).others
     }
@@ -310,7 +422,7 @@ mod tests {
         }
         assert_eq!(reports.of("a"), totals(137));
         assert_eq!(reports.of("b"), Totals::default());
-        reports.retain(|id| id != "a");
+        sweep_twice(&reports, |id| id != "a");
         assert_eq!(reports.of("a"), Totals::default());
     }
 
@@ -442,16 +554,16 @@ mod tests {
         let reports = Reports::default();
         let frames = encode(NOW, ["ours", "nobodys"].into_iter().map(|id| (id, totals(1))));
         assert!(reports.take(NodeId::new(2), &frames[0]).is_some());
-        assert_eq!(reports.retain(|id| id == "ours"), 1);
+        assert_eq!(sweep_twice(&reports, |id| id == "ours"), 1);
         assert_eq!(
             (reports.of("ours"), reports.of("nobodys")),
             (totals(1), Totals::default())
         );
         let kept = file(&reports, &["ours", "nobodys"]);
-        assert_eq!(reports.retain(|_| false), 0, "it has ended");
+        assert_eq!(sweep_twice(&reports, |_| false), 0, "it has ended");
         assert!(reports.restore(&kept));
         assert_eq!(
-            reports.retain(|_| false),
+            sweep_twice(&reports, |_| false),
             0,
             "it ended while this node did not run"
         );

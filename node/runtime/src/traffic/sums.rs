@@ -1,7 +1,5 @@
 //! The totals of all sessions at one moment. A node keeps two or three such moments, so the totals are stored as varints.
 
-use prost::encoding::{decode_varint, encode_varint};
-
 use super::Totals;
 
 /// The totals of one session.
@@ -43,8 +41,8 @@ impl Sums {
                 numbers: offset(sums.numbers.len()),
             });
             sums.ids.push_str(id);
-            encode(own, &mut sums.numbers);
-            encode(shown, &mut sums.numbers);
+            own.encode(&mut sums.numbers);
+            shown.encode(&mut sums.numbers);
         }
         sums
     }
@@ -60,18 +58,24 @@ impl Sums {
 
     /// This node's own totals, of the sessions for which they differ from `before`.
     pub fn changed_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, Totals)> {
-        let mut before = before.own().peekable();
-        self.own().filter(move |(id, own)| {
-            while before.next_if(|(earlier, _)| earlier < id).is_some() {}
-            let earlier = before.next_if(|(earlier, _)| earlier == id);
-            earlier.map(|(_, own)| own).unwrap_or_default() != *own
+        let changed = self
+            .paired_with(before)
+            .filter(|(_, sum, before)| sum.own != before.own);
+        changed.map(|(id, sum, _)| (id, sum.own))
+    }
+
+    /// Each session with its totals here and in `before`.
+    pub(super) fn paired_with<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, Sum, Sum)> {
+        let mut before = before.iter().peekable();
+        self.iter().map(move |(id, sum)| {
+            while before.next_if(|(earlier, _)| *earlier < id).is_some() {}
+            let earlier = before.next_if(|(earlier, _)| *earlier == id);
+            (id, sum, earlier.map(|(_, sum)| sum).unwrap_or_default())
         })
     }
 
-    fn own(&self) -> impl Iterator<Item = (&str, Totals)> {
-        self.places
-            .iter()
-            .map(|place| (self.id(place), self.sum(place).own))
+    fn iter(&self) -> impl Iterator<Item = (&str, Sum)> {
+        self.places.iter().map(|place| (self.id(place), self.sum(place)))
     }
 
     fn id(&self, place: &Place) -> &str {
@@ -80,33 +84,11 @@ impl Sums {
 
     fn sum(&self, place: &Place) -> Sum {
         let mut bytes = &self.numbers[place.numbers as usize..];
+        let mut next = || Totals::decode(&mut bytes).expect("`of_sorted` has encoded it");
         Sum {
-            own: decode(&mut bytes),
-            shown: decode(&mut bytes),
+            own: next(),
+            shown: next(),
         }
-    }
-}
-
-fn encode(totals: Totals, bytes: &mut Vec<u8>) {
-    for number in [
-        totals.rx_packets,
-        totals.rx_octets,
-        totals.tx_packets,
-        totals.tx_octets,
-        totals.drops,
-    ] {
-        encode_varint(number, bytes);
-    }
-}
-
-fn decode(bytes: &mut &[u8]) -> Totals {
-    let mut next = || decode_varint(bytes).expect("this process has encoded it");
-    Totals {
-        rx_packets: next(),
-        rx_octets: next(),
-        tx_packets: next(),
-        tx_octets: next(),
-        drops: next(),
     }
 }
 

@@ -1,5 +1,7 @@
 //! The packet and byte totals of one session.
 
+use prost::encoding::{decode_varint, encode_varint};
+
 /// Octets and packets of one session since it began, over all processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
@@ -24,6 +26,39 @@ impl Totals {
     /// The higher, field by field.
     pub fn highest(self, other: Self) -> Self {
         self.each(other, u64::max)
+    }
+
+    /// The difference, field by field, or zero.
+    pub fn minus(self, other: Self) -> Self {
+        self.each(other, u64::saturating_sub)
+    }
+
+    pub(super) fn without_drops(self) -> Self {
+        Self { drops: 0, ..self }
+    }
+
+    /// Appends five varints.
+    pub(super) fn encode(self, bytes: &mut Vec<u8>) {
+        for number in [
+            self.rx_packets,
+            self.rx_octets,
+            self.tx_packets,
+            self.tx_octets,
+            self.drops,
+        ] {
+            encode_varint(number, bytes);
+        }
+    }
+
+    pub(super) fn decode(bytes: &mut &[u8]) -> Option<Self> {
+        let mut next = || decode_varint(bytes).ok();
+        Some(Self {
+            rx_packets: next()?,
+            rx_octets: next()?,
+            tx_packets: next()?,
+            tx_octets: next()?,
+            drops: next()?,
+        })
     }
 
     fn each(self, other: Self, of: fn(u64, u64) -> u64) -> Self {

@@ -328,11 +328,13 @@ impl SessionEngine {
 
     /// Handles a deadline of the search, or a time limit of the session.
     pub(super) fn look_onward(&mut self) {
+        let reported_until = self.shard.shared.traffic_reported_until();
         let (now, moved) = (self.shard.now().monotonic, self.moved());
         let Some(passed) = &mut self.passed_on else { return };
         if moved.has_data_since(std::mem::replace(&mut passed.moved, moved)) {
             passed.timeouts.note_traffic(now);
         }
+        passed.timeouts.note_reports(reported_until);
         match passed.timeouts.expired(now) {
             Some(cause) => {
                 self.on_ended(cause);

@@ -1,0 +1,161 @@
+//! Runs the [exchange of traffic counters](crate::traffic::exchange) over the connections between members.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::Notify;
+
+use super::Members;
+use super::topics::{Listener, Topic};
+use crate::io::clock;
+use crate::metrics::{Counter, Metrics};
+use crate::peers::{Frame, PeerStatus, PeersHandle};
+use crate::traffic::exchange::{Exchange, Peer, Plan, SUPPORTED_FROM, Scope};
+use crate::traffic::{Sums, reports};
+
+/// The pause after each frame of a report, so that Raft's messages never queue behind megabytes of counters.
+const FRAME_PAUSE: Duration = Duration::from_micros(500);
+
+/// While a recipient's queue has more than this many bytes, the pause is repeated, up to [`PAUSES_MAX`] times.
+const BACKLOG_BYTES: usize = 256 * 1024;
+const PAUSES_MAX: usize = 16;
+
+/// How long a query waits for members that are connected.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Receives from the moment that the first member connects, because a full report is sent only once.
+#[derive(Debug, Default)]
+pub(crate) struct CounterListener {
+    pub(crate) exchange: Exchange,
+    pub(crate) peers: OnceLock<PeersHandle>,
+    pub(crate) metrics: OnceLock<Arc<Metrics>>,
+    received: Notify,
+}
+
+impl Listener for CounterListener {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        let Some(handled) = self.exchange.handle_message(clock::since_boot(), from, message) else {
+            return tracing::debug!(from = from.get(), "ignoring a malformed traffic report");
+        };
+        if let Some(metrics) = self.metrics.get() {
+            metrics.add(Counter::ReportsRefused, handled.refused);
+        }
+        if let Some(peers) = self.peers.get() {
+            // The last message confirms the reply, so it must not follow one that was dropped.
+            let _ = handled.replies.iter().all(|reply| peers.send(from, frame(reply)));
+        }
+        self.received.notify_waiters();
+    }
+}
+
+impl Members {
+    /// The state of the exchange of traffic counters.
+    pub fn exchange(&self) -> &Exchange {
+        &self.heard.counters.exchange
+    }
+
+    /// Exchanges the tallies of these sessions with the connected members. Returns whether a majority took part.
+    pub(crate) async fn query_counters(&self, ids: &[&str]) -> bool {
+        let (query, messages) = self.exchange().query(self.counter_peers(), ids.iter().copied());
+        for node in query.recipients() {
+            for message in &messages {
+                self.peers.send(node, frame(message));
+            }
+        }
+        let answered = async {
+            loop {
+                let received = self.heard.counters.received.notified();
+                if self.exchange().is_answered(&query) {
+                    break;
+                }
+                received.await;
+            }
+        };
+        let _ = tokio::time::timeout(QUERY_TIMEOUT, answered).await;
+        self.exchange().finish(query)
+    }
+
+    /// See [`Exchange::plan`].
+    pub(crate) fn plan_report(&self, interval: Duration) -> Plan {
+        let (now, peers) = (clock::since_boot(), self.counter_peers());
+        self.exchange()
+            .freshness
+            .expect(now, &peers, self.isolation_limit + 2 * interval);
+        self.exchange().plan(now, &peers)
+    }
+
+    /// Sends a periodic report, to each member in the form that its release knows. Blocks.
+    pub(crate) fn send_report(
+        &self,
+        plan: &Plan,
+        [sums, before]: [&Sums; 2],
+        closed_before: u64,
+        mtus: impl IntoIterator<Item = (IpAddr, u16)>,
+    ) {
+        let (nothing, mut reached) = (Sums::default(), Vec::new());
+        for scope in [Scope::Own, Scope::Changed, Scope::All] {
+            let [current, legacy] = [false, true].map(|is_legacy| {
+                let chosen = plan
+                    .recipients
+                    .iter()
+                    .filter(|(peer, its)| (peer.is_legacy, *its) == (is_legacy, scope));
+                Vec::from_iter(chosen.map(|(peer, _)| peer.node))
+            });
+            let messages = self.exchange().report(plan, scope, sums, before);
+            reached.extend(self.send_paced(current, messages.map(|message| frame(&message))));
+            if !legacy.is_empty() {
+                let changed = sums.changed_since(if scope == Scope::All { &nothing } else { before });
+                let messages = reports::encode(clock::unix(), changed);
+                reached.extend(self.send_paced(legacy, messages.into_iter().map(Frame::Counters)));
+            }
+        }
+        let mut last = reports::encode_closing(clock::unix(), std::iter::empty(), closed_before);
+        last.push(reports::encode_ways(clock::unix(), mtus));
+        self.send_paced(reached, last.into_iter().map(Frame::Counters));
+    }
+
+    /// Returns the members for which all frames were queued.
+    fn send_paced(&self, mut nodes: Vec<NodeId>, mut frames: impl Iterator<Item = Frame>) -> Vec<NodeId> {
+        while !nodes.is_empty()
+            && let Some(frame) = frames.next()
+        {
+            for node in nodes.extract_if(.., |node| !self.peers.send(*node, frame.clone())) {
+                self.exchange().resynchronize(node);
+            }
+            let is_behind =
+                |peer: &PeerStatus| peer.queued_octets > BACKLOG_BYTES && nodes.contains(&peer.member.id);
+            for _ in 0..PAUSES_MAX {
+                std::thread::sleep(FRAME_PAUSE);
+                if !self.peers.status().iter().any(is_behind) {
+                    break;
+                }
+            }
+        }
+        nodes
+    }
+
+    fn counter_peers(&self) -> Vec<Peer> {
+        let group = self.group();
+        let peer = |status: PeerStatus| {
+            let node = status.member.id;
+            Peer {
+                node,
+                // The Hello tells which form of the report the member knows.
+                is_connected: status.connected.is_some() && status.hello.is_some(),
+                is_heard: status.heard,
+                is_legacy: status
+                    .hello
+                    .is_some_and(|hello| hello.newest_version < SUPPORTED_FROM),
+                votes: group.voters.contains(&node),
+                forwards: group.contains(node) && !self.is_witness(node),
+            }
+        };
+        self.peers.status().into_iter().map(peer).collect()
+    }
+}
+
+fn frame(message: &[u8]) -> Frame {
+    Frame::Order(Topic::Counters.encode(message))
+}

@@ -1,0 +1,308 @@
+//! The protocol by which members keep their [tallies](super::tally) alike.
+//!
+//! * A periodic **report** normally has only the sender's own changes. A member gets everything after it has connected
+//!   or has lost a third member, and all changes for as long as it lacks that member.
+//! * A **query** precedes each accounting record. It hands the session's tally to the other members and returns what
+//!   they know beyond it. Any two majorities overlap, so the sender of the next record knows at least as much.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use prost::Message;
+
+use super::freshness::Freshness;
+use super::reports::Taken;
+use super::{Reports, Sums};
+use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tallies};
+
+/// Releases that support this table version know the protocol, also before the upgrade is finalized.
+pub const SUPPORTED_FROM: u32 = 12;
+
+/// A message ends once its sessions take this many bytes.
+const MESSAGE_BYTES: usize = 24_000;
+
+/// Another member.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer {
+    pub node: NodeId,
+    /// Messages can be sent to it.
+    pub is_connected: bool,
+    /// Its connection to this node is up.
+    pub is_heard: bool,
+    /// It runs a release without this protocol.
+    pub is_legacy: bool,
+    pub votes: bool,
+    /// It belongs to the cluster and is no witness.
+    pub forwards: bool,
+}
+
+/// What a report contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// This node's parts, where they have changed since the last report.
+    Own,
+    /// The whole tallies that have changed.
+    Changed,
+    All,
+}
+
+/// The recipients of one periodic report.
+#[derive(Debug)]
+pub struct Plan {
+    pub recipients: Vec<(Peer, Scope)>,
+    end: ReportEnd,
+}
+
+/// A query that awaits its replies. It must be passed to [`Exchange::finish`].
+#[derive(Debug)]
+pub struct Query {
+    /// One for each message.
+    numbers: Range<u64>,
+    peers: Vec<Peer>,
+}
+
+impl Query {
+    /// The members to which its messages go.
+    pub fn recipients(&self) -> impl Iterator<Item = NodeId> {
+        self.peers
+            .iter()
+            .filter(|peer| peer.is_connected && !peer.is_legacy)
+            .map(|peer| peer.node)
+    }
+}
+
+/// The result of [`Exchange::handle_message`].
+#[derive(Debug, Default)]
+pub struct Handled {
+    /// Messages for the sender.
+    pub replies: Vec<Vec<u8>>,
+    /// Sessions that were malformed or found no room.
+    pub refused: u64,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Exchange {
+    pub reports: Arc<Reports>,
+    pub freshness: Freshness,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The members that have been sent everything up to the last report.
+    in_sync: BTreeSet<NodeId>,
+    /// The members that each member has no connection from.
+    missing: BTreeMap<NodeId, Vec<u64>>,
+    last_query: u64,
+    /// By query number, the members that have replied, and whether they had read their files.
+    replies: BTreeMap<u64, BTreeMap<NodeId, bool>>,
+    /// See [`Exchange::take_settled`].
+    is_settled: bool,
+}
+
+impl Exchange {
+    /// The member may have missed messages, so its next report has everything.
+    pub fn resynchronize(&self, node: NodeId) {
+        self.state().in_sync.remove(&node);
+    }
+
+    /// `None` if the message is malformed.
+    pub fn handle_message(&self, now: Duration, from: NodeId, message: &[u8]) -> Option<Handled> {
+        let message = Tallies::decode(message).ok()?;
+        let mut handled = Handled {
+            refused: self.reports.merge(&message.sessions),
+            replies: Vec::new(),
+        };
+        if message.query != 0 {
+            handled.replies = self.reply(&message);
+        }
+        if let Some(replies) = self.state().replies.get_mut(&message.reply_to) {
+            replies.insert(from, !message.is_starting);
+        }
+        if let Some(end) = message.end {
+            self.on_report_end(now, from, end);
+        }
+        Some(handled)
+    }
+
+    /// Like [`Reports::take`], and notes the end of a periodic report, which the previous release shows in no other way.
+    pub fn handle_totals(&self, now: Duration, from: NodeId, report: &[u8]) -> Option<Taken> {
+        let report = Counters::decode(report).ok()?;
+        // The frame with the path MTUs comes last. Frames about ended sessions have one of these fields.
+        if report.sessions.is_empty() && report.closed_before == 0 {
+            self.freshness.note_report(now, from);
+        }
+        Some(self.reports.take_decoded(from, report))
+    }
+
+    /// Begins a periodic report. It must be called before the sums are taken, because it states how recent they are.
+    pub fn plan(&self, now: Duration, peers: &[Peer]) -> Plan {
+        let mut state = self.state();
+        let connected = peers.iter().filter(|peer| peer.is_connected);
+        let recipients: Vec<_> = connected.map(|peer| (*peer, state.scope(peer.node))).collect();
+        state.in_sync = recipients.iter().map(|(peer, _)| peer.node).collect();
+        let missing = peers
+            .iter()
+            .filter(|peer| !peer.is_heard && (peer.forwards || peer.votes));
+        let relayed = self
+            .freshness
+            .direct_reports()
+            .into_iter()
+            .map(|(node, at)| RelayedReport {
+                node: node.get(),
+                age_ms: now.saturating_sub(at).as_millis() as u64,
+            });
+        let end = ReportEnd {
+            missing: missing.map(|peer| peer.node.get()).collect(),
+            relayed: relayed.collect(),
+        };
+        state.is_settled &=
+            end.missing.is_empty() && recipients.iter().all(|(_, scope)| *scope == Scope::Own);
+        Plan { recipients, end }
+    }
+
+    /// The messages of a report. `before` are the sums of the previous one.
+    pub fn report<'a>(
+        &'a self,
+        plan: &Plan,
+        scope: Scope,
+        sums: &'a Sums,
+        before: &'a Sums,
+    ) -> impl Iterator<Item = Vec<u8>> + use<'a> {
+        let sessions = sums.paired_with(before).filter_map(move |(id, sum, before)| {
+            let tally = match scope {
+                Scope::Own if sum.own != before.own => self.reports.encoded_own(id),
+                Scope::Changed if sum != before => self.reports.encoded(id),
+                Scope::All if sum != Default::default() => self.reports.encoded(id),
+                Scope::Own | Scope::Changed | Scope::All => return None,
+            };
+            Some(tally)
+        });
+        let mut end = plan.end.clone();
+        if scope == Scope::Own {
+            end.relayed.clear();
+        }
+        let last = Tallies {
+            end: Some(end),
+            ..Tallies::default()
+        };
+        split(sessions)
+            .chain([last])
+            .map(|message| message.encode_to_vec())
+    }
+
+    /// Whether all members were connected and in sync since the last call. None of them then knows more about a
+    /// process that has ended, so the tallies can be compacted.
+    pub fn take_settled(&self) -> bool {
+        std::mem::replace(&mut self.state().is_settled, true)
+    }
+
+    /// Begins a query about these sessions, and returns the messages for its recipients.
+    pub fn query<'a>(&self, peers: Vec<Peer>, ids: impl Iterator<Item = &'a str>) -> (Query, Vec<Vec<u8>>) {
+        let mut messages: Vec<_> = split(ids.map(|id| self.reports.encoded(id))).collect();
+        let mut state = self.state();
+        // A late reply to this node's previous process must not match.
+        let first = state.last_query.max(self.reports.identity().1.number << 32) + 1;
+        for (number, message) in (first..).zip(&mut messages) {
+            (message.query, state.last_query) = (number, number);
+            state.replies.insert(number, BTreeMap::new());
+        }
+        drop(state);
+        let numbers = first..first + messages.len() as u64;
+        (
+            Query { numbers, peers },
+            messages.iter().map(Message::encode_to_vec).collect(),
+        )
+    }
+
+    /// Whether all recipients have replied.
+    pub fn is_answered(&self, query: &Query) -> bool {
+        let state = self.state();
+        let mut replies = state.replies.range(query.numbers.clone());
+        replies.all(|(_, replies)| query.recipients().all(|node| replies.contains_key(&node)))
+    }
+
+    /// Ends a query. Returns whether a majority of the voters has taken part, including this node. A member of the
+    /// previous release cannot reply, and counts while it is connected.
+    pub fn finish(&self, query: Query) -> bool {
+        let mut state = self.state();
+        let replies: Vec<_> = query
+            .numbers
+            .filter_map(|number| state.replies.remove(&number))
+            .collect();
+        let voters = || query.peers.iter().filter(|peer| peer.votes);
+        let present = voters().filter(|peer| match peer.is_legacy {
+            true => peer.is_connected,
+            false => replies
+                .iter()
+                .all(|replies| replies.get(&peer.node) == Some(&true)),
+        });
+        2 * (present.count() + 1) > voters().count() + 1
+    }
+
+    fn reply(&self, query: &Tallies) -> Vec<Vec<u8>> {
+        let last = Tallies {
+            reply_to: query.query,
+            is_starting: !self.reports.has_begun(),
+            ..Tallies::default()
+        };
+        let news = query.sessions.iter().filter_map(|asked| {
+            Some(self.reports.encoded(&asked.acct_session_id)).filter(|known| known != asked)
+        });
+        split(news)
+            .chain([last])
+            .map(|message| message.encode_to_vec())
+            .collect()
+    }
+
+    fn on_report_end(&self, now: Duration, from: NodeId, end: ReportEnd) {
+        self.freshness.note_report(now, from);
+        for RelayedReport { node, age_ms } in end.relayed {
+            self.freshness.note_relayed(
+                now.saturating_sub(Duration::from_millis(age_ms)),
+                NodeId::new(node),
+            );
+        }
+        let mut state = self.state();
+        let before = state
+            .missing
+            .insert(from, end.missing.clone())
+            .unwrap_or_default();
+        // The lost member's last report may have reached only this node.
+        if end.missing.iter().any(|node| !before.contains(node)) {
+            state.in_sync.remove(&from);
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn scope(&self, node: NodeId) -> Scope {
+        match self.missing.get(&node) {
+            _ if !self.in_sync.contains(&node) => Scope::All,
+            Some(missing) if !missing.is_empty() => Scope::Changed,
+            Some(_) | None => Scope::Own,
+        }
+    }
+}
+
+fn split(sessions: impl Iterator<Item = SessionTally>) -> impl Iterator<Item = Tallies> {
+    let mut sessions = sessions.fuse();
+    std::iter::from_fn(move || {
+        let (mut message, mut bytes) = (Tallies::default(), 0);
+        while bytes < MESSAGE_BYTES
+            && let Some(session) = sessions.next()
+        {
+            bytes += session.encoded_len();
+            message.sessions.push(session);
+        }
+        (!message.sessions.is_empty()).then_some(message)
+    })
+}

@@ -1,0 +1,219 @@
+//! What is known about the traffic of one session, in a form that members can merge in any order.
+//!
+//! Each process counts from zero, and has its own [`Part`]. A part also has a *base*: a lower bound of what the node's
+//! earlier processes forwarded. A node's total is found by going through its parts from the oldest:
+//!
+//! ```text
+//! total = max(total, base) + counted
+//! ```
+//!
+//! Merging takes the maximum of each number, so a total never decreases and never exceeds the real traffic. A process
+//! that has lost its files starts with a base that is too low, and the parts that other members hold make up for that.
+//! Folding a part into the base of the next one leaves the total unchanged, which keeps the size bounded.
+
+use holdfast_cluster::NodeId;
+use prost::encoding::{decode_varint, encode_varint};
+
+use super::Totals;
+
+/// Parts per node. Beyond that, the oldest is folded although an absent member may know more about it.
+pub const NODE_PARTS_MAX: usize = 4;
+
+/// Parts per session, including those of removed members. The tally must fit into a frame.
+const PARTS_MAX: usize = 256;
+
+/// Orders the processes of a node. Both numbers come from the session table, so they survive the loss of a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Incarnation {
+    /// A recovered table may hand out a number again, but has a higher generation.
+    pub generation: u64,
+    pub number: u64,
+}
+
+impl Incarnation {
+    /// For a total that may include any of the node's processes. It sorts last, so nothing is added to it.
+    pub const UNKNOWN: Self = Self {
+        generation: u64::MAX,
+        number: 0,
+    };
+}
+
+/// The traffic that one process has forwarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Part {
+    pub node: NodeId,
+    pub incarnation: Incarnation,
+    pub base: Totals,
+    pub counted: Totals,
+}
+
+impl Part {
+    /// A node's total without details, as the keeper and the previous release provide it.
+    pub fn at_least(node: NodeId, total: Totals) -> Self {
+        Self {
+            node,
+            incarnation: Incarnation::UNKNOWN,
+            base: total,
+            counted: Totals::default(),
+        }
+    }
+
+    fn key(&self) -> (NodeId, Incarnation) {
+        (self.node, self.incarnation)
+    }
+}
+
+/// The total of one node's parts. Drops are those of the last process.
+pub fn total(parts: &[Part]) -> Totals {
+    parts.iter().fold(Totals::default(), |total, part| {
+        total.without_drops().highest(part.base).plus(part.counted)
+    })
+}
+
+/// See the module.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// Sorted by node and incarnation.
+    parts: Vec<Part>,
+    /// The highest counters that any node has chosen for an Interim-Update.
+    pub billed: Totals,
+}
+
+impl Tally {
+    /// The parts of each node. No slice is empty.
+    pub fn by_node(&self) -> impl Iterator<Item = &[Part]> {
+        self.parts.chunk_by(|a, b| a.node == b.node)
+    }
+
+    /// The parts of one node.
+    pub fn of(&self, node: NodeId) -> &[Part] {
+        &self.parts[self.range(node)]
+    }
+
+    /// The traffic of all nodes.
+    pub fn sum(&self) -> Totals {
+        self.by_node().map(total).fold(Totals::default(), Totals::plus)
+    }
+
+    /// Without the other nodes' parts.
+    pub fn only(&self, node: NodeId) -> Self {
+        Self {
+            parts: self.of(node).to_vec(),
+            billed: Totals::default(),
+        }
+    }
+
+    /// Records what the calling process has counted so far.
+    pub fn count(&mut self, node: NodeId, incarnation: Incarnation, counted: Totals) {
+        if counted == Totals::default() {
+            return;
+        }
+        let parts = self.of(node);
+        let find = |wanted| parts.iter().find(|part| part.incarnation == wanted);
+        let earlier = total(&parts[..parts.partition_point(|part| part.incarnation < incarnation)]);
+        // Of this process, a total without details can include no more than was recorded here before.
+        let recorded = find(incarnation).map_or_else(Totals::default, |part| part.counted);
+        let unexplained =
+            find(Incarnation::UNKNOWN).map_or_else(Totals::default, |part| part.base.minus(recorded));
+        let base = earlier.highest(unexplained).without_drops();
+        self.add(Part {
+            node,
+            incarnation,
+            base,
+            counted,
+        });
+    }
+
+    /// Returns `false` if a part found no room.
+    pub fn merge(&mut self, other: &Self) -> bool {
+        self.billed = self.billed.highest(other.billed);
+        other.parts.iter().filter(|part| !self.add(**part)).count() == 0
+    }
+
+    /// Merges one part. Returns `false` if there is no room for it.
+    pub fn add(&mut self, part: Part) -> bool {
+        match self.parts.binary_search_by_key(&part.key(), Part::key) {
+            Ok(at) => {
+                let known = &mut self.parts[at];
+                known.base = known.base.highest(part.base);
+                known.counted = known.counted.highest(part.counted);
+            }
+            Err(_) if self.parts.len() >= PARTS_MAX => return false,
+            Err(at) => self.parts.insert(at, part),
+        }
+        self.shorten(part.node, NODE_PARTS_MAX);
+        true
+    }
+
+    /// Folds the parts of each node into its last one.
+    pub fn compact(&mut self) {
+        let long: Vec<_> = self
+            .by_node()
+            .filter(|parts| parts.len() > 1)
+            .map(|parts| parts[0].node)
+            .collect();
+        long.into_iter().for_each(|node| self.shorten(node, 1));
+    }
+
+    /// Varints: `billed`, and then the node, generation, number, base and count of each part.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(32 * (1 + self.parts.len()));
+        self.billed.encode(&mut bytes);
+        for part in &self.parts {
+            for number in [
+                part.node.get(),
+                part.incarnation.generation,
+                part.incarnation.number,
+            ] {
+                encode_varint(number, &mut bytes);
+            }
+            part.base.encode(&mut bytes);
+            part.counted.encode(&mut bytes);
+        }
+        bytes
+    }
+
+    /// `None` if the bytes are malformed.
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let (billed, mut parts) = (Totals::decode(&mut bytes)?, Vec::new());
+        while !bytes.is_empty() {
+            let mut next = || decode_varint(&mut bytes).ok();
+            parts.push(Part {
+                node: NodeId::new(next()?),
+                incarnation: Incarnation {
+                    generation: next()?,
+                    number: next()?,
+                },
+                base: Totals::decode(&mut bytes)?,
+                counted: Totals::decode(&mut bytes)?,
+            });
+        }
+        parts
+            .is_sorted_by(|a, b| a.key() < b.key())
+            .then_some(Self { parts, billed })
+    }
+
+    fn range(&self, node: NodeId) -> std::ops::Range<usize> {
+        self.parts.partition_point(|part| part.node < node)
+            ..self.parts.partition_point(|part| part.node <= node)
+    }
+
+    /// Keeps `most` incarnations of a node that has parts, and a total without details only if it adds something.
+    fn shorten(&mut self, node: NodeId, most: usize) {
+        let mut range = self.range(node);
+        let last = self.parts[range.end - 1];
+        if last.incarnation == Incarnation::UNKNOWN {
+            range.end -= 1;
+            let detailed = total(&self.parts[range.clone()]);
+            if detailed.highest(last.base) == detailed {
+                self.parts.remove(range.end);
+            }
+        }
+        if range.len() > most {
+            let folded = range.start..range.end - most;
+            let base = total(&self.parts[folded.clone()]).without_drops();
+            self.parts[folded.end].base = self.parts[folded.end].base.highest(base);
+            self.parts.drain(folded);
+        }
+    }
+}
