@@ -49,6 +49,7 @@ codes! {
     AddressesHeld => "addresses_held", "After a promotion or recovery, released addresses go only to their last user.";
     RidingThrough => "riding_through", "The node has no quorum, and keeps established tunnels alive for a limited time.";
     NoRideThrough => "no_ride_through", "The node has no quorum, and cannot keep its tunnels alive.";
+    CountersMissing => "counters_missing", "A member that may be forwarding does not report its traffic counters.";
     NoRouteToLacs => "no_route_to_lacs", "The node has no route to the LACs.";
     NoRouteToCore => "no_route_to_core", "The node has no route to the core.";
     NotAnnounced => "not_announced", "BIRD does not announce the node's routes.";
