@@ -192,6 +192,21 @@ tests:
             exp_annotations:
               summary: "a uses more than 90% of max_sessions"
               description: "Raise the limit or add a cluster. The manual's page on sizing lists the limits and their effects."
+  - name: members differ for longer than a rolling change takes
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_member_differs{instance="a", member="2"}', values: '1x30'}
+      - {series: 'holdfast_member_differs{instance="b", member="1"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: HoldfastMembersDiffer
+      - eval_time: 20m
+        alertname: HoldfastMembersDiffer
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: "The members' configurations differ"
+              description: "holdfast cluster status names the members and the sections."
   - name: a node cannot decode a row
     interval: 1m
     input_series:

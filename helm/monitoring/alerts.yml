@@ -128,6 +128,26 @@ groups:
         annotations:
           summary: "Accounting records were lost"
           description: "The queue overflowed, or no RADIUS server acknowledged the records for 24 hours. Check the accounting servers."
+      - alert: HoldfastAccountingDiscarded
+        expr: increase(holdfast_accounting_no_server_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Accounting records were discarded, because no node has their server group"
+          description: "Restore the group's [[radius]] sections. The log of {{ $labels.instance }} lists the records."
+      - alert: HoldfastLacking
+        expr: holdfast_lacking == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks a filter or RADIUS: {{ $labels.reason }}"
+          description: "holdfast status on that node gives the remedy."
+      - alert: HoldfastMembersDiffer
+        expr: max without (instance, pod, member) (holdfast_member_differs) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The members' configurations differ"
+          description: "holdfast cluster status names the members and the sections."
       - alert: HoldfastDiskLow
         expr: holdfast_limit_current{limit="free_space_min"} < holdfast_limit{limit="free_space_min"}
         for: 5m

@@ -190,6 +190,14 @@ fn fit_owners(members: &Members, from: Option<NodeId>, to: Option<NodeId>) -> Re
         let text = format!("node {to} is stalling; see \"holdfast cluster status\"");
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
+    if let Some(to) = to.filter(|to| members.is_unfit(*to) && !owners.contains(to))
+        && let Some(lack) = members.lacks(to).first()
+    {
+        return Err(ApiError::new(
+            ErrorCode::Unavailable,
+            lack.text(format_args!("node {to}")),
+        ));
+    }
     if let Some(to) = to.filter(|to| !owners.contains(to)) {
         let text = match (members.ways(to).lacs.is_sure(), members.ways(to).core.is_sure()) {
             (false, _) => "the LACs",

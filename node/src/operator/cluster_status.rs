@@ -18,6 +18,7 @@ use crate::config::{Config, MemberConfig};
 use crate::members::Members;
 use crate::peers::revoked::Revocation;
 use crate::peers::{PeerStatus, credentials};
+use crate::watchers::fitness;
 use crate::watchers::removed::removed_text;
 use crate::watchers::serving::Hindrance;
 
@@ -76,6 +77,7 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
     }
     let mut conditions = frozen::mark(common, &mut nodes);
     conditions.extend(of_members(&config, members, &group, table_version, &nodes));
+    conditions.extend(nodes.iter().flat_map(|node| fitness::conditions(common, node.id)));
     conditions.extend(of_this_node(shared, members, process));
     let warnings = conditions.iter().map(|it| it.text.clone()).collect();
     conditions.extend(nodes.iter().flat_map(|node| {
@@ -311,7 +313,11 @@ fn of_this_node(shared: &Shared, members: &Members, process: &Process) -> Vec<Co
     let others = hindrances.filter(|one| {
         !matches!(
             one,
-            Hindrance::NoWayToLacs | Hindrance::NoWayToCore | Hindrance::Stalling | Hindrance::Hung
+            Hindrance::NoWayToLacs
+                | Hindrance::NoWayToCore
+                | Hindrance::Stalling
+                | Hindrance::Hung
+                | Hindrance::Unfit(_)
         )
     });
     let removed = members

@@ -11,7 +11,7 @@ use crate::io::clock;
 use crate::recovery::{hold_down, promotion};
 use crate::service::human;
 use crate::watchers::serving::Hindrance;
-use crate::watchers::{health, removed, ride_through};
+use crate::watchers::{fitness, health, removed, ride_through};
 
 /// A pool is nearly full from this use on, in percent.
 const POOL_FULL_PERCENT: u64 = 95;
@@ -134,6 +134,7 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
     // Without a TUN interface, that warning says it all.
     let is_new = |one: &Hindrance| process.has_tun || *one != Hindrance::NoWayToCore;
     let hindrances = process.hindrances(shared).into_iter().filter(is_new);
+    let hindrances = hindrances.filter(|one| !matches!(one, Hindrance::Unfit(_)));
     (!process.has_tun)
         .then(|| Code::NoTun.with(&process.tun_text))
         .into_iter()
@@ -142,6 +143,7 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
         .chain(when(Code::DiskLow, process.space.warning()))
         .chain(ride_through::condition(shared))
         .chain(hindrances.map(|one| one.condition()))
+        .chain(fitness::conditions(shared, node))
         .chain(
             shared
                 .members

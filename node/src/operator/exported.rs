@@ -17,9 +17,12 @@ use crate::actors::context::Shared;
 use crate::api::{PoolStatus, PrefixPoolStatus};
 use crate::http::exposition::Exposition;
 use crate::io::clock;
+use crate::members::agreement::Difference;
+use crate::members::fitness::Lack;
 use crate::metrics::LimitRow;
 use crate::peers::credentials;
 use crate::recovery::{hold_down, promotion};
+use crate::watchers::fitness;
 use crate::watchers::serving::Hindrance;
 
 /// See the module.
@@ -33,6 +36,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
         u8::from(is_ready),
     );
     hindrances(&mut out, &process.hindrances(shared));
+    lacks(&mut out, shared);
     table(&mut out, shared);
     process.finalization.metrics(&mut out, shared);
     members(&mut out, shared);
@@ -148,7 +152,7 @@ fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
 }
 
 /// What keeps a node from serving, by name.
-const REASONS: [&str; 8] = [
+const REASONS: [&str; 9] = [
     "isolated",
     "no_quorum",
     "no_way_to_lacs",
@@ -157,6 +161,7 @@ const REASONS: [&str; 8] = [
     "stalling",
     "hung",
     "table_failed",
+    "unfit",
 ];
 
 const fn reason(one: &Hindrance) -> &'static str {
@@ -169,6 +174,7 @@ const fn reason(one: &Hindrance) -> &'static str {
         Hindrance::Stalling => REASONS[5],
         Hindrance::Hung => REASONS[6],
         Hindrance::Frozen(_) => REASONS[7],
+        Hindrance::Unfit(_) => REASONS[8],
     }
 }
 
@@ -178,6 +184,15 @@ fn hindrances(out: &mut Exposition, present: &[Hindrance]) {
         let value = u8::from(present.iter().any(|one| reason(one) == name));
         let help = "1 while this condition impairs the node's service; /ready gives the remedy.";
         out.gauge("hindered", help, &[("reason", name)], value);
+    }
+}
+
+fn lacks(out: &mut Exposition, shared: &Shared) {
+    let lacks = fitness::lacks(shared, shared.config.load().node.id);
+    for code in Lack::CODES {
+        let value = u8::from(lacks.iter().any(|lack| lack.code() == code));
+        let help = "1 while this node lacks a filter, RADIUS servers or their replies.";
+        out.gauge("lacking", help, &[("reason", code.name())], value);
     }
 }
 
@@ -250,6 +265,17 @@ fn members(out: &mut Exposition, shared: &Shared) {
         let is_up = member.id == config.node.id || members.is_alive(member.id);
         let help = "1 if the member responds to this node.";
         out.gauge("member_up", help, &[("member", id.as_str())], u8::from(is_up));
+    }
+    for member in &config.members {
+        let differences = members.agreements().differences(member.id);
+        let differs = differences.iter().any(|it| !matches!(it, Difference::Clock(_)));
+        let help = "1 if the member's configuration differs from that of this node.";
+        out.gauge(
+            "member_differs",
+            help,
+            &[("member", member.id.to_string().as_str())],
+            u8::from(differs),
+        );
     }
     let help = "1 if this node is one of a pair, and the other does not answer.";
     out.gauge(

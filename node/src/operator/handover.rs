@@ -214,6 +214,23 @@ pub async fn leave(shared: &Shared, members: &Members) {
     sleep(LAST_RELAYS).await;
 }
 
+/// A leader of the previous release does not know that this node is unfit, so the node hands its groups over itself.
+/// To be spawned.
+pub async fn leave_while_unfit(shared: Arc<Shared>) {
+    let Some(members) = &shared.members else { return };
+    let published = shared.table.published();
+    loop {
+        sleep(AGAIN).await;
+        if members.is_unfit(published.me())
+            && members
+                .agreements()
+                .is_before_fitness(published.status().leader_id)
+        {
+            leave(&shared, members).await;
+        }
+    }
+}
+
 /// Hands over those of the groups that this node owns and that nobody hands over already. Returns when they are gone, or if
 /// that is in vain.
 async fn hand_over(shared: &Shared, wanted: Wanted) {

@@ -85,7 +85,8 @@ pub(super) async fn ask_leader(shared: &Shared, members: &Members) -> Result<(),
 fn leave_mark(shared: &Shared, members: &Members) {
     let config = shared.config.load();
     let folder = &config.node.data_dir;
-    let is_empty = shared.table.published().own_groups().next().is_none();
+    let is_empty =
+        shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
     // It may be one no longer when it is back.
     if is_empty && !members.is_witness(config.node.id) && !folder.join(WAITS).exists() {
         // Should this fail, an automatic member is given its share all the same.
@@ -140,10 +141,13 @@ pub async fn take_share(shared: &Shared, members: &Members) {
 async fn take_share_as(shared: &Shared, members: &Members, is_new: bool) {
     let config = shared.config.load_full();
     let (node, folder) = (config.node.id, &config.node.data_dir);
-    let until = Instant::now() + PATIENCE;
+    let mut until = Instant::now() + PATIENCE;
     let mut is_said = false;
     loop {
         sleep(LOOK).await;
+        if members.is_unfit(node) {
+            until = Instant::now() + PATIENCE;
+        }
         if members.is_resetting_links() {
             continue;
         }

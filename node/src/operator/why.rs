@@ -23,12 +23,15 @@ use crate::history::{Matches, Reader, Record};
 use crate::io::clock;
 use crate::lns::ethernet::listed_as;
 use crate::lns::kind::is_connecting;
+use crate::members::fitness::Lack;
 use crate::members::history;
 use crate::members::inquiries::Question;
 use crate::names;
 use crate::support::{Identity, LineIds, Match, Term, Who, is_same_user, words};
 use crate::table::directory::{SessionFacts, TunnelFacts};
 use crate::table::over::Event;
+use crate::watchers::fitness;
+use crate::watchers::serving::Hindrance;
 
 /// Parses an operator's search text.
 pub(super) fn meant(who: &str) -> Result<Who, ApiError> {
@@ -250,13 +253,36 @@ fn hindrances(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> V
     let is_frozen = shared.table.published().frozen().is_some();
     let is_ours = is_frozen || sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
     let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
+    let ours = ours.filter(|one| !matches!(one, Hindrance::Unfit(_)));
     // Without a quorum, this node serves all sessions, whichever node owns them.
     let riding = crate::watchers::ride_through::condition(shared).map(|condition| condition.text);
     riding
         .into_iter()
         .chain(ours.map(|one| one.text()))
         .chain(lost_ways(shared, sessions))
+        .chain(lacks(shared, sessions))
         .collect()
+}
+
+/// What any member lacks for this subscriber: a filter of the sessions, or without a session, anything for a login.
+fn lacks(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
+    let config = shared.config.load();
+    let nodes: BTreeSet<NodeId> = config
+        .members
+        .iter()
+        .map(|member| member.id)
+        .chain([config.node.id])
+        .collect();
+    let matters = |lack: &Lack| match lack {
+        _ if sessions.is_empty() => lack.affects_tunnels(),
+        Lack::Filter { name } => sessions.iter().any(|session| session.filters.contains(name)),
+        _ => false,
+    };
+    let of_node = |node| {
+        let lacks = fitness::lacks(shared, node).into_iter().filter(matters);
+        lacks.map(move |lack| lack.text(format_args!("node {node}")))
+    };
+    nodes.into_iter().flat_map(of_node).collect()
 }
 
 /// What the other nodes that serve these sessions cannot reach.

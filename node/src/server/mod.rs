@@ -32,7 +32,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::accounting::{self, Servers};
+use crate::accounting::{self, Routed, Servers};
 use crate::actors::context::Shared;
 use crate::anycast::Leash;
 use crate::api;
@@ -50,7 +50,9 @@ use crate::recovery::promotion;
 use crate::watchers::health::HealthMonitor;
 use crate::watchers::own_files::Seen;
 use crate::watchers::ways::Device;
-use crate::watchers::{certificate, disk_space, frozen, ipsec, path_mtu, removed, serving, too_early, ways};
+use crate::watchers::{
+    certificate, disk_space, fitness, frozen, ipsec, path_mtu, removed, serving, too_early, ways,
+};
 
 /// Runs a node until it is told to stop. `leash` leads to the parent process, if there is one.
 ///
@@ -99,7 +101,8 @@ pub fn run(
             tokio::spawn(async move { api::serve(&front.listener, backend, metrics).await })
         };
         let hand_overs = tokio::spawn(handover::serve(shared.clone()));
-        let courier = Servers::new(shared.config.clone(), shared.radius.clone());
+        let servers = Servers::new(shared.config.clone(), shared.radius.clone());
+        let courier = Routed::new(shared.common.clone(), servers);
         let accounting = tokio::spawn(accounting::keep(
             shared.common.clone(),
             process.checkpoint.clone(),
@@ -161,6 +164,9 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
         tokio::spawn(removed::keep(common())),
         tokio::spawn(certificate::keep(shared.config.clone())),
         tokio::spawn(process.checkpoint.clone().keep()),
+        tokio::spawn(fitness::keep(shared.clone())),
+        tokio::spawn(fitness::share_settings(common())),
+        tokio::spawn(handover::leave_while_unfit(shared.clone())),
         tokio::spawn(ways::keep(common(), process.outlook.clone(), device)),
         tokio::spawn(serving::keep(process.sources(shared))),
         tokio::spawn(handover::comeback::keep(shared.clone(), process.pulses.clone())),

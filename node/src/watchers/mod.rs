@@ -3,6 +3,7 @@
 
 pub mod certificate;
 pub mod disk_space;
+pub mod fitness;
 pub mod frozen;
 pub mod health;
 pub mod ipsec;

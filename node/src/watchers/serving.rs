@@ -19,6 +19,7 @@ use crate::api::{Condition, ConditionCode, TableFailure};
 use crate::config::Config;
 use crate::engine::Gate;
 use crate::io::Pulses;
+use crate::members::fitness::Lack;
 use crate::table::Common;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,6 +60,10 @@ pub struct Facts {
     pub healthy_others: Option<Extent>,
     /// Why nobody announces it.
     pub silence: Option<Silence>,
+    /// Why it is unfit to own tunnels; empty if it is fit.
+    pub unfit: Vec<Lack>,
+    /// It lacks a filter in use that a healthy member has.
+    pub drops_sessions: bool,
 }
 
 /// Why the routers do not hear of a node.
@@ -95,6 +100,8 @@ pub enum Hindrance {
     Hung,
     /// See [`Facts::frozen`].
     Frozen(TableFailure),
+    /// See [`Facts::unfit`].
+    Unfit(Lack),
 }
 
 /// Where the [`Facts`] come from.
@@ -140,6 +147,13 @@ fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
         health: Health::Well,
         healthy_others: members.and_then(|members| members.best_stand_in()),
         silence: silence(&config, outlook),
+        unfit: members
+            .into_iter()
+            .filter(|members| members.is_unfit(node))
+            .flat_map(|members| members.lacks(node))
+            .filter(Lack::affects_tunnels)
+            .collect(),
+        drops_sessions: says(&|members| members.fitness().is_last_resort()),
     }
 }
 
@@ -181,6 +195,7 @@ impl Facts {
             () if self.is_lonely || self.is_witness => Standing::LastResort,
             () if is_planted(Bug::AnnouncedRegardless) => Standing::Ready,
             () if self.others.is_some_and(|others| ways.now() < others) => Standing::LastResort,
+            () if self.drops_sessions => Standing::LastResort,
             // With a hung thread, the node's table or its knowledge of the others may be out of date.
             () if self.health == Health::Hung => Standing::LastResort,
             () if self.health == Health::Stalling && self.healthy_others >= Some(ways.now()) => {
@@ -213,7 +228,8 @@ impl Facts {
                 .or(self.silence.clone())
                 .map(Hindrance::NotAnnounced),
         ];
-        all.into_iter().flatten().collect()
+        let unfit = self.unfit.iter().cloned().map(Hindrance::Unfit);
+        all.into_iter().flatten().chain(unfit).collect()
     }
 }
 
@@ -234,6 +250,7 @@ impl Hindrance {
             Self::Stalling => ConditionCode::Stalling,
             Self::Hung => ConditionCode::Hung,
             Self::Frozen(_) => ConditionCode::TableFailed,
+            Self::Unfit(lack) => lack.code(),
         };
         code.with(self.text())
     }
@@ -263,6 +280,7 @@ impl Hindrance {
             }
             Self::NotAnnounced(silence) => silence.text(),
             Self::Frozen(failure) => super::frozen::text(failure),
+            Self::Unfit(lack) => lack.text("this node"),
             Self::Stalling => {
                 "the threads of this node stall repeatedly, which delays packets and calls; in \
                                a cluster, a healthy node takes over its tunnels until it recovers. Check the \

@@ -24,6 +24,7 @@ const OF_CLUSTERS: &[&str] = &[
     "holdfast_promotion_needed",
     "holdfast_ride_through_remaining_seconds",
     "holdfast_member_up",
+    "holdfast_member_differs",
     "holdfast_failure_timeout_seconds",
     "holdfast_failure_timeout_needed_seconds",
     "holdfast_certificate_ends_soon",

@@ -16,6 +16,8 @@ pub enum Outcome {
     Cancelled,
     /// It fits no packet, and never will.
     Impossible(TooLong),
+    /// No node has a server for it. The courier has logged and counted that.
+    Discarded,
 }
 
 /// What becomes of a request.

@@ -99,7 +99,7 @@ async fn say_off(common: &Common, radius: &Arc<Radius>) {
         match outcome {
             Outcome::Confirmed => tracing::info!(group, "Accounting-Off acknowledged"),
             Outcome::Impossible(why) => tracing::warn!(group, "cannot send the Accounting-Off: {why}"),
-            Outcome::Unanswered | Outcome::Cancelled => {
+            Outcome::Unanswered | Outcome::Cancelled | Outcome::Discarded => {
                 tracing::warn!(group, "no server acknowledged the Accounting-Off")
             }
         }

@@ -14,10 +14,13 @@ pub mod checkpoint;
 mod courier;
 pub mod last_records;
 mod look;
+mod relay;
+mod routed;
 mod servers;
 
 pub use checkpoint::Checkpoint;
 pub use courier::{Courier, Delivery, Outcome};
+pub use routed::Routed;
 pub use servers::{Servers, interim_interval_s};
 
 use std::collections::BTreeMap;
@@ -547,6 +550,7 @@ impl DeliveryTask {
             Done::Sent(key, Outcome::Confirmed) => self.sender.answered(now, key),
             Done::Sent(key, Outcome::Unanswered) => self.sender.unanswered(now, key),
             Done::Sent(key, Outcome::Cancelled) => self.sender.cancelled(key),
+            Done::Sent(key, Outcome::Discarded) => self.sender.discarded(now, key),
             Done::Sent(key, Outcome::Impossible(why)) => {
                 self.common.metrics.count(Counter::AccountingImpossible);
                 throttled!(

@@ -1,7 +1,7 @@
 //! Sends accounting requests to the currently configured servers, through the node's RADIUS client.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -11,7 +11,7 @@ use super::courier::{Courier, Delivery, Outcome};
 use crate::aaa::accounting::Request;
 use crate::aaa::accounting::record::{self, Nas};
 use crate::aaa::radius::client::{Ask, AskError, Purpose};
-use crate::aaa::radius::request::NasIdentity;
+use crate::aaa::radius::request::{Content, NasIdentity};
 use crate::config::Config;
 use crate::io::radius::{Answer, NoAnswer, Radius};
 
@@ -59,6 +59,51 @@ impl Servers {
             next_token: AtomicU64::new(LAST_TOKENS),
         }
     }
+
+    /// The attributes of a request, or the outcome of one that cannot be sent.
+    pub(super) fn content(&self, request: &Request) -> Result<Content, Outcome> {
+        let config = self.config.load();
+        // RFC 2867 has no updates of links, and one without a Start opens a session of its own at many servers.
+        if config.aaa.tunnel_links
+            && matches!(request, Request::Interim(interim) if record::is_tunnel_link(&interim.session))
+        {
+            return Err(Outcome::Cancelled);
+        }
+        let nas = Nas {
+            identity: NasIdentity::of(&config),
+            host_name: config.node.host_name.clone(),
+            tunnel_links: config.aaa.tunnel_links,
+        };
+        record::content(&nas, request).map_err(Outcome::Impossible)
+    }
+
+    /// Sends a request until it is answered, times out, or `wanted` is gone. `done` must not block.
+    pub(super) fn ask(
+        &self,
+        group: &str,
+        content: Content,
+        patience: Duration,
+        wanted: Weak<()>,
+        done: impl FnOnce(Outcome) + Send + 'static,
+    ) {
+        let ask = Ask {
+            token: self.next_token.fetch_add(1, Relaxed),
+            groups: vec![group.into()],
+            purpose: Purpose::Accounting,
+            content,
+            patience,
+            wanted: Some(wanted),
+            lac: None,
+        };
+        let taker = move |given: Answer| {
+            done(match given {
+                Answer::Reply { .. } => Outcome::Confirmed,
+                Answer::None(NoAnswer::NotAsked(AskError::TooLong(why))) => Outcome::Impossible(why),
+                Answer::None(_) => Outcome::Unanswered,
+            });
+        };
+        self.radius.ask(ask, Box::new(taker));
+    }
 }
 
 fn patience(request: &Request) -> Duration {
@@ -102,43 +147,25 @@ impl Courier for Servers {
         interim_interval_s(&self.config.load())
     }
 
+    /// Dropping the delivery stops its retransmissions.
     fn deliver(&self, group: &str, request: Request) -> Delivery {
-        let config = self.config.load();
-        // RFC 2867 has no updates of links, and one without a Start opens a session of its own at many servers.
-        if config.aaa.tunnel_links
-            && matches!(&request, Request::Interim(interim) if record::is_tunnel_link(&interim.session))
-        {
-            return Box::pin(async { Outcome::Cancelled });
-        }
-        let nas = Nas {
-            identity: NasIdentity::of(&config),
-            host_name: config.node.host_name.clone(),
-            tunnel_links: config.aaa.tunnel_links,
-        };
-        let content = match record::content(&nas, &request) {
+        let content = match self.content(&request) {
             Ok(content) => content,
-            Err(why) => return Box::pin(async move { Outcome::Impossible(why) }),
+            Err(outcome) => return Box::pin(async move { outcome }),
         };
-        let ask = Ask {
-            token: self.next_token.fetch_add(1, Relaxed),
-            groups: vec![group.into()],
-            purpose: Purpose::Accounting,
+        let (wanted, (answer, answered)) = (Arc::new(()), oneshot::channel());
+        self.ask(
+            group,
             content,
-            patience: patience(&request),
-            wanted: None,
-            lac: None,
-        };
-        let (answer, answered) = oneshot::channel();
-        let taker = move |given: Answer| {
-            let outcome = match given {
-                Answer::Reply { .. } => Outcome::Confirmed,
-                Answer::None(NoAnswer::NotAsked(AskError::TooLong(why))) => Outcome::Impossible(why),
-                Answer::None(_) => Outcome::Unanswered,
-            };
-            // Who went away does not want to know.
-            let _ = answer.send(outcome);
-        };
-        self.radius.ask(ask, Box::new(taker));
-        Box::pin(async move { answered.await.unwrap_or(Outcome::Unanswered) })
+            patience(&request),
+            Arc::downgrade(&wanted),
+            move |outcome| {
+                let _ = answer.send(outcome);
+            },
+        );
+        Box::pin(async move {
+            let _wanted = wanted;
+            answered.await.unwrap_or(Outcome::Unanswered)
+        })
     }
 }

@@ -4,6 +4,8 @@
 //! address to two subscribers, so a node refuses to start if its pools differ from the cluster's. A running node only
 //! warns, because stopping it would cost sessions. Every other difference, including that of the clocks, is only a
 //! warning, because no session depends on it.
+//!
+//! The three digests in the Hello are fixed, because earlier releases accept no others. [`Settings`] covers all keys.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -14,6 +16,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use ring::digest::{Context, SHA256};
 
+use super::settings::Settings;
 use crate::config::{
     Config, DefaultPools, LacConfig, LoginConfig, Mppe, PolicyConfig, PoolConfig, UserConfig, UserPrefixes,
     Version,
@@ -28,6 +31,9 @@ const CLOCK_OFF_MIN_S: u64 = 60;
 
 /// Of what is told to others; a node that says another number is compared by a later version.
 const VERSION: u8 = 1;
+
+/// Releases that support this table version send fitness notes.
+const FITNESS_FROM: u32 = 12;
 
 /// Digests of the parts of a configuration. They are told to certified members alone and never logged.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,6 +63,8 @@ pub enum Difference {
     Subscribers,
     /// Its wall clock, by so many seconds: ahead of ours if positive.
     Clock(i64),
+    /// These sections, each with its keys if only a few differ.
+    Sections(Vec<String>),
 }
 
 /// This node's digests, and what the others last said.
@@ -65,6 +73,7 @@ pub struct Agreements(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
+    settings: Settings,
     ours: Agreement,
     versions: (u32, u32),
     heard: BTreeMap<NodeId, Heard>,
@@ -72,6 +81,10 @@ struct State {
 
 #[derive(Debug)]
 struct Heard {
+    boot: u64,
+    settings: Settings,
+    /// The result of comparing `settings` with those of this node.
+    sections: Vec<String>,
     program: String,
     versions: (u32, u32),
     agreement: Option<Agreement>,
@@ -359,6 +372,11 @@ impl Difference {
                  [[policy]], [[filter]] and [[user]] sections on all members, then run \"holdfast reload\" \
                  on each"
             ),
+            Self::Sections(sections) => format!(
+                "node {node} has different settings in {}: use the same settings on all members, then run \
+                 \"holdfast reload\" on each, and restart a member if the reload asks for it",
+                sections.join(", ")
+            ),
             Self::Clock(ahead) => format!(
                 "the clock of node {node} is {} {} this node's clock; synchronize both with NTP. Sessions \
                  are not affected, but certificate validation and event timestamps depend on the clocks",
@@ -383,6 +401,7 @@ impl Agreements {
     /// Nobody was heard yet. `versions` are the oldest and newest of commands and records that this program knows.
     pub fn new(ours: Agreement, versions: (u32, u32)) -> Self {
         Self(Mutex::new(State {
+            settings: Settings::default(),
             ours,
             versions,
             heard: BTreeMap::new(),
@@ -392,11 +411,16 @@ impl Agreements {
     /// A member said Hello.
     pub fn hello(&self, node: NodeId, hello: &Hello) {
         let mut state = self.state();
-        let logged = state
-            .heard
-            .remove(&node)
-            .map_or_else(Vec::new, |heard| heard.logged);
+        let (logged, settings) = match state.heard.remove(&node) {
+            Some(before) if before.boot == hello.boot => (before.logged, before.settings),
+            // A new process may run a release that sends no settings.
+            Some(before) => (before.logged, Settings::default()),
+            None => Default::default(),
+        };
         let heard = Heard {
+            boot: hello.boot,
+            sections: state.settings.differences(&settings),
+            settings,
             program: hello.program.clone(),
             versions: (hello.oldest_version, hello.newest_version),
             agreement: Agreement::decode(&hello.configuration),
@@ -416,6 +440,36 @@ impl Agreements {
             heard.agreement = Some(agreement);
             state.log(node);
         }
+    }
+
+    /// A member has sent the digests of its keys.
+    pub(super) fn set_settings_of(&self, node: NodeId, settings: Settings) {
+        let mut state = self.state();
+        let sections = state.settings.differences(&settings);
+        if let Some(heard) = state.heard.get_mut(&node) {
+            (heard.settings, heard.sections) = (settings, sections);
+            state.log(node);
+        }
+    }
+
+    /// Sets the digests of this node's keys.
+    pub(super) fn set_own_settings(&self, settings: Settings) {
+        let mut state = self.state();
+        for heard in state.heard.values_mut() {
+            heard.sections = settings.differences(&heard.settings);
+        }
+        state.settings = settings;
+        for node in Vec::from_iter(state.heard.keys().copied()) {
+            state.log(node);
+        }
+    }
+
+    /// Whether a member runs a release that neither sends nor reads fitness notes.
+    pub fn is_before_fitness(&self, node: NodeId) -> bool {
+        self.state()
+            .heard
+            .get(&node)
+            .is_some_and(|heard| heard.versions.1 < FITNESS_FROM)
     }
 
     /// A member's wall clock was at `theirs` when ours was at `ours`, a moment ago.
@@ -516,6 +570,9 @@ impl State {
                     .into_iter()
                     .filter_map(|(differs, what)| differs.then_some(what)),
             );
+        }
+        if !heard.sections.is_empty() {
+            found.push(Difference::Sections(heard.sections.clone()));
         }
         found
     }

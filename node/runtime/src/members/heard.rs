@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use super::agreement::Agreements;
 use super::counters::CounterListener;
+use super::fitness::Fitness;
 use super::frozen::Notes;
 use super::handover::HandOver;
 use super::hosts::Hosts;
@@ -42,7 +43,8 @@ pub enum FromPeer {
 /// What comes in for everybody, shared with [`super::Members`].
 #[derive(Debug)]
 pub struct Heard {
-    pub(crate) agreements: Agreements,
+    pub(crate) agreements: Arc<Agreements>,
+    pub(crate) fitness: Arc<Fitness>,
     pub(crate) counters: Arc<CounterListener>,
     pub(crate) leader_orders: LeaderOrders,
     pub(crate) remote_orders: RemoteOrders,
@@ -78,6 +80,9 @@ impl Heard {
     pub fn new(agreements: Agreements) -> Self {
         let (hand_overs, ordered) = mpsc::channel(HAND_OVERS_MAX);
         let (topics, frozen) = (Listeners::default(), Arc::<Notes>::default());
+        let (agreements, fitness) = (Arc::new(agreements), Arc::<Fitness>::default());
+        topics.listen(Topic::Settings, agreements.clone());
+        topics.listen(Topic::Fitness, fitness.clone());
         topics.listen(Topic::Frozen, frozen.clone());
         let counters = Arc::<CounterListener>::default();
         topics.listen(Topic::Counters, counters.clone());
@@ -88,6 +93,7 @@ impl Heard {
             hand_overs,
             ordered: Mutex::new(Some(ordered)),
             agreements,
+            fitness,
             counters,
             leader_orders: LeaderOrders::default(),
             remote_orders: RemoteOrders::default(),

@@ -7,6 +7,7 @@
 
 pub mod agreement;
 mod counters;
+pub mod fitness;
 pub mod frozen;
 pub mod handover;
 mod heard;
@@ -19,6 +20,7 @@ mod observation;
 mod probe_ways;
 pub mod relayed;
 pub mod remote_orders;
+pub mod settings;
 mod stand_ins;
 pub mod topics;
 pub mod traces;
@@ -454,6 +456,7 @@ impl Members {
             () if self.health(node).is_sick() && !self.health(other).is_sick() => Some("is stalling"),
             () if is_witness => None,
             () if self.is_full(node) && !self.is_full(other) => Some("has a full disk"),
+            () if self.is_unfit(node) && !self.is_unfit(other) => Some("lacks a filter or RADIUS"),
             () if beside.lacs.is_sure() && !ways.lacs.is_sure() => Some("has no route to the LACs"),
             () if beside.core.is_sure() && !ways.core.is_sure() => Some("has no route to the core"),
             () => None,

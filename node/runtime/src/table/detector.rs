@@ -193,6 +193,7 @@ impl Membership {
         self.liveness.set_ways(**self.members.own_ways.load());
         self.liveness.set_full(replica.reserve_in_use());
         self.liveness.set_health(own.health);
+        self.liveness.set_unfit_members(self.members.fitness().unfit());
     }
 
     /// Publishes the timers and the round-trip times. Returns the step that this node has to propose as the leader.
@@ -250,6 +251,7 @@ impl Membership {
                 () if self.members.health(from) == Health::Hung => "has a hung thread",
                 () if self.members.health(from) == Health::Stalling => "is stalling",
                 () if self.liveness.full().contains(&from) => "has a full disk",
+                () if self.members.is_unfit(from) => "lacks a filter or RADIUS",
                 () if self.members.ways(from).lacs.is_missed() => "has no route to the LACs",
                 () => "has no route to the core",
             };

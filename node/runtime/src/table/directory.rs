@@ -164,6 +164,7 @@ pub struct Directory {
     aggregates: AggregateState,
     ended: EndedSessions,
     undecodable: UndecodableRows,
+    missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
     /// By accounting id: sessions that are gone and whose traffic is yet to be told.
     departed: DashMap<String, Departed>,
 }
@@ -210,6 +211,7 @@ impl Directory {
             aggregates: AggregateState::new(shards),
             ended: EndedSessions::default(),
             undecodable: UndecodableRows::default(),
+            missing_filters: Default::default(),
             departed: DashMap::new(),
         }
     }
@@ -373,6 +375,15 @@ impl Directory {
     /// The rows that this release cannot decode.
     pub fn undecodable(&self) -> &UndecodableRows {
         &self.undecodable
+    }
+
+    /// The filters that sessions use and this node's configuration lacks.
+    pub fn missing_filters(&self) -> BTreeSet<String> {
+        BTreeSet::clone(&self.missing_filters.load())
+    }
+
+    pub(super) fn set_missing_filters(&self, names: BTreeSet<String>) {
+        self.missing_filters.store(Arc::new(names));
     }
 
     /// The sessions that have just ended.

@@ -1,7 +1,7 @@
 //! Tells the packet threads which sessions have which filters. The packet threads identify each combination of filters
 //! by a number.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use holdfast_cluster::records::SessionRow;
@@ -17,6 +17,8 @@ use crate::throttled;
 pub const COMBINATIONS_MAX: u16 = u16::MAX - 1;
 /// Never told to the packet threads, which let nothing pass for it.
 const CLOSED: u16 = u16::MAX;
+/// How many missing filters are reported by name. Further ones appear when these have been added.
+const MISSING_NAMED: usize = 32;
 
 /// What a session is held to: names of filters, and rules of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -50,6 +52,9 @@ pub struct Combinations {
     known: HashMap<Combination, Known>,
     /// Numbers that were given and are free again.
     free: Vec<u16>,
+    /// The filters that the configuration lacks, each with the number of combinations that use it.
+    missing: BTreeMap<String, usize>,
+    has_missing_changed: bool,
     metrics: Arc<Metrics>,
 }
 
@@ -61,6 +66,8 @@ impl Combinations {
             filters,
             known: HashMap::new(),
             free: Vec::new(),
+            missing: BTreeMap::new(),
+            has_missing_changed: false,
             metrics,
         }
     }
@@ -86,10 +93,36 @@ impl Combinations {
     /// Goes over to other filters: all that the packet threads are to be told.
     pub fn replace(&mut self, filters: Arc<Filters>) -> Vec<TableUpdate> {
         self.filters = filters;
+        self.missing.clear();
+        self.has_missing_changed = true;
+        for combination in Vec::from_iter(self.known.keys().cloned()) {
+            self.count_missing(&combination, 1);
+        }
         let known = self.known.iter();
         known
             .map(|(combination, known)| self.update(combination, known.number))
             .collect()
+    }
+
+    /// The filters that sessions use and the configuration lacks, if they may have changed since the last call.
+    pub fn take_missing(&mut self) -> Option<BTreeSet<String>> {
+        std::mem::take(&mut self.has_missing_changed)
+            .then(|| self.missing.keys().take(MISSING_NAMED).cloned().collect())
+    }
+
+    fn count_missing(&mut self, combination: &Combination, change: isize) {
+        for name in combination
+            .filters
+            .iter()
+            .filter(|name| self.filters.scoped(name).is_none())
+        {
+            let count = self.missing.entry(name.clone()).or_default();
+            *count = count.saturating_add_signed(change);
+            if *count == 0 {
+                self.missing.remove(name);
+            }
+            self.has_missing_changed = true;
+        }
     }
 
     fn number(&self, combination: Option<&Combination>) -> u16 {
@@ -118,6 +151,7 @@ impl Combinations {
         };
         self.known
             .insert(combination.clone(), Known { number, sessions: 1 });
+        self.count_missing(combination, 1);
         Some(self.update(combination, number))
     }
 
@@ -129,6 +163,7 @@ impl Combinations {
         if known.sessions == 0 {
             self.free.push(known.number);
             self.known.remove(combination);
+            self.count_missing(combination, -1);
         }
     }
 
@@ -172,6 +207,20 @@ mod tests {
 
     fn is_closed(update: &TableUpdate) -> bool {
         matches!(update, TableUpdate::Filters(_, set) if matches!(**set, FilterSet::Closed))
+    }
+
+    #[test]
+    fn a_filter_is_missing_until_it_is_added_or_its_last_session_ends() {
+        let mut known = Combinations::new(filters(&["a"]), Arc::default());
+        let (one, two) = (combination(&["a.in", "x"], &[]), combination(&["x", "y"], &[]));
+        let missing = |known: &mut Combinations| Vec::from_iter(known.take_missing().expect("changed"));
+        known.settle(None, Some(&one));
+        known.settle(None, Some(&two));
+        assert_eq!(missing(&mut known), ["x", "y"]);
+        known.settle(Some(&two), None);
+        assert_eq!(missing(&mut known), ["x"]);
+        known.replace(filters(&["a", "x"]));
+        assert!(missing(&mut known).is_empty());
     }
 
     #[test]

@@ -166,6 +166,13 @@ impl Forwarding {
         for update in self.combinations.replace(filters) {
             self.packets.update(update);
         }
+        self.publish_missing_filters();
+    }
+
+    fn publish_missing_filters(&mut self) {
+        if let Some(missing) = self.combinations.take_missing() {
+            self.directory.set_missing_filters(missing);
+        }
     }
 
     /// Follows the rows of these sessions again, because the configuration has changed their aggregates, rate mode or probing.
@@ -527,6 +534,7 @@ impl Forwarding {
         if let Some(update) = update {
             self.packets.update(update);
         }
+        self.publish_missing_filters();
         number
     }
 

@@ -1,5 +1,5 @@
 //! Gives a node its share of the groups without a command: when a new cluster starts, and when it is
-//! healthy again after it lost its groups by stalling or hanging.
+//! healthy again after it lost its groups by stalling, hanging or being unfit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,11 +32,14 @@ pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
         tokio::time::sleep(INTERVAL).await;
         if members.take_drained() {
             comeback.is_drained = true;
+            members.fitness().handle_drain();
         }
         let owns = published.own_groups().next().is_some();
-        if !comeback.is_due(clock::since_boot(), pulses.condition().health, owns)
-            || members.is_resetting_links()
-        {
+        let health = pulses
+            .condition()
+            .health
+            .max(fitness_as_health(members, published.me()));
+        if !comeback.is_due(clock::since_boot(), health, owns) || members.is_resetting_links() {
             continue;
         }
         match move_groups(&shared, members, ClusterOrder::Undrain { node: published.me() }).await {
@@ -46,6 +49,15 @@ pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
             ),
             Err(error) => tracing::debug!("this node cannot take its tunnel groups back yet: {error}"),
         }
+    }
+}
+
+/// An unfit node returns by the same rules as a sick one, including the back-off after a relapse.
+fn fitness_as_health(members: &Members, me: NodeId) -> Health {
+    match () {
+        () if members.is_unfit(me) => Health::Stalling,
+        () if members.fitness().is_held_down() => Health::Unsteady,
+        () => Health::Well,
     }
 }
 

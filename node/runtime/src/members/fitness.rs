@@ -1,0 +1,82 @@
+//! What each member lacks for its work: a filter, RADIUS servers, or replies from them.
+//!
+//! Members exchange [`Note`]s several times per second. From these, each node's [`Assessor`] decides whether the node
+//! is *unfit*. The leader moves the groups of an unfit node as it does for a full disk.
+
+mod assessor;
+mod lack;
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::ways::Extent;
+
+pub use self::assessor::{Assessor, Note, Peer, Route, View};
+pub use self::lack::Lack;
+use super::Members;
+use super::agreement::Difference;
+use super::topics::{Listener, Topic};
+use crate::io::clock;
+
+/// The [`Assessor`], shared between threads.
+#[derive(Debug, Default)]
+pub struct Fitness(Mutex<Assessor>);
+
+impl Fitness {
+    pub fn lock(&self) -> MutexGuard<'_, Assessor> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Listener for Fitness {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        match serde_json::from_slice(message) {
+            Ok(note) => self.lock().handle_note(clock::since_boot(), from, note),
+            Err(error) => {
+                tracing::debug!(from = from.get(), %error, "cannot decode a member's fitness report")
+            }
+        }
+    }
+}
+
+impl Members {
+    /// Locks the assessor.
+    pub fn fitness(&self) -> MutexGuard<'_, Assessor> {
+        self.heard.fitness.lock()
+    }
+
+    /// Whether a member, which may be this node, has declared itself unfit.
+    pub fn is_unfit(&self, node: NodeId) -> bool {
+        self.fitness().note_of(node).is_some_and(|note| note.is_unfit)
+    }
+
+    /// What a member, which may be this node, lacks. Empty if the member is unresponsive.
+    pub fn lacks(&self, node: NodeId) -> BTreeSet<Lack> {
+        self.fitness()
+            .note_of(node)
+            .map(|note| note.lacks.clone())
+            .unwrap_or_default()
+    }
+
+    /// Sends this node's note to the other members.
+    pub fn send_fitness(&self, note: &Note) {
+        let message = serde_json::to_vec(note).expect("a note has no maps");
+        self.peers.order_all(&Topic::Fitness.encode(&message));
+    }
+
+    /// Another member, as the assessor needs to know it.
+    pub fn peer(&self, node: NodeId) -> Peer {
+        let mut reports = self.heard.stand_ins.reports(clock::since_boot()).into_iter();
+        let works = reports.any(|(of, it)| of == node && !it.health.is_sick() && it.extent == Extent::Whole);
+        Peer {
+            is_healthy: works && self.can_own(node) && !self.is_full(node),
+            is_witness: self.is_witness(node),
+            is_older: self.agreements().is_before_fitness(node),
+            may_have_other_filters: self
+                .agreements()
+                .differences(node)
+                .contains(&Difference::Subscribers),
+        }
+    }
+}

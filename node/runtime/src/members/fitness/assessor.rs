@@ -1,0 +1,355 @@
+//! Decides what this node lacks, and whether another member should do its work. This module does no I/O.
+//!
+//! A node is unfit only while a healthy member lacks strictly less. That is a partial order, so some member always
+//! stays fit, and a fault that all members share moves nothing.
+
+mod routes;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use serde::{Deserialize, Serialize};
+
+pub use self::routes::Route;
+use super::Lack;
+use crate::aaa::radius::client::Purpose;
+use crate::aaa::radius::client::reach::{GAP_MAX, REPLY_TIMEOUT, Reach, Service};
+
+/// A note describes its sender for this long.
+const NOTE_LIFETIME: Duration = Duration::from_secs(3);
+/// How long this node's checks must have failed while those of another member succeeded. It exceeds [`GAP_MAX`], so
+/// that an outage for all nodes cannot hide between two replies.
+const PROOF: Duration = Duration::from_secs(6);
+const _: () = assert!(PROOF.as_millis() > GAP_MAX.as_millis());
+/// How long checks must succeed again, and how long a missing filter must be out of use.
+const RECOVERY: Duration = Duration::from_secs(10);
+/// How long another member must be better off. Members that share a fault report it within this time.
+const SETTLE: Duration = Duration::from_secs(1);
+/// A node that still lacks something asks for no groups for this long after it was unfit.
+const HOLD_DOWN: Duration = Duration::from_secs(60);
+
+/// What a member reports about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Note {
+    pub lacks: BTreeSet<Lack>,
+    /// It should own no tunnel groups.
+    pub is_unfit: bool,
+    /// It authenticates subscribers with RADIUS.
+    pub has_radius: bool,
+    /// The server groups for which it has an accounting server.
+    pub accounts: BTreeSet<String>,
+    /// The services that all members should check.
+    pub doubts: BTreeSet<Service>,
+    /// Its results for the services that are being checked.
+    pub reach: Vec<(Service, Reach)>,
+}
+
+/// Another member, apart from its note.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Peer {
+    /// It could take over tunnel groups now.
+    pub is_healthy: bool,
+    pub is_witness: bool,
+    /// Its release sends no notes.
+    pub is_older: bool,
+    /// The digest that covers its filters differs from this node's.
+    pub may_have_other_filters: bool,
+}
+
+/// The inputs of one assessment.
+#[derive(Clone, Debug, Default)]
+pub struct View {
+    pub me: NodeId,
+    pub is_witness: bool,
+    pub owns_groups: bool,
+    /// See [`Note::has_radius`].
+    pub has_radius: bool,
+    pub has_local_users: bool,
+    /// The configuration was reloaded since the last assessment.
+    pub is_reloaded: bool,
+    pub missing_filters: BTreeSet<String>,
+    /// Of every configured service.
+    pub reach: BTreeMap<Service, Reach>,
+    /// All other members, including those that are down.
+    pub peers: BTreeMap<NodeId, Peer>,
+}
+
+/// A service that answers other members but not this node.
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    since: Duration,
+    /// When the next real request tests the service; `None` if checks can do that.
+    next_trial: Option<Duration>,
+}
+
+/// One node's knowledge and decisions.
+#[derive(Debug, Default)]
+pub struct Assessor {
+    /// The time and the inputs of the last assessment.
+    now: Duration,
+    view: View,
+    started: Option<Duration>,
+    own: Note,
+    /// The last note of each member, with its time of arrival.
+    notes: BTreeMap<NodeId, (Duration, Note)>,
+    outages: BTreeMap<Service, Outage>,
+    /// When each missing filter was last in use.
+    filters: BTreeMap<String, Duration>,
+    had_radius: bool,
+    /// The members that were seen without RADIUS servers while this node had none either.
+    were_without_radius: BTreeSet<NodeId>,
+    routes: routes::State,
+    outranked_since: Option<Duration>,
+    last_unfit: Option<Duration>,
+    has_given_up_groups: bool,
+}
+
+impl Assessor {
+    pub fn handle_note(&mut self, now: Duration, from: NodeId, note: Note) {
+        self.notes.insert(from, (now, note));
+    }
+
+    /// Assesses this node, and returns its note.
+    pub fn handle_view(&mut self, now: Duration, view: View) -> Note {
+        self.started.get_or_insert(now);
+        self.notes
+            .retain(|node, _| view.peers.get(node).is_some_and(|peer| !peer.is_older));
+        (self.now, self.view) = (now, view);
+        self.follow_outages();
+        self.follow_configuration();
+        self.follow_routes();
+        self.own.lacks = if self.view.is_witness {
+            BTreeSet::new()
+        } else {
+            self.lacks()
+        };
+        self.decide_fitness();
+        self.describe_radius();
+        self.own.clone()
+    }
+
+    /// The current note of a member or of this node.
+    pub fn note_of(&self, node: NodeId) -> Option<&Note> {
+        if node == self.view.me {
+            return Some(&self.own);
+        }
+        let (at, note) = self.notes.get(&node)?;
+        (self.now < *at + NOTE_LIFETIME).then_some(note)
+    }
+
+    /// The members that should own no groups, possibly including this node.
+    pub fn unfit(&self) -> BTreeSet<NodeId> {
+        let all = self.notes.keys().copied().chain([self.view.me]);
+        all.filter(|node| self.note_of(*node).is_some_and(|note| note.is_unfit))
+            .collect()
+    }
+
+    /// The services that this node or another member doubts.
+    pub fn wanted_checks(&self) -> BTreeSet<Service> {
+        let notes = self.serving().map(|(_, note)| note).chain([&self.own]);
+        notes
+            .filter(|_| !self.view.is_witness)
+            .flat_map(|note| note.doubts.iter().cloned())
+            .collect()
+    }
+
+    /// Whether a healthy member forwards sessions whose packets this node drops.
+    pub fn is_last_resort(&self) -> bool {
+        self.is_outranked(Lack::affects_forwarding)
+    }
+
+    /// Whether this node must not ask for groups yet, because the better members may be absent only briefly.
+    pub fn is_held_down(&self) -> bool {
+        self.own.lacks.iter().any(Lack::affects_tunnels)
+            && self.last_unfit.is_some_and(|at| self.now < at + HOLD_DOWN)
+    }
+
+    /// Whether this node lost its groups by being unfit, rather than by a drain.
+    pub fn has_given_up_groups(&self) -> bool {
+        self.has_given_up_groups
+    }
+
+    /// An operator wants this node to stay without groups.
+    pub fn handle_drain(&mut self) {
+        self.has_given_up_groups = false;
+    }
+
+    /// The current notes of the other members, except witnesses.
+    fn serving(&self) -> impl Iterator<Item = (NodeId, &Note)> {
+        let peers = self.view.peers.iter().filter(|(_, peer)| !peer.is_witness);
+        peers.filter_map(|(node, _)| Some((*node, self.note_of(*node)?)))
+    }
+
+    fn follow_outages(&mut self) {
+        let (now, reach) = (self.now, &self.view.reach);
+        let is_over = |service: &Service, outage: &mut Outage| {
+            reach.get(service).is_none_or(|reach| {
+                let is_recent = |age| outage.since + age < now;
+                reach.request_answered.is_some_and(is_recent)
+                    || reach
+                        .checks_answered
+                        .is_some_and(|(first, last)| is_recent(last) && first >= last + RECOVERY)
+            })
+        };
+        let over: Vec<_> = self
+            .outages
+            .extract_if(.., is_over)
+            .map(|(service, _)| service.group)
+            .collect();
+        // A node without groups has no records for a trial, so accounting is assumed to return with authentication.
+        self.outages
+            .retain(|service, outage| outage.next_trial.is_none() || !over.contains(&service.group));
+        let proven = reach
+            .iter()
+            .filter(|(service, own)| self.answers_only_others(service, own));
+        for service in Vec::from_iter(proven.map(|(service, _)| service.clone())) {
+            self.outages.insert(
+                service,
+                Outage {
+                    since: now,
+                    next_trial: None,
+                },
+            );
+        }
+    }
+
+    fn answers_only_others(&self, service: &Service, own: &Reach) -> bool {
+        let overlap = |(at, note): &(Duration, Note)| {
+            let (first, last) = note.reach_of(service)?.checks_answered?;
+            let age = |then: Duration| then.saturating_add(self.now.saturating_sub(*at));
+            age(first)
+                .min(own.silent_since?)
+                .checked_sub(age(last).max(REPLY_TIMEOUT))
+        };
+        self.notes
+            .values()
+            .filter_map(overlap)
+            .any(|overlap| overlap >= PROOF)
+    }
+
+    fn follow_configuration(&mut self) {
+        let (now, view) = (self.now, &self.view);
+        self.filters
+            .retain(|_, used| !view.is_reloaded && now < *used + RECOVERY);
+        self.filters
+            .extend(view.missing_filters.iter().map(|name| (name.clone(), now)));
+        self.had_radius |= view.has_radius;
+        let without = Vec::from_iter(
+            self.serving()
+                .filter(|(_, note)| !note.has_radius)
+                .map(|(node, _)| node),
+        );
+        self.were_without_radius.extend(without);
+        self.were_without_radius
+            .retain(|node| !view.has_radius && view.peers.contains_key(node));
+    }
+
+    /// A rolling change from local users to RADIUS, or back, is no fault.
+    fn lacks_radius(&self) -> bool {
+        let is_unexpected = |node| !self.were_without_radius.contains(&node);
+        let can_authenticate = self.view.has_radius || (self.had_radius && self.view.has_local_users);
+        !can_authenticate
+            && self
+                .serving()
+                .any(|(node, note)| note.has_radius && is_unexpected(node))
+    }
+
+    fn lacks(&self) -> BTreeSet<Lack> {
+        let filters = self.filters.keys().cloned().map(|name| Lack::Filter { name });
+        let replies = self
+            .outages
+            .keys()
+            .cloned()
+            .map(|Service { group, purpose }| match purpose {
+                Purpose::Access => Lack::AccessReplies { group },
+                Purpose::Accounting => Lack::AccountingReplies { group },
+            });
+        let servers = self
+            .routes
+            .held
+            .iter()
+            .cloned()
+            .map(|group| Lack::AccountingServers { group });
+        filters
+            .chain(replies)
+            .chain(servers)
+            .chain(self.lacks_radius().then_some(Lack::Radius))
+            .collect()
+    }
+
+    fn decide_fitness(&mut self) {
+        let now = self.now;
+        self.outranked_since = self
+            .is_outranked(Lack::affects_tunnels)
+            .then(|| self.outranked_since.unwrap_or(now));
+        self.own.is_unfit = self.outranked_since.is_some_and(|since| now >= since + SETTLE);
+        if self.own.is_unfit {
+            self.last_unfit = Some(now);
+        }
+        if self.view.owns_groups {
+            self.has_given_up_groups = self.own.is_unfit;
+        }
+    }
+
+    /// Whether a healthy member lacks strictly less than this node, among the things that `matters` selects.
+    fn is_outranked(&self, matters: fn(&Lack) -> bool) -> bool {
+        let own = || self.own.lacks.iter().filter(|lack| matters(lack));
+        let mut healthy = self.view.peers.iter().filter(|(_, peer)| peer.is_healthy);
+        healthy.any(|(node, peer)| match self.note_of(*node) {
+            Some(note) => {
+                let mut theirs = note.lacks.iter().filter(|lack| matters(lack));
+                theirs.all(|lack| self.own.lacks.contains(lack)) && own().any(|lack| note.has(lack))
+            }
+            // The previous release reports nothing, but its configuration has served these sessions so far.
+            None => {
+                peer.is_older
+                    && own().any(|lack| match lack {
+                        Lack::Filter { .. } => peer.may_have_other_filters,
+                        other => matches!(other, Lack::AccountingServers { .. }),
+                    })
+            }
+        })
+    }
+
+    fn describe_radius(&mut self) {
+        let all = || self.view.reach.iter();
+        let accounting = all().filter(|(service, _)| service.purpose == Purpose::Accounting);
+        self.own.accounts = accounting.map(|(service, _)| service.group.clone()).collect();
+        self.own.has_radius = self.view.has_radius;
+        let can_compare = self.serving().next().is_some();
+        let doubted = all().filter(|(service, reach)| {
+            (reach.is_suspect && can_compare) || self.outages.contains_key(service)
+        });
+        self.own.doubts = doubted.map(|(service, _)| service.clone()).collect();
+        let checked = self.wanted_checks();
+        let results = all().filter(|(service, reach)| reach.is_suspect || checked.contains(service));
+        self.own.reach = results
+            .map(|(service, reach)| (service.clone(), *reach))
+            .collect();
+    }
+}
+
+impl Note {
+    fn reach_of(&self, service: &Service) -> Option<&Reach> {
+        self.reach
+            .iter()
+            .find(|(of, _)| of == service)
+            .map(|(_, reach)| reach)
+    }
+
+    /// Whether the sender has what another node lacks. It may be without it and not miss it.
+    fn has(&self, lack: &Lack) -> bool {
+        !self.lacks.contains(lack)
+            && match lack {
+                Lack::Radius | Lack::AccessReplies { .. } => self.has_radius,
+                Lack::AccountingReplies { group } | Lack::AccountingServers { group } => {
+                    self.accounts.contains(group)
+                }
+                Lack::Filter { .. } | Lack::Unknown => true,
+            }
+    }
+}

@@ -1,0 +1,170 @@
+//! Decides which node sends an accounting record to its server group.
+//!
+//! The tunnel's owner always keeps the record and its order. Another member only sends the packet in its place, so
+//! accounting needs no move of tunnel groups, and works even if every member lacks a different server group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+
+use super::{Assessor, Lack, Note, Outage, Purpose, Service};
+
+/// Without proof of an outage, a record goes to another member after this long. With the default timers, the RADIUS
+/// client would send a new copy at about that time anyway.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(14);
+/// How long this node tries a record itself once another member has succeeded, and the interval between such trials.
+const TRIAL: Duration = Duration::from_secs(3);
+const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
+/// Running members report their server groups within this time after this node has started.
+const STARTUP: Duration = Duration::from_secs(10);
+
+/// What to do with a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// This node sends it.
+    Local,
+    /// That member sends it.
+    Through(NodeId),
+    /// A member may have the server group, but none can send the record now.
+    Hold,
+    /// No member has the server group.
+    Discard,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    /// The server groups whose records are held.
+    pub(super) held: BTreeSet<String>,
+    /// When another member first delivered a record while this node's own requests were failing.
+    relayed: BTreeMap<String, Duration>,
+    /// The member that last failed to deliver a record. The members after it are asked first.
+    failed: NodeId,
+}
+
+fn accounting(group: &str) -> Service {
+    Service {
+        group: group.to_owned(),
+        purpose: Purpose::Accounting,
+    }
+}
+
+impl Assessor {
+    /// Whether another member has, or may soon report, an accounting server in this group.
+    pub fn others_account(&self, group: &str) -> bool {
+        let is_starting = self.started.is_none_or(|at| self.now < at + STARTUP);
+        self.is_accounted_by_any(group, |is_older| is_starting && !is_older)
+    }
+
+    /// Whether another member has any accounting server.
+    pub fn others_have_accounting(&self) -> bool {
+        self.notes.values().any(|(_, note)| !note.accounts.is_empty())
+    }
+
+    /// The route of a record whose server group this node has.
+    pub fn route(&mut self, group: &str) -> Route {
+        match self.outages.get_mut(&accounting(group)) {
+            None => Route::Local,
+            Some(Outage {
+                next_trial: Some(at), ..
+            }) if *at <= self.now => {
+                *at = self.now + TRIAL_INTERVAL;
+                Route::Local
+            }
+            Some(_) => self.helper(group).map_or(Route::Local, Route::Through),
+        }
+    }
+
+    /// The route of a record whose server group has no accounting server on this node. `is_known`: the group exists here,
+    /// so accounting was switched off on purpose.
+    pub fn route_without_server(&mut self, group: &str, is_known: bool) -> Route {
+        match self.helper(group) {
+            Some(node) => Route::Through(node),
+            None if is_known && self.others_account(group) => Route::Hold,
+            None if !is_known && self.is_accounted_by_any(group, |_| true) => {
+                self.routes.held.insert(group.to_owned());
+                Route::Hold
+            }
+            None => Route::Discard,
+        }
+    }
+
+    /// The member that takes over a record for which this node has waited so long.
+    pub fn detour(&self, group: &str, waited: Duration) -> Option<NodeId> {
+        let limit = match () {
+            () if self.outages.contains_key(&accounting(group)) => TRIAL,
+            () if !self.is_failing(group) => return None,
+            () if self.routes.relayed.contains_key(group) => TRIAL,
+            () => FIRST_ATTEMPT,
+        };
+        self.helper(group).filter(|_| waited >= limit)
+    }
+
+    /// Another member has delivered a record that this node had tried in vain from `tried` on.
+    ///
+    /// The first success may mean that the server has just returned for all nodes. A failure here between two successes
+    /// there proves an outage, even if the server ignores Status-Server.
+    pub fn handle_detour_delivered(&mut self, now: Duration, group: &str, tried: Duration) {
+        if self.is_failing(group) && *self.routes.relayed.entry(group.to_owned()).or_insert(now) <= tried {
+            let outage = Outage {
+                since: now,
+                next_trial: Some(now + TRIAL_INTERVAL),
+            };
+            self.outages.entry(accounting(group)).or_insert(outage);
+        }
+    }
+
+    /// A member could not deliver a record for this node.
+    pub fn handle_relay_failed(&mut self, node: NodeId) {
+        self.routes.failed = node;
+    }
+
+    pub(super) fn follow_routes(&mut self) {
+        let mut routes = std::mem::take(&mut self.routes);
+        routes.relayed.retain(|group, _| self.is_failing(group));
+        routes.held.retain(|group| {
+            !self.view.reach.keys().any(|service| service.group == *group)
+                && self.helper(group).is_none()
+                && self.is_accounted_by_any(group, |_| true)
+        });
+        self.routes = routes;
+    }
+
+    fn is_failing(&self, group: &str) -> bool {
+        self.view
+            .reach
+            .get(&accounting(group))
+            .is_some_and(|reach| reach.is_failing)
+    }
+
+    /// A member that is down counts with its last note. `assume` decides for a member without one, given whether it
+    /// runs an older release.
+    fn is_accounted_by_any(&self, group: &str, assume: impl Fn(bool) -> bool) -> bool {
+        self.started.is_none()
+            || self
+                .view
+                .peers
+                .iter()
+                .any(|(node, peer)| match self.notes.get(node) {
+                    Some((_, note)) => note.accounts.contains(group),
+                    None => assume(peer.is_older),
+                })
+    }
+
+    fn helper(&self, group: &str) -> Option<NodeId> {
+        let (service, lack) = (
+            accounting(group),
+            Lack::AccountingReplies {
+                group: group.to_owned(),
+            },
+        );
+        let is_failing = |note: &Note| note.reach_of(&service).is_some_and(|reach| reach.is_failing);
+        let has_own_server = self.view.reach.contains_key(&service);
+        let candidates = self.view.peers.iter().filter_map(|(node, peer)| {
+            let note = self.note_of(*node).filter(|note| note.accounts.contains(group))?;
+            let is_poor = is_failing(note) || note.lacks.contains(&lack) || peer.is_witness;
+            (!is_poor || !has_own_server).then_some((is_poor, *node <= self.routes.failed, *node))
+        });
+        candidates.min().map(|(_, _, node)| node)
+    }
+}

@@ -1,0 +1,408 @@
+//! Three assessors with real RADIUS clients, against a scripted server in virtual time.
+
+use super::*;
+use crate::aaa::radius::client::{Ask, Client, Output, Settings};
+use crate::aaa::radius::dictionary::attribute;
+use crate::aaa::radius::request::{Content, NasIdentity};
+use crate::aaa::radius::{Builder, Code, Packet};
+use crate::config::Config;
+
+const GROUP: &str = "default";
+const DEAD_REALM: &str = "dead";
+const TICKS_PER_SECOND: u32 = 4;
+const NOBODY: [usize; 0] = [];
+const BOTH: [Purpose; 2] = [Purpose::Access, Purpose::Accounting];
+
+#[derive(Default)]
+struct Node {
+    assessor: Assessor,
+    client: Client,
+    view: View,
+    /// How the others see it.
+    peer: Peer,
+    is_down: bool,
+    cut_off: Vec<Purpose>,
+}
+
+#[derive(Default)]
+struct World {
+    now: Duration,
+    nodes: [Node; 3],
+    has_status_server: bool,
+    packets: u64,
+    tokens: u64,
+    ever_lacked: bool,
+}
+
+fn id(index: usize) -> NodeId {
+    NodeId::new(index as u64 + 1)
+}
+
+impl World {
+    fn new(has_status_server: bool) -> Self {
+        let mut world = Self::without_radius(&[]);
+        world.has_status_server = has_status_server;
+        world
+    }
+
+    fn without_radius(without: &[usize]) -> Self {
+        let mut world = Self::default();
+        for index in 0..3 {
+            world.nodes[index].view.me = id(index);
+            world.nodes[index].peer.is_healthy = true;
+            world.set_radius(index, !without.contains(&index));
+        }
+        world.pass(2);
+        world
+    }
+
+    fn set_radius(&mut self, index: usize, has_radius: bool) {
+        let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"l\"\nhost_name = \"*\"\n\
+                    [[radius]]\naddress = \"10.0.0.1\"\nsecret = \"s\"\n";
+        let mut settings = Settings::of(&Config::parse("h.toml".as_ref(), text, []).expect("valid"));
+        settings.endpoints.retain(|_| has_radius);
+        self.nodes[index].client.configure(self.now, settings);
+        self.nodes[index].view.has_radius = has_radius;
+    }
+
+    /// The NAS-Identifier stands for the realm.
+    fn request(&mut self, index: usize, purpose: Purpose, realm: &str) {
+        let nas = NasIdentity {
+            identifier: realm.into(),
+            ..NasIdentity::default()
+        };
+        self.tokens += 1;
+        let ask = Ask {
+            token: self.tokens,
+            groups: vec![GROUP.into()],
+            purpose,
+            content: Content::login_check(&nas, [0; 16]),
+            patience: Duration::from_secs(20),
+            wanted: None,
+            lac: None,
+        };
+        self.nodes[index]
+            .client
+            .ask(self.now, &mut || [127; 16], ask)
+            .expect("a server");
+    }
+
+    fn pass(&mut self, seconds: u32) {
+        for _ in 0..seconds * TICKS_PER_SECOND {
+            self.now += Duration::from_secs(1) / TICKS_PER_SECOND;
+            (0..3).for_each(|index| self.tick(index));
+        }
+    }
+
+    fn tick(&mut self, index: usize) {
+        let others = (0..3).filter(|other| *other != index);
+        let peers = others
+            .clone()
+            .map(|other| (id(other), self.nodes[other].peer))
+            .collect();
+        let (now, node) = (self.now, &mut self.nodes[index]);
+        if node.is_down || node.peer.is_older {
+            return;
+        }
+        let view = View {
+            peers,
+            reach: node.client.reach(now),
+            ..node.view.clone()
+        };
+        let note = node.assessor.handle_view(now, view);
+        node.client
+            .check(now, &mut || [127; 16], &node.assessor.wanted_checks());
+        node.client.handle_timeout(now, &mut || [127; 16]);
+        self.answer(index);
+        self.ever_lacked |= !note.lacks.is_empty();
+        others.for_each(|other| {
+            self.nodes[other]
+                .assessor
+                .handle_note(now, id(index), note.clone())
+        });
+    }
+
+    fn answer(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
+        while let Some(output) = node.client.poll_output() {
+            let Output::Send {
+                endpoint,
+                socket,
+                octets,
+            } = output
+            else {
+                continue;
+            };
+            self.packets += 1;
+            let request = Packet::parse(&octets).expect("a packet");
+            let purpose = node.client.endpoint(endpoint).expect("configured").purpose;
+            let realm = request.first(attribute::NAS_IDENTIFIER).map(|it| it.value);
+            let code = match (purpose, request.code()) {
+                _ if node.cut_off.contains(&purpose) || realm == Some(DEAD_REALM.as_bytes()) => continue,
+                (_, Code::STATUS_SERVER) if !self.has_status_server => continue,
+                (Purpose::Accounting, _) => Code::ACCOUNTING_RESPONSE,
+                (Purpose::Access, Code::STATUS_SERVER) => Code::ACCESS_ACCEPT,
+                (Purpose::Access, _) => Code::ACCESS_REJECT,
+            };
+            let mut reply = Builder::new(code, request.id());
+            if purpose == Purpose::Access {
+                reply.message_authenticator();
+            }
+            let reply = reply
+                .finish_reply(b"s", &request.authenticator())
+                .expect("it fits");
+            node.client.handle_reply(self.now, endpoint, socket, &reply);
+        }
+    }
+
+    fn cut_off(&mut self, nodes: &[usize], purposes: &[Purpose]) {
+        nodes
+            .iter()
+            .for_each(|index| self.nodes[*index].cut_off = purposes.to_vec());
+    }
+
+    fn miss_filters(&mut self, names: [&str; 3]) {
+        for (node, names) in self.nodes.iter_mut().zip(names) {
+            node.view.missing_filters = names.chars().map(String::from).collect();
+        }
+        self.pass(2);
+    }
+
+    /// The node under test.
+    fn first(&mut self) -> &mut Assessor {
+        &mut self.nodes[0].assessor
+    }
+
+    fn unfit(&self) -> Vec<usize> {
+        (0..3)
+            .filter(|index| self.nodes[0].assessor.unfit().contains(&id(*index)))
+            .collect()
+    }
+}
+
+#[test]
+fn one_failed_login_in_a_quiet_cluster_makes_the_node_unfit_until_it_recovers() {
+    for has_status_server in [true, false] {
+        let mut world = World::new(has_status_server);
+        world.cut_off(&[1], &[Purpose::Access]);
+        world.request(1, Purpose::Access, "a");
+        world.pass(16);
+        for _ in 0..600 {
+            assert_eq!(world.unfit(), [1]);
+            world.pass(1);
+        }
+        world.cut_off(&[1], &[]);
+        world.pass(5);
+        assert_eq!(world.unfit(), [1], "a few replies are no recovery");
+        world.pass(15);
+        assert_eq!(world.unfit(), NOBODY);
+        let packets = world.packets;
+        world.pass(100);
+        assert_eq!(world.packets, packets, "a healthy cluster sends no checks");
+        let servers = world.nodes[1].client.servers();
+        assert!(
+            servers
+                .iter()
+                .all(|it| it.outstanding == 0 && it.health.name() == "alive")
+        );
+    }
+}
+
+#[test]
+fn a_second_node_without_replies_is_found_before_it_gets_a_login() {
+    let mut world = World::new(true);
+    world.cut_off(&[1, 2], &BOTH);
+    world.request(1, Purpose::Access, "a");
+    world.pass(13);
+    assert_eq!(world.unfit(), [1, 2]);
+}
+
+#[test]
+fn outages_for_all_nodes_blame_no_node() {
+    for (has_status_server, busy) in [(true, 1), (true, 3), (false, 1), (false, 3)] {
+        let mut world = World::new(has_status_server);
+        for seconds in (1..=15).chain([45, 100]) {
+            for (cut, seconds) in [(&BOTH[..], seconds), (&[], seconds % 4 + 1)] {
+                world.cut_off(&[0, 1, 2], cut);
+                for _ in 0..seconds {
+                    for purpose in BOTH {
+                        (0..busy).for_each(|index| world.request(index, purpose, "a"));
+                    }
+                    world.pass(1);
+                }
+            }
+        }
+        assert!(!world.ever_lacked);
+    }
+}
+
+#[test]
+fn a_dead_realm_on_one_node_blames_no_node() {
+    for has_status_server in [true, false] {
+        let mut world = World::new(has_status_server);
+        for _ in 0..120 {
+            for purpose in BOTH {
+                world.request(0, purpose, DEAD_REALM);
+                world.request(1, purpose, "a");
+            }
+            world.pass(1);
+        }
+        assert!(!world.ever_lacked);
+    }
+}
+
+#[test]
+fn without_accounting_replies_the_records_move_and_the_tunnels_stay() {
+    let mut world = World::new(true);
+    world.cut_off(&[0], &[Purpose::Accounting]);
+    world.request(0, Purpose::Accounting, "a");
+    world.pass(13);
+    assert_eq!(world.unfit(), NOBODY);
+    assert_eq!(world.first().route(GROUP), Route::Through(id(1)));
+    world.first().handle_relay_failed(id(1));
+    assert_eq!(world.first().route(GROUP), Route::Through(id(2)));
+    world.cut_off(&[0], &[]);
+    world.pass(15);
+    assert_eq!(world.first().route(GROUP), Route::Local);
+}
+
+#[test]
+fn without_status_server_two_detours_prove_an_accounting_outage_and_a_trial_ends_it() {
+    let mut world = World::new(false);
+    world.cut_off(&[0], &[Purpose::Accounting]);
+    for seconds in [15, 3] {
+        let tried = world.now;
+        assert_eq!(world.first().route(GROUP), Route::Local);
+        world.request(0, Purpose::Accounting, "a");
+        world.pass(seconds);
+        let now = world.now;
+        assert_eq!(world.first().detour(GROUP, (now - tried) / 2), None);
+        assert_eq!(world.first().detour(GROUP, now - tried), Some(id(1)));
+        world.first().handle_detour_delivered(now, GROUP, tried);
+    }
+    world.pass(10);
+    assert_eq!(world.first().route(GROUP), Route::Local, "one trial");
+    assert_eq!(world.first().route(GROUP), Route::Through(id(1)));
+    world.cut_off(&[0], &[]);
+    world.request(0, Purpose::Accounting, "a");
+    world.pass(1);
+    assert!(world.first().own.lacks.is_empty());
+}
+
+#[test]
+fn a_record_is_discarded_only_if_no_member_has_its_group() {
+    assert_eq!(
+        Assessor::default().route_without_server(GROUP, false),
+        Route::Hold
+    );
+    let mut world = World::without_radius(&[0, 1]);
+    assert_eq!(world.unfit(), [0, 1]);
+    assert_eq!(
+        world.first().route_without_server(GROUP, false),
+        Route::Through(id(2))
+    );
+    assert_eq!(world.first().route_without_server("other", false), Route::Discard);
+    world.nodes[2].is_down = true;
+    world.pass(600);
+    assert_eq!(world.first().route_without_server(GROUP, false), Route::Hold);
+    world.pass(5);
+    assert_eq!(world.unfit(), NOBODY, "the other node has no server either");
+    world.nodes[2].is_down = false;
+    world.set_radius(2, false);
+    world.pass(1);
+    assert_eq!(world.first().route_without_server(GROUP, false), Route::Discard);
+    assert!(world.first().own.lacks.is_empty());
+}
+
+#[test]
+fn a_rolling_change_to_radius_and_back_moves_nothing() {
+    let mut world = World::without_radius(&[0, 1, 2]);
+    for has_radius in [true, false] {
+        for index in 0..3 {
+            world.nodes[index].view.has_local_users = true;
+            world.set_radius(index, has_radius);
+            world.pass(30);
+        }
+    }
+    assert!(!world.ever_lacked);
+}
+
+#[test]
+fn a_node_without_a_filter_yields_only_to_a_member_that_lacks_less() {
+    for (missing, unfit) in [
+        (["a", "", ""], &[0][..]),
+        (["a", "b", ""], &[0, 1]),
+        (["a", "a", "a"], &[]),
+        (["a", "b", "c"], &[]),
+        (["ab", "a", "a"], &[0]),
+    ] {
+        let mut world = World::new(true);
+        world.miss_filters(missing);
+        assert_eq!(world.unfit(), unfit, "{missing:?}");
+        assert_eq!(world.first().is_last_resort(), unfit.contains(&0));
+    }
+}
+
+#[test]
+fn a_node_without_a_filter_serves_while_no_other_is_healthy() {
+    let mut world = World::new(true);
+    world.miss_filters(["a", "", ""]);
+    world.nodes[1..]
+        .iter_mut()
+        .for_each(|node| node.peer.is_healthy = false);
+    world.pass(1);
+    assert_eq!(world.unfit(), NOBODY);
+    assert!(!world.first().is_last_resort() && world.first().is_held_down());
+}
+
+#[test]
+fn a_redial_does_not_end_the_lack_of_a_filter_but_a_reload_does() {
+    let mut world = World::new(true);
+    world.miss_filters(["a", "", ""]);
+    world.miss_filters([""; 3]);
+    assert_eq!(world.unfit(), [0]);
+    world.nodes[0].view.is_reloaded = true;
+    world.pass(1);
+    assert_eq!(world.unfit(), NOBODY);
+}
+
+#[test]
+fn if_every_member_lacks_something_else_only_the_traffic_moves() {
+    let mut world = World::without_radius(&[1, 2]);
+    world.miss_filters(["a", "", ""]);
+    assert_eq!(world.unfit(), NOBODY);
+    assert_eq!(
+        world.nodes.map(|node| node.assessor.is_last_resort()),
+        [true, false, false]
+    );
+}
+
+#[test]
+fn members_of_the_previous_release_take_over_filters_and_records() {
+    let mixed = || {
+        let mut world = World::without_radius(&[0]);
+        world.nodes[1..]
+            .iter_mut()
+            .for_each(|node| node.peer.is_older = true);
+        world.pass(2);
+        assert_eq!(world.unfit(), NOBODY);
+        world
+    };
+    let mut world = mixed();
+    world.miss_filters(["a", "", ""]);
+    assert_eq!(world.unfit(), NOBODY, "equal digests mean that they lack it too");
+    world.nodes[1].peer.may_have_other_filters = true;
+    world.pass(2);
+    assert_eq!(world.unfit(), [0]);
+    let mut world = mixed();
+    assert_eq!(world.first().route_without_server(GROUP, false), Route::Hold);
+    world.pass(2);
+    assert_eq!(world.unfit(), [0]);
+}
+
+#[test]
+fn a_note_of_a_later_release_is_understood() {
+    let text = r#"{"lacks":[{"kind":"future","x":1}],"is_unfit":true,"future":2}"#;
+    let note: Note = serde_json::from_str(text).expect("a note");
+    assert!(note.is_unfit && note.lacks.contains(&Lack::Unknown));
+}
