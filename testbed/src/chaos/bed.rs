@@ -28,6 +28,7 @@ use super::node::{Common, Node, View, lac_keys};
 use super::relay::Relay;
 use super::router::{Router, Routers, Side};
 use super::scenarios::{ipsec, l2tpv3, mppe, radius};
+use super::standing::{Faults, Recorder};
 use super::wall;
 use crate::lab::freeradius::FreeRadius;
 use crate::lab::namespace::Namespace;
@@ -89,6 +90,9 @@ pub struct Settings {
 /// The lab; dropped, everything is gone. The order of the fields is that of their end.
 #[derive(Debug)]
 pub struct Bed {
+    /// For the standing checks, if there is RADIUS.
+    recorder: Option<Recorder>,
+    pub faults: Faults,
     pub nodes: BTreeMap<u8, Node>,
     /// Number 1 towards the LACs, number 2 towards the core.
     routers: [Router; 2],
@@ -185,7 +189,10 @@ impl Bed {
             };
             Router::start(namespace, routers.program, side, &folder)
         };
+        let faults = Faults::default();
         let mut bed = Self {
+            recorder: None,
+            faults: faults.clone(),
             nodes: BTreeMap::new(),
             routers: [start(r1, 1)?, start(r2, 2)?],
             apart: routers.apart,
@@ -197,6 +204,7 @@ impl Bed {
             _next_lns: next_lns,
             core,
             common: Common {
+                faults,
                 program: settings.program.clone(),
                 folder: folder.clone(),
                 bfd_ms: settings.bfd_ms,
@@ -228,6 +236,9 @@ impl Bed {
 
     /// The first nodes, up to when the routers see them.
     fn start_nodes(&mut self, settings: &Settings) -> Result<()> {
+        if settings.radius {
+            self.recorder = Some(Recorder::start(self.faults.clone(), &self.mesh, self.relay()?)?);
+        }
         let ids: Vec<u8> = (1..=settings.nodes).collect();
         let witness = ids.last().copied().filter(|_| settings.witness);
         if ids.len() > 1 {
@@ -297,6 +308,9 @@ impl Bed {
                 &format!("r{number}"),
                 &near,
             )?;
+            if let Some(recorder) = &self.recorder {
+                recorder.capture(&router.namespace, id)?;
+            }
         }
         if self.common.ipv6 {
             sysctl(&namespace, "../ipv6/conf/all/forwarding", "1")?;
@@ -336,6 +350,7 @@ impl Bed {
             router.namespace.ip(&format!("link del n{id}"))?;
         }
         self.mesh.disconnect(id);
+        self.faults.remove(id);
         let node = self.nodes.remove(&id);
         node.map(drop)
             .ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
@@ -377,6 +392,11 @@ impl Bed {
     pub fn relay(&self) -> Result<&Relay> {
         let none = || Error::Unmet("there is no FreeRADIUS here".into());
         self.radius.as_ref().map(|(_, relay)| relay).ok_or_else(none)
+    }
+
+    pub(super) fn recorder(&self) -> Result<&Recorder> {
+        let none = || Error::Unmet("the standing checks need RADIUS".into());
+        self.recorder.as_ref().ok_or_else(none)
     }
 
     /// What server and relay have seen goes beside the nodes' logs, for whoever looks into a failure.

@@ -4,7 +4,7 @@
 //! The devices belong to this process, so a node may die as often as it likes without its address going away. (The test
 //! machines' kernel has no netem.)
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::Ipv4Addr;
@@ -165,6 +165,16 @@ impl Mesh {
         self.set_round_trip(Duration::ZERO);
         self.shared.lock().blocked = None;
         self.impair_all(Impairment::default());
+    }
+
+    /// Returns a function that lists the senders and receivers between which nothing passes.
+    pub fn watch_cuts(&self) -> impl Fn() -> BTreeSet<(u8, u8)> + use<> {
+        let shared = self.shared.clone();
+        move || {
+            let state = shared.lock();
+            let cut = state.links.iter().filter(|(_, link)| link.is_cut());
+            cut.map(|(pair, _)| *pair).collect()
+        }
     }
 
     fn set_where(&self, impairment: Impairment, chosen: impl Fn(u8, u8) -> bool) {

@@ -27,6 +27,7 @@ mod router;
 mod scenarios;
 mod speaker;
 mod stage;
+mod standing;
 mod verdict;
 mod wall;
 

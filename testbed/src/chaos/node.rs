@@ -18,6 +18,7 @@ use super::bed::{ANYCAST, POOL, router6};
 use super::error::{Error, Result};
 use super::scenarios::{ipsec, l2tpv3, mppe, site};
 use super::speaker::{NODES_AS, ROUTERS_AS, Speaker};
+use super::standing::Faults;
 use crate::daemon::Daemon;
 use crate::lab::http::get;
 use crate::lab::namespace::Namespace;
@@ -60,6 +61,7 @@ pub struct Common {
     pub sessions: u32,
     /// Further sections of every node's configuration.
     pub sections: String,
+    pub faults: Faults,
 }
 
 impl Common {
@@ -290,7 +292,19 @@ impl Node {
     /// Starts the process without waiting for anything.
     pub fn spawn(&mut self) -> Result<()> {
         self.daemon.spawn()?;
+        self.register(self.daemon.pid());
         self.start_speaker()
+    }
+
+    fn register(&self, pid: Option<u32>) {
+        self.common
+            .faults
+            .set_process(self.id, pid, self.ailments.clone());
+    }
+
+    /// The control socket.
+    pub fn socket(&self) -> PathBuf {
+        self.config.with_file_name("holdfast.sock")
     }
 
     /// Waits until the process answers on its operator's socket.
@@ -390,6 +404,7 @@ impl Node {
 
     /// SIGTERM, and waits for the end.
     pub fn terminate(&mut self) -> Result<()> {
+        self.register(None);
         let status = self.daemon.terminate()?;
         if status.success() {
             Ok(())

@@ -14,6 +14,7 @@ use holdfast::aaa::radius::dictionary::{Code, attribute};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::error::Result;
+use super::standing::CANARY;
 use crate::lab::namespace::Namespace;
 
 /// Authentication and accounting, at the relay and at the server.
@@ -135,13 +136,13 @@ impl Relay {
         self.shared.lock().held = Some(what);
     }
 
-    /// The users whose answers wait on their way to a node.
+    /// The users, other than canaries, whose answers wait on their way to a node.
     pub fn waiting_for(&self, node: u8) -> BTreeSet<String> {
         let state = self.shared.lock();
         let there = state
             .waiting
             .iter()
-            .filter(|waiting| node_of(waiting.to) == Some(node));
+            .filter(|waiting| node_of(waiting.to) == Some(node) && !waiting.user.starts_with(CANARY));
         there.map(|waiting| waiting.user.clone()).collect()
     }
 
@@ -155,6 +156,12 @@ impl Relay {
             // Who has asked may be dead.
             let _ = self.shared.sockets[waiting.port].send_to(&waiting.octets, waiting.to);
         }
+    }
+
+    /// Returns a function that says whether the answers to Access-Requests are withheld.
+    pub fn watch_logins_held(&self) -> impl Fn() -> bool + use<> {
+        let shared = self.shared.clone();
+        move || shared.lock().held == Some(Held::Access)
     }
 
     /// What has passed, a line each: seconds since the start of the lab, and what it was.

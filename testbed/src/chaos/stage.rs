@@ -14,10 +14,11 @@ use super::error::{Error, Result};
 use super::lines::FarEnd;
 use super::node::{TunnelInfo, View};
 use super::real_client::RealClient;
+use super::standing::Checks;
 use super::verdict::{RealClientSaw, Times, Verdict};
 use crate::lab::image::Image;
 use crate::lab::process::own_program;
-use crate::load_generator::{Command, HangUp, Moment, Plan, Report, Simulator, SinceMark};
+use crate::load_generator::{Command, HangUp, Moment, Plan, Report, Session, Simulator, SinceMark};
 use crate::node_config::USER;
 
 /// How long the sessions may take to come up.
@@ -38,6 +39,8 @@ pub const EXTRA: u32 = 200;
 /// Sessions that ping every millisecond; the others do every second.
 const FAST_SESSIONS: u32 = 20;
 const FAST_INTERVAL_US: u64 = 1_000;
+/// The same where the standing checks capture every ping.
+const METERED_INTERVAL_US: u64 = 10_000;
 const SLOW_INTERVAL_MS: u64 = 1_000;
 /// Slow pings a second that four cores bear beside all else; with more sessions they come less often.
 const MAX_SLOW_RATE: u64 = 5_000;
@@ -85,6 +88,8 @@ pub struct Stage {
     pub simulator: Simulator,
     /// So does this one.
     real: Option<RealClient>,
+    /// Present during a scenario with RADIUS.
+    pub(super) checks: Option<Checks>,
     image: Option<Image>,
     pub bed: Bed,
     pub rng: StdRng,
@@ -116,6 +121,7 @@ impl Stage {
         let mut stage = Self {
             simulator,
             real: None,
+            checks: None,
             image,
             bed,
             rng: StdRng::seed_from_u64(setting.seed),
@@ -152,11 +158,17 @@ impl Stage {
         self.begun = Instant::now();
         self.establish()?;
         self.connect_real_client()?;
+        let has_radius = self.bed.radius().is_ok();
+        self.checks = has_radius.then(|| Checks::begin(&self.bed)).transpose()?;
         self.simulator.ask(&Command::Ping {
             interval_ms: self.setting.slow_interval().as_millis() as u64,
             host: Some(CORE),
             fast_sessions: FAST_SESSIONS,
-            fast_interval_us: FAST_INTERVAL_US,
+            fast_interval_us: if has_radius {
+                METERED_INTERVAL_US
+            } else {
+                FAST_INTERVAL_US
+            },
         })?;
         self.simulator.ask(&Command::Probe {
             interval_ms: HELLO_INTERVAL_MS,
@@ -470,6 +482,8 @@ impl Stage {
         let far_end = self.bed.far_end.as_ref();
         let lines = far_end.map_or(Ok((0, 0)), FarEnd::disturbed)?;
         let report = self.simulator.report()?;
+        let sessions = self.simulator.sessions()?;
+        self.finish_checks();
         let before = &self.before;
         let mut stuck_since = report.clone();
         stuck_since.control_channels_stuck -= before.control_channels_stuck;
@@ -501,9 +515,23 @@ impl Stage {
         verdict.set_times(&self.times);
         if !verdict.passed() {
             self.bed.write_down_radius()?;
-            verdict.evidence = Some(self.keep_evidence(scenario)?);
+            verdict.evidence = Some(self.keep_evidence(scenario, &sessions)?);
         }
         Ok(verdict)
+    }
+
+    /// Ends all sessions of the simulated LACs, if there are standing checks.
+    fn finish_checks(&mut self) {
+        let Some(mut checks) = self.checks.take() else {
+            return;
+        };
+        match checks.finish(&self.bed, &mut self.simulator) {
+            Ok(violations) => self.broken.extend(violations),
+            Err(error) => self.breach(format!("the standing checks could not finish: {error}")),
+        }
+        self.note(checks.summary());
+        let panics = self.read_logs();
+        self.broken.extend(panics);
     }
 
     /// The panics that the nodes have printed since the last look.
@@ -519,7 +547,7 @@ impl Stage {
     }
 
     /// Copies logs, configurations and what the subscribers said to a folder that stays.
-    fn keep_evidence(&mut self, scenario: &str) -> Result<PathBuf> {
+    fn keep_evidence(&mut self, scenario: &str, sessions: &[Session]) -> Result<PathBuf> {
         let name = format!("holdfast-chaos-{scenario}-{}", self.setting.seed);
         let to = std::env::temp_dir().join(name);
         copy_folder(self.bed.folder(), &to)?;
@@ -530,7 +558,6 @@ impl Stage {
             .map(|event| format!("{event:?}\n"))
             .collect();
         fs::write(to.join("events"), events.concat())?;
-        let sessions: Vec<_> = self.simulator.sessions()?;
         let lines: Vec<_> = sessions.iter().map(|session| format!("{session:?}\n")).collect();
         fs::write(to.join("sessions"), lines.concat())?;
         Ok(to)

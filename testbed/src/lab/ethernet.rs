@@ -47,6 +47,12 @@ impl Port {
         Ok(Self { socket, vlan })
     }
 
+    /// Lets this many bytes wait to be received, whatever the host's limit is.
+    pub fn reserve(&self, bytes: usize) -> Result<()> {
+        use nix::sys::socket::{setsockopt, sockopt};
+        setsockopt(&self.socket, sockopt::RcvBufForce, &bytes).map_err(LabError::unmet)
+    }
+
     /// Sends a frame, with the port's tag in front of its type. One that the kernel refuses is lost.
     pub fn send(&self, frame: &[u8]) {
         let _ = self.socket.send(

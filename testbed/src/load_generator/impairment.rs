@@ -79,6 +79,11 @@ impl<T: Clone> Link<T> {
         self.impairment = impairment;
     }
 
+    /// Whether nothing passes.
+    pub fn is_cut(&self) -> bool {
+        self.impairment.loss >= 100.0
+    }
+
     /// Sends `item` through: `pass` gets what arrives at once (nothing, one, or two copies).
     pub fn offer(&mut self, now: Duration, item: T, mut pass: impl FnMut(T)) {
         if self.impairment == Impairment::default() {

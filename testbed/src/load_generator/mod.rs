@@ -10,6 +10,7 @@ mod garbage;
 mod handle;
 mod hex;
 mod impairment;
+mod label;
 mod numbers;
 mod plan;
 mod ppp;
@@ -24,6 +25,7 @@ pub use driver::ControlPort;
 pub use fleet::{Fleet, Transmit};
 pub use handle::{Error, Simulator, serve};
 pub use impairment::{Impairment, Link};
+pub use label::Label;
 pub use plan::Plan;
 pub use ppp::{Authentication, PROTOCOL_IPV4, PROTOCOL_MPPE, mppe, mschap, split as split_frame};
 pub use protocol::{

@@ -21,6 +21,8 @@ pub struct Call {
     pub local: SessionId,
     /// The LNS's, once it has taken the call.
     pub peer: Option<SessionId>,
+    /// The Call Serial Number.
+    pub serial: u32,
     /// When the ICRQ left for the first time.
     pub asked_at: Option<Duration>,
     pub client: Option<Client>,
@@ -43,10 +45,11 @@ pub struct Call {
 
 impl Call {
     /// `sequencing`: numbers are required in both directions.
-    pub fn new(local: SessionId, sequencing: bool) -> Self {
+    pub fn new(local: SessionId, serial: u32, sequencing: bool) -> Self {
         Self {
             local,
             peer: None,
+            serial,
             asked_at: None,
             client: None,
             established: false,

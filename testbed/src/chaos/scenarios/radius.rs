@@ -16,6 +16,8 @@ pub use orders::orders;
 use super::super::bed::CORE;
 use super::super::error::{Error, Result};
 use super::super::stage::Stage;
+use super::super::standing::CANARY;
+use crate::faults::node_api;
 use crate::lab::freeradius::SECRET;
 use crate::load_generator::SessionState;
 use heard::Living;
@@ -136,6 +138,14 @@ fn in_tables(stage: &Stage, living: &Living) -> Result<Vec<String>> {
     let mut wrong = Vec::new();
     for node in stage.bed.nodes.values() {
         let mut sessions = node.sessions()?;
+        // A canary that is logging in has no user name yet.
+        let mut canaries = node_api::tunnels(&node.socket())?;
+        canaries.retain(|tunnel| tunnel.host_name.starts_with(CANARY));
+        sessions.retain(|session| {
+            canaries
+                .iter()
+                .all(|tunnel| tunnel.tunnel_id != session.tunnel_id)
+        });
         sessions.retain(|session| session.user.is_empty() || session.user.starts_with('r'));
         for session in &sessions {
             let address = session.address.clone().unwrap_or_default();

@@ -222,7 +222,9 @@ impl FreeRadius {
     /// Every accounting record that it took, repetitions included.
     pub fn accounting(&self) -> Vec<Record> {
         let text = self.records();
-        let blocks = text.split("\n\n").map(|block| {
+        // The server may be in the middle of writing the last record.
+        let complete = text.rsplit_once("\n\n").map_or("", |(complete, _)| complete);
+        let blocks = complete.split("\n\n").map(|block| {
             let pairs = block.lines().filter_map(|line| line.trim().split_once(" = "));
             pairs
                 .map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned()))

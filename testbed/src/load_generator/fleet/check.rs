@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::super::label::Label;
 use super::super::ppp::{self, EchoReply, echo_request, parse_echo_reply};
 use super::super::protocol::{Checked, Event, SessionState};
 use super::super::subscriber::{CHECK_SEQUENCE, CheckState};
@@ -245,6 +246,7 @@ impl Fleet {
 
     /// Pings `host`, or the LNS's own address inside the session.
     fn send_ping(&mut self, index: u32, sequence: u16, host: Option<std::net::Ipv4Addr>) {
+        let tunnel = self.tunnels[self.subscribers[index as usize].tunnel as usize].peer();
         let Some(call) = &mut self.subscribers[index as usize].call else {
             return;
         };
@@ -252,7 +254,14 @@ impl Fleet {
         let Some(target) = host.or(client.server()) else {
             return;
         };
-        let packet = echo_request(client.address(), target, index as u16, sequence, PAYLOAD);
+        let mut packet = echo_request(client.address(), target, index as u16, sequence, PAYLOAD);
+        if let Some((tunnel, session)) = tunnel.zip(call.peer) {
+            let (nas_port, serial) = (
+                u32::from(tunnel.get()) << 16 | u32::from(session.get()),
+                call.serial,
+            );
+            Label { nas_port, serial }.write(&mut packet);
+        }
         let frame = match client.mppe() {
             Some(mppe) => mppe.encrypt(&packet),
             None => ppp::frame(ppp::PROTOCOL_IPV4, &packet),

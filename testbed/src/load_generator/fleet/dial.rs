@@ -125,7 +125,7 @@ impl Fleet {
         self.serial = self.serial.wrapping_add(1);
         match self.tunnels[tunnel as usize].place_call(index, self.serial, self.plan.is_outgoing(index)) {
             Some(session) => {
-                let call = Call::new(session, self.plan.sequencing);
+                let call = Call::new(session, self.serial, self.plan.sequencing);
                 self.subscribers[index as usize].call = Some(call);
             }
             None => {

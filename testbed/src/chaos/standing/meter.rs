@@ -1,0 +1,72 @@
+//! Counts the subscribers' pings in the packets on the nodes' links to the LACs and to the core.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::chaos::bed::{ANYCAST, CORE};
+use crate::load_generator::Label;
+
+const ICMP: u8 = 1;
+const ECHO_REQUEST: u8 = 8;
+/// Bytes that an ICMP error adds to the packet that it quotes.
+const ERROR_BYTES: u64 = 28;
+
+/// Bytes of IP packets that left a node at one time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Forwarded {
+    pub at: Duration,
+    pub node: u8,
+    pub bytes: u64,
+}
+
+/// One direction of a call.
+#[derive(Clone, Debug, Default)]
+pub struct Flow {
+    /// Bytes that the routers have sent to any node. Without a fault, all of them are forwarded.
+    pub offered: u64,
+    pub forwarded: Vec<Forwarded>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Traffic {
+    pub up: Flow,
+    pub down: Flow,
+}
+
+#[derive(Debug, Default)]
+pub struct Meter(pub BTreeMap<Label, Traffic>);
+
+impl Meter {
+    /// Takes an IPv4 packet on a link of `node`, in either direction.
+    pub fn count(&mut self, at: Duration, node: u8, packet: &[u8]) {
+        for (offset, label) in Label::find_all(packet) {
+            let (ping, is_tunnelled) = (&packet[offset..], offset > 0);
+            if is_tunnelled && packet[9] == ICMP {
+                // An error that quotes a packet which has been counted.
+                return;
+            }
+            let bytes = u16::from_be_bytes([ping[2], ping[3]]).into();
+            let Traffic { up, down } = self.0.entry(label).or_default();
+            match (ping[20] == ECHO_REQUEST, is_tunnelled) {
+                (true, true) if packet[12..16] == ANYCAST.octets() => down.offered += ERROR_BYTES + bytes,
+                (true, true) => {
+                    up.offered += bytes;
+                    // A node answers pings to the gateway itself.
+                    down.offered += if ping[16..20] == CORE.octets() { 0 } else { bytes };
+                }
+                (true, false) => up.add(Forwarded { at, node, bytes }),
+                (false, false) => down.offered += bytes,
+                (false, true) => down.add(Forwarded { at, node, bytes }),
+            }
+        }
+    }
+}
+
+impl Flow {
+    fn add(&mut self, more: Forwarded) {
+        match self.forwarded.last_mut() {
+            Some(last) if (last.at, last.node) == (more.at, more.node) => last.bytes += more.bytes,
+            _ => self.forwarded.push(more),
+        }
+    }
+}

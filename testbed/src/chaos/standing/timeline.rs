@@ -1,0 +1,103 @@
+//! The faults that the lab has caused over time, and what the cluster can be expected to do despite them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+/// Times since the lab was built.
+pub type Span = Range<Duration>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Process {
+    /// With its process ID, which reveals a restart between two samples.
+    Running(u32),
+    Frozen,
+    Crashed,
+    /// It was asked to stop, so it has had time to report its counters.
+    Stopped,
+}
+
+/// The lab at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct State {
+    pub members: BTreeMap<u8, Process>,
+    /// Members with an ailment, such as a stalled or full disk.
+    pub sick: BTreeSet<u8>,
+    /// Senders and receivers between which nothing passes.
+    pub cuts: BTreeSet<(u8, u8)>,
+    pub is_radius_down: bool,
+}
+
+impl State {
+    pub fn is_running(&self, node: u8) -> bool {
+        matches!(self.members.get(&node), Some(Process::Running(_)))
+    }
+
+    /// Whether the node is down, or is cut off from a majority that can send Stops without it.
+    pub fn cannot_report(&self, node: u8) -> bool {
+        let has_majority = |node| self.has_majority(node, |node| self.is_running(node));
+        !self.is_running(node) || (!has_majority(node) && self.members.keys().copied().any(has_majority))
+    }
+
+    /// Whether there is a quorum of healthy nodes, and RADIUS answers.
+    pub fn must_accept_logins(&self) -> bool {
+        let is_healthy = |node| self.is_running(node) && !self.sick.contains(&node);
+        !self.is_radius_down
+            && self
+                .members
+                .keys()
+                .any(|node| self.has_majority(*node, is_healthy))
+    }
+
+    fn has_majority(&self, node: u8, counts: impl Fn(u8) -> bool) -> bool {
+        let is_linked = |other| !self.cuts.contains(&(node, other)) && !self.cuts.contains(&(other, node));
+        let reached = self
+            .members
+            .keys()
+            .filter(|other| counts(**other) && is_linked(**other));
+        counts(node) && reached.count() > self.members.len() / 2
+    }
+}
+
+/// Each state with the time at which it began.
+#[derive(Clone, Debug, Default)]
+pub struct Timeline(Vec<(Duration, State)>);
+
+impl Timeline {
+    pub fn record(&mut self, now: Duration, state: State) {
+        if self.0.last().is_none_or(|(_, last)| *last != state) {
+            self.0.push((now, state));
+        }
+    }
+
+    /// The periods in which a condition held, each lengthened by `tail`. Periods that then touch are joined.
+    pub fn spans(&self, tail: Duration, holds: impl Fn(&State) -> bool) -> Vec<Span> {
+        let ends = self
+            .0
+            .iter()
+            .skip(1)
+            .map(|(at, _)| *at + tail)
+            .chain([Duration::MAX]);
+        let mut spans: Vec<Span> = Vec::new();
+        for ((start, _), end) in self.0.iter().zip(ends).filter(|((_, state), _)| holds(state)) {
+            match spans.last_mut() {
+                Some(last) if last.end >= *start => last.end = end,
+                _ => spans.push(*start..end),
+            }
+        }
+        spans
+    }
+
+    /// When a running process of the node crashed, froze or was replaced.
+    pub fn failures(&self, node: u8) -> Vec<Duration> {
+        let has_failed = |pair: &&[(Duration, State)]| {
+            let [before, after] = [0, 1].map(|at| pair[at].1.members.get(&node));
+            pair[0].1.is_running(node) && after != before && after != Some(&Process::Stopped)
+        };
+        self.0
+            .windows(2)
+            .filter(has_failed)
+            .map(|pair| pair[1].0)
+            .collect()
+    }
+}

@@ -1,0 +1,41 @@
+//! The data of each ping names its call, so that a capture anywhere on the path can attribute the ping to a bill.
+
+/// Bytes of the IPv4 and ICMP headers of a ping.
+const HEADERS_BYTES: usize = 28;
+const MAGIC: [u8; 4] = *b"\xf7HFL";
+
+/// Identifies a call in the same way as its accounting records do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Label {
+    /// The LNS's tunnel ID and session ID.
+    pub nas_port: u32,
+    /// The Call Serial Number, which is the Acct-Tunnel-Connection.
+    pub serial: u32,
+}
+
+impl Label {
+    /// Overwrites the zeros in a ping's data. The complement follows the label, so that the checksum stays valid.
+    pub fn write(self, ping: &mut [u8]) {
+        let words = [MAGIC, self.nas_port.to_be_bytes(), self.serial.to_be_bytes()];
+        let label = words.as_flattened();
+        for (at, byte) in label.iter().enumerate() {
+            ping[HEADERS_BYTES + at] = *byte;
+            ping[HEADERS_BYTES + label.len() + at] = !byte;
+        }
+    }
+
+    /// The labels in a packet, each with the offset of its ping's IP header. With offloads, one packet has several.
+    pub fn find_all(packet: &[u8]) -> Vec<(usize, Self)> {
+        let word = |at: usize| Some(u32::from_be_bytes(*packet.get(at..)?.first_chunk()?));
+        let mut found = Vec::new();
+        for at in HEADERS_BYTES..packet.len() {
+            if packet[at] == MAGIC[0]
+                && packet[at..].starts_with(&MAGIC)
+                && let (Some(nas_port), Some(serial)) = (word(at + 4), word(at + 8))
+            {
+                found.push((at - HEADERS_BYTES, Self { nas_port, serial }));
+            }
+        }
+        found
+    }
+}
