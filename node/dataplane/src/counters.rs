@@ -371,6 +371,7 @@ pub struct TunnelShared {
     awaits_answer: AtomicBool,
     channel: AtomicU32,
     plan: AtomicU64,
+    counts_loss_until_ms: AtomicU64,
 }
 
 impl Default for TunnelShared {
@@ -381,6 +382,7 @@ impl Default for TunnelShared {
             awaits_answer: AtomicBool::new(false),
             channel: AtomicU32::new(0),
             plan: AtomicU64::new(0),
+            counts_loss_until_ms: AtomicU64::new(0),
         }
     }
 }
@@ -405,6 +407,16 @@ impl TunnelShared {
     /// Sets [`Self::plan`].
     pub fn set_plan(&self, plan: Plan) {
         self.plan.store(plan.pack(), Relaxed);
+    }
+
+    /// Whether an unanswered probe is the line's loss. Otherwise its reply may have been lost inside the cluster.
+    pub fn counts_loss(&self, now: Duration) -> bool {
+        (now.as_millis() as u64) < self.counts_loss_until_ms.load(Relaxed)
+    }
+
+    /// Sets the time since boot at which [`Self::counts_loss`] ends.
+    pub fn count_loss_until(&self, end: Duration) {
+        self.counts_loss_until_ms.store(end.as_millis() as u64, Relaxed);
     }
 
     /// Whether we have dialled the peer and do not know yet from which port it answers.

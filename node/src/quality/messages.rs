@@ -4,7 +4,7 @@ use prost::Message as _;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Envelope {
-    #[prost(oneof = "Message", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "Message", tags = "1, 2, 3, 4, 5, 6")]
     message: Option<Message>,
 }
 
@@ -21,6 +21,9 @@ pub enum Message {
     Chunk(Chunk),
     #[prost(message, tag = "5")]
     Receipt(Receipt),
+    /// The sender has dropped packets in the last second, which may have been replies to the receiver's probes.
+    #[prost(message, tag = "6")]
+    Dropped(()),
 }
 
 /// Asks for the series in a range of keys.

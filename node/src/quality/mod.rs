@@ -17,6 +17,7 @@ mod file;
 mod key;
 mod memory;
 mod messages;
+mod observer;
 mod packed;
 mod planner;
 mod query;
@@ -24,6 +25,7 @@ mod recorder;
 mod roles;
 mod series;
 mod store;
+mod trust;
 mod writer;
 
 use std::io;
@@ -152,6 +154,15 @@ impl Quality {
             .collect()
     }
 
+    fn send_to_all(&self, message: &Message) {
+        let connected = self
+            .common
+            .members
+            .iter()
+            .flat_map(|members| members.peers().connected());
+        connected.for_each(|node| _ = self.send(node, message));
+    }
+
     fn send(&self, to: NodeId, message: &Message) -> bool {
         let order = Frame::Order(Topic::Quality.encode(&message.to_bytes()));
         self.common
@@ -166,6 +177,10 @@ impl Listener for Quality {
         let is_taken = match Message::parse(message) {
             Some(Message::Claims(claims)) => {
                 lock(&self.claims).take(crate::io::clock::since_boot(), from, claims);
+                true
+            }
+            Some(Message::Dropped(())) => {
+                lock(&self.claims).note_drops(crate::io::clock::since_boot(), from);
                 true
             }
             Some(Message::Question(question)) => self.exchange.take_question(from, question),

@@ -9,6 +9,7 @@ use holdfast_protocol::TunnelId;
 
 use super::budget::Budget;
 use super::messages::Message;
+use super::observer::Observer;
 use super::roles::{self, Candidate, Claim};
 use super::{Quality, lock};
 use crate::dataplane::probe::Plan;
@@ -20,6 +21,9 @@ use crate::table::directory::TunnelFacts;
 const HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// A living member that sends no claims for this long runs an older release. Until then it may be starting.
 const OLDER_AFTER: Duration = Duration::from_secs(15);
+/// The probe interval of a node without a quorum, for tunnels that it does not hear. Another member probably probes them too,
+/// and a CPE that rate-limits echoes would drop that member's probes.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// So many more sessions within a second are a mass redial. Probing pauses for [`REDIAL_PAUSE`], so that it takes neither
 /// CPU time nor room in the sockets from the calls.
@@ -44,6 +48,7 @@ pub struct Status {
 #[derive(Debug, Default)]
 pub struct Planner {
     budget: Budget,
+    observer: Observer,
     /// When the budget was last updated, and the time that probing had taken by then.
     measured: Option<(Duration, Duration)>,
     probed: BTreeSet<TunnelId>,
@@ -67,6 +72,9 @@ impl Planner {
         *lock(&quality.status) = status;
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
+        self.observer
+            .update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
+        let is_lonely = members.is_some_and(Members::is_lonely);
         let keepalive_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
         let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
         let mut intervals = BTreeMap::new();
@@ -80,6 +88,12 @@ impl Planner {
             let interval = *intervals
                 .entry(profile)
                 .or_insert_with(|| config.probe_interval(profile));
+            let is_searching = is_lonely && !claims[id].hears && !interval.is_zero();
+            let interval = if is_searching {
+                interval.max(SEARCH_INTERVAL)
+            } else {
+                interval
+            };
             facts.shared.set_plan(Plan {
                 node: published.me().get() as u32,
                 interval_s: if may_probe {
@@ -93,14 +107,7 @@ impl Planner {
             claims.entry(*id).or_default().probes = is_prober;
             self.probed.extend(is_prober.then_some(*id));
         }
-        if let Some(members) = members {
-            let message = Message::Claims(roles::encode(&claims));
-            members
-                .peers()
-                .connected()
-                .into_iter()
-                .for_each(|node| _ = quality.send(node, &message));
-        }
+        quality.send_to_all(&Message::Claims(roles::encode(&claims)));
     }
 
     fn is_mass_redial(&mut self, now: Duration, sessions: usize) -> bool {

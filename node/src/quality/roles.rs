@@ -14,6 +14,8 @@ use prost::encoding::{decode_varint, encode_varint};
 
 /// Claims are ignored after this long.
 const CLAIMS_LIFE: Duration = Duration::from_secs(5);
+/// A member is unreliable if its last claims are older than this, or if it has dropped packets within this time.
+const RECENT: Duration = Duration::from_secs(2);
 
 /// What a member says about one tunnel. The order is the rank.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +37,10 @@ pub struct Candidate {
 
 /// What the other members have said last, and when.
 #[derive(Debug, Default)]
-pub struct Claims(BTreeMap<NodeId, (Duration, Vec<u8>)>);
+pub struct Claims {
+    last: BTreeMap<NodeId, (Duration, Vec<u8>)>,
+    dropped_at: BTreeMap<NodeId, Duration>,
+}
 
 /// The member that is to probe a tunnel.
 pub fn prober(candidates: &[Candidate], tunnel: TunnelId, owner: NodeId) -> Option<NodeId> {
@@ -65,19 +70,30 @@ pub fn encode(claims: &BTreeMap<TunnelId, Claim>) -> Vec<u8> {
 
 impl Claims {
     pub fn take(&mut self, now: Duration, from: NodeId, claims: Vec<u8>) {
-        self.0.insert(from, (now, claims));
+        self.last.insert(from, (now, claims));
+    }
+
+    pub fn note_drops(&mut self, now: Duration, from: NodeId) {
+        self.dropped_at.insert(from, now);
+    }
+
+    /// Whether the member's messages arrive in time, and report no dropped packets.
+    pub fn is_reliable(&self, now: Duration, node: NodeId) -> bool {
+        let is_recent = |at: &Duration| now < *at + RECENT;
+        self.last.get(&node).is_some_and(|(at, _)| is_recent(at))
+            && !self.dropped_at.get(&node).is_some_and(is_recent)
     }
 
     /// The members whose claims are current.
     pub fn senders(&self, now: Duration) -> impl Iterator<Item = NodeId> {
-        self.0
+        self.last
             .iter()
             .filter(move |(_, (at, _))| now < *at + CLAIMS_LIFE)
             .map(|(node, _)| *node)
     }
 
     pub fn of(&self, node: NodeId) -> BTreeMap<TunnelId, Claim> {
-        let (mut bytes, mut last) = (self.0.get(&node).map_or(&[][..], |(_, bytes)| bytes), 0u16);
+        let (mut bytes, mut last) = (self.last.get(&node).map_or(&[][..], |(_, bytes)| bytes), 0u16);
         let next = || {
             let word = decode_varint(&mut bytes).ok()?;
             last = last.checked_add((word >> 2).try_into().ok()?)?;
@@ -155,6 +171,17 @@ mod tests {
                 heard.senders(CLAIMS_LIFE).count()
             ),
             (1, 0)
+        );
+    }
+
+    #[test]
+    fn a_member_is_unreliable_while_it_is_late_or_drops_packets() {
+        let (mut heard, node) = (Claims::default(), NodeId::new(1));
+        heard.note_drops(Duration::ZERO, node);
+        heard.take(RECENT / 2, node, Vec::new());
+        assert_eq!(
+            [RECENT / 2, RECENT, 2 * RECENT].map(|now| heard.is_reliable(now, node)),
+            [false, true, false]
         );
     }
 

@@ -17,6 +17,8 @@ enum Outcome {
     None,
     Awaited,
     Answered,
+    /// A reply is timed, but the probe counts as neither answered nor lost.
+    Excused,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -125,11 +127,16 @@ impl Line {
 
     /// Records that the reply with this Identifier arrived at `now`. Returns `false` if no such probe is awaited.
     pub fn measure(&mut self, now: Duration, id: u8, meter: &Meter) -> bool {
-        let is_meant = |probe: &&mut Probe| probe.outcome == Outcome::Awaited && probe.id == id;
+        let is_meant = |probe: &&mut Probe| {
+            matches!(probe.outcome, Outcome::Awaited | Outcome::Excused) && probe.id == id
+        };
         let Some(probe) = self.probes.iter_mut().find(is_meant) else {
             return false;
         };
-        probe.outcome = Outcome::Answered;
+        probe.outcome = match probe.outcome {
+            Outcome::Excused => Outcome::None,
+            _ => Outcome::Answered,
+        };
         // `now` is an estimate for a reply that another node has passed here, and can lie before the send time.
         let round_trip = (now.as_micros() as u32).wrapping_sub(probe.sent_us).cast_signed();
         meter.note_reply(round_trip.max(1).cast_unsigned());
@@ -146,9 +153,18 @@ impl Line {
         self.probes = Default::default();
     }
 
+    /// Keeps the unanswered probes out of the loss figures, because their replies may get lost inside the cluster.
+    pub fn excuse_probes(&mut self) {
+        let awaited = self
+            .probes
+            .iter_mut()
+            .filter(|probe| probe.outcome == Outcome::Awaited);
+        awaited.for_each(|probe| probe.outcome = Outcome::Excused);
+    }
+
     fn judge(&mut self, probe: Probe, plan: Plan, meter: &Meter) {
         let is_lost = probe.outcome == Outcome::Awaited;
-        if probe.outcome == Outcome::None {
+        if matches!(probe.outcome, Outcome::None | Outcome::Excused) {
             return;
         }
         if probe.is_outdated {

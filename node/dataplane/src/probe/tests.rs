@@ -92,6 +92,16 @@ fn a_reply_names_the_node_that_sent_the_probe() {
 }
 
 #[test]
+fn excused_probes_are_timed_but_have_no_outcome() {
+    let mut bench = Bench::new();
+    bench.run(100, |_| Some(10));
+    bench.run(4, |now| (now == 104_000).then_some(10));
+    bench.line.excuse_probes();
+    let reading = bench.run(6, |_| None);
+    assert_eq!((reading.replies, reading.probes, reading.lost), (1, 2, 2));
+}
+
+#[test]
 fn latency_is_measured_and_a_late_reply_is_a_loss() {
     let mut bench = Bench::new();
     let reading = bench.run(101, |now| Some(if now % 2_000 == 0 { 10 } else { 30 }));

@@ -180,6 +180,13 @@ pub struct PeerStatus {
     pub doubled: Option<String>,
 }
 
+impl PeerStatus {
+    /// Whether its host answers that no process listens.
+    pub fn refuses_connections(&self) -> bool {
+        self.connected.is_none() && self.last_error == Some(stream::Ended::Nobody.to_string())
+    }
+}
+
 /// Why there are no connections at all.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {

@@ -173,6 +173,9 @@ impl Worker {
                 let shard = TunnelId::new(tunnel).map_or(policy.shard, |tunnel| tunnel.shard(policy.shards));
                 parcels[shard].push(tunnel, packet);
             });
+        if members.receiver.take_gap() {
+            self.probing.note_passage_gap(self.now);
+        }
         if unpacked.is_err() {
             self.shard.counters.count_drop(DropReason::PassRefused);
         }

@@ -27,6 +27,8 @@ pub(super) struct Probing {
     charged_until: Duration,
     /// Until then, a probe in flight may have lost its reply in this thread's own socket.
     doubt_until: Duration,
+    /// Until then, a reply that another member has passed here may have been lost on the way.
+    passage_doubt_until: Duration,
     /// When a visit last had something to do.
     active_at: Duration,
     /// When [`Worker::rest_if_idle`] last looked at the tunnels.
@@ -51,9 +53,15 @@ impl Probing {
             replies: 0,
             charged_until: now,
             doubt_until: Duration::ZERO,
+            passage_doubt_until: Duration::ZERO,
             active_at: now,
             checked_at: now,
         }
+    }
+
+    /// A datagram from another member is missing. That matters for sequenced sessions, whose replies take that path all the time.
+    pub(super) fn note_passage_gap(&mut self, now: Duration) {
+        self.passage_doubt_until = now + Duration::from_secs(1);
     }
 
     /// The socket has overflowed, which says nothing about the lines. Each line is visited within the next second.
@@ -145,6 +153,11 @@ impl Worker {
             if has_doubt {
                 line.forget_probes();
             }
+            let is_excused = !table.tunnel_of(session).shared.counts_loss(self.now)
+                || (session.sequencing && self.now < self.probing.passage_doubt_until);
+            if is_excused {
+                line.excuse_probes();
+            }
             let is_ours = if session.sequencing {
                 shared.sequence.is_here()
             } else {
@@ -152,12 +165,11 @@ impl Worker {
             };
             let is_due =
                 line.visit(plan, &shared.meter) && self.forwards && is_ours && shared.onward().is_none();
-            is_due.then(|| Due {
-                ids,
-                index,
-                id: line.send(began),
-                node: plan.node,
-            })
+            let (id, node) = (is_due.then(|| line.send(began))?, plan.node);
+            if is_excused {
+                line.excuse_probes();
+            }
+            Some(Due { ids, index, id, node })
         })
     }
 

@@ -18,6 +18,7 @@ pub(crate) struct Receiver {
     passage: Arc<dyn Passage>,
     /// Only authentic datagrams add an entry, so there is at most one for each packet thread of another member.
     lanes: BTreeMap<(NodeId, Lane), LaneState>,
+    has_gap: bool,
 }
 
 #[derive(Default)]
@@ -36,7 +37,13 @@ impl Receiver {
         Self {
             passage,
             lanes: BTreeMap::new(),
+            has_gap: false,
         }
+    }
+
+    /// Whether a datagram has gone missing since the last call.
+    pub(crate) fn take_gap(&mut self) -> bool {
+        std::mem::take(&mut self.has_gap)
     }
 
     /// Calls `take` with the tunnel ID of each packet that this datagram completes.
@@ -60,6 +67,7 @@ impl Receiver {
                 ..LaneState::default()
             };
         }
+        self.has_gap |= lane.reassembly.is_after_gap(&header);
         if !lane.reassembly.add(&header, body, take) {
             return Err(Refused);
         }

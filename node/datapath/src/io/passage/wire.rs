@@ -194,13 +194,17 @@ pub(crate) struct Reassembly {
 }
 
 impl Reassembly {
+    pub(crate) fn is_after_gap(&self, header: &Header) -> bool {
+        header.number > self.next
+    }
+
     /// Takes the body of an authentic datagram, and calls `take` with the tunnel ID of each complete packet. Returns
     /// `false` for a replayed or late datagram: a lane is one UDP flow, which networks keep in order.
     pub(crate) fn add(&mut self, header: &Header, body: &[u8], mut take: impl FnMut(u16, &[u8])) -> bool {
         if header.number < self.next {
             return false;
         }
-        if header.number > self.next {
+        if self.is_after_gap(header) {
             self.partial.clear();
         }
         self.next = header.number.saturating_add(1);

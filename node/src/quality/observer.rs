@@ -1,0 +1,108 @@
+//! Collects the facts for [`super::trust`] once per second, and gives its verdicts to the packet threads.
+
+use std::collections::BTreeMap;
+use std::mem::{replace, take};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_protocol::TunnelId;
+
+use super::messages::Message;
+use super::roles::Candidate;
+use super::trust::{Fault, Trust, View};
+use super::{Quality, lock};
+use crate::dataplane::DropReason;
+use crate::members::Members;
+use crate::table::directory::TunnelFacts;
+
+/// After this silence, a tunnel's packets may be arriving elsewhere. One lost probe of a tunnel's only line must not reach
+/// it, and it must be noticed within the 4 seconds after which a probe is lost.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// A verdict expires, because this thread may stall while the packet threads keep probing.
+const VERDICT_LASTS: Duration = Duration::from_secs(3);
+
+/// What was seen a second ago.
+#[derive(Debug, Default)]
+pub struct Observer {
+    tunnels: BTreeMap<TunnelId, Trust>,
+    had_lease: bool,
+    drops: u64,
+    send_errors: u64,
+}
+
+impl Observer {
+    pub fn update(
+        &mut self,
+        quality: &Quality,
+        now: Duration,
+        tunnels: &BTreeMap<TunnelId, TunnelFacts>,
+        candidates: &[Candidate],
+    ) {
+        let me = quality.common.table.published().me();
+        let (view, mut before) = (self.view(quality, me, now), take(&mut self.tunnels));
+        for (id, facts) in tunnels {
+            let is_here = facts
+                .shared
+                .last_received()
+                .is_some_and(|at| now < at + SILENT_AFTER);
+            let hears = |it: &&Candidate| it.node != me && it.claims.get(id).is_some_and(|claim| claim.hears);
+            let receivers = candidates
+                .iter()
+                .filter(hears)
+                .map(|it| it.node)
+                .chain(is_here.then_some(me));
+            let mut trust = before.remove(id).unwrap_or_default();
+            let until = trust
+                .update(now, &view, receivers.collect())
+                .then_some(now + VERDICT_LASTS);
+            facts.shared.count_loss_until(until.unwrap_or_default());
+            self.tunnels.insert(*id, trust);
+        }
+    }
+
+    fn view(&mut self, quality: &Quality, me: NodeId, now: Duration) -> View {
+        let shards = quality.common.dataplane.totals();
+        let dropped = |reason| shards.iter().map(|shard| shard.dropped(reason)).sum::<u64>();
+        let drops = [DropReason::Backlog, DropReason::SocketFull, DropReason::PassFull]
+            .map(dropped)
+            .iter()
+            .sum();
+        if replace(&mut self.drops, drops) < drops {
+            quality.send_to_all(&Message::Dropped(()));
+        }
+        let send_errors = dropped(DropReason::SendFailed);
+        let mut view = View {
+            has_send_errors: replace(&mut self.send_errors, send_errors) < send_errors,
+            ..View::default()
+        };
+        if let Some(members) = &quality.common.members {
+            let has_lease = now < members.fresh_until();
+            view.is_unsettled =
+                replace(&mut self.had_lease, has_lease) != has_lease || members.ways(me).lacs.is_absent();
+            view.faults = faults(quality, members, now, has_lease);
+        }
+        view
+    }
+}
+
+/// Without a lease, the others may take this node for dead, and then pass nothing to it.
+fn faults(quality: &Quality, members: &Members, now: Duration, has_lease: bool) -> BTreeMap<NodeId, Fault> {
+    let (me, group) = (quality.common.table.published().me(), members.group());
+    let (peers, claims) = (members.peers().status(), lock(&quality.claims));
+    let fault = |node| {
+        let is_down = peers
+            .iter()
+            .any(|peer| peer.member.id == node && peer.refuses_connections());
+        let works = members.is_alive(node) && claims.is_reliable(now, node);
+        match (has_lease, is_down, works) {
+            (true, true, _) => Some((node, Fault::Down)),
+            (true, false, true) => None,
+            _ => Some((node, Fault::Unreliable)),
+        }
+    };
+    let serving = group
+        .all()
+        .into_iter()
+        .filter(|node| *node != me && !members.is_witness(*node));
+    serving.filter_map(fault).collect()
+}

@@ -1,0 +1,121 @@
+//! Decides whether an unanswered probe is the line's loss, or may have been lost inside the cluster. This module does no I/O.
+//!
+//! The routers send a reply to any member, which passes it to the prober. Loss is therefore certain only if the members at
+//! which the tunnel's packets arrive work and can be reached. If the packets arrive nowhere, that must hold for all members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+
+/// How long doubt outlasts its cause. Each line is visited once per second, and must meet it.
+const DOUBT_LASTS: Duration = Duration::from_millis(1_500);
+
+/// Why another member may not pass replies to this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Its process has ended, so it attracts no further tunnels.
+    Down,
+    /// It is unreachable, stalls or drops packets. The routers may still use it.
+    Unreliable,
+}
+
+/// What this node knows about the cluster in one second.
+#[derive(Debug, Default)]
+pub struct View {
+    pub faults: BTreeMap<NodeId, Fault>,
+    /// This node has no route to the LACs, or has just lost or regained its quorum, which moves the routes.
+    pub is_unsettled: bool,
+    /// The kernel has refused to send datagrams, perhaps because this node's own link is down.
+    pub has_send_errors: bool,
+}
+
+/// The state of one tunnel.
+#[derive(Debug, Default)]
+pub struct Trust {
+    /// The members at which its packets arrived last.
+    receivers: BTreeSet<NodeId>,
+    doubt_until: Duration,
+}
+
+impl Trust {
+    /// Takes the members at which the tunnel's packets arrive now. Returns whether its unanswered probes are loss.
+    pub fn update(&mut self, now: Duration, view: &View, receivers: BTreeSet<NodeId>) -> bool {
+        let is_known = !self.receivers.is_empty();
+        let has_faulty_receiver = receivers
+            .union(&self.receivers)
+            .any(|node| view.faults.contains_key(node));
+        let is_path_unsure = if receivers.is_empty() {
+            view.has_send_errors
+                || view
+                    .faults
+                    .values()
+                    .any(|fault| *fault == Fault::Unreliable || !is_known)
+        } else {
+            // Routers usually move a tunnel because its old path has failed.
+            let has_moved = is_known && !receivers.is_subset(&self.receivers);
+            self.receivers = receivers;
+            has_moved
+        };
+        if view.is_unsettled || has_faulty_receiver || is_path_unsure {
+            self.doubt_until = now + DOUBT_LASTS;
+        }
+        now >= self.doubt_until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each character is a second: the member that receives the tunnel, or `-`. Member 3 has the fault from the third second
+    /// on. The result has `L` where loss counts.
+    fn verdicts(fault: Option<Fault>, receivers: &str) -> String {
+        let mut trust = Trust::default();
+        let verdict = |(second, receiver): (u64, char)| {
+            let mut view = View::default();
+            view.faults
+                .extend(fault.filter(|_| second >= 2).map(|fault| (NodeId::new(3), fault)));
+            let receivers = receiver
+                .to_digit(10)
+                .map(|node| NodeId::new(node.into()))
+                .into_iter()
+                .collect();
+            if trust.update(Duration::from_secs(second), &view, receivers) {
+                'L'
+            } else {
+                '?'
+            }
+        };
+        (0..).zip(receivers.chars()).map(verdict).collect()
+    }
+
+    #[test]
+    fn an_outage_is_loss_unless_an_unreliable_member_may_have_the_replies() {
+        assert_eq!(verdicts(None, "111---111"), "LLLLLLLLL");
+        assert_eq!(verdicts(Some(Fault::Down), "111---111"), "LLLLLLLLL");
+        assert_eq!(verdicts(Some(Fault::Unreliable), "111---111"), "LLL????LL");
+    }
+
+    #[test]
+    fn the_tunnels_of_a_failed_member_have_a_gap_until_they_arrive_elsewhere() {
+        for fault in [Fault::Down, Fault::Unreliable] {
+            assert_eq!(verdicts(Some(fault), "333---1111"), "LL??????LL");
+            assert_eq!(verdicts(Some(fault), "------1111"), "LL?????LLL");
+            assert_eq!(verdicts(Some(fault), "2222222222"), "LLLLLLLLLL");
+        }
+    }
+
+    #[test]
+    fn a_change_of_route_and_a_fault_of_this_node_are_gaps() {
+        assert_eq!(verdicts(None, "112222"), "LL??LL");
+        for (is_unsettled, has_send_errors) in [(true, false), (false, true)] {
+            let view = View {
+                is_unsettled,
+                has_send_errors,
+                ..View::default()
+            };
+            assert!(!Trust::default().update(Duration::ZERO, &view, BTreeSet::new()));
+        }
+    }
+}
