@@ -434,6 +434,7 @@ impl Bed {
 
     /// Adds or deletes (`verb`) a static route that sends the traffic of all LACs to this node.
     pub fn route_lacs_to(&self, verb: &str, node: u8) -> Result<()> {
+        self.faults.set_pinned((verb == "add").then_some(node));
         let route = format!("route {verb} {ANYCAST}/32 via 10.1.{node}.2 metric 1");
         Ok(self.routers[0].namespace.ip(&route).map(drop)?)
     }

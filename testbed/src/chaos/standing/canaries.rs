@@ -20,6 +20,8 @@ pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 200);
 pub const LACS: u16 = 12;
 const LINES: u32 = LACS as u32;
 const PING_INTERVAL_MS: u64 = 200;
+/// At a steady pace. The 8 seconds of RFC 2661 would always meet the same phase of a route that flaps.
+const RETRANSMIT_MS: u64 = 1_000;
 /// A call that has not come up by then is cleared and placed again.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 /// The first of the short sessions lasts this long, and each further one two seconds longer.
@@ -59,6 +61,10 @@ impl Canaries {
             ..bed.plan()
         };
         let mut simulator = Simulator::spawn_by(bed.lac.command(own_program()), &bed.with_version(plan))?;
+        simulator.ask(&Command::Probe {
+            interval_ms: 0,
+            repeat_ms: RETRANSMIT_MS,
+        })?;
         simulator.dial(2 * LINES, None)?;
         simulator.wait_until("the canaries' logins", LOGIN_LIMIT, |report| {
             report.sessions_open == u64::from(2 * LINES)

@@ -31,12 +31,17 @@ struct Registry {
     /// The first process of each member unless it was stopped, and the directory of its ailments.
     members: BTreeMap<u8, (Option<u32>, PathBuf)>,
     is_radius_down: bool,
+    pinned: Option<u8>,
 }
 
 impl Faults {
     /// For a scenario that keeps all nodes from reaching RADIUS in another way than by the relay's `hold`.
     pub fn set_radius_down(&self, is_down: bool) {
         lock(&self.0).is_radius_down = is_down;
+    }
+
+    pub fn set_pinned(&self, node: Option<u8>) {
+        lock(&self.0).pinned = node;
     }
 
     pub fn set_process(&self, node: u8, pid: Option<u32>, ailments: PathBuf) {
@@ -51,6 +56,7 @@ impl Faults {
         let registry = lock(&self.0);
         let mut state = State {
             cuts,
+            pinned: registry.pinned,
             is_radius_down: registry.is_radius_down || is_radius_held,
             ..State::default()
         };

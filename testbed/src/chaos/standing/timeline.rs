@@ -26,6 +26,8 @@ pub struct State {
     /// Senders and receivers between which nothing passes.
     pub cuts: BTreeSet<(u8, u8)>,
     pub is_radius_down: bool,
+    /// A static route sends all LACs to this node, whatever the nodes announce.
+    pub pinned: Option<u8>,
 }
 
 impl State {
@@ -39,13 +41,14 @@ impl State {
         !self.is_running(node) || (!has_majority(node) && self.members.keys().copied().any(has_majority))
     }
 
-    /// Whether there is a quorum of healthy nodes, and RADIUS answers.
+    /// Whether the LACs can reach a quorum of healthy nodes, and RADIUS answers.
     pub fn must_accept_logins(&self) -> bool {
         let is_healthy = |node| self.is_running(node) && !self.sick.contains(&node);
         !self.is_radius_down
             && self
                 .members
                 .keys()
+                .filter(|node| self.pinned.is_none_or(|pinned| pinned == **node))
                 .any(|node| self.has_majority(*node, is_healthy))
     }
 
