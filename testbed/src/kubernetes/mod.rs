@@ -13,7 +13,7 @@ mod release;
 mod scenarios;
 mod stage;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use crate::lab::error::{LabError, Result};
@@ -69,6 +69,9 @@ pub struct Options {
     /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
+    /// Binary of the previous release; install that release first, and test the upgrade and its rollback
+    #[arg(long, value_name = "PROGRAM")]
+    previous: Option<PathBuf>,
 }
 
 impl Options {
@@ -82,7 +85,13 @@ impl Options {
         }
         cleanup::install()?;
         let program = node_program::find_or_build(self.program.as_deref())?;
-        let seen = play(&self.place, &program, self.sessions, &self.scenario)?;
+        let seen = play(
+            &self.place,
+            &program,
+            self.previous.as_deref(),
+            self.sessions,
+            &self.scenario,
+        )?;
         print!("{}", table(&seen));
         Ok(match seen.iter().all(Seen::is_nothing) {
             true => ExitCode::SUCCESS,
@@ -92,7 +101,13 @@ impl Options {
 }
 
 /// Installs the chart, and plays the scenarios of these names on it; none: all.
-pub fn play(place: &Place, program: &std::path::Path, sessions: u32, names: &[String]) -> Result<Vec<Seen>> {
+pub fn play(
+    place: &Place,
+    program: &Path,
+    previous: Option<&Path>,
+    sessions: u32,
+    names: &[String],
+) -> Result<Vec<Seen>> {
     let chosen = scenarios::named(names).map_err(LabError::unmet)?;
     let context = place.context.as_deref().ok_or_else(|| {
         LabError::unmet(format!(
@@ -100,8 +115,11 @@ pub fn play(place: &Place, program: &std::path::Path, sessions: u32, names: &[St
         ))
     })?;
     apt::install_missing(&[("bird", "bird2"), ("ip", "iproute2")])?;
-    let release = Release::prepare(context, place, program)?;
+    let release = Release::prepare(context, place, program, previous)?;
     let mut stage = Stage::open(release, place, sessions)?;
+    if previous.is_some() {
+        scenarios::leave_previous_release(&mut stage)?;
+    }
     for scenario in chosen {
         println!("{}: {}", scenario.name, scenario.about);
         (scenario.play)(&mut stage)?;

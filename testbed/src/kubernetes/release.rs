@@ -16,6 +16,7 @@ use crate::image;
 use crate::lab::error::{LabError, Result};
 use crate::lab::helm;
 use crate::lab::process::run;
+use crate::node_program::PREVIOUS_RELEASE;
 use crate::toolchain::workspace;
 
 /// How the names of our namespaces begin; Kubernetes takes minutes until one is gone, so each run has its own.
@@ -28,6 +29,9 @@ const LOOK: Duration = Duration::from_millis(500);
 /// A router on none of the nodes' networks, as those of other racks are.
 const OTHER_RACK: &str = "10.99.0.1";
 
+/// The image of the previous release, which goes with that release's chart.
+const PREVIOUS_TAG: &str = "previous";
+
 pub const PASSWORD: &str = "of all subscribers";
 pub const SECRET: &str = "of the tunnels";
 
@@ -39,6 +43,8 @@ pub struct Release {
     programs: PathBuf,
     folder: tempfile::TempDir,
     values: Value,
+    /// The image of the first installation.
+    first_tag: &'static str,
     /// Of the revision before.
     earlier: Value,
     storage_class: String,
@@ -48,10 +54,15 @@ pub struct Release {
 
 impl Release {
     /// Brings two images of the program to the nodes, `holdfast:test-1` and `holdfast:test-2`, and makes room for a release.
-    pub fn prepare(context: &str, place: &Place, program: &Path) -> Result<Self> {
+    /// With `previous`, the binary of the previous release, that release is installed first.
+    pub fn prepare(context: &str, place: &Place, program: &Path, previous: Option<&Path>) -> Result<Self> {
         let folder = crate::cleanup::temporary_folder("holdfast-kubernetes-")
             .map_err(|source| LabError::io("temporary folder", source))?;
-        for tag in ["test-1", "test-2"] {
+        let previous = previous.map(|previous| (PREVIOUS_TAG, previous));
+        for (tag, program) in [("test-1", program), ("test-2", program)]
+            .into_iter()
+            .chain(previous)
+        {
             let file = folder.path().join(format!("{tag}.tar"));
             image::build(program, &format!("holdfast:{tag}"), &file)?;
             let mut load = super::outside::command("", &place.load);
@@ -63,6 +74,7 @@ impl Release {
             programs: helm::programs()?,
             folder,
             values: Value::Null,
+            first_tag: previous.map_or("test-1", |(tag, _)| tag),
             earlier: Value::Null,
             storage_class: place.storage_class.clone(),
             nodes: BTreeMap::new(),
@@ -132,7 +144,7 @@ impl Release {
     pub fn install(&mut self, router: Ipv4Addr) -> Result<()> {
         let (key, value) = LABEL.split_once('=').expect("a label has a value");
         self.values = json!({
-            "image": { "tag": "test-1" },
+            "image": { "tag": self.first_tag },
             "secrets": "secrets",
             "nodeSelector": { key: value },
             "storage": { "class": self.storage_class },
@@ -182,11 +194,22 @@ impl Release {
         fs::write(&values, self.values.to_string()).map_err(|source| LabError::io(&values, source))?;
         run(self
             .order(order)
-            .arg(workspace().join("helm"))
+            .arg(self.chart()?)
             .arg("--values")
             .arg(values)
             .args(["--wait", "--timeout=10m"]))
         .map(drop)
+    }
+
+    fn chart(&self) -> Result<PathBuf> {
+        if self.values["image"]["tag"] != PREVIOUS_TAG {
+            return Ok(workspace().join("helm"));
+        }
+        let archive = self.folder.path().join("previous.tgz");
+        let mut git = Command::new("git");
+        git.current_dir(workspace()).args(["archive", "--output"]);
+        run(git.arg(&archive).args([PREVIOUS_RELEASE, "helm"]))?;
+        Ok(archive)
     }
 
     /// kubectl in the release's namespace.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_cluster::limits::COMMAND_VERSION;
 use serde_json::{Value, json};
 
 use super::outside;
@@ -86,6 +87,30 @@ pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, St
         [] => Ok(ALL.iter().collect()),
         names => names.iter().map(find).collect(),
     }
+}
+
+/// Upgrades an installation of the previous release, rolls it back, upgrades it again and finalizes the upgrade.
+pub fn leave_previous_release(stage: &mut Stage) -> Result<()> {
+    let upgrade = |stage: &mut Stage| {
+        stage
+            .release
+            .upgrade(|values| values["image"]["tag"] = "test-1".into())?;
+        stage.release.settle(3)
+    };
+    stage.watch("upgrade from the previous release", upgrade)?;
+    stage.watch("rollback to the previous release", |stage| {
+        stage.release.roll_back().and_then(|()| stage.release.settle(3))
+    })?;
+    stage.watch("second upgrade and finalization", |stage| {
+        upgrade(stage)?;
+        let exec = ["exec", &pod(1), "--container=holdfast", "--", "holdfast"];
+        stage
+            .release
+            .kubectl(&[&exec[..], &["cluster", "finalize"]].concat())?;
+        stage.release.wait_for(2, &["cluster", "status"], |status| {
+            status["table_version"] == COMMAND_VERSION
+        })
+    })
 }
 
 fn image(stage: &mut Stage) -> Result<()> {

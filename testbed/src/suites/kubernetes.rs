@@ -2,6 +2,8 @@
 
 use super::{Context, Outcome};
 use crate::kubernetes;
+use crate::lab::error::LabError;
+use crate::node_program::{PREVIOUS_RELEASE, build_release};
 
 /// Of all scenarios these run in every test.
 const SHORT: [&str; 3] = ["call", "image", "pod"];
@@ -13,7 +15,10 @@ pub fn run(context: &Context) -> Outcome {
             true => Vec::new(),
             false => SHORT.map(str::to_owned).to_vec(),
         };
-        let played = kubernetes::play(&context.kubernetes, node, SESSIONS, &names);
+        let previous = context.long.then(|| build_release(PREVIOUS_RELEASE)).transpose();
+        let played = previous.map_err(LabError::unmet).and_then(|previous| {
+            kubernetes::play(&context.kubernetes, node, previous.as_deref(), SESSIONS, &names)
+        });
         let seen = match played {
             Ok(seen) => seen,
             Err(error) => return Outcome::single("kubernetes", Err(error.to_string())),
