@@ -167,3 +167,25 @@ fn s_26_a_lac_that_gives_up_before_it_knows_our_id_ends_the_half_open_tunnel() {
     world.run_for(seconds(60));
     assert_eq!(world.table().tunnel_count(), 0);
 }
+
+#[test]
+fn a_tunnel_that_is_committed_without_a_verdict_completes_or_times_out() {
+    for (is_lac_gone, expected) in [(false, (1, 1)), (true, (0, 0))] {
+        let mut world = World::new(1);
+        world.way = Way::Held;
+        world.add_lac(0x1001, 1);
+        world.run_for(seconds(4));
+        world.forget_held();
+        if is_lac_gone {
+            world.impairment = DEAF;
+        }
+        world.way = Way::Open;
+        world.release(1);
+        assert_eq!(world.table().tunnel_count(), 1);
+        world.run_for(seconds(180));
+        assert_eq!(
+            (world.table().tunnel_count(), world.table().session_count()),
+            expected
+        );
+    }
+}

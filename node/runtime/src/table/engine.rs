@@ -141,7 +141,8 @@ impl TableEngine {
         match request {
             Request::Query(query) => defer(Some(query)),
             Request::Stop => defer(None),
-            Request::Propose(reply, command) => self.propose(reply, *command),
+            Request::Propose(reply, command) => self.propose(reply, (*command).into()),
+            Request::ProposeExtended(reply, command) => self.propose(reply, *command),
             Request::Steer(steer) => steer(&mut self.replica),
             Request::Filters(filters) => self.forwarding.set_filters(filters),
             Request::Regroup(sessions) => self.forwarding.regroup(&sessions),
@@ -335,7 +336,12 @@ impl TableEngine {
         }
         self.tell_other_end(effect);
         self.note_stop_time(effect);
+        let created = self.created_tunnel(effect);
         self.forwarding.follow(now, effect, self.replica.table());
+        // The verdict cannot start the actor: it never arrives if the commit takes longer than the replica waits.
+        if let Some(tunnel) = created.filter(|_| self.published.bearing.load(Relaxed)) {
+            self.bear(tunnel);
+        }
         self.drop_stale_tunnels();
         self.published.accounting.follow(self.replica.table(), effect);
         if let Effect::SessionRemoved {
@@ -368,6 +374,19 @@ impl TableEngine {
                 session: *session,
             };
             self.shard_of(*tunnel).send(input);
+        }
+    }
+
+    /// The tunnel that this effect creates. Must run before the directory has it.
+    fn created_tunnel(&self, effect: &Effect) -> Option<TunnelId> {
+        match effect {
+            Effect::TunnelChanged { tunnel, row } if row.revision == 1 => self
+                .forwarding
+                .directory()
+                .tunnel(*tunnel)
+                .is_none()
+                .then_some(*tunnel),
+            _ => None,
         }
     }
 
@@ -540,6 +559,10 @@ impl TableEngine {
             ReplyTo::Birth { tunnel, key } => {
                 if let Some(key) = key {
                     self.forwarding.claim_judged(&key, tunnel, refusal.is_none());
+                    if refusal.is_none() {
+                        // The effect has started the actor.
+                        return;
+                    }
                 }
                 let image = self.image(tunnel).filter(|_| refusal.is_none());
                 (

@@ -69,8 +69,10 @@ pub type Steer = Box<dyn FnOnce(&mut Replica) + Send>;
 
 /// An input of the [`super::engine::TableEngine`].
 pub enum Request {
-    /// See [`TableHandle::propose`].
-    Propose(ReplyTo, Box<ExtendedCommand>),
+    /// A command without extensions. It remains for programs written against earlier releases.
+    Propose(ReplyTo, Box<Command>),
+    /// See [`TableHandle::propose_extended`].
+    ProposeExtended(ReplyTo, Box<ExtendedCommand>),
     /// See [`TableHandle::query`].
     Query(Query),
     /// See [`TableHandle::steer`].
@@ -98,7 +100,9 @@ pub struct TableHandle {
 impl std::fmt::Debug for Request {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Propose(reply, _) => f.debug_tuple("Propose").field(reply).finish(),
+            Self::Propose(reply, _) | Self::ProposeExtended(reply, _) => {
+                f.debug_tuple("Propose").field(reply).finish()
+            }
             Self::Query(_) => f.write_str("Query"),
             Self::Steer(_) => f.write_str("Steer"),
             Self::Filters(filters) => f.debug_tuple("Filters").field(filters).finish(),
@@ -131,7 +135,7 @@ impl TableHandle {
     /// Like [`Self::propose`], for a command of any table version.
     pub fn propose_extended(&self, reply: ReplyTo, command: ExtendedCommand) -> bool {
         self.metrics.count(Counter::Proposals);
-        let taken = self.request(Request::Propose(reply, Box::new(command)));
+        let taken = self.request(Request::ProposeExtended(reply, Box::new(command)));
         if !taken {
             self.metrics.count(Counter::ProposalsDropped);
         }

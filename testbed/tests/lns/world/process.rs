@@ -56,6 +56,15 @@ impl World {
         }
     }
 
+    /// The held proposals will get no verdict, as when their commit outlasts a loss of the quorum.
+    pub fn forget_held(&mut self) {
+        for proposal in &mut self.held {
+            if let Request::ProposeExtended(reply, _) = &mut proposal.request {
+                *reply = ReplyTo::Nobody;
+            }
+        }
+    }
+
     pub fn held(&self) -> usize {
         self.held.len()
     }
@@ -106,10 +115,10 @@ impl World {
     pub(super) fn at_table(&mut self, Proposal { request, process }: Proposal) {
         match request {
             request if process == self.process => self.lns.table.handle_input(request),
-            Request::Propose(_, command) => self
+            Request::ProposeExtended(_, command) => self
                 .lns
                 .table
-                .handle_input(Request::Propose(ReplyTo::Nobody, command)),
+                .handle_input(Request::ProposeExtended(ReplyTo::Nobody, command)),
             _ => {}
         }
         self.commit();
@@ -156,8 +165,11 @@ impl World {
             events.into_iter().for_each(|event| self.on_event(event));
         }
         while let Some(request) = self.lns.poll_request() {
-            self.proposed += usize::from(matches!(request, Request::Propose(ReplyTo::Change { .. }, _)));
-            let way = if matches!(request, Request::Propose(..)) {
+            self.proposed += usize::from(matches!(
+                request,
+                Request::ProposeExtended(ReplyTo::Change { .. }, _)
+            ));
+            let way = if matches!(request, Request::ProposeExtended(..)) {
                 self.way
             } else {
                 Way::Open
