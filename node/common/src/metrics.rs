@@ -348,6 +348,8 @@ counters! {
     CoaReceived => "coa_received_total", "Datagrams received on the CoA socket.";
     CoaDone => "coa_done_total", "CoA and Disconnect requests applied.";
     CoaRefused => "coa_refused_total", "CoA and Disconnect requests answered with a NAK.";
+    CoaUnanswered => "coa_unanswered_total",
+        "CoA and Disconnect requests that got no reply because their outcome was unknown, for example without a quorum.";
     CoaRepeated => "coa_repeated_total",
         "Duplicate CoA and Disconnect requests: the earlier reply was repeated, or the original was still in \
          progress.";

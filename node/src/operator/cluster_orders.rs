@@ -242,8 +242,8 @@ pub(super) async fn propose(shared: &Shared, command: Move) -> Result<(), ApiErr
         Ok(Ok(Verdict::Refused(refusal))) => Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string())),
         Ok(Err(_)) | Err(_) => Err(ApiError::new(
             ErrorCode::Unavailable,
-            "the change was not committed: the cluster has no quorum, or the leader has just changed; try \
-             again",
+            "the change was not committed in time, but may still take effect: the cluster has no quorum, or the \
+             leader has just changed; try again",
         )),
     }
 }

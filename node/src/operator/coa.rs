@@ -2,7 +2,7 @@
 //!
 //! Every node has all rows, so the receiving node identifies the session itself, and the session's owner executes the
 //! request. The receiving node replies once its own copy of the table shows the change. If the owner dies meanwhile,
-//! the request goes to the next owner.
+//! the request goes to the next owner. A request whose outcome stays unknown gets no reply.
 
 use std::cell::RefCell;
 use std::net::{IpAddr, SocketAddr};
@@ -86,6 +86,21 @@ struct Listener {
     shared: Arc<Shared>,
     server: RefCell<Server>,
     room: Arc<Semaphore>,
+}
+
+/// Why a request is not acknowledged.
+enum NotDone {
+    Refused(Refusal),
+    /// The request may still take effect, through this copy or through one that another node has received.
+    Unknown(&'static str),
+}
+
+const NO_QUORUM: NotDone = NotDone::Unknown("this node has no contact with a quorum");
+
+impl From<Refusal> for NotDone {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
 }
 
 /// An answer on its way to the socket.
@@ -181,19 +196,22 @@ impl Listener {
 
     fn begin(
         self: &Rc<Self>,
-        request: Request,
+        mut request: Request,
         &Datagram { from, to, .. }: &Datagram,
         answers: &mpsc::Sender<Answer>,
     ) -> Option<Arc<[u8]>> {
         let Ok(place) = self.room.clone().try_acquire_owned() else {
             self.shared.metrics.hit(Limit::CoaRequests);
             let why = "too many requests are in progress";
-            let refused = Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
-            return self.answer(&request, from, refused);
+            let not_done = match has_quorum(&self.shared) {
+                true => Refusal::new(ErrorCause::ResourcesUnavailable, why).into(),
+                false => NO_QUORUM,
+            };
+            return self.answer(&request, from, Err(not_done));
         };
         let (listener, answers) = (self.clone(), answers.clone());
         actix::spawn(async move {
-            let outcome = carry_out(&listener.shared, &request, to).await;
+            let outcome = carry_out(&listener.shared, &mut request, to).await;
             if let Some(octets) = listener.answer(&request, from, outcome) {
                 let answer = Answer {
                     to: from,
@@ -208,24 +226,38 @@ impl Listener {
         None
     }
 
-    fn answer(&self, request: &Request, from: SocketAddr, outcome: Result<(), Refusal>) -> Option<Arc<[u8]>> {
+    fn answer(&self, request: &Request, from: SocketAddr, outcome: Result<(), NotDone>) -> Option<Arc<[u8]>> {
         let metrics = &self.shared.metrics;
         let what = match request.is_disconnect() {
             true => "Disconnect-Request",
             false => "CoA-Request",
         };
-        metrics.count(match &outcome {
-            Ok(()) => Counter::CoaDone,
-            Err(_) => Counter::CoaRefused,
-        });
-        if let Err(refusal) = &outcome {
-            let user = request.packet().first(attribute::USER_NAME).map(|a| a.value);
-            let user = Escaped(user.unwrap_or_default());
-            throttled!(warn, %from, %user, "{what} rejected: {refusal}");
+        let user = request.packet().first(attribute::USER_NAME).map(|a| a.value);
+        let user = Escaped(user.unwrap_or_default());
+        let (reply, why) = match outcome {
+            Ok(()) => (Some(Ok(())), String::new()),
+            Err(NotDone::Refused(refusal)) => (request.reply_to_refusal(refusal.cause), refusal.to_string()),
+            Err(NotDone::Unknown(why)) => (None, why.to_owned()),
+        };
+        match reply {
+            Some(Ok(())) => metrics.count(Counter::CoaDone),
+            Some(Err(_)) => {
+                metrics.count(Counter::CoaRefused);
+                throttled!(warn, %from, %user, "{what} rejected: {why}");
+            }
+            None => {
+                metrics.count(Counter::CoaUnanswered);
+                throttled!(warn, %from, %user, "{what} not answered, because its outcome is unknown: {why}; send it again");
+                self.server.borrow_mut().leave_unanswered(request);
+            }
         }
-        let outcome = outcome.map_err(|refusal| refusal.cause);
-        self.server.borrow_mut().answer(request, outcome)
+        self.server.borrow_mut().answer(request, reply?)
     }
+}
+
+fn has_quorum(shared: &Shared) -> bool {
+    let members = shared.members.as_ref();
+    members.is_none_or(|members| members.fresh_until() > clock::since_boot())
 }
 
 /// A session that a request means.
@@ -258,12 +290,30 @@ fn wanted_change(shared: &Shared, request: &Request) -> Result<(Change, Replaced
     Ok((change, reading.replaced))
 }
 
-async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -> Result<(), Refusal> {
-    let packet = request.packet();
-    let end = request.is_disconnect();
-    let (mut change, replaced) = wanted_change(shared, request)?;
+async fn carry_out(shared: &Arc<Shared>, request: &mut Request, addressed: IpAddr) -> Result<(), NotDone> {
+    let until = Instant::now() + PATIENCE;
+    let change = wanted_change(shared, request)?;
     let nas = NasIdentity::of(&shared.config.load());
-    let wanted = identify::wanted(&packet, &nas, addressed)?;
+    let wanted = identify::wanted(&request.packet(), &nas, addressed)?;
+    // Without a quorum the table may be outdated, and the owner would apply the request long after its client gave up.
+    while !has_quorum(shared) {
+        if Instant::now() >= until {
+            return Err(NO_QUORUM);
+        }
+        sleep(LOOK).await;
+    }
+    let (found, change) = plan(shared, request, wanted, change).await?;
+    have_done(shared, request, &found, &change, until).await
+}
+
+/// The sessions whose owners must act, and the change for them.
+async fn plan(
+    shared: &Arc<Shared>,
+    request: &Request,
+    wanted: Wanted,
+    (mut change, replaced): (Change, Replaced),
+) -> Result<(Vec<Found>, Change), Refusal> {
+    let end = request.is_disconnect();
     let exact = wanted.is_exact();
     let mut found = find(shared, wanted, end).await;
     let most = if end { SESSIONS_MAX } else { 1 };
@@ -310,7 +360,7 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
     if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
         // Another node has heard it.
         shared.metrics.count(Counter::CoaRepeated);
-        return Ok(());
+        return Ok((Vec::new(), change));
     }
     let current = found[0].1.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
     replaced.keep_rest(
@@ -319,7 +369,7 @@ async fn carry_out(shared: &Arc<Shared>, request: &Request, addressed: IpAddr) -
         &shared.engine.subscribers.policies.load(),
     )?;
     change.omit_needless(found.iter().map(|(_, row)| &**row));
-    have_done(shared, &found, &change, end).await
+    Ok((found, change))
 }
 
 /// The sessions that are meant, one more than may be at the most. One that is not open can be ended, not changed.
@@ -343,22 +393,29 @@ async fn find(shared: &Arc<Shared>, wanted: Wanted, end: bool) -> Vec<Found> {
 }
 
 /// Has the owners of these sessions act, and waits until the table has all of it.
-async fn have_done(shared: &Shared, found: &[Found], change: &Change, end: bool) -> Result<(), Refusal> {
+async fn have_done(
+    shared: &Shared,
+    request: &mut Request,
+    found: &[Found],
+    change: &Change,
+    until: Instant,
+) -> Result<(), NotDone> {
+    let end = request.is_disconnect();
     let mut waiting = Vec::new();
     for (ids, row) in found {
         let order = RemoteOrder::new(*ids, row, change.clone(), end);
         waiting.push((*ids, row, order));
     }
-    let until = Instant::now() + PATIENCE;
     let mut next = Instant::now();
     loop {
         let mut still = Vec::new();
         for (ids, row, order) in waiting {
             match orders::outcome(&shared.engine, &order) {
                 Some(Outcome::Done) => log(ids, row, end),
+                Some(Outcome::Gone) if has_expired(shared, row, change) => log(ids, row, end),
                 Some(Outcome::Gone) => {
                     let why = "the session ended before the change was applied";
-                    return Err(Refusal::new(ErrorCause::SessionContextNotFound, why));
+                    return Err(Refusal::new(ErrorCause::SessionContextNotFound, why).into());
                 }
                 Some(Outcome::Outdated) => {
                     shared.metrics.count(Counter::CoaReplayed);
@@ -366,7 +423,7 @@ async fn have_done(shared: &Shared, found: &[Found], change: &Change, end: bool)
                         "the request is older than the last {ORDERS_REMEMBERED} requests applied to the \
                          session: it was replayed, or too many were sent at once"
                     );
-                    return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
+                    return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why).into());
                 }
                 None => still.push((ids, row, order)),
             }
@@ -377,17 +434,28 @@ async fn have_done(shared: &Shared, found: &[Found], change: &Change, end: bool)
         }
         let now = Instant::now();
         if now >= until {
-            let why = "the node that owns the session did not apply the request in time";
-            return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
+            let why = "the node that owns the session has not applied it yet";
+            return Err(NotDone::Unknown(why));
         }
         if now >= next {
             next = now + REPEAT;
+            request.note_passed_on();
             waiting
                 .iter()
                 .for_each(|(_, _, order)| orders::send(&shared.engine, order));
         }
         sleep(LOOK).await;
     }
+}
+
+/// Whether the change sets a Session-Timeout that has passed, and so ends the session at once.
+fn has_expired(shared: &Shared, row: &SessionRow, change: &Change) -> bool {
+    let lasted = row
+        .ppp
+        .as_ref()
+        .map(|ppp| ppp.lasted(shared.engine.now().elapsed_ms));
+    let timeout = change.session_timeout_s.filter(|seconds| *seconds > 0);
+    timeout.is_some_and(|seconds| lasted >= Some(Duration::from_secs(seconds.into())))
 }
 
 fn log((tunnel, session): SessionIds, row: &SessionRow, end: bool) {

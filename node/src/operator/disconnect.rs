@@ -52,7 +52,9 @@ pub async fn carry_out(shared: &Shared, target: Target) -> Result<(), ApiError> 
         let now = Instant::now();
         if now >= until {
             let owner = shared.table.published().owner(tunnel.group());
-            let text = format!("node {owner}, which owns {target}, did not disconnect it in time; try again");
+            let text = format!(
+                "node {owner}, which owns {target}, did not disconnect it in time, but may still do so; try again"
+            );
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
         if now >= tell {

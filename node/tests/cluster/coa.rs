@@ -243,3 +243,43 @@ fn an_end_that_was_acknowledged_comes_though_the_owner_dies() {
         }
     }
 }
+
+#[test]
+fn without_a_quorum_a_request_gets_no_reply_and_its_retransmission_is_acknowledged_later() {
+    let site = Site::new();
+    let (server, mut daemons) = start(&site);
+    let (mut line, mut client) = (Line::dial(&site, 1, false), Client::new(&site));
+    // This timeout ends the session as soon as it is applied, which must not turn the reply into a NAK.
+    let request = client.request(Code::COA_REQUEST, 0, SECRET, |b| {
+        b.text(attribute::USER_NAME, USER)
+            .u32(attribute::SESSION_TIMEOUT, 1);
+    });
+    crate::site::stop_all(daemons.split_off(1), Signal::SIGKILL);
+    site.until("the node has noticed", || {
+        line.turn();
+        site.counter(1, "ride_throughs_total") > 0
+    });
+    client.send(&site, 1, &request);
+    site.until("the node gives up", || {
+        line.turn();
+        site.counter(1, "coa_unanswered_total") == 1
+    });
+    assert!(
+        client.socket.recv_from(&mut [0; 4096]).is_err(),
+        "{}",
+        site.logs()
+    );
+    daemons.push(site.start(2));
+    site.until_whole(1, &[1, 2]);
+    client.send(&site, 1, &request);
+    assert_eq!(
+        client.answer(&site, &mut line, 1)[0],
+        Code::COA_ACK.0,
+        "{}",
+        site.logs()
+    );
+    site.until("the timeout ends the session", || {
+        line.turn();
+        !server.heard(STOP).is_empty()
+    });
+}

@@ -8,6 +8,9 @@
 //! The authenticator identifies the request, because it covers all its bytes. The source port is ignored if the request
 //! has an Event-Timestamp, since an attacker could replay the packet from another port.
 //!
+//! A NAK promises that the request has changed nothing and will change nothing. While that is unknown, the request gets
+//! no reply, and its next copy is processed again.
+//!
 //! Each node has its own cache. Other nodes recognise a CoA-Request by the mark that it leaves in the session's row. A
 //! request does not apply to a session that began after the request was made, unless it names the Acct-Session-Id.
 
@@ -82,9 +85,24 @@ pub struct Request {
     made_at: Option<u64>,
     octets: Vec<u8>,
     secret: Secret,
+    was_passed_on: bool,
 }
 
 impl Request {
+    /// Notes that the session's owner is being told. From now on, the request can take effect at any time.
+    pub fn note_passed_on(&mut self) {
+        self.was_passed_on = true;
+    }
+
+    /// The reply to a request that cannot be carried out now; `None` if a NAK might be untrue.
+    pub fn reply_to_refusal(&self, cause: ErrorCause) -> Option<Result<(), ErrorCause>> {
+        match cause {
+            _ if !self.was_passed_on => Some(Err(cause)),
+            ErrorCause::SessionContextNotFound if self.is_disconnect() => Some(Ok(())),
+            _ => None,
+        }
+    }
+
     /// The packet.
     pub fn packet(&self) -> Packet<'_> {
         Packet::parse(&self.octets).expect("it was verified")
@@ -122,11 +140,17 @@ struct Key {
     authenticator: [u8; 16],
 }
 
+#[derive(Debug)]
+enum Progress {
+    Running,
+    Unanswered { was_passed_on: bool },
+    Answered(Arc<[u8]>),
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Server {
-    /// `None`: being carried out.
-    remembered: HashMap<Key, Option<Arc<[u8]>>>,
+    remembered: HashMap<Key, Progress>,
     /// When which is forgotten, with a number that tells those of one moment apart.
     forget: BTreeMap<(Duration, u64), Key>,
     next: u64,
@@ -149,17 +173,22 @@ impl Server {
         }
     }
 
-    fn heard(&mut self, until: Duration, request: Request) -> Arrival {
+    fn heard(&mut self, until: Duration, mut request: Request) -> Arrival {
         match self.remembered.get(&request.key) {
-            Some(Some(answer)) => return Arrival::Again(answer.clone()),
-            Some(None) => return Arrival::Drop(Dropped::UnderWay),
+            Some(Progress::Answered(answer)) => return Arrival::Again(answer.clone()),
+            Some(Progress::Running) => return Arrival::Drop(Dropped::UnderWay),
+            Some(&Progress::Unanswered { was_passed_on }) => {
+                request.was_passed_on = was_passed_on;
+                self.note(&request, Progress::Running);
+                return Arrival::Work(request);
+            }
             None => {}
         }
         if self.remembered.len() >= REMEMBERED_MAX {
             let refused = request.encode(Err(ErrorCause::ResourcesUnavailable));
             return refused.map_or(Arrival::Drop(Dropped::Malformed), Arrival::Full);
         }
-        self.remembered.insert(request.key, None);
+        self.remembered.insert(request.key, Progress::Running);
         self.forget.insert((until, self.next), request.key);
         self.next += 1;
         Arrival::Work(request)
@@ -168,10 +197,20 @@ impl Server {
     /// What became of a request, as its client is told, now and again. `None`: what must be copied does not fit into a packet.
     pub fn answer(&mut self, request: &Request, outcome: Result<(), ErrorCause>) -> Option<Arc<[u8]>> {
         let answer: Arc<[u8]> = request.encode(outcome)?.into();
-        if let Some(remembered) = self.remembered.get_mut(&request.key) {
-            *remembered = Some(answer.clone());
-        }
+        self.note(request, Progress::Answered(answer.clone()));
         Some(answer)
+    }
+
+    /// The outcome of a request is unknown, so its next copy is work again.
+    pub fn leave_unanswered(&mut self, request: &Request) {
+        let was_passed_on = request.was_passed_on;
+        self.note(request, Progress::Unanswered { was_passed_on });
+    }
+
+    fn note(&mut self, request: &Request, progress: Progress) {
+        if let Some(remembered) = self.remembered.get_mut(&request.key) {
+            *remembered = progress;
+        }
     }
 
     /// How many requests are remembered.
@@ -225,6 +264,7 @@ fn verified(
         made_at,
         octets: packet.octets().to_vec(),
         secret: client.secret.clone(),
+        was_passed_on: false,
     };
     Ok((request, keep))
 }
@@ -288,6 +328,27 @@ mod tests {
             Arrival::Drop(why) => Some(why),
             _ => None,
         }
+    }
+
+    #[test]
+    fn no_copy_of_a_request_that_reached_the_owner_gets_a_nak() {
+        use ErrorCause::{ResourcesUnavailable as Busy, SessionContextNotFound as NotFound};
+        let mut server = Server::default();
+        let mut copy = |is_passed_on| {
+            let Arrival::Work(mut request) =
+                server.handle_input(&policy(), NOW, UNIX, from(5), &stamped(1, UNIX))
+            else {
+                panic!("an unanswered request is processed again");
+            };
+            if is_passed_on {
+                request.note_passed_on();
+            }
+            server.leave_unanswered(&request);
+            [Busy, NotFound].map(|cause| request.reply_to_refusal(cause))
+        };
+        assert_eq!(copy(false), [Some(Err(Busy)), Some(Err(NotFound))]);
+        assert_eq!(copy(true), [None, Some(Ok(()))]);
+        assert_eq!(copy(false), [None, Some(Ok(()))]);
     }
 
     #[test]

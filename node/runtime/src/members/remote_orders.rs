@@ -100,7 +100,10 @@ impl RemoteOrder {
         match self.end || self.probe {
             // Whoever owns it from here on ends it. Having left open is not enough: the link could be negotiated anew.
             true => ending::cause(row).is_some().then_some(Outcome::Done),
-            false if row.is_open() && self.change.is_in(row) => Some(Outcome::Done),
+            // A new timeout can end the session at once.
+            false if (row.is_open() || ending::cause(row).is_some()) && self.change.is_in(row) => {
+                Some(Outcome::Done)
+            }
             false => self.change.is_outdated(row).then_some(Outcome::Outdated),
         }
     }

@@ -163,8 +163,8 @@ fn dies(stage: &mut Stage, session: &SessionInfo, change: Change, (told, victim)
     );
     let word = if said.contains("Received CoA-ACK") {
         "ACK"
-    } else if change == Change::Ending && said.contains("Session-Context-Not-Found") {
-        // True as well: the order was carried out, and the session over, before the node that answers looked.
+    } else if change == Change::Ending && told == victim && said.contains("Session-Context-Not-Found") {
+        // The new process cannot know that the first copy has ended the session.
         "NAK, the session is gone"
     } else {
         return Err(Error::Unmet(format!("{when}: the answer was\n{said}")));
