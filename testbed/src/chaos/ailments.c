@@ -2,12 +2,14 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -53,11 +55,41 @@ int fdatasync(int fd) {
 	return before_sync() ? -1 : real(fd);
 }
 
+/* Returns whether a write fails because the file cannot grow. A negative offset means the file's position. */
+static int lacks_space(int fd, off_t offset, size_t length) {
+	static __thread time_t checked;
+	static __thread int is_full;
+	struct stat file;
+	/* Packets are written too, so a healthy node checks only once per second. */
+	if (is_full || checked != time(NULL)) {
+		checked = time(NULL);
+		is_full = has("FullDisk");
+	}
+	/* Files in memory have no links, and those in /proc have a block size of 1024. */
+	if (!is_full || fd <= STDERR_FILENO || fstat(fd, &file) || !S_ISREG(file.st_mode) || !file.st_nlink ||
+	    file.st_blksize == 1024)
+		return 0;
+	if ((offset < 0 ? lseek(fd, 0, SEEK_CUR) : offset) + (off_t)length <= file.st_size)
+		return 0;
+	errno = ENOSPC;
+	return 1;
+}
+
+int posix_fallocate(int fd, off_t offset, off_t length) {
+	REAL(posix_fallocate);
+	return lacks_space(fd, offset, length) ? ENOSPC : real(fd, offset, length);
+}
+
+ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
+	REAL(pwrite64);
+	return lacks_space(fd, offset, length) ? -1 : real(fd, bytes, length, offset);
+}
+
 ssize_t write(int fd, const void *bytes, size_t length) {
 	REAL(write);
 	if (fd == STDERR_FILENO)
 		wait_while("BlockedLog");
-	return real(fd, bytes, length);
+	return lacks_space(fd, -1, length) ? -1 : real(fd, bytes, length);
 }
 
 int epoll_wait(int epoll, struct epoll_event *events, int most, int timeout) {

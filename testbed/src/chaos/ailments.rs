@@ -20,6 +20,8 @@ pub enum Ailment {
     StalledDisk,
     /// Syncs fail with an I/O error.
     FailingDisk,
+    /// No file can grow.
+    FullDisk,
     /// Writes to standard error block, as on a full pipe.
     BlockedLog,
     /// The threads of the actors stop.
