@@ -11,6 +11,7 @@ mod certificates;
 mod coa;
 mod conflicts;
 mod data;
+mod differences;
 mod drain;
 mod finalize;
 mod forward;
