@@ -528,6 +528,9 @@ impl Bed {
     /// All links are up again, and no node is frozen or has an ailment.
     pub fn heal(&mut self) -> Result<()> {
         self.mesh.heal();
+        if let Ok(relay) = self.relay() {
+            relay.reconnect();
+        }
         self.set_link_of_routers(true)?;
         for router in &mut self.routers {
             router.resume()?;

@@ -489,6 +489,13 @@ impl Node {
             .map_err(|error| Error::Unmet(format!("{arguments:?}: {error} in {text:?}")))
     }
 
+    /// Waits for this node's turn in a rolling restart.
+    pub fn wait_for_turn(&self) -> Result<()> {
+        let mut command = std::process::Command::new(&self.common.program);
+        run(command.args(["cluster", "turn", "--config"]).arg(&self.config))?;
+        Ok(())
+    }
+
     /// The tunnels that this node owns.
     pub fn tunnels(&self) -> Result<Vec<TunnelInfo>> {
         let value = self.ask(&["tunnels"])?;

@@ -18,7 +18,8 @@ use super::standing::CANARY;
 use crate::lab::namespace::Namespace;
 
 /// Authentication and accounting, at the relay and at the server.
-const PORTS: [u16; 2] = [1812, 1813];
+const PORTS: [u16; 2] = [1812, ACCOUNTING_PORT];
+const ACCOUNTING_PORT: u16 = 1813;
 /// How soon the relay notices that it is to end, milliseconds.
 const TURN_MS: u16 = 20;
 /// Sockets towards the server, one for each that a node asks from; the oldest serves another when all are taken.
@@ -36,6 +37,13 @@ pub enum Held {
     Start,
     /// To those that say Interim-Update.
     Interim,
+}
+
+/// The server's ports from which a node can be cut off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ports {
+    Accounting,
+    Both,
 }
 
 /// What a request is about.
@@ -56,6 +64,7 @@ struct Waiting {
 
 #[derive(Debug, Default)]
 struct State {
+    cut_off: BTreeMap<u8, Ports>,
     held: Option<Held>,
     waiting: Vec<Waiting>,
     /// A line a datagram.
@@ -144,6 +153,17 @@ impl Relay {
             .iter()
             .filter(|waiting| node_of(waiting.to) == Some(node) && !waiting.user.starts_with(CANARY));
         there.map(|waiting| waiting.user.clone()).collect()
+    }
+
+    /// Drops all replies from these ports to a node. The server still gets the requests, which is the harder case for
+    /// the order of records.
+    pub fn cut_off(&self, node: u8, ports: Ports) {
+        self.shared.lock().cut_off.insert(node, ports);
+    }
+
+    /// Undoes every [`Self::cut_off`].
+    pub fn reconnect(&self) {
+        self.shared.lock().cut_off.clear();
     }
 
     /// All answers that wait leave at once, and no more are withheld.
@@ -254,6 +274,10 @@ impl Shared {
             return;
         };
         let mut state = self.lock();
+        let cut_off = node_of(to).and_then(|node| state.cut_off.get(&node));
+        if cut_off.is_some_and(|ports| *ports == Ports::Both || PORTS[upstream.port] == ACCOUNTING_PORT) {
+            return self.note(&mut state, &format!("{to} id {id}: the answer is dropped"));
+        }
         let is_held = state.held.is_some() && subject.held == state.held;
         let word = if is_held { "waits" } else { "passes" };
         let line = format!(
