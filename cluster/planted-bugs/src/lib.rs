@@ -80,6 +80,14 @@ pub enum Bug {
     SkipOnFirstCopy,
     /// Sessions are not checked after control messages were discarded
     NoAudit,
+    /// A member passes on no other node's traffic counters
+    CountersNotPassedOn,
+    /// A process takes its own traffic for that of its predecessors, and adds it again
+    CountedTwice,
+    /// A new owner ignores the counters of its predecessor's last Interim-Update
+    BilledNotShared,
+    /// The first accounting record stays in the session table after its delivery
+    RecordsKept,
     /// All nodes allocate addresses from the same slice, which is harmless because the session table checks them
     SliceShared,
 }
@@ -90,6 +98,14 @@ impl Bug {
         matches!(
             self,
             Self::NsOnlyFromRow | Self::TunnelsNotPaused | Self::SkipOnFirstCopy | Self::NoAudit
+        )
+    }
+
+    /// Whether only the checks of bills and leftovers can find it.
+    pub fn is_of_billing(self) -> bool {
+        matches!(
+            self,
+            Self::CountersNotPassedOn | Self::CountedTwice | Self::BilledNotShared | Self::RecordsKept
         )
     }
 

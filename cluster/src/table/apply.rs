@@ -243,7 +243,11 @@ impl Table {
     }
 
     fn acknowledge(&mut self, acknowledge: &Acknowledge) {
-        for sequence in &acknowledge.sequences {
+        for sequence in acknowledge
+            .sequences
+            .iter()
+            .filter(|sequence| **sequence != 0 || !is_planted(Bug::RecordsKept))
+        {
             self.outbox.remove(*sequence);
         }
     }

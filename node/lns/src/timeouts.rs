@@ -154,6 +154,20 @@ mod tests {
     }
 
     #[test]
+    fn missing_reports_postpone_only_the_idle_timeout() {
+        let mut timeouts = Timeouts::default();
+        timeouts.follow(now(2_000), &row(1_200, 80, true));
+        timeouts.note_reports(at(2_079));
+        assert_eq!(
+            (timeouts.expired(at(2_080)), timeouts.deadline()),
+            (None, Some(at(2_081)))
+        );
+        assert_eq!(timeouts.expired(at(2_210)), Some(Cause::SessionTimeout));
+        timeouts.note_reports(at(2_080));
+        assert_eq!(timeouts.expired(at(2_211)), Some(Cause::IdleTimeout));
+    }
+
+    #[test]
     fn data_keeps_a_session_that_may_not_idle() {
         let mut timeouts = Timeouts::default();
         timeouts.follow(now(2_000), &row(0, 80, true));

@@ -151,6 +151,7 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
                 .and_then(|members| promotion::advice(node, members)),
         )
         .chain(hold_down::condition(shared))
+        .chain(process.checkpoint.missing_reports())
         .chain(each(Code::Ipsec, ipsec::warnings(shared)))
         .chain(when(
             Code::NoIpTransport,

@@ -54,6 +54,8 @@ pub struct Activity {
     pub heard_at: Option<Duration>,
     /// The subscriber's packets that other nodes have reported.
     pub packets_elsewhere: u64,
+    /// The time up to which all nodes that may be forwarding have reported.
+    pub reported_until: Duration,
     /// The session's PPP ends at another LNS.
     pub is_switched: bool,
 }
@@ -88,7 +90,10 @@ struct Silent {
     due: Duration,
     session: SessionId,
     rounds: u32,
-    packets_elsewhere: u64,
+    /// The other nodes' count, once it includes all packets from the time of the outage.
+    baseline: Option<u64>,
+    /// The first echo whose reply would exceed the baseline.
+    probed_at: Option<Duration>,
 }
 
 impl Audit {
@@ -113,7 +118,8 @@ impl Audit {
             due: proof_from + MARGIN + phase + spacing * index,
             session: *session,
             rounds: 0,
-            packets_elsewhere: 0,
+            baseline: None,
+            probed_at: None,
         });
         Self {
             proof_from,
@@ -151,7 +157,10 @@ impl Audit {
             else {
                 continue;
             };
-            if silent.rounds >= SETTLING_ROUNDS && seen.packets_elsewhere > silent.packets_elsewhere {
+            if silent
+                .baseline
+                .is_some_and(|packets| seen.packets_elsewhere > packets)
+            {
                 continue;
             }
             // A node that switches a reply does not relay it, so the owner must wait for that node's counters. The echoes
@@ -161,11 +170,19 @@ impl Audit {
                 false => (self.interval, 0),
             };
             let (session, round) = (silent.session, silent.rounds);
-            if round >= self.echoes.max(rounds_without_echo + ECHOES_MIN) {
+            // A missing report is not silence: the subscriber may be talking to the node that has not reported.
+            let is_reported = silent
+                .probed_at
+                .is_some_and(|at| seen.reported_until >= at + MARGIN);
+            if is_reported && round >= self.echoes.max(rounds_without_echo + ECHOES_MIN) {
                 return Some(Action::Clear(session));
             }
             silent.rounds += 1;
-            (silent.due, silent.packets_elsewhere) = (now + interval, seen.packets_elsewhere);
+            silent.due = now + interval;
+            if silent.rounds >= SETTLING_ROUNDS && seen.reported_until >= self.proof_from {
+                silent.baseline = Some(seen.packets_elsewhere);
+                silent.probed_at = silent.probed_at.or((round >= rounds_without_echo).then_some(now));
+            }
             self.silent.insert(silent);
             if round >= rounds_without_echo {
                 return Some(Action::Echo(session));
@@ -201,6 +218,7 @@ mod tests {
             Activity {
                 heard_at: Some(heard_at),
                 packets_elsewhere,
+                reported_until: now,
                 is_switched: false,
             }
         });
@@ -229,6 +247,7 @@ mod tests {
             let actions = run(&[SESSION], |now| Activity {
                 heard_at: None,
                 packets_elsewhere: packets_per_second * now.as_secs(),
+                reported_until: now,
                 is_switched: true,
             });
             actions.into_iter().map(|(_, action)| action).collect::<Vec<_>>()
@@ -236,6 +255,28 @@ mod tests {
         let echo = Action::Echo(SESSION);
         assert_eq!(actions(0), [echo, echo, Action::Clear(SESSION)]);
         assert_eq!(actions(1), []);
+    }
+
+    #[test]
+    fn a_session_is_judged_only_after_a_missing_member_has_reported() {
+        let back = Duration::from_secs(300);
+        let cleared_at = |packets_per_second: u64| {
+            let actions = run(&[SESSION], |now| match now < back {
+                true => Activity::default(),
+                // Its first report has packets from the time of the outage, which prove nothing.
+                false => Activity {
+                    packets_elsewhere: 7 + packets_per_second * now.as_secs(),
+                    reported_until: now,
+                    ..Activity::default()
+                },
+            });
+            actions
+                .into_iter()
+                .find(|(_, action)| *action == Action::Clear(SESSION))
+                .map(|(at, _)| at)
+        };
+        assert!(cleared_at(0) > Some(back));
+        assert_eq!(cleared_at(1), None);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use holdfast_protocol::SessionIds;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use crate::api::{Condition, ConditionCode};
 use crate::dataplane::SessionTotals;
 use crate::io::clock;
 use crate::metrics::Counter;
@@ -39,6 +40,9 @@ const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
 
 /// A member that has connected gets its report early, but at least this long after the previous one.
 const EARLY_REPORT_PAUSE: Duration = Duration::from_millis(250);
+
+/// See [`Checkpoint::missing_reports`].
+const REPORTS_MISSED: u32 = 4;
 
 /// How long a report waits for the table's thread, which hangs while the disk stalls.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -99,6 +103,7 @@ type OpenStops = (Vec<Arc<Owed>>, u64);
 pub struct Checkpoint {
     common: Common,
     reports: Arc<Reports>,
+    loaded_at: Duration,
     /// Held for a whole round, so that no older figures replace newer ones.
     round: Arc<tokio::sync::Mutex<Round>>,
     /// Held while the files are written, which outlasts the round if the disk stalls.
@@ -137,6 +142,7 @@ impl Checkpoint {
         Self {
             common,
             reports,
+            loaded_at: clock::since_boot(),
             round: Arc::default(),
             writing: Arc::default(),
             written: AtomicU32::new(0),
@@ -370,10 +376,12 @@ impl Checkpoint {
     /// The counters for Interim-Updates of these sessions. They are no lower than in any earlier record, and a majority
     /// of the members knows them. `None` if no majority has answered.
     pub(super) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<Totals>> {
-        ids.iter().for_each(|id| self.reports.bill(id, self.totals(id)));
-        self.query(ids)
-            .await
-            .then(|| ids.iter().map(|id| self.reports.tally(id).billed).collect())
+        let propose = |id: &&str| self.reports.bill(id, self.totals(id));
+        let proposed: Vec<_> = ids.iter().map(propose).collect();
+        self.query(ids).await.then_some(())?;
+        // A former owner has billed more. A majority must know that too before it is sent again.
+        let raised: Vec<_> = ids.iter().map(|id| self.reports.tally(id).billed).collect();
+        (raised == proposed || self.query(ids).await).then_some(raised)
     }
 
     /// Fetches all that the other members know about these ended sessions. Returns `false` if their Stops must wait.
@@ -423,8 +431,25 @@ impl Checkpoint {
         }
     }
 
+    /// A problem for each member whose missing reports hold up idle timeouts.
+    pub fn missing_reports(&self) -> Vec<Condition> {
+        let since = clock::since_boot().saturating_sub(REPORTS_MISSED * self.interval());
+        let members = self.common.members.iter().filter(|_| since > self.loaded_at);
+        let problem = |node| {
+            let text = format!(
+                "node {node} does not report its traffic counters, and may still be forwarding: idle timeouts wait \
+                 for it, up to the isolation limit; bring it back, or remove it from the cluster"
+            );
+            ConditionCode::CountersMissing.about(node, text)
+        };
+        members
+            .flat_map(|members| members.exchange().freshness.silent_since(since))
+            .map(problem)
+            .collect()
+    }
+
     /// The time between two periodic rounds.
-    pub fn interval(&self) -> Duration {
+    fn interval(&self) -> Duration {
         self.common
             .members
             .as_ref()

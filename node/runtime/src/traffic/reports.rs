@@ -198,11 +198,12 @@ impl Reports {
         total(self.count(id, counted).of(self.identity().0))
     }
 
-    /// Raises [`Tally::billed`].
-    pub fn bill(&self, id: &str, totals: Totals) {
+    /// Raises [`Tally::billed`] to at least these totals, and returns it.
+    pub fn bill(&self, id: &str, totals: Totals) -> Totals {
         self.change(id, Source::ThisNode, |tally| {
-            tally.billed = tally.billed.highest(totals.without_drops())
-        });
+            tally.billed = tally.billed.highest(totals.without_drops());
+            tally.billed
+        })
     }
 
     /// Merges the file [`figures::Figures::others`]. Returns `false` if lines had to be skipped.
@@ -225,8 +226,13 @@ impl Reports {
 
     fn restore_parts(&self, id: &str, parts: Vec<Part>) -> Option<()> {
         let mut parts = parts.into_iter().filter(|_| !is_planted(Bug::CountersForgotten));
-        (is_id(id) && self.change(id, Source::ThisNode, |tally| parts.all(|part| tally.add(part))))
-            .then_some(())
+        let restore = |tally: &mut Tally| {
+            let has_room = parts.all(|part| tally.add(part));
+            // The files do not say how much of this an Interim-Update has carried.
+            tally.billed = tally.billed.highest(tally.sum().without_drops());
+            has_room
+        };
+        (is_id(id) && self.change(id, Source::ThisNode, restore)).then_some(())
     }
 
     /// All that is known about a session.
@@ -249,6 +255,14 @@ impl Reports {
     }
 
     pub(super) fn encoded(&self, id: &str) -> SessionTally {
+        if is_planted(Bug::CountersNotPassedOn) {
+            let mut own = self.tally(id).only(self.identity().0);
+            own.billed = self.tally(id).billed;
+            return SessionTally {
+                acct_session_id: id.to_owned(),
+                tally: own.encode(),
+            };
+        }
         let known = self.known.get(id).map(|session| session.tally.to_vec());
         SessionTally {
             acct_session_id: id.to_owned(),

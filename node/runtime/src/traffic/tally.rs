@@ -12,6 +12,7 @@
 //! Folding a part into the base of the next one leaves the total unchanged, which keeps the size bounded.
 
 use holdfast_cluster::NodeId;
+use holdfast_planted_bugs::{Bug, is_planted};
 use prost::encoding::{decode_varint, encode_varint};
 
 use super::Totals;
@@ -110,7 +111,10 @@ impl Tally {
         }
         let parts = self.of(node);
         let find = |wanted| parts.iter().find(|part| part.incarnation == wanted);
-        let earlier = total(&parts[..parts.partition_point(|part| part.incarnation < incarnation)]);
+        let earlier = total(
+            &parts[..parts
+                .partition_point(|part| part.incarnation < incarnation || is_planted(Bug::CountedTwice))],
+        );
         // Of this process, a total without details can include no more than was recorded here before.
         let recorded = find(incarnation).map_or_else(Totals::default, |part| part.counted);
         let unexplained =
@@ -126,7 +130,9 @@ impl Tally {
 
     /// Returns `false` if a part found no room.
     pub fn merge(&mut self, other: &Self) -> bool {
-        self.billed = self.billed.highest(other.billed);
+        if !is_planted(Bug::BilledNotShared) {
+            self.billed = self.billed.highest(other.billed);
+        }
         other.parts.iter().filter(|part| !self.add(**part)).count() == 0
     }
 

@@ -113,6 +113,7 @@ fn activity(shared: &SharedState, (tunnel, session): SessionIds) -> Option<Activ
         .directory
         .session(tunnel, session)
         .filter(|facts| facts.is_served && gets_echoes(&facts.row))?;
+    let reported_until = shared.traffic_reported_until();
     let elsewhere = shared
         .cluster
         .as_ref()
@@ -120,6 +121,7 @@ fn activity(shared: &SharedState, (tunnel, session): SessionIds) -> Option<Activ
     Some(Activity {
         heard_at: facts.shared.last_received(),
         packets_elsewhere: elsewhere.unwrap_or_default().rx_packets,
+        reported_until,
         is_switched: SessionKind::of(&facts.row).next_lns().is_some(),
     })
 }
