@@ -12,6 +12,7 @@
 
 mod ailments;
 mod bed;
+mod disks;
 mod error;
 mod intruder;
 mod lines;

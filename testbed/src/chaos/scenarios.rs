@@ -295,6 +295,12 @@ pub const ALL: &[Scenario] = &[
         play: redial::storm,
     },
     Scenario {
+        name: "counters-mixed",
+        about: "upgrade two nodes, one with damaged counter files, and roll them back; checks the bills",
+        needs: Needs::PreviousRelease,
+        play: radius::counters::mixed,
+    },
+    Scenario {
         name: "upgrade",
         about: "upgrade from the previous release, roll back, upgrade again and finalize, with calls of every kind",
         needs: Needs::PreviousRelease,
@@ -485,6 +491,48 @@ pub const ALL: &[Scenario] = &[
         about: "a majority is dead for 40 s, and all sessions are switched to another LNS",
         needs: Needs::Onward,
         play: ride_through::without_bills,
+    },
+    Scenario {
+        name: "counters-truncated",
+        about: "a node restarts with counter files that are cut short",
+        needs: Needs::Radius,
+        play: radius::counters::truncated,
+    },
+    Scenario {
+        name: "counters-absent",
+        about: "one node is away, and another dies just before it returns",
+        needs: Needs::Radius,
+        play: radius::counters::absent,
+    },
+    Scenario {
+        name: "counters-full",
+        about: "the forwarding node has a full disk for longer than the idle timeout, and is killed",
+        needs: Needs::Radius,
+        play: radius::counters::full_disk,
+    },
+    Scenario {
+        name: "counters-stalled",
+        about: "the same with a stalled disk",
+        needs: Needs::Radius,
+        play: radius::counters::stalled_disk,
+    },
+    Scenario {
+        name: "counters-idle",
+        about: "the forwarding node is partitioned for longer than the idle timeout",
+        needs: Needs::Radius,
+        play: radius::counters::idle,
+    },
+    Scenario {
+        name: "counters-automatic",
+        about: "each node in turn loses its disk, with automatic membership",
+        needs: Needs::Radius,
+        play: radius::counters::automatic,
+    },
+    Scenario {
+        name: "counters-new-id",
+        about: "a node loses its disk, and is replaced by one with a new ID",
+        needs: Needs::Radius,
+        play: radius::counters::new_id,
     },
     Scenario {
         name: "ipv6",

@@ -1,5 +1,6 @@
 //! Case 11: RADIUS servers while nodes die. What the server heard is judged after each death ([`heard`]).
 
+pub mod counters;
 mod database;
 mod heard;
 mod kills;
