@@ -25,7 +25,8 @@ const VERDICT_LASTS: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub struct Observer {
     tunnels: BTreeMap<TunnelId, Trust>,
-    had_lease: bool,
+    /// The facts that decide how this node is announced to the routers.
+    state: Option<[bool; 5]>,
     drops: u64,
     send_errors: u64,
 }
@@ -77,8 +78,16 @@ impl Observer {
         };
         if let Some(members) = &quality.common.members {
             let has_lease = now < members.fresh_until();
+            let ways = members.ways(me);
+            let state = [
+                has_lease,
+                members.is_lonely(),
+                members.health(me).is_sick(),
+                ways.lacs.is_sure(),
+                ways.core.is_sure(),
+            ];
             view.is_unsettled =
-                replace(&mut self.had_lease, has_lease) != has_lease || members.ways(me).lacs.is_absent();
+                self.state.replace(state).is_some_and(|before| before != state) || ways.lacs.is_absent();
             view.faults = faults(quality, members, now, has_lease);
         }
         view

@@ -10,6 +10,9 @@ use holdfast_cluster::NodeId;
 
 /// How long doubt outlasts its cause. Each line is visited once per second, and must meet it.
 const DOUBT_LASTS: Duration = Duration::from_millis(1_500);
+/// Partitioned members change their announcements one after the other, and in between one of them gets all tunnels. A
+/// longer detour than this shows as silence.
+const DETOUR_MAX: Duration = Duration::from_millis(3_500);
 
 /// Why another member may not pass replies to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +27,7 @@ pub enum Fault {
 #[derive(Debug, Default)]
 pub struct View {
     pub faults: BTreeMap<NodeId, Fault>,
-    /// This node has no route to the LACs, or has just lost or regained its quorum, which moves the routes.
+    /// This node has no route to the LACs, or its announcement to the routers may just have changed.
     pub is_unsettled: bool,
     /// The kernel has refused to send datagrams, perhaps because this node's own link is down.
     pub has_send_errors: bool,
@@ -41,24 +44,23 @@ pub struct Trust {
 impl Trust {
     /// Takes the members at which the tunnel's packets arrive now. Returns whether its unanswered probes are loss.
     pub fn update(&mut self, now: Duration, view: &View, receivers: BTreeSet<NodeId>) -> bool {
+        let is_any_unreliable = view.faults.values().any(|fault| *fault == Fault::Unreliable);
         let is_known = !self.receivers.is_empty();
         let has_faulty_receiver = receivers
             .union(&self.receivers)
             .any(|node| view.faults.contains_key(node));
         let is_path_unsure = if receivers.is_empty() {
-            view.has_send_errors
-                || view
-                    .faults
-                    .values()
-                    .any(|fault| *fault == Fault::Unreliable || !is_known)
+            view.has_send_errors || is_any_unreliable || (!is_known && !view.faults.is_empty())
         } else {
             // Routers usually move a tunnel because its old path has failed.
             let has_moved = is_known && !receivers.is_subset(&self.receivers);
             self.receivers = receivers;
             has_moved
         };
-        if view.is_unsettled || has_faulty_receiver || is_path_unsure {
-            self.doubt_until = now + DOUBT_LASTS;
+        if view.is_unsettled && is_any_unreliable {
+            self.doubt_until = now + DETOUR_MAX;
+        } else if view.is_unsettled || has_faulty_receiver || is_path_unsure {
+            self.doubt_until = self.doubt_until.max(now + DOUBT_LASTS);
         }
         now >= self.doubt_until
     }
@@ -104,6 +106,17 @@ mod tests {
             assert_eq!(verdicts(Some(fault), "------1111"), "LL?????LLL");
             assert_eq!(verdicts(Some(fault), "2222222222"), "LLLLLLLLLL");
         }
+    }
+
+    #[test]
+    fn a_new_announcement_in_a_partition_is_a_gap_even_if_the_tunnel_never_falls_silent() {
+        let (mut trust, mut view) = (Trust::default(), View::default());
+        view.faults.insert(NodeId::new(3), Fault::Unreliable);
+        let counts = [0, 1, 4, 5].map(|second| {
+            view.is_unsettled = second == 1;
+            trust.update(Duration::from_secs(second), &view, [NodeId::new(1)].into())
+        });
+        assert_eq!(counts, [true, false, false, true]);
     }
 
     #[test]
