@@ -47,8 +47,8 @@ pub const CORE6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x20, 0, 0, 0, 0, 0, 2);
 /// The first LAC; the others follow.
 pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 1);
 pub const LACS: u16 = 10;
-/// Nodes that have a certificate and are no members at first.
-const SPARE: u8 = 3;
+/// The highest node ID that has a certificate.
+pub const LAST_NODE: u8 = 9;
 /// The number, on the network between the nodes, of the place for strangers.
 const STRANGERS_ADDRESS: u8 = 250;
 /// How long the routers may take to see what they are to see.
@@ -242,7 +242,7 @@ impl Bed {
         let ids: Vec<u8> = (1..=settings.nodes).collect();
         let witness = ids.last().copied().filter(|_| settings.witness);
         if ids.len() > 1 {
-            let certified = (1..=settings.nodes + SPARE).map(|id| (id, mesh::address(id)));
+            let certified = (1..=LAST_NODE).map(|id| (id, mesh::address(id)));
             let certified = certified.collect();
             let Common { program, folder, .. } = &self.common;
             self.sections =

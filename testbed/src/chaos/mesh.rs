@@ -140,6 +140,13 @@ impl Mesh {
         state.links.values_mut().for_each(|link| link.set(impairment));
     }
 
+    /// Impairs the links that a partition has left.
+    pub fn impair_uncut(&self, impairment: Impairment) {
+        let mut state = self.shared.lock();
+        let uncut = state.links.values_mut().filter(|link| !link.is_cut());
+        uncut.for_each(|link| link.set(impairment));
+    }
+
     /// Nothing of what this node sends arrives.
     pub fn mute(&self, node: u8) {
         self.set_where(CUT, |from, _| from == node);

@@ -34,6 +34,7 @@ mod wall;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 pub use bed::{ANYCAST, Bed, CORE, Settings};
 pub use error::{Error, Result};
@@ -43,6 +44,7 @@ pub use scenarios::{Needs, Scenario};
 pub use stage::{Setting, Stage};
 pub use verdict::{Spread, Summary, Verdict};
 
+use scenarios::soak;
 use stage::ROUNDS;
 
 use crate::caller::v3::Transport;
@@ -73,7 +75,7 @@ pub struct Options {
     /// List the scenarios and exit
     #[arg(long)]
     list: bool,
-    /// Run all scenarios
+    /// Run all scenarios except `soak`
     #[arg(long, conflicts_with = "scenario")]
     all: bool,
     /// Random seed, to reproduce an earlier run [default: a new seed]
@@ -100,6 +102,9 @@ pub struct Options {
     /// Number of random failures in the `links` scenario
     #[arg(long, default_value_t = ROUNDS)]
     rounds: u32,
+    /// Duration of the `soak` scenario
+    #[arg(long, value_name = "SECONDS", default_value_t = soak::SECONDS)]
+    duration: u64,
     /// Also erase the disks in the `power` scenario, to check that the test detects lost sessions
     #[arg(long)]
     sabotage: bool,
@@ -169,6 +174,7 @@ impl Options {
             };
             let mut stage = Stage::open(Bed::build_between(&bed, routers)?, setting, image.clone())?;
             stage.rounds = self.rounds;
+            stage.duration = Duration::from_secs(self.duration);
             verdicts.extend(play_all(&mut stage, &fit)?);
         }
         if verdicts.len() > 1 {
@@ -237,7 +243,7 @@ impl Options {
     fn chosen(&self) -> std::result::Result<Vec<Scenario>, String> {
         let fits = |scenario: &&Scenario| self.nodes > 1 || scenario.needs == Needs::Anything;
         if self.all {
-            return Ok(scenarios::ALL.iter().filter(fits).copied().collect());
+            return Ok(all_but_soak().filter(fits).copied().collect());
         }
         let find = |name: &String| {
             let known = scenarios::ALL.iter().find(|scenario| scenario.name == *name);
@@ -249,9 +255,15 @@ impl Options {
     }
 }
 
-/// The names of all scenarios.
+fn all_but_soak() -> impl Iterator<Item = &'static Scenario> {
+    scenarios::ALL
+        .iter()
+        .filter(|scenario| scenario.name != soak::NAME)
+}
+
+/// The names of all scenarios except the soak.
 pub fn scenario_names() -> impl Iterator<Item = &'static str> {
-    scenarios::ALL.iter().map(|scenario| scenario.name)
+    all_but_soak().map(|scenario| scenario.name)
 }
 
 /// What a [`Bed`] needs of the machine.

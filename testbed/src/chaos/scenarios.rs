@@ -19,6 +19,7 @@ mod ride_through;
 mod rollback;
 mod sick;
 pub mod site;
+pub mod soak;
 mod stranger;
 mod table_failure;
 mod upgrade;
@@ -540,5 +541,11 @@ pub const ALL: &[Scenario] = &[
                 and rebinds it after a second kill",
         needs: Needs::Radius,
         play: ipv6::renewed,
+    },
+    Scenario {
+        name: soak::NAME,
+        about: "an hour of random overlapping faults, including node replacement and lost quorum; see --duration",
+        needs: Needs::Radius,
+        play: soak::run,
     },
 ];

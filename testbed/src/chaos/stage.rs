@@ -14,6 +14,7 @@ use super::error::{Error, Result};
 use super::lines::FarEnd;
 use super::node::{TunnelInfo, View};
 use super::real_client::RealClient;
+use super::scenarios::soak;
 use super::standing::Checks;
 use super::verdict::{RealClientSaw, Times, Verdict};
 use crate::lab::image::Image;
@@ -96,6 +97,8 @@ pub struct Stage {
     pub setting: Setting,
     /// Failures that a scenario makes up by chance.
     pub rounds: u32,
+    /// For how long the soak causes faults.
+    pub duration: Duration,
     /// What was counted before the present scenario.
     before: Report,
     /// How much every node had printed by then.
@@ -127,6 +130,7 @@ impl Stage {
             rng: StdRng::seed_from_u64(setting.seed),
             setting,
             rounds: ROUNDS,
+            duration: Duration::from_secs(soak::SECONDS),
             before: Report::default(),
             printed: BTreeMap::new(),
             times: Times::default(),

@@ -15,8 +15,14 @@ pub struct Label {
 
 impl Label {
     /// Overwrites the zeros in a ping's data. The complement follows the label, so that the checksum stays valid.
-    pub fn write(self, ping: &mut [u8]) {
-        let words = [MAGIC, self.nas_port.to_be_bytes(), self.serial.to_be_bytes()];
+    /// `lac_ids` are the tunnel ID and the session ID in the call's downstream data messages.
+    pub fn write(self, lac_ids: u32, ping: &mut [u8]) {
+        let words = [
+            MAGIC,
+            self.nas_port.to_be_bytes(),
+            self.serial.to_be_bytes(),
+            lac_ids.to_be_bytes(),
+        ];
         let label = words.as_flattened();
         for (at, byte) in label.iter().enumerate() {
             ping[HEADERS_BYTES + at] = *byte;
@@ -24,16 +30,17 @@ impl Label {
         }
     }
 
-    /// The labels in a packet, each with the offset of its ping's IP header. With offloads, one packet has several.
-    pub fn find_all(packet: &[u8]) -> Vec<(usize, Self)> {
+    /// The labels in a packet, each with the offset of its ping's IP header and the LAC's IDs. With offloads,
+    /// one packet has several.
+    pub fn find_all(packet: &[u8]) -> Vec<(usize, Self, u32)> {
         let word = |at: usize| Some(u32::from_be_bytes(*packet.get(at..)?.first_chunk()?));
         let mut found = Vec::new();
         for at in HEADERS_BYTES..packet.len() {
             if packet[at] == MAGIC[0]
                 && packet[at..].starts_with(&MAGIC)
-                && let (Some(nas_port), Some(serial)) = (word(at + 4), word(at + 8))
+                && let [Some(nas_port), Some(serial), Some(lac_ids)] = [at + 4, at + 8, at + 12].map(word)
             {
-                found.push((at - HEADERS_BYTES, Self { nas_port, serial }));
+                found.push((at - HEADERS_BYTES, Self { nas_port, serial }, lac_ids));
             }
         }
         found

@@ -17,6 +17,7 @@ const RESTART_LIMIT: Duration = Duration::from_secs(600);
 const CHAOS_LIMIT: Duration = Duration::from_secs(900);
 /// One scenario with 1,000 sessions, including the build that `upgrade` needs.
 const LONG_CHAOS_LIMIT: Duration = Duration::from_secs(2400);
+const SOAK_LIMIT: Duration = Duration::from_secs(4500);
 /// One scenario of each kind of bed between routers of another make.
 const WITH_FRR: &[&str] = &["chaos", "kill-owner", "core-link", "--routers", "frr"];
 const WITH_L2TPV3: &[&str] = &[
@@ -87,12 +88,18 @@ pub fn chaos(context: &Context) -> Outcome {
                     scenarios(node, arguments, LONG_CHAOS_LIMIT)
                 })
             };
+            let soak = || {
+                context
+                    .progress
+                    .step("chaos soak", || scenarios(node, &["chaos", "soak"], SOAK_LIMIT))
+            };
             let each = crate::chaos::scenario_names().map(|name| play(&["chaos", name]));
             each.chain(
                 [WITH_FRR, WITH_L2TPV3, NO_QUORUM_OF_FIVE, NO_QUORUM_L2TPV3]
                     .into_iter()
                     .map(play),
             )
+            .chain(std::iter::once_with(soak))
             .collect()
         });
     }

@@ -44,6 +44,8 @@ const LISTED_MAX: usize = 6;
 /// The checks of one scenario.
 #[derive(Debug)]
 pub struct Checks {
+    /// A closed tunnel is kept for 31 seconds to acknowledge retransmissions (RFC 2661 §5.7). Short scenarios do not wait.
+    pub waits_for_closed_tunnels: bool,
     canaries: Canaries,
     /// The Acct-Session-Ids whose Stop has been checked.
     checked: BTreeSet<String>,
@@ -62,6 +64,7 @@ impl Checks {
         Ok(Self {
             canaries: Canaries::start(bed, origin, origin.elapsed().as_secs())?,
             checked: earlier.map(|(id, _)| id.to_owned()).collect(),
+            waits_for_closed_tunnels: false,
             balances: Vec::new(),
             login_delays: Vec::new(),
             graphs: BTreeMap::new(),
@@ -84,7 +87,9 @@ impl Checks {
         let mut found = self.review(bed)?;
         lacs.ask(&Command::Close)?;
         simulator.ask(&Command::Close)?;
-        found.extend(wait_until_empty(|| leftovers(bed))?);
+        found.extend(wait_until_empty(|| {
+            leftovers(bed, self.waits_for_closed_tunnels)
+        })?);
         found.extend(self.check_bills(bed)?);
         let (report, records) = (lacs.report()?, bed.radius()?.accounting());
         let recording = bed.recorder()?.recording();
@@ -93,7 +98,7 @@ impl Checks {
             .filter(|bill| bill.user().starts_with(&self.canaries.prefix));
         let metered = own.filter(|bill| {
             bill.label()
-                .is_some_and(|label| recording.meter.0.contains_key(&label))
+                .is_some_and(|label| recording.meter.calls.contains_key(&label))
         });
         let (billed, opened) = (metered.count() as u64, report.sessions_established);
         if billed < opened {
@@ -132,7 +137,7 @@ impl Checks {
                 continue;
             };
             let (mut wrong, recording) = (bill.inconsistencies(), bed.recorder()?.recording());
-            if let Some(traffic) = bill.label().and_then(|label| recording.meter.0.get(&label)) {
+            if let Some(traffic) = bill.label().and_then(|label| recording.meter.calls.get(&label)) {
                 let balances = bills::balances(stop, traffic, &recording.timeline);
                 wrong.extend(balances.into_iter().filter_map(Balance::violation));
                 self.balances.extend(balances);
@@ -194,12 +199,14 @@ impl Checks {
     }
 }
 
-fn leftovers(bed: &Bed) -> Result<Vec<String>> {
+fn leftovers(bed: &Bed, with_closed_tunnels: bool) -> Result<Vec<String>> {
     let (mut found, mut online) = (Vec::new(), BTreeSet::new());
     for node in running(bed) {
         let socket = node.socket();
+        let mut tunnels = node_api::tunnels(&socket)?;
+        tunnels.retain(|tunnel| with_closed_tunnels || tunnel.state != "closed");
         let held = Holdings {
-            tunnels: node_api::tunnels(&socket)?,
+            tunnels,
             sessions: node_api::sessions(&socket)?,
             status: node_api::status(&socket)?,
         };

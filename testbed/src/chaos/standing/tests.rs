@@ -114,13 +114,15 @@ fn the_meter_tells_offered_from_forwarded_pings() {
         Meter::default(),
     );
     let mut ping = echo_request(Ipv4Addr::new(100, 64, 0, 2), CORE, 1, 1, 32);
-    label.write(&mut ping);
+    label.write(0, &mut ping);
     let twice_tunnelled = |ping: &[u8]| [&[0; 38], ping, &[0; 10], ping].concat();
     meter.count(SECOND, 1, &twice_tunnelled(&ping));
     meter.count(SECOND, 1, &ping);
     ping[20] = 0;
     meter.count(SECOND, 2, &twice_tunnelled(&ping));
-    let Traffic { up, down } = &meter.0[&label];
+    let to_another_call = [&[7; 38], &ping[..]].concat();
+    meter.count(SECOND, 3, &to_another_call);
+    let Traffic { up, down } = &meter.calls[&label];
     let forwarded = |node, bytes| {
         vec![Forwarded {
             at: SECOND,

@@ -8,8 +8,6 @@ use holdfast::api::{Measurement, SessionInfo, StatusReport, TunnelInfo};
 use super::timeline::{Span, State, Timeline};
 
 pub const LOGIN_LIMIT: Duration = Duration::from_secs(30);
-/// A closed tunnel is kept for 31 seconds, to acknowledge retransmissions of the StopCCN (RFC 2661 §5.7).
-pub const CLOSED: &str = "closed";
 
 /// The longest part of a subscriber's wait in which the cluster had everything that a login needs.
 pub fn login_delay(wait: &Span, timeline: &Timeline) -> Duration {
@@ -89,8 +87,10 @@ pub fn leftovers(held: &Holdings, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec
         .iter()
         .filter(|(count, _)| *count > 0)
         .map(|(count, what)| format!("{count} {what}"));
-    let tunnels = left.iter().filter(|tunnel| tunnel.state != CLOSED);
     counts
-        .chain(tunnels.map(|it| format!("tunnel {} of {} ({})", it.tunnel_id, it.peer, it.state)))
+        .chain(
+            left.iter()
+                .map(|it| format!("tunnel {} of {} ({})", it.tunnel_id, it.peer, it.state)),
+        )
         .collect()
 }

@@ -246,7 +246,7 @@ impl Fleet {
 
     /// Pings `host`, or the LNS's own address inside the session.
     fn send_ping(&mut self, index: u32, sequence: u16, host: Option<std::net::Ipv4Addr>) {
-        let tunnel = self.tunnels[self.subscribers[index as usize].tunnel as usize].peer();
+        let tunnel = &self.tunnels[self.subscribers[index as usize].tunnel as usize];
         let Some(call) = &mut self.subscribers[index as usize].call else {
             return;
         };
@@ -255,12 +255,10 @@ impl Fleet {
             return;
         };
         let mut packet = echo_request(client.address(), target, index as u16, sequence, PAYLOAD);
-        if let Some((tunnel, session)) = tunnel.zip(call.peer) {
-            let (nas_port, serial) = (
-                u32::from(tunnel.get()) << 16 | u32::from(session.get()),
-                call.serial,
-            );
-            Label { nas_port, serial }.write(&mut packet);
+        if let Some((peer_tunnel, peer_session)) = tunnel.peer().zip(call.peer) {
+            let join = |tunnel: u16, session: u16| u32::from(tunnel) << 16 | u32::from(session);
+            let (nas_port, serial) = (join(peer_tunnel.get(), peer_session.get()), call.serial);
+            Label { nas_port, serial }.write(join(tunnel.local.get(), call.local.get()), &mut packet);
         }
         let frame = match client.mppe() {
             Some(mppe) => mppe.encrypt(&packet),

@@ -1,0 +1,232 @@
+//! Overlapping faults for an hour, while sessions come and go. The standing checks are reviewed after each episode, and the
+//! soak continues after a violation.
+
+mod schedule;
+
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use rand::RngExt;
+
+use self::schedule::{Fault, Step};
+use super::radius;
+use crate::chaos::ailments::Ailment;
+use crate::chaos::bed::{Bed, CORE, LAST_NODE};
+use crate::chaos::error::Result;
+use crate::chaos::relay::Ports;
+use crate::chaos::stage::Stage;
+use crate::lab::capture::retry;
+use crate::lab::error::{LabError, expect_that};
+use crate::load_generator::{Command, Event, HangUp, Impairment, SessionState};
+
+pub const NAME: &str = "soak";
+pub const SECONDS: u64 = 3600;
+
+const PING_INTERVAL_MS: u64 = 250;
+const HELLO_INTERVAL_MS: u64 = 500;
+/// Between two subscribers that hang up.
+const CHURN_INTERVAL: Duration = Duration::from_secs(3);
+/// Between two episodes.
+const CALM: Duration = Duration::from_secs(20);
+const MESH_LOSS_PERCENT: f64 = 3.0;
+/// A busy machine may need more time than one attempt to restore the lab allows.
+const RESTORE_ATTEMPTS: usize = 4;
+
+pub fn run(stage: &mut Stage) -> Result<()> {
+    let (seed, members) = (stage.setting.seed, stage.bed.nodes.len());
+    expect_that(members >= 3, || "the soak needs at least three nodes".into())?;
+    stage.simulator.ask(&Command::Ping {
+        interval_ms: PING_INTERVAL_MS,
+        host: Some(CORE),
+        fast_sessions: 0,
+        fast_interval_us: 0,
+    })?;
+    stage.simulator.ask(&Command::Probe {
+        interval_ms: HELLO_INTERVAL_MS,
+        repeat_ms: 0,
+    })?;
+    log(stage, &format!("soak for {:?} with seed {seed}", stage.duration))?;
+    let end = Instant::now() + stage.duration;
+    churn(stage, CALM)?;
+    for steps in schedule::episodes(seed, members).take_while(|_| Instant::now() < end) {
+        stage.simulator.ask(&Command::Mark)?;
+        let outcome = episode(stage, &steps);
+        if report_error(stage, outcome)? {
+            // Uneven routes are no reason to stop, but a cluster that stays incomplete is.
+            restore(stage).or_else(|_| stage.agree())?;
+        }
+        redial_pending(stage)?;
+        churn(stage, CALM)?;
+        let outcome = review(stage);
+        report_error(stage, outcome)?;
+    }
+    if let Some(checks) = &mut stage.checks {
+        checks.waits_for_closed_tunnels = true;
+    }
+    radius::judge(stage, "after the soak")
+}
+
+fn episode(stage: &mut Stage, steps: &[Step]) -> Result<()> {
+    let (members, mut lost) = (Vec::from_iter(stage.bed.nodes.keys().copied()), None);
+    for step in steps {
+        let node = members[step.member];
+        let fault = match step.fault {
+            Fault::Replacement if members.contains(&LAST_NODE) => Fault::Kill,
+            fault => fault,
+        };
+        lost = lost.or((fault == Fault::Replacement).then_some(node));
+        match fault {
+            Fault::NoRadius | Fault::LossyMesh => log(stage, &format!("all nodes: {fault:?}"))?,
+            _ => log(stage, &format!("node {node}: {fault:?}"))?,
+        }
+        inflict(&mut stage.bed, fault, node)?;
+        churn(stage, step.pause)?;
+    }
+    log(stage, "the faults end")?;
+    if let Some(lost) = lost {
+        let new = replace(&mut stage.bed, lost)?;
+        log(stage, &format!("node {new} has replaced node {lost}"))?;
+    }
+    restore(stage)?;
+    // Otherwise the nodes that have failed would own no tunnels in the next episode.
+    let node = stage.bed.nodes.values().next().expect("a bed has nodes");
+    retry(|| node.ask(&["cluster", "rebalance"]).map_err(LabError::unmet))?;
+    Ok(())
+}
+
+fn inflict(bed: &mut Bed, fault: Fault, node: u8) -> Result<()> {
+    match fault {
+        Fault::Replacement | Fault::Kill => bed.node(node)?.kill()?,
+        Fault::Shutdown => bed.node(node)?.terminate()?,
+        Fault::Freeze => bed.node(node)?.freeze()?,
+        Fault::Partition => {
+            bed.mesh.mute(node);
+            bed.mesh.deafen(node);
+        }
+        Fault::OutboundPartition => bed.mesh.mute(node),
+        Fault::InboundPartition => bed.mesh.deafen(node),
+        Fault::StalledDisk => bed.node(node)?.inflict(Ailment::StalledDisk)?,
+        Fault::FullDisk => bed.node(node)?.inflict(Ailment::FullDisk)?,
+        Fault::SlowDisk => bed.node(node)?.inflict(Ailment::SlowDisk)?,
+        Fault::LacLinkDown => bed.set_router_link(1, node, false)?,
+        Fault::NoRadiusForNode => bed.relay()?.cut_off(node, Ports::Both),
+        Fault::NoRadius => set_radius_down(bed, true)?,
+        Fault::LossyMesh => bed.mesh.impair_uncut(Impairment {
+            loss: MESH_LOSS_PERCENT,
+            ..Impairment::default()
+        }),
+    }
+    Ok(())
+}
+
+fn set_radius_down(bed: &Bed, is_down: bool) -> Result<()> {
+    bed.faults.set_radius_down(is_down);
+    Ok(bed
+        .radius()?
+        .signal(if is_down { Signal::SIGSTOP } else { Signal::SIGCONT })?)
+}
+
+/// The other members must have their quorum back first.
+fn replace(bed: &mut Bed, lost: u8) -> Result<u8> {
+    bed.heal()?;
+    for node in bed
+        .nodes
+        .values_mut()
+        .filter(|node| node.id != lost && node.pid().is_none())
+    {
+        node.spawn()?;
+    }
+    bed.replace_node(lost)
+}
+
+fn restore(stage: &mut Stage) -> Result<()> {
+    set_radius_down(&stage.bed, false)?;
+    for _ in 1..RESTORE_ATTEMPTS {
+        let Err(error) = stage.restore() else {
+            return Ok(());
+        };
+        let text = format!("the lab is not restored yet: {error}");
+        log(stage, text.lines().next().unwrap_or_default())?;
+    }
+    stage.restore()
+}
+
+/// Random subscribers hang up and redial. The first quarter stays online throughout.
+fn churn(stage: &mut Stage, time: Duration) -> Result<()> {
+    let (end, all) = (Instant::now() + time, stage.setting.sessions);
+    while let Some(left) = end.checked_duration_since(Instant::now()) {
+        let subscriber = stage.rng.random_range(all / 4..all);
+        hang_up(stage, subscriber)?;
+        std::thread::sleep(left.min(CHURN_INTERVAL));
+        let report = stage.simulator.report()?;
+        stage.simulator.dial(
+            all.saturating_sub((report.sessions_open + report.sessions_pending) as u32),
+            None,
+        )?;
+    }
+    Ok(())
+}
+
+/// The simulated LACs have no call timeout, so a call that ride-through has discarded would wait for ever.
+fn redial_pending(stage: &mut Stage) -> Result<()> {
+    let sessions = stage.simulator.sessions()?;
+    let mut pending = sessions
+        .iter()
+        .filter(|session| session.state == SessionState::Pending);
+    pending.try_for_each(|session| hang_up(stage, session.subscriber))
+}
+
+fn hang_up(stage: &mut Stage, subscriber: u32) -> Result<()> {
+    stage.simulator.ask(&Command::HangUp {
+        from: subscriber,
+        sessions: Some(1),
+        by: HangUp::Disconnect,
+    })?;
+    Ok(())
+}
+
+fn review(stage: &mut Stage) -> Result<()> {
+    let checks = stage.checks.as_mut().expect("the soak has RADIUS");
+    let (mut violations, summary) = (checks.review(&stage.bed)?, checks.summary());
+    violations.extend(stage.read_logs());
+    let mut disturbed = stage.simulator.take_events();
+    disturbed.retain(|event| matches!(event, Event::Lost { .. } | Event::Renegotiated { .. }));
+    violations.extend(
+        disturbed
+            .first()
+            .map(|first| format!("{} sessions disturbed, first {first:?}", disturbed.len())),
+    );
+    violations.iter().try_for_each(|what| report(stage, what))?;
+    log(stage, &summary)
+}
+
+/// Returns whether there was an error.
+fn report_error(stage: &mut Stage, outcome: Result<()>) -> Result<bool> {
+    outcome.err().map_or(Ok(false), |error| {
+        report(stage, &error.to_string()).map(|()| true)
+    })
+}
+
+fn report(stage: &mut Stage, violation: &str) -> Result<()> {
+    stage.breach(format!("{}: {violation}", time(stage)?));
+    log(stage, &format!("VIOLATION {violation}"))
+}
+
+fn log(stage: &Stage, text: &str) -> Result<()> {
+    println!("{}  {text}", time(stage)?);
+    Ok(())
+}
+
+/// UTC as in the nodes' logs, and the lab's time as in the checks.
+fn time(stage: &Stage) -> Result<String> {
+    let (unix, lab) = (
+        holdfast::io::clock::unix().as_secs(),
+        stage.bed.recorder()?.origin.elapsed().as_secs(),
+    );
+    Ok(format!(
+        "{:02}:{:02}:{:02} {lab:>4}s",
+        unix / 3600 % 24,
+        unix / 60 % 60,
+        unix % 60
+    ))
+}
