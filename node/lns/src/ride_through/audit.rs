@@ -282,7 +282,10 @@ mod tests {
     #[test]
     fn the_echoes_of_a_large_tunnel_are_evenly_spaced() {
         let sessions: Vec<_> = (1..=3_000).filter_map(SessionId::new).collect();
-        let actions = run(&sessions, |_| Activity::default());
+        let actions = run(&sessions, |now| Activity {
+            reported_until: now,
+            ..Activity::default()
+        });
         assert_eq!(actions.len(), 4 * 3_000);
         assert!(
             actions
