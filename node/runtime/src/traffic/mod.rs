@@ -11,6 +11,8 @@ mod lines;
 pub mod reports;
 mod sums;
 pub mod tally;
+#[cfg(test)]
+mod tests;
 mod totals;
 
 pub use reports::Reports;

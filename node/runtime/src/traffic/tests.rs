@@ -1,0 +1,336 @@
+//! Seeded properties of the merge, and the exchange between a few members.
+
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::exchange::{Exchange, Peer, Scope};
+use super::figures::{self, Figures};
+use super::tally::{Incarnation, NODE_PARTS_MAX, Part, Tally, total};
+use super::{Reports, Sums, Totals, reports};
+
+const ID: &str = "session";
+const SEEDS: u64 = 200;
+
+fn bytes(count: u64) -> Totals {
+    Totals {
+        rx_packets: count,
+        rx_octets: 2 * count,
+        tx_packets: 3 * count,
+        tx_octets: 4 * count,
+        drops: 0,
+    }
+}
+
+fn identity(node: u64, number: u64) -> (NodeId, Incarnation) {
+    (
+        NodeId::new(node),
+        Incarnation {
+            generation: number / 3,
+            number: number % 3 + 1,
+        },
+    )
+}
+
+/// Every state that three nodes have had in a random history, and the traffic that they have forwarded.
+///
+/// A node restarts from any earlier state of any node or from nothing, and hears arbitrarily old states.
+fn history(rng: &mut StdRng, starts_max: u64, is_lossy: bool) -> (Vec<Tally>, Totals) {
+    let (mut states, mut forwarded) = (vec![Tally::default()], 0);
+    let mut nodes = [(); 3].map(|()| (Tally::default(), 1, 0));
+    for _ in 0..80 {
+        let (at, old) = (rng.random_range(0..3), &states[rng.random_range(0..states.len())]);
+        let (tally, starts, counted) = &mut nodes[at];
+        let before = tally.sum();
+        match rng.random_range(0..10) {
+            0..2 if *starts < starts_max => {
+                *tally = if rng.random() {
+                    old.clone()
+                } else {
+                    Tally::default()
+                };
+                (*starts, *counted) = (*starts + 1, 0);
+                continue;
+            }
+            2 if is_lossy => tally.compact(),
+            // As after a rollback of the member that held this state.
+            3 if is_lossy => assert!(
+                old.by_node()
+                    .all(|parts| tally.add(Part::at_least(parts[0].node, total(parts))))
+            ),
+            4..6 => assert!(tally.merge(old)),
+            _ => {
+                let (more, (node, incarnation)) =
+                    (rng.random_range(0..1000), identity(at as u64 + 1, *starts));
+                (*counted, forwarded) = (*counted + more, forwarded + more);
+                tally.count(node, incarnation, bytes(*counted));
+                assert_eq!(tally.sum(), before.plus(bytes(more)), "new traffic counts once");
+            }
+        }
+        assert!(
+            (before.rx_packets..=forwarded).contains(&tally.sum().rx_packets),
+            "{tally:?}"
+        );
+        states.push(tally.clone());
+    }
+    (states, bytes(forwarded))
+}
+
+fn merged<'a>(states: impl IntoIterator<Item = &'a Tally>) -> Tally {
+    let mut all = Tally::default();
+    for state in states {
+        let least = all.sum().highest(state.sum());
+        assert!(all.merge(&Tally::decode(&state.encode()).expect("just encoded")));
+        assert_eq!(all.sum().highest(least), all.sum(), "a merge loses nothing");
+    }
+    all
+}
+
+#[test]
+fn any_order_grouping_and_repetition_of_merges_gives_the_exact_traffic() {
+    for seed in 0..SEEDS {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let (mut states, forwarded) = history(rng, NODE_PARTS_MAX as u64, false);
+        let in_order = merged(&states);
+        assert_eq!(in_order.sum(), forwarded, "seed {seed}");
+        states.extend_from_within(..20);
+        states.shuffle(rng);
+        let groups: Vec<_> = states.chunks(rng.random_range(1..20)).map(merged).collect();
+        assert_eq!(merged(&groups), in_order, "seed {seed}");
+    }
+}
+
+#[test]
+fn compaction_rollbacks_and_many_restarts_never_bill_twice_and_keep_the_size_bounded() {
+    for seed in 0..SEEDS {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let (mut states, forwarded) = history(rng, u64::MAX, true);
+        assert_eq!(merged(&states).sum(), forwarded, "seed {seed}");
+        states.shuffle(rng);
+        let mut all = merged(&states);
+        let sum = all.sum();
+        assert_eq!(sum.highest(forwarded), forwarded, "seed {seed}");
+        assert!(
+            all.by_node().all(|parts| parts.len() <= NODE_PARTS_MAX + 1),
+            "seed {seed}"
+        );
+        all.compact();
+        assert_eq!(all.sum(), sum, "seed {seed}");
+        assert!(all.by_node().all(|parts| parts.len() <= 2), "seed {seed}");
+    }
+}
+
+/// The files of node 1 if it has this tally.
+fn files_of(tally: &Tally) -> Figures {
+    let reports = Reports::default();
+    reports.begin(identity(1, 1000));
+    let session = crate::peers::proto::SessionTally {
+        acct_session_id: ID.into(),
+        tally: tally.encode(),
+    };
+    assert_eq!(reports.merge(&[session]), 0);
+    Figures::of(&reports, [(ID, bytes(0))].into_iter())
+}
+
+#[test]
+fn files_keep_all_parts_and_start_each_line_as_the_previous_release_does() {
+    for seed in 0..SEEDS {
+        let (states, _) = history(&mut StdRng::seed_from_u64(seed), u64::MAX, true);
+        let tally = states.last().expect("never empty");
+        let (files, read) = (files_of(tally), Reports::default());
+        assert!(read.restore_own(identity(1, 1001), &files.text) && read.restore(&files.others));
+        assert!(read.tally(ID).by_node().eq(tally.by_node()), "seed {seed}");
+        let others = files
+            .others
+            .lines()
+            .skip(1)
+            .filter_map(|line| figures::read_totals(&mut line.split(' ').skip(2)));
+        let own = figures::parse(&files.text).expect("intact")[ID];
+        assert_eq!(others.fold(own, Totals::plus), tally.sum(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_file_that_is_cut_anywhere_keeps_its_whole_lines_and_invents_nothing() {
+    let tally = merged(&history(&mut StdRng::seed_from_u64(1), 3, false).0);
+    let text = files_of(&tally).others;
+    for cut in (0..text.len()).map(|length| &text[..length]) {
+        let read = Reports::default();
+        assert_eq!(read.restore(cut), cut.ends_with('\n'));
+        let whole = tally
+            .by_node()
+            .skip(1)
+            .take(cut.matches('\n').count().saturating_sub(1));
+        assert!(read.tally(ID).by_node().eq(whole), "{cut}");
+    }
+}
+
+struct Member {
+    node: NodeId,
+    exchange: Exchange,
+    reported: Sums,
+}
+
+impl Member {
+    fn start(node: u64, number: u64) -> Self {
+        let exchange = Exchange::default();
+        exchange.reports.begin(identity(node, number));
+        Self {
+            node: NodeId::new(node),
+            exchange,
+            reported: Sums::default(),
+        }
+    }
+
+    fn peers(&self, connected: &[&Self]) -> Vec<Peer> {
+        let peer = |node| {
+            let is_heard = connected.iter().any(|other| other.node == node);
+            Peer {
+                node,
+                is_connected: is_heard,
+                is_heard,
+                is_legacy: false,
+                votes: true,
+                forwards: true,
+            }
+        };
+        (1..=3)
+            .map(NodeId::new)
+            .filter(|node| *node != self.node)
+            .map(peer)
+            .collect()
+    }
+
+    fn report(&mut self, second: u64, counted: u64, connected: &[&Self]) -> Vec<Scope> {
+        let (now, peers) = (Duration::from_secs(second), self.peers(connected));
+        self.exchange
+            .freshness
+            .expect(now, &peers, Duration::from_secs(600));
+        let plan = self.exchange.plan(now, &peers);
+        let sums = Figures::of(&self.exchange.reports, [(ID, bytes(counted))].into_iter()).sums;
+        for ((_, scope), other) in plan.recipients.iter().zip(connected) {
+            for message in self.exchange.report(&plan, *scope, &sums, &self.reported) {
+                other
+                    .exchange
+                    .handle_message(now, self.node, &message)
+                    .expect("well-formed");
+            }
+        }
+        self.reported = sums;
+        plan.recipients.iter().map(|(_, scope)| *scope).collect()
+    }
+
+    fn query(&self, connected: &[&Self]) -> bool {
+        let (query, messages) = self.exchange.query(self.peers(connected), [ID].into_iter());
+        for other in connected {
+            assert!(!self.exchange.is_answered(&query));
+            for reply in other
+                .exchange
+                .handle_message(Duration::ZERO, self.node, &messages[0])
+                .expect("well-formed")
+                .replies
+            {
+                self.exchange.handle_message(Duration::ZERO, other.node, &reply);
+            }
+        }
+        assert!(self.exchange.is_answered(&query));
+        self.exchange.finish(query)
+    }
+
+    fn sum(&self) -> Totals {
+        self.exchange.reports.tally(ID).sum()
+    }
+
+    fn reported_until(&self) -> u64 {
+        self.exchange.freshness.reported_until().as_secs()
+    }
+}
+
+#[test]
+fn counters_take_a_detour_only_while_two_members_are_disconnected() {
+    let [mut one, mut two, mut three] = [1, 2, 3].map(|node| Member::start(node, 1));
+    assert_eq!(three.report(1, 0, &[&one, &two]), [Scope::All; 2]);
+    for (second, scope) in [(5, Scope::All), (10, Scope::Changed)] {
+        one.report(second, second, &[&three]);
+        two.report(second, 0, &[&three]);
+        assert_eq!(three.report(second + 1, 0, &[&one, &two]), [scope; 2]);
+        assert_eq!((two.sum(), two.reported_until()), (bytes(second), second));
+        assert!(!three.exchange.take_settled());
+    }
+    one.report(15, 15, &[&two, &three]);
+    two.report(15, 0, &[&one, &three]);
+    assert_eq!(three.report(16, 0, &[&one, &two]), [Scope::Own; 2]);
+    assert!(three.exchange.take_settled());
+}
+
+#[test]
+fn a_query_needs_a_majority_and_returns_what_the_former_owner_has_billed() {
+    let [one, two, three] = [1, 2, 3].map(|node| Member::start(node, 1));
+    one.exchange.reports.count(ID, bytes(70));
+    one.exchange.reports.bill(ID, bytes(50));
+    let starting = Member {
+        exchange: Exchange::default(),
+        ..Member::start(3, 1)
+    };
+    assert!(!one.query(&[]) && !one.query(&[&starting]));
+    assert!(one.query(&[&three]) && two.query(&[&three]));
+    assert_eq!(
+        (two.exchange.reports.bill(ID, bytes(0)), two.sum()),
+        (bytes(50), bytes(70))
+    );
+
+    let with_new_disk = Member::start(1, 2);
+    with_new_disk.exchange.reports.count(ID, bytes(100));
+    assert!(with_new_disk.query(&[&two]));
+    assert_eq!([with_new_disk.sum(), two.sum()], [bytes(170); 2]);
+}
+
+#[test]
+fn a_silent_member_is_awaited_until_it_has_exited_or_cannot_be_forwarding() {
+    let mut one = Member::start(1, 1);
+    let hear = |one: &Member, second, node, report: &[u8]| {
+        one.exchange
+            .handle_totals(Duration::from_secs(second), NodeId::new(node), report)
+    };
+    let periodic = reports::encode_ways(Duration::ZERO, []);
+    one.report(1, 0, &[]);
+    hear(&one, 5, 2, &periodic);
+    assert_eq!(one.reported_until(), 0);
+    hear(&one, 7, 3, &periodic);
+    hear(
+        &one,
+        9,
+        2,
+        &reports::encode_closing(Duration::ZERO, std::iter::empty(), 4)[0],
+    );
+    assert_eq!(one.reported_until(), 5, "a closed Stop is no report");
+    one.exchange
+        .freshness
+        .note_exit(Duration::from_secs(10), NodeId::new(2));
+    one.report(606, 0, &[]);
+    assert_eq!(one.reported_until(), 7);
+    hear(&one, 606, 2, &periodic);
+    one.report(607, 0, &[]);
+    assert_eq!(one.reported_until(), 606);
+}
+
+#[test]
+fn damaged_messages_cause_no_panic_and_leave_readable_files() {
+    let (one, rng) = (Member::start(1, 1), &mut StdRng::seed_from_u64(1));
+    assert!(
+        one.exchange
+            .reports
+            .restore(&files_of(&merged(&history(rng, 9, true).0)).others)
+    );
+    let (_, messages) = one.exchange.query(Vec::new(), [ID].into_iter());
+    for _ in 0..2000 {
+        let (two, mut message) = (Member::start(2, 1), messages[0].clone());
+        message[rng.random_range(0..messages[0].len())] = rng.random();
+        two.exchange.handle_message(Duration::ZERO, one.node, &message);
+        let files = Figures::of(&two.exchange.reports, [(ID, bytes(1))].into_iter());
+        assert!(Reports::default().restore(&files.others), "{}", files.others);
+    }
+}
