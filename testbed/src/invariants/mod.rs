@@ -4,12 +4,14 @@ mod accounting;
 mod acknowledged;
 mod addresses;
 mod alive;
+mod bills;
 mod counters;
 mod durable;
 mod half_dead;
 mod judged;
 mod kept;
 mod keys;
+pub mod leftovers;
 mod negotiated;
 mod opened;
 mod payload;
@@ -63,6 +65,7 @@ pub struct Invariants {
     subscriber: subscriber::Subscriber,
     addresses: addresses::Addresses,
     accounting: accounting::Accounting,
+    bills: bills::Bills,
     counters: counters::Counters,
     kept: kept::Kept,
     keys: keys::Keys,
@@ -94,6 +97,7 @@ impl Invariants {
             one(&mut self.subscriber, world, fact)?;
             one(&mut self.addresses, world, fact)?;
             one(&mut self.accounting, world, fact)?;
+            one(&mut self.bills, world, fact)?;
             one(&mut self.counters, world, fact)?;
             one(&mut self.kept, world, fact)?;
             one(&mut self.keys, world, fact)?;

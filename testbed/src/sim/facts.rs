@@ -54,6 +54,38 @@ impl From<Fall> for Loss {
     }
 }
 
+/// What a node does with the counters of a session. `heard` are nodes that have surely answered its query.
+#[derive(Debug)]
+pub enum Billing {
+    /// A process has read its files, and counts from now on.
+    Began,
+    Forwarded {
+        id: String,
+        octets: u64,
+    },
+    /// These totals are on a reliable disk.
+    Stored {
+        id: String,
+        by_node: Vec<(u64, u64)>,
+    },
+    Asked {
+        ids: Vec<String>,
+        is_for_stop: bool,
+    },
+    Interim {
+        id: String,
+        octets: u64,
+        heard: Vec<u64>,
+    },
+    /// The counters are proposed to the table. `closed` are the nodes that had seen the session end.
+    Stop {
+        id: String,
+        octets: u64,
+        heard: Vec<u64>,
+        closed: Vec<u64>,
+    },
+}
+
 /// A fact. Times are those of the step in which it is told.
 #[derive(Debug)]
 pub enum Fact {
@@ -158,6 +190,8 @@ pub enum Fact {
     },
     /// A node may show what has been forwarded of a session's traffic, by all nodes as far as it knows.
     Counted { node: u64, id: String, octets: u64 },
+    /// Only in runs that check the bills.
+    Billing { node: u64, what: Billing },
     /// A leader gives away what a living node owns, because others can do more.
     StepsAside { node: u64, from: u64, heirs: Vec<u64> },
     /// A node has encrypted MPPE packets, from this position up to this number.

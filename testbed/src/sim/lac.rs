@@ -58,6 +58,7 @@ pub struct Lac {
     v3: Option<v3::Translator>,
     attempt: Attempt,
     established: bool,
+    has_left: bool,
     /// When the next tunnel is opened, if this one is over; until then it goes on acknowledging.
     reopen_at: Option<Duration>,
     /// Tunnels that are over and still acknowledge.
@@ -112,6 +113,7 @@ impl Lac {
             v3,
             attempt: 0,
             established: false,
+            has_left: false,
             reopen_at: None,
             mourned: Vec::new(),
             of_call: BTreeMap::new(),
@@ -130,6 +132,14 @@ impl Lac {
     /// From now on nobody hangs up any more.
     pub fn calm_down(&mut self) {
         self.whim_at = None;
+    }
+
+    /// Closes the tunnel, and opens no other.
+    pub fn leave(&mut self, now: Duration) {
+        self.has_left = true;
+        self.line.connection.close(now, ResultCode::new(6));
+        self.end_tunnel(now, Loss::Wanted);
+        self.settle(now);
     }
 
     pub fn subscribers_up(&self) -> usize {
@@ -527,7 +537,7 @@ impl Lac {
             });
         }
         self.established = false;
-        self.reopen_at = Some(now + self.dice.millis(500, 3_000));
+        self.reopen_at = (!self.has_left).then(|| now + self.dice.millis(500, 3_000));
     }
 
     fn transmit(&mut self, now: Duration) {

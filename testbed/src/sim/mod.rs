@@ -23,7 +23,7 @@ mod world;
 
 pub use command::Options;
 pub use configuration::is_of_radius;
-pub use facts::{CallNumber, Fact, Loss};
+pub use facts::{Billing, CallNumber, Fact, Loss};
 pub use holdfast_planted_bugs::Bug;
 pub use links::Side;
 pub use node::Machine;

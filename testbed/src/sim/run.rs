@@ -16,6 +16,8 @@ use crate::invariants::{Invariants, Violation};
 const NEW_SERVICE: Duration = Duration::from_secs(30);
 /// Everybody has noticed everything by then: a LAC's HELLO, and 31 s without an answer to one.
 const QUIET: Duration = Duration::from_secs(120);
+/// A closed tunnel stays in the table for 31 s, to acknowledge retransmissions.
+const CLEANUP: Duration = Duration::from_secs(40);
 /// What was done on purpose before a failure, for the report.
 const TRAIL: usize = 12;
 
@@ -116,5 +118,10 @@ fn play(world: &mut World, setup: &Setup) -> Result<(), Violation> {
     crate::invariants::service::rows_are_clients(world)?;
     crate::invariants::service::orders(world)?;
     crate::invariants::service::engines(world)?;
+    if setup.billing {
+        world.dismiss_lacs();
+        until(world, world.now() + CLEANUP)?;
+        crate::invariants::leftovers::check(world, &setup.pool)?;
+    }
     invariants.finish(world)
 }

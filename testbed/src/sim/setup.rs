@@ -74,6 +74,8 @@ pub struct Setup {
     pub crowded: bool,
     /// Whether RADIUS servers judge half of the subscribers; else all are known to the nodes.
     pub radius: bool,
+    /// Whether the members exchange their counters, the bills are checked, and all LACs leave in the end.
+    pub billing: bool,
     pub bug: Option<Bug>,
     /// The time whose facts are printed.
     pub trace: Option<Range<Duration>>,
@@ -171,6 +173,7 @@ impl Setup {
                     bug,
                     Some(Bug::AcceptRemembered | Bug::RejectIgnored | Bug::PrefixConflictUnchecked)
                 ),
+            billing: bug.map_or(seed % 3 == 2, Bug::is_of_billing),
             bug,
             trace: None,
         }

@@ -73,6 +73,9 @@ impl Books {
 
 impl Process {
     pub(super) fn account(&mut self) {
+        if self.counters.is_billing {
+            self.begin_counting();
+        }
         if !self.ticks.is_multiple_of(LOOK_TICKS) {
             return;
         }
@@ -145,7 +148,10 @@ impl Process {
             .iter()
             .map(|node| self.counters.closed_before(node.get()))
             .collect();
-        let known = self.books.closing.take_final(self.now, &members);
+        let mut known = self.books.closing.take_final(self.now, &members);
+        if self.counters.is_billing {
+            known = self.gather(known);
+        }
         let records: Vec<_> = known
             .into_iter()
             .filter_map(|sequence| {
@@ -167,6 +173,24 @@ impl Process {
         if by_log {
             self.propose(Finalize { records });
         }
+    }
+
+    /// Begins the queries for these Stops, and returns the Stops whose queries have succeeded.
+    fn gather(&mut self, closed: Vec<u64>) -> Vec<u64> {
+        let mut gathered = Vec::new();
+        for (sequence, has_majority) in self.finish_queries() {
+            match has_majority {
+                _ if !self.books.sender.wants_traffic(sequence) => {}
+                true => gathered.push(sequence),
+                false => self.books.closing.want(self.now, sequence),
+            }
+        }
+        for sequence in closed {
+            if let Some(owed) = self.books.sender.owed(sequence) {
+                self.query_stop(sequence, owed.session.acct_session_id.clone());
+            }
+        }
+        gathered
     }
 
     fn traffic_of(&self, name: &str) -> Traffic {

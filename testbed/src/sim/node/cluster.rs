@@ -10,7 +10,8 @@ use holdfast::members::remote_orders::{RemoteOrder, StillThere};
 use holdfast::members::{ClusterView, relayed};
 use holdfast::peers::{Frame, Relay, StreamPauses};
 use holdfast::table::ReplyTo;
-use holdfast::traffic::{Reports, Totals};
+use holdfast::traffic::Totals;
+use holdfast::traffic::exchange::Exchange;
 use holdfast_cluster::commands::Assign;
 use holdfast_cluster::liveness::{self, View};
 use holdfast_cluster::{NodeId, Timers};
@@ -21,12 +22,14 @@ use holdfast_protocol::v3::Transport;
 use super::process::{Out, Process};
 use super::wire::Wire;
 use crate::sim::facts::Fact;
+use crate::sim::setup::Setup;
 
 /// The cluster as the engines see it.
 #[derive(Debug)]
 pub(super) struct Cluster {
-    isolation_limit: Duration,
-    reports: Arc<Reports>,
+    pub(super) isolation_limit: Duration,
+    is_billing: bool,
+    exchange: Arc<Exchange>,
     known: Mutex<Known>,
 }
 
@@ -42,10 +45,11 @@ struct Known {
 }
 
 impl Cluster {
-    pub(super) fn new(isolation_limit: Duration, reports: Arc<Reports>) -> Self {
+    pub(super) fn new(setup: &Setup, exchange: Arc<Exchange>) -> Self {
         Self {
-            isolation_limit,
-            reports,
+            isolation_limit: setup.isolation_limit,
+            is_billing: setup.billing,
+            exchange,
             known: Mutex::default(),
         }
     }
@@ -89,7 +93,14 @@ impl ClusterView for Cluster {
     }
 
     fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals {
-        self.reports.of(acct_session_id)
+        self.exchange.reports.of(acct_session_id)
+    }
+
+    fn traffic_reported_until(&self) -> Duration {
+        match self.is_billing {
+            true => self.exchange.freshness.reported_until(),
+            false => Duration::MAX,
+        }
     }
 
     fn send(&self, to: NodeId, frame: Frame) -> bool {
@@ -137,6 +148,9 @@ impl Relayable {
 impl Process {
     /// A message from another node.
     pub fn on_wire(&mut self, from: u64, wire: Wire) {
+        if wire.is_stream() {
+            self.note_stream(from);
+        }
         let started = StreamPauses::new(self.started);
         let pauses = self.pauses.entry(from).or_insert(started);
         if wire.is_stream() {
@@ -162,6 +176,8 @@ impl Process {
                 (None, Some(StillThere(ids))) => self.runtime.shared.table.published().signs.note(ids),
                 (None, None) => panic!("an unknown order: {order:?}"),
             },
+            Wire::Tallies(message) => self.on_tallies(NodeId::new(from), &message),
+            Wire::Connected => self.counters.exchange.resynchronize(NodeId::new(from)),
             Wire::Counters(report) => self.counters.take_report(from, &report),
         }
         self.drain();

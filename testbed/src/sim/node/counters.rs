@@ -1,18 +1,19 @@
 //! Traffic and its counters, as the packet threads count it and the daemon's checkpoint keeps it: what is shown was written before.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use holdfast::traffic::Totals;
-use holdfast::traffic::figures::{self, Figures};
-use holdfast::traffic::reports::{self, Reports};
+use holdfast::traffic::exchange::Exchange;
+use holdfast::traffic::figures::Figures;
+use holdfast::traffic::tally::Incarnation;
+use holdfast::traffic::{Sums, Totals, reports};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AccountingKind;
 
 use super::process::Process;
 use super::wire::Wire;
-use crate::sim::facts::Fact;
+use crate::sim::facts::{Billing, Fact};
 
 /// Ticks between two packets of some session.
 const PACKET_TICKS: u64 = 5;
@@ -21,55 +22,77 @@ const WRITE_TICKS: u64 = 500;
 
 /// The two files in a node's data folder. They outlive its processes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Files(Arc<Mutex<(String, String)>>);
+pub(super) struct Files(Arc<Mutex<[String; 2]>>);
+
+impl Files {
+    pub(super) fn lock(&self) -> MutexGuard<'_, [String; 2]> {
+        self.0.lock().expect("one thread")
+    }
+}
 
 /// What one process knows of the traffic.
 #[derive(Debug)]
 pub(super) struct Counters {
-    files: Files,
-    inherited: HashMap<String, Totals>,
+    pub(super) files: Files,
     counted: BTreeMap<String, Totals>,
-    pub(super) reports: Arc<Reports>,
+    pub(super) exchange: Arc<Exchange>,
+    pub(super) is_billing: bool,
+    pub(super) state: super::exchange::State,
 }
 
 impl Counters {
-    /// Reads what the process before left.
-    pub(super) fn read(files: Files) -> Self {
-        let (own, others) = files.0.lock().expect("one thread").clone();
-        let reports = Arc::new(Reports::default());
-        let mut inherited = HashMap::new();
-        if !own.is_empty() {
-            inherited = figures::parse(&own).expect("our own format");
-            assert!(reports.restore(&others), "our own format");
-        }
-        Self {
+    /// Without billing, the process needs no incarnation, and reads its files at once.
+    pub(super) fn read(files: Files, node: NodeId, is_billing: bool) -> Self {
+        let counters = Self {
             files,
-            inherited,
             counted: BTreeMap::new(),
-            reports,
+            exchange: Arc::default(),
+            is_billing,
+            state: Default::default(),
+        };
+        if !is_billing {
+            counters.restore((node, Incarnation::default()));
         }
+        counters
+    }
+
+    pub(super) fn restore(&self, identity: (NodeId, Incarnation)) {
+        let ([own, others], reports) = (&*self.files.lock(), &self.exchange.reports);
+        reports.restore_own(identity, own);
+        reports.restore(others);
+        reports.begin(identity);
+    }
+
+    fn counted(&self, id: &str) -> Totals {
+        self.counted.get(id).copied().unwrap_or_default()
     }
 
     /// What this node has forwarded of a session itself.
     pub(super) fn own(&self, id: &str) -> Totals {
-        let of = |counted: Option<&Totals>| counted.copied().unwrap_or_default();
-        of(self.inherited.get(id)).plus(of(self.counted.get(id)))
+        self.exchange.reports.count_own(id, self.counted(id))
     }
 
     /// The same with what the others have told.
     pub(super) fn all(&self, id: &str) -> Totals {
-        self.own(id).plus(self.reports.of(id))
+        self.exchange.reports.count(id, self.counted(id)).sum()
+    }
+
+    pub(super) fn figures(&self, ids: &[String]) -> Figures {
+        Figures::of(
+            &self.exchange.reports,
+            ids.iter().map(|id| (id.as_str(), self.counted(id))),
+        )
     }
 
     /// Of the sessions whose Stops have lower numbers `node` has said its last word.
     pub(super) fn closed_before(&self, node: u64) -> u64 {
-        self.reports.closed_before(NodeId::new(node))
+        self.exchange.reports.closed_before(NodeId::new(node))
     }
 
     /// What another node has forwarded itself.
     pub(super) fn take_report(&self, from: u64, report: &[u8]) {
         assert!(
-            self.reports.take(NodeId::new(from), report).is_some(),
+            self.exchange.reports.take(NodeId::new(from), report).is_some(),
             "our own format"
         );
     }
@@ -78,6 +101,12 @@ impl Counters {
 impl Process {
     /// Any node forwards the data of any session.
     pub(super) fn carry_traffic(&mut self) {
+        if self.counters.is_billing {
+            if !self.counters.state.has_begun {
+                return;
+            }
+            self.query_interims();
+        }
         if self.ticks.is_multiple_of(PACKET_TICKS) {
             let ids: Vec<_> = self.session_ids();
             let at = self.dice.index(ids.len());
@@ -88,6 +117,12 @@ impl Process {
                     rx_octets: 40 + self.dice.below(1400),
                     ..Totals::default()
                 };
+                if self.counters.is_billing {
+                    self.billing(Billing::Forwarded {
+                        id: id.clone(),
+                        octets: packet.rx_octets,
+                    });
+                }
                 let counted = self.counters.counted.entry(id).or_default();
                 *counted = counted.plus(packet);
             }
@@ -138,26 +173,31 @@ impl Process {
 
     fn write_counters(&mut self) {
         let ids = self.accountable_ids();
-        let counters = &self.counters;
-        let counted = ids.iter().map(|id| {
-            let counted = counters.counted.get(id).copied().unwrap_or_default();
-            (id.as_str(), counted)
-        });
-        let figures = Figures::new(&counters.inherited, &counters.reports, counted);
-        *counters.files.0.lock().expect("one thread") = (figures.text, figures.others);
-        counters.reports.retain(|id| figures.sums.get(id).is_some());
+        if self.counters.is_billing {
+            return self.report_and_write(&ids);
+        }
+        let figures = self.counters.figures(&ids);
+        *self.counters.files.lock() = [figures.text, figures.others];
+        self.counters
+            .exchange
+            .reports
+            .retain(|id| figures.sums.get(id).is_some());
         // Nobody compares clocks here.
         let frames = reports::encode(Duration::ZERO, figures.sums.changed_since(&Default::default()));
+        self.show_counters(&figures.sums);
+        self.send_reports(&frames);
+    }
+
+    pub(super) fn show_counters(&mut self, sums: &Sums) {
         // Of one that is gone nothing is shown: its Stop says what the log says, which a node that restarts may lack for a moment.
         for id in self.session_ids() {
-            let octets = figures.sums.get(&id).expect("it is accountable").shown.rx_octets;
+            let octets = sums.get(&id).expect("it is accountable").shown.rx_octets;
             self.fact(Fact::Counted {
                 node: self.id,
                 id,
                 octets,
             });
         }
-        self.send_reports(&frames);
     }
 
     pub(super) fn send_reports(&mut self, frames: &[Vec<u8>]) {

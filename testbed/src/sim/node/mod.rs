@@ -3,6 +3,7 @@
 mod accounting;
 mod cluster;
 mod counters;
+mod exchange;
 mod health;
 mod machine;
 mod meddling;

@@ -135,8 +135,8 @@ impl Process {
         }
         let mut liveness = Liveness::new(node, boot, voting(&replica.members()), now);
         liveness.set_isolation_limit(setup.isolation_limit);
-        let counters = Counters::read(installed.files.clone());
-        let cluster = Arc::new(Cluster::new(setup.isolation_limit, counters.reports.clone()));
+        let counters = Counters::read(installed.files.clone(), node, setup.billing);
+        let cluster = Arc::new(Cluster::new(setup, counters.exchange.clone()));
         let runtime = Runtime::new(Start {
             node,
             now,

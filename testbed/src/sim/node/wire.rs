@@ -15,6 +15,10 @@ pub enum Wire {
     Beat,
     /// What the sender has forwarded itself.
     Counters(Vec<u8>),
+    /// A message of the exchange of counters.
+    Tallies(Vec<u8>),
+    /// The stream from the receiver is new.
+    Connected,
 }
 
 impl Wire {
@@ -30,10 +34,11 @@ impl Wire {
             | Self::Order(octets)
             | Self::Probe(octets)
             | Self::StreamProbe(octets)
+            | Self::Tallies(octets)
             | Self::Counters(octets) => octets,
             Self::Relay(relay) => &relay.octets,
             Self::Passed(passed) => &passed.packet,
-            Self::Beat => &[],
+            Self::Beat | Self::Connected => &[],
         }
     }
 }

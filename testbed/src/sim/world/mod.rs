@@ -344,6 +344,15 @@ impl World {
         self.note("calm");
     }
 
+    /// All LACs close their tunnels and stay away.
+    pub fn dismiss_lacs(&mut self) {
+        for lac in 0..self.lacs.len() {
+            self.lacs[lac].leave(self.now);
+            self.settle_lac(lac);
+        }
+        self.note("the LACs leave");
+    }
+
     /// The next thing that happens before `end`; the facts of it. `None`: nothing does.
     pub fn step(&mut self, end: Duration) -> Option<Vec<Fact>> {
         let Some((at, happening)) = self.agenda.pop_until(end) else {

@@ -1,0 +1,210 @@
+//! A record never has more bytes than were forwarded, and never fewer than an earlier record. A Stop has all bytes that
+//! the members within reach have stored, and all that their running processes have forwarded.
+
+use std::collections::BTreeMap;
+
+use super::Invariant;
+use crate::sim::{Billing, Fact, World};
+
+/// By node, its process that counts.
+type Processes = BTreeMap<u64, u64>;
+
+#[derive(Debug, Default)]
+pub(super) struct Bills {
+    accounts: BTreeMap<String, Account>,
+    processes: Processes,
+    /// The log entry of the last change of the members.
+    members_since: u64,
+    /// By node, session and whether it is for a Stop: the state when the query began.
+    queries: BTreeMap<(u64, String, bool), Asked>,
+    /// By session and bytes, the verdict on a Stop. It matters only if the table accepts that Stop.
+    stops: BTreeMap<(String, u64), Result<(), String>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Account {
+    forwarded: u64,
+    /// By node, what its latest process has forwarded.
+    running: BTreeMap<u64, u64>,
+    /// By forwarding node and storing node.
+    stored: BTreeMap<(u64, u64), Stored>,
+    last: Option<Record>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Stored {
+    now: u64,
+    /// When the forwarding node's latest process began.
+    before: u64,
+}
+
+#[derive(Clone, Debug)]
+struct Record {
+    octets: u64,
+    /// The processes that surely know of it, and all that were counting.
+    heard: Processes,
+    processes: Processes,
+    members_since: u64,
+}
+
+#[derive(Debug)]
+struct Asked {
+    account: Account,
+    processes: Processes,
+    members_since: u64,
+}
+
+impl Invariant for Bills {
+    const NAME: &'static str = "bills";
+
+    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+        match fact {
+            Fact::Billing { node, what } => self.note(world, *node, what)?,
+            Fact::Members { applied, .. } => self.members_since = self.members_since.max(*applied),
+            Fact::Accounted {
+                id,
+                octets: Some(octets),
+                ..
+            } => self.stops.remove(&(id.clone(), *octets)).unwrap_or(Ok(()))?,
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Bills {
+    fn note(&mut self, world: &World, node: u64, what: &Billing) -> Result<(), String> {
+        match what {
+            Billing::Began => {
+                self.processes
+                    .extend(world.process(node).map(|process| (node, process.boot())));
+                self.accounts
+                    .values_mut()
+                    .for_each(|account| account.restart(node));
+            }
+            Billing::Forwarded { id, octets } => {
+                let account = self.account(id);
+                account.forwarded += octets;
+                *account.running.entry(node).or_default() += octets;
+            }
+            Billing::Stored { id, by_node } => {
+                for (origin, octets) in by_node {
+                    let stored = self.account(id).stored.entry((*origin, node)).or_default();
+                    stored.now = stored.now.max(*octets);
+                }
+            }
+            Billing::Asked { ids, is_for_stop } => {
+                for id in ids {
+                    let asked = Asked {
+                        account: self.account(id).clone(),
+                        processes: self.processes.clone(),
+                        members_since: self.members_since,
+                    };
+                    self.queries.insert((node, id.clone(), *is_for_stop), asked);
+                }
+            }
+            Billing::Interim { id, octets, heard } => {
+                let record = self.judge(world, (node, id.clone(), false), *octets, heard)?;
+                self.account(id).last = Some(record);
+            }
+            Billing::Stop {
+                id,
+                octets,
+                heard,
+                closed,
+            } => {
+                let key = (node, id.clone(), true);
+                let verdict = self.judge(world, key.clone(), *octets, heard).and_then(|record| {
+                    let due = self.queries[&key].account.due(&record.heard, closed);
+                    (*octets >= due).then_some(()).ok_or_else(|| {
+                        format!(
+                            "node {node} bills {octets} bytes for {id}, but the nodes {heard:?} know of {due}"
+                        )
+                    })
+                });
+                let known = self.stops.entry((id.clone(), *octets)).or_insert(verdict.clone());
+                *known = known.clone().or(verdict);
+            }
+        }
+        Ok(())
+    }
+
+    /// What holds for every kind of record.
+    fn judge(
+        &self,
+        world: &World,
+        key: (u64, String, bool),
+        octets: u64,
+        heard: &[u64],
+    ) -> Result<Record, String> {
+        let (asked, (node, id, _)) = (&self.queries[&key], &key);
+        let forwarded = self.accounts[id].forwarded;
+        if octets > forwarded {
+            return Err(format!(
+                "node {node} bills {octets} bytes for {id}, which has sent {forwarded}"
+            ));
+        }
+        let mut record = Record {
+            octets,
+            heard: asked.processes.clone(),
+            processes: asked.processes.clone(),
+            members_since: asked.members_since,
+        };
+        record.heard.retain(|node, boot| {
+            heard.contains(node)
+                && world
+                    .process(*node)
+                    .is_some_and(|process| process.boot() == *boot)
+        });
+        // The majorities overlap, but the member that they share may have lost its memory.
+        let is_remembered = |last: &Record| {
+            (&last.processes, last.members_since) == (&self.processes, self.members_since)
+                || last
+                    .heard
+                    .iter()
+                    .any(|(node, boot)| record.heard.get(node) == Some(boot))
+        };
+        match asked
+            .account
+            .last
+            .as_ref()
+            .filter(|last| last.octets > octets && is_remembered(last))
+        {
+            Some(last) => Err(format!(
+                "node {node} bills {octets} bytes for {id}, after a record with {}",
+                last.octets
+            )),
+            None => Ok(record),
+        }
+    }
+
+    fn account(&mut self, id: &str) -> &mut Account {
+        self.accounts.entry(id.to_owned()).or_default()
+    }
+}
+
+impl Account {
+    fn restart(&mut self, node: u64) {
+        self.running.remove(&node);
+        for (_, stored) in self.stored.range_mut((node, 0)..(node + 1, 0)) {
+            stored.before = stored.now;
+        }
+    }
+
+    /// The least that a Stop must have if these processes were asked, and those nodes had closed it.
+    fn due(&self, heard: &Processes, closed: &[u64]) -> u64 {
+        let mut running = self.running.clone();
+        running.retain(|node, _| heard.contains_key(node) && closed.contains(node));
+        let mut due = running.clone();
+        for ((origin, _), stored) in self
+            .stored
+            .iter()
+            .filter(|((_, holder), _)| heard.contains_key(holder))
+        {
+            let least = stored.now.max(stored.before + running.get(origin).unwrap_or(&0));
+            let due = due.entry(*origin).or_default();
+            *due = least.max(*due);
+        }
+        due.values().sum()
+    }
+}
