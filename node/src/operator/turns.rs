@@ -145,8 +145,9 @@ async fn take_share_as(shared: &Shared, members: &Members, is_new: bool) {
     let mut is_said = false;
     loop {
         sleep(LOOK).await;
-        if members.is_unfit(node) {
+        if members.fitness().is_held_down() {
             until = Instant::now() + PATIENCE;
+            continue;
         }
         if members.is_resetting_links() {
             continue;

@@ -12,7 +12,8 @@ fn disagreements(site: &Site, node: u8, of: u8) -> String {
 #[test]
 fn a_token_that_is_revoked_on_two_of_three_members_is_reported() {
     let (site, hash) = (Site::new(), "5a".repeat(32));
-    let account = format!("[[account]]\nname = \"leaver\"\nrole = \"read\"\ntoken_hash = \"sha256:{hash}\"\n");
+    let account =
+        format!("[[account]]\nname = \"leaver\"\nrole = \"read\"\ntoken_hash = \"sha256:{hash}\"\n");
     for node in 1..=3 {
         let web = format!("[web]\nlisten = [\"{}:9702\"]\n{account}", site.address(node));
         site.configure(node, &[1, 2, 3], POOL, &web);
@@ -22,12 +23,15 @@ fn a_token_that_is_revoked_on_two_of_three_members_is_reported() {
     revoke(1);
     revoke(2);
     site.until("the section is named", || {
-        let is_named = |(node, of)| disagreements(&site, node, of).contains("different settings in [[account]]:");
+        let is_named =
+            |(node, of)| disagreements(&site, node, of).contains("different settings in [[account]]:");
         [(1, 3), (2, 3), (3, 1)].into_iter().all(is_named) && disagreements(&site, 1, 2) == "[]"
     });
     assert!(!(text(&site.cluster(1, &["status"]).stdout) + &site.logs()).contains(&hash));
     revoke(3);
-    site.until("the members agree", || disagreements(&site, 1, 3) == "[]" && disagreements(&site, 3, 1) == "[]");
+    site.until("the members agree", || {
+        disagreements(&site, 1, 3) == "[]" && disagreements(&site, 3, 1) == "[]"
+    });
     assert!((1..=3).all(|node| site.counter(node, "unfit_total") == 0));
 }
 
@@ -36,10 +40,19 @@ fn a_stop_is_delivered_while_any_member_has_its_group_and_is_logged_otherwise() 
     let site = Site::new();
     let server = Server::start(&site.address(0));
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &format!("{}group = \"old\"\n", radius(&server)));
+        site.configure(
+            node,
+            &[1, 2, 3],
+            POOL,
+            &format!("{}group = \"old\"\n", radius(&server)),
+        );
     }
     let _daemons = site.start_three();
-    let rename = |node, from: &str, to: &str| site.edit(node, |text| text.replace(&format!("\"{from}\""), &format!("\"{to}\"")));
+    let rename = |node, from: &str, to: &str| {
+        site.edit(node, |text| {
+            text.replace(&format!("\"{from}\""), &format!("\"{to}\""))
+        })
+    };
     let sum = |name| (1..=3).map(|node| site.counter(node, name)).sum::<u64>();
     site.until_ordered(1, &["drain", "3"]);
 

@@ -16,7 +16,7 @@ pub enum Outcome {
     Cancelled,
     /// It fits no packet, and never will.
     Impossible(TooLong),
-    /// No node has a server for it. The courier has logged and counted that.
+    /// No node has a server for it. If that loses a record, the courier has logged and counted it.
     Discarded,
 }
 

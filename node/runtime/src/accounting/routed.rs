@@ -72,6 +72,7 @@ impl Routed {
                 Route::Local => return self.send_directly(group, request).await,
                 Route::Through(node) => return self.send_through(node, group, request).await,
                 Route::Hold if matches!(request, Request::Owed(..)) => tokio::time::sleep(POLL).await,
+                Route::Unaccounted => return Outcome::Discarded,
                 Route::Hold | Route::Discard => return self.discard(group, request),
             }
         }

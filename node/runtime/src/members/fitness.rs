@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_cluster::NodeId;
+use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::Extent;
 
 pub use self::assessor::{Assessor, Note, Peer, Route, View};
@@ -59,6 +60,11 @@ impl Members {
             .unwrap_or_default()
     }
 
+    /// Whether a member is unfit and lacks a filter, so that no other node should leave its traffic to it.
+    pub(super) fn drops_sessions(&self, node: NodeId) -> bool {
+        self.is_unfit(node) && self.lacks(node).iter().any(Lack::affects_forwarding)
+    }
+
     /// Sends this node's note to the other members.
     pub fn send_fitness(&self, note: &Note) {
         let message = serde_json::to_vec(note).expect("a note has no maps");
@@ -68,7 +74,9 @@ impl Members {
     /// Another member, as the assessor needs to know it.
     pub fn peer(&self, node: NodeId) -> Peer {
         let mut reports = self.heard.stand_ins.reports(clock::since_boot()).into_iter();
-        let works = reports.any(|(of, it)| of == node && !it.health.is_sick() && it.extent == Extent::Whole);
+        // Slow service by a stalling member is better than none.
+        let works =
+            reports.any(|(of, it)| of == node && it.health != Health::Hung && it.extent == Extent::Whole);
         Peer {
             is_healthy: works && self.can_own(node) && !self.is_full(node),
             is_witness: self.is_witness(node),

@@ -184,6 +184,7 @@ impl Members {
     pub fn best_stand_in(&self) -> Option<Extent> {
         let reports = self.heard.stand_ins.reports(clock::since_boot()).into_iter();
         let fit = reports.filter(|(node, report)| !report.health.is_sick() && !self.is_witness(*node));
+        let fit = fit.filter(|(node, _)| !self.drops_sessions(*node));
         fit.map(|(_, report)| report.extent).max()
     }
 

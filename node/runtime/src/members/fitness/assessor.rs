@@ -162,10 +162,10 @@ impl Assessor {
         self.is_outranked(Lack::affects_forwarding)
     }
 
-    /// Whether this node must not ask for groups yet, because the better members may be absent only briefly.
+    /// Whether this node must not ask for groups: another member is better off, or may be absent only briefly.
     pub fn is_held_down(&self) -> bool {
-        self.own.lacks.iter().any(Lack::affects_tunnels)
-            && self.last_unfit.is_some_and(|at| self.now < at + HOLD_DOWN)
+        let was_unfit = self.last_unfit.is_some_and(|at| self.now < at + HOLD_DOWN);
+        self.outranked_since.is_some() || (was_unfit && self.own.lacks.iter().any(Lack::affects_tunnels))
     }
 
     /// Whether this node lost its groups by being unfit, rather than by a drain.

@@ -30,12 +30,16 @@ pub enum Route {
     Hold,
     /// No member has the server group.
     Discard,
+    /// The server group is for authentication only, so no record was due.
+    Unaccounted,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct State {
     /// The server groups whose records are held.
     pub(super) held: BTreeSet<String>,
+    /// The server groups that have had an accounting server on any member since this node started.
+    accounted: BTreeSet<String>,
     /// When another member first delivered a record while this node's own requests were failing.
     relayed: BTreeMap<String, Duration>,
     /// The member that last failed to deliver a record. The members after it are asked first.
@@ -85,6 +89,7 @@ impl Assessor {
                 self.routes.held.insert(group.to_owned());
                 Route::Hold
             }
+            None if is_known && !self.routes.accounted.contains(group) => Route::Unaccounted,
             None => Route::Discard,
         }
     }
@@ -121,6 +126,10 @@ impl Assessor {
 
     pub(super) fn follow_routes(&mut self) {
         let mut routes = std::mem::take(&mut self.routes);
+        let notes = self.notes.values().map(|(_, note)| note).chain([&self.own]);
+        routes
+            .accounted
+            .extend(notes.flat_map(|note| note.accounts.iter().cloned()));
         routes.relayed.retain(|group, _| self.is_failing(group));
         routes.held.retain(|group| {
             !self.view.reach.keys().any(|service| service.group == *group)

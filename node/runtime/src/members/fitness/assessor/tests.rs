@@ -315,6 +315,18 @@ fn a_record_is_discarded_only_if_no_member_has_its_group() {
 }
 
 #[test]
+fn a_group_that_never_had_accounting_loses_no_records() {
+    let mut world = World::new(true);
+    assert_eq!(
+        world.first().route_without_server("logins", true),
+        Route::Unaccounted
+    );
+    (0..3).for_each(|index| world.set_radius(index, false));
+    world.pass(1);
+    assert_eq!(world.first().route_without_server(GROUP, true), Route::Discard);
+}
+
+#[test]
 fn a_rolling_change_to_radius_and_back_moves_nothing() {
     let mut world = World::without_radius(&[0, 1, 2]);
     for has_radius in [true, false] {
