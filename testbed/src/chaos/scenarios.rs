@@ -302,6 +302,12 @@ pub const ALL: &[Scenario] = &[
         play: radius::counters::mixed,
     },
     Scenario {
+        name: "upgrade-unfit",
+        about: "the only upgraded member lacks a filter, and then [[radius]]",
+        needs: Needs::PreviousRelease,
+        play: radius::unfit::among_previous_release,
+    },
+    Scenario {
         name: "upgrade",
         about: "upgrade from the previous release, roll back, upgrade again and finalize, with calls of every kind",
         needs: Needs::PreviousRelease,
@@ -442,6 +448,30 @@ pub const ALL: &[Scenario] = &[
                 Interim-Update",
         needs: Needs::Radius,
         play: radius::kills,
+    },
+    Scenario {
+        name: "radius-unreachable",
+        about: "one node gets no accounting replies, and then no RADIUS replies at all",
+        needs: Needs::Radius,
+        play: radius::unfit::unreachable,
+    },
+    Scenario {
+        name: "radius-down",
+        about: "no node gets RADIUS replies; no tunnel may move",
+        needs: Needs::Radius,
+        play: radius::unfit::down_for_all,
+    },
+    Scenario {
+        name: "radius-missing",
+        about: "a member starts without [[radius]]",
+        needs: Needs::Radius,
+        play: radius::unfit::without_servers,
+    },
+    Scenario {
+        name: "filter-missing",
+        about: "a member starts without a filter that sessions use",
+        needs: Needs::Radius,
+        play: radius::unfit::without_filter,
     },
     Scenario {
         name: "radius-orders",

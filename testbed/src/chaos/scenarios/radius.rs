@@ -5,6 +5,7 @@ mod database;
 mod heard;
 mod kills;
 mod orders;
+pub mod unfit;
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
