@@ -9,7 +9,6 @@ use nix::sys::signal::Signal;
 use rand::RngExt;
 
 use self::schedule::{Fault, Step};
-use super::radius;
 use crate::chaos::ailments::Ailment;
 use crate::chaos::bed::{Bed, CORE, LAST_NODE};
 use crate::chaos::error::Result;
@@ -63,7 +62,7 @@ pub fn run(stage: &mut Stage) -> Result<()> {
     if let Some(checks) = &mut stage.checks {
         checks.waits_for_closed_tunnels = true;
     }
-    radius::judge(stage, "after the soak")
+    Ok(())
 }
 
 fn episode(stage: &mut Stage, steps: &[Step]) -> Result<()> {

@@ -22,8 +22,10 @@ const LINES: u32 = LACS as u32;
 const PING_INTERVAL_MS: u64 = 200;
 /// At a steady pace. The 8 seconds of RFC 2661 would always meet the same phase of a route that flaps.
 const RETRANSMIT_MS: u64 = 1_000;
-/// A call that has not come up by then is cleared and placed again.
+/// A call on which PPP has not begun by then is cleared and placed again.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
+/// The same once it has begun. On a busy machine, PPP needs time for retransmissions.
+const PPP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The first of the short sessions lasts this long, and each further one two seconds longer.
 const SHORTEST_SESSION: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(500);
@@ -115,6 +117,11 @@ fn redial(
         for (phase, session) in phases.iter_mut().zip(&sessions[LINES as usize..]) {
             let lasts = SHORTEST_SESSION + 2 * Duration::from_secs((session.subscriber - LINES).into());
             let is_over = session.state == SessionState::Open || deadline.is_some_and(|at| now > at);
+            let timeout = if session.lcp_requests == 0 {
+                CALL_TIMEOUT
+            } else {
+                PPP_TIMEOUT
+            };
             let since = match *phase {
                 Phase::Dialling { since, .. } if is_over => {
                     // There is no receiver after the scenario has been aborted.
@@ -122,7 +129,7 @@ fn redial(
                     *phase = Phase::Online { since: now };
                     continue;
                 }
-                Phase::Dialling { since, attempt } if now > attempt + CALL_TIMEOUT => since,
+                Phase::Dialling { since, attempt } if now > attempt + timeout => since,
                 Phase::Online { since } if now > since + lasts && deadline.is_none() => now,
                 Phase::Dialling { .. } | Phase::Online { .. } => continue,
             };
