@@ -186,6 +186,31 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
     assert_eq!(series(&mut caller, 258), 2);
 }
 
+#[test]
+fn replies_that_go_to_a_dead_member_are_a_gap_and_real_loss_still_shows() {
+    let site = Site::new();
+    let [_first, second, _third] = site.start_three();
+    let cpe = |call, probe: usize| (call == 1 || !probe.is_multiple_of(8)).then_some(Duration::ZERO);
+    let (mut caller, probes) = dial(Caller::new(&site.address(1), 1), 2, cpe);
+    // Every member has had replies, so none takes the silence for a CPE that ignores echoes.
+    for node in [1, 3, 2] {
+        caller.send_to(&site.address(node));
+        probed_by(&mut caller, &probes, (1, node), 4);
+    }
+    second.stop(Signal::SIGKILL);
+    let sent = || probes.lock().unwrap()[&1].len();
+    let enough = sent() + 6;
+    caller.until("a survivor probes in vain", |_| sent() >= enough);
+    caller.send_to(&site.address(1));
+    let before = session(&site, &mut caller, 1, 258).1[1];
+    caller.until("the real loss shows", |caller| {
+        probed_by(caller, &probes, (1, 1), 1);
+        session(&site, caller, 1, 258).1[1] > before
+    });
+    let [measured, lost, _] = session(&site, &mut caller, 1, 257).1;
+    assert!(measured > 0 && lost == 0, "{lost} of {measured}");
+}
+
 /// Dials so that the line's packets arrive at another node than its owner. Returns both.
 fn dial_beside_owner(site: &Site, sequencing: bool) -> (Caller, Probes, u8, u8) {
     let mut caller = Caller::new(&site.address(1), 1);
