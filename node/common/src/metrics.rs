@@ -276,9 +276,9 @@ counters! {
     ReportsUnknown => "reports_unknown_total",
         "Entries in other nodes' traffic reports that were discarded because this node's session table never \
          had the session.";
-    CounterWritesFailed => "counter_writes_failed_total",
+    CounterWritesFailed => "checkpoint_writes_failed_total",
         "Writes of the traffic counter files that failed or did not finish in time.";
-    CounterQueriesFailed => "counter_queries_failed_total",
+    CounterQueriesFailed => "traffic_queries_failed_total",
         "Queries for the traffic counters of accounting records that no majority of the members answered; the \
          records are delayed.";
     RowsUndecodable => "rows_undecodable_total",
