@@ -11,6 +11,7 @@ use crate::chaos::ailments::Ailment;
 use crate::chaos::bed::{Bed, POOL};
 use crate::chaos::disks::AUTOMATIC;
 use crate::chaos::error::Result;
+use crate::chaos::scenarios::restart::order;
 use crate::chaos::stage::Stage;
 use crate::lab::error::expect_that;
 use crate::lab::freeradius::{Record, SECRET};
@@ -19,6 +20,8 @@ use crate::load_generator::{Command, HangUp};
 
 /// A failure excuses one reporting interval, and this is more than three.
 const TRAFFIC: Duration = Duration::from_secs(18);
+/// After this time, the standing checks no longer excuse a node that was away.
+const BACK: Duration = Duration::from_secs(12);
 const IDLE_TIMEOUT_S: u32 = 8;
 
 /// A node loses its disk after the first Interim-Updates, and a node with a new ID takes its place.
@@ -32,8 +35,8 @@ pub fn new_id(stage: &mut Stage) -> Result<()> {
         Ok(2 * interims.count() >= stage.setting.sessions as usize)
     })?;
     stage.bed.node(victim)?.kill()?;
-    stage.bed.replace_node(victim)?;
-    end(stage)
+    let new = stage.bed.replace_node(victim)?;
+    end_on(stage, new)
 }
 
 /// Each node in turn loses its disk and rejoins under its old ID, so that no original file is left.
@@ -57,7 +60,7 @@ pub fn truncated(stage: &mut Stage) -> Result<()> {
     stage.bed.node(victim)?.terminate()?;
     stage.bed.truncate_counters(victim)?;
     bring_back(stage, victim)?;
-    sleep(TRAFFIC / 6);
+    sleep(BACK);
     end(stage)
 }
 
@@ -68,8 +71,7 @@ pub fn absent(stage: &mut Stage) -> Result<()> {
     sleep(TRAFFIC);
     stage.bed.node(victim)?.kill()?;
     stage.bed.node(absent)?.start()?;
-    stage.bed.command_cluster("undrain", absent)?;
-    end(stage)
+    end_on(stage, absent)
 }
 
 /// The only node that forwards has a full disk, and is then killed.
@@ -121,12 +123,12 @@ pub fn mixed(stage: &mut Stage) -> Result<()> {
     switch(stage, second, &new, true)?;
     switch(stage, first, &previous, false)?;
     switch(stage, first, &new, false)?;
+    sleep(BACK);
     expect_all_online(stage)?;
     hang_up_from(stage, stage.setting.sessions / 2)?;
     switch(stage, first, &previous, false)?;
     switch(stage, second, &previous, false)?;
-    // The previous release hears from the others only at their next report.
-    sleep(TRAFFIC / 3);
+    sleep(BACK);
     hang_up_from(stage, 0)
 }
 
@@ -148,6 +150,19 @@ fn end(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
+/// Drains the other nodes in turn, so that this node sends most of the Stops.
+fn end_on(stage: &mut Stage, owner: u8) -> Result<()> {
+    let others = Vec::from_iter(stage.bed.nodes.keys().copied().filter(|id| *id != owner));
+    order(&mut stage.bed, "undrain", owner, |groups| groups > 0)?;
+    for id in &others {
+        if stage.bed.node(*id)?.pid().is_some() {
+            order(&mut stage.bed, "drain", *id, |groups| groups == 0)?;
+        }
+    }
+    end(stage)?;
+    others.into_iter().try_for_each(|id| bring_back(stage, id))
+}
+
 fn killed_with(stage: &mut Stage, ailment: Ailment) -> Result<()> {
     let [victim, ..] = begin(stage)?;
     forward_only_through(stage, victim, |bed| bed.node(victim)?.inflict(ailment))?;
@@ -164,7 +179,7 @@ fn forward_only_through(
     node: u8,
     fault: impl FnOnce(&mut Bed) -> Result<()>,
 ) -> Result<()> {
-    stage.bed.command_cluster("drain", node)?;
+    order(&mut stage.bed, "drain", node, |groups| groups == 0)?;
     for subscriber in 0..stage.setting.sessions {
         let change = format!("User-Name={},Idle-Timeout={IDLE_TIMEOUT_S}", name_of(subscriber));
         let target = (Ipv4Addr::new(10, 2, node, 2), COA_PORT).into();
@@ -172,9 +187,10 @@ fn forward_only_through(
         expect_that(reply.contains("Received CoA-ACK"), || reply.clone())?;
     }
     let route = |bed: &Bed, verb| -> Result<()> {
-        bed.router(2)
-            .namespace
-            .ip(&format!("route {verb} {POOL} via 10.2.{node}.2 metric 1"))?;
+        // A table of its own, because the nodes announce more specific routes than the pool.
+        let router = &bed.router(2).namespace;
+        router.ip(&format!("route {verb} {POOL} via 10.2.{node}.2 table 100"))?;
+        router.ip(&format!("rule {verb} iif core lookup 100"))?;
         bed.route_lacs_to(verb, node)
     };
     route(&stage.bed, "add")?;
