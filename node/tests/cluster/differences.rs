@@ -1,9 +1,11 @@
 //! Members whose configurations differ: what is reported, and what becomes of accounting records.
 
+use nix::sys::signal::Signal;
+
 use crate::accounting::{INPUT_PACKETS, radius, until_heard};
 use crate::data::Line;
 use crate::radius::{SECRET, START, STOP, Server};
-use crate::site::{POOL, Site, member, text};
+use crate::site::{POOL, Site, member, stop_all, text};
 
 fn disagreements(site: &Site, node: u8, of: u8) -> String {
     member(&site.status(node), of, "disagreements").to_string()
@@ -78,4 +80,32 @@ fn a_stop_is_delivered_while_any_member_has_its_group_and_is_logged_otherwise() 
     });
     assert_eq!(sum("unfit_total"), 0, "a rolling change moves nothing");
     assert!(!site.logs().contains(SECRET));
+}
+
+#[test]
+fn a_pending_record_is_counted_if_all_members_restart_without_accounting() {
+    let site = Site::new();
+    let server = Server::start(&site.address(0));
+    let configure = |radius: &str| (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, radius));
+    configure(&radius(&server));
+    let daemons = site.start_three();
+    let mut line = Line::dial(&site, 1, false);
+    until_heard(&site, &mut line, &server, START, 1);
+    server.set_silent(true);
+    line.hang_up();
+    let is_old = std::time::Instant::now() + std::time::Duration::from_secs(5);
+    site.until("the Stop has waited", || {
+        line.turn();
+        std::time::Instant::now() > is_old
+    });
+    stop_all(daemons, Signal::SIGKILL);
+    configure(&radius(&server).replace(
+        &format!("acct_port = {}", server.accounting.port()),
+        "acct_port = 0",
+    ));
+    let _daemons = [1, 2, 3].map(|node| site.start(node));
+    site.until("the discarded Stop is logged", || {
+        (1..=3).any(|node| site.log(node).contains("an accounting record is discarded"))
+    });
+    assert!((1..=3).any(|node| site.counter(node, "accounting_no_server_total") > 0));
 }

@@ -2,6 +2,8 @@
 
 use std::pin::Pin;
 
+use holdfast_cluster::table::Owed;
+
 use crate::aaa::accounting::Request;
 use crate::aaa::radius::TooLong;
 
@@ -29,6 +31,11 @@ pub trait Courier: Send + Sync + 'static {
     fn groups(&self) -> Vec<String>;
     /// Whether sessions of this group are accounted.
     fn accounts(&self, group: &str) -> bool;
+    /// Whether an earlier process was waiting for a server to confirm this record. It must not vanish silently if
+    /// accounting has been switched off since.
+    fn is_backlog(&self, _: &Owed) -> bool {
+        false
+    }
     /// Seconds between two interims of sessions whose server did not say; 0: none.
     fn interim_interval_s(&self) -> u32;
     /// Sends a request to the servers of a group, repeats it, and tries all of them.

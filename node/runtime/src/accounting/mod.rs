@@ -262,7 +262,8 @@ impl DeliveryTask {
     }
 
     fn owe(&mut self, now: Duration, owed: &Arc<Owed>) {
-        let group = server_group(&owed.session).filter(|group| self.courier.accounts(group));
+        let group = server_group(&owed.session)
+            .filter(|group| self.courier.accounts(group) || self.courier.is_backlog(owed));
         self.sender.owe(now, owed, group);
         if self.sender.wants_traffic(owed.sequence) {
             self.closing.want(now, owed.sequence);

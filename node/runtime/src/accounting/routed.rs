@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AccountingKind;
+use holdfast_cluster::table::Owed;
 
 use super::relay::{self, Relay};
 use super::{Courier, Delivery, Outcome, Servers};
@@ -20,12 +21,17 @@ const POLL: Duration = Duration::from_millis(100);
 /// How long the other member's reply may take after its own timeout.
 const REPLY_MARGIN: Duration = Duration::from_secs(2);
 
+/// The records of a group without accounting leave the table within this time.
+const SETTLED_WITHIN_MS: u64 = 2_000;
+
 /// The courier of a running node.
 #[derive(Clone, Debug)]
 pub struct Routed {
     common: Common,
     servers: Arc<Servers>,
     relay: Option<Relay>,
+    /// In table time.
+    started_ms: u64,
 }
 
 impl Routed {
@@ -37,6 +43,7 @@ impl Routed {
             .as_ref()
             .map(|members| Relay::start(members, servers.clone()));
         Self {
+            started_ms: common.table.published().table_ms(),
             common,
             servers,
             relay,
@@ -72,8 +79,10 @@ impl Routed {
                 Route::Local => return self.send_directly(group, request).await,
                 Route::Through(node) => return self.send_through(node, group, request).await,
                 Route::Hold if matches!(request, Request::Owed(..)) => tokio::time::sleep(POLL).await,
-                Route::Unaccounted => return Outcome::Discarded,
-                Route::Hold | Route::Discard => return self.discard(group, request),
+                Route::Unaccounted if !matches!(request, Request::Owed(owed, _) if self.is_backlog(owed)) => {
+                    return Outcome::Discarded;
+                }
+                Route::Unaccounted | Route::Hold | Route::Discard => return self.discard(group, request),
             }
         }
     }
@@ -151,6 +160,10 @@ impl Courier for Routed {
         self.servers.accounts(group)
             || !self.knows(group)
             || self.assess(|it| it.others_account(group)) == Some(true)
+    }
+
+    fn is_backlog(&self, owed: &Owed) -> bool {
+        owed.event_ms + SETTLED_WITHIN_MS <= self.started_ms
     }
 
     fn interim_interval_s(&self) -> u32 {
