@@ -7,11 +7,11 @@
 /// adds outbound tunnels and switched sessions; version 9 adds site-to-site tunnels; version 10 stores the timers of
 /// failure detection, outgoing calls, the IPsec mode of a tunnel, MPPE keys, L2TPv3 and rates from the line; version 11 gives
 /// the nodes even shares of the groups, and has room for the addresses and accounting records of a larger mass redial;
-/// version 12 adds the extension lists of rows, and ride-through.
+/// version 12 adds the extension lists of rows, and ride-through; version 13 stores the networks that subscribers share.
 ///
 /// A build with `--cfg holdfast_next` stands for a later release: one version more, and rows with one field more, which is
 /// written from that version on (`replica::next`). It exists to test upgrades, and no release is built so.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 13 } else { 12 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 14 } else { 13 };
 
 /// The table version of the oldest release to which an upgrade can be rolled back. The daemon raises a table to this version
 /// automatically, and beyond it only when the upgrade is finalized.
