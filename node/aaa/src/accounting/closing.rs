@@ -16,6 +16,10 @@ pub const LAST_PACKETS: Duration = Duration::from_millis(500);
 /// How long the owner waits for members that do not say that they have closed a Stop.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
+/// How long Stops wait after an outage. When a partition heals, a quorum forms before the last members have reconnected,
+/// and only those members know what they forwarded during the outage.
+const RECONNECT: Duration = Duration::from_secs(2);
+
 /// Stops that get their traffic with one command, which must fit into a log entry.
 const FINAL_AT_ONCE: usize = 1_024;
 
@@ -28,6 +32,8 @@ pub struct Closing {
     seen_before: u64,
     /// Stops of this node whose traffic is to be known, since when.
     wanted: BTreeMap<u64, Duration>,
+    /// See [`RECONNECT`].
+    paused_until: Duration,
 }
 
 impl Closing {
@@ -74,6 +80,11 @@ impl Closing {
         self.wanted.entry(sequence).or_insert(now);
     }
 
+    /// This node has no quorum at the moment.
+    pub fn note_outage(&mut self, now: Duration) {
+        self.paused_until = now + RECONNECT;
+    }
+
     /// It is wanted no longer.
     pub fn forget(&mut self, is_forgotten: impl Fn(u64) -> bool) {
         self.wanted.retain(|sequence, _| !is_forgotten(*sequence));
@@ -82,10 +93,13 @@ impl Closing {
     /// Takes the oldest Stops whose counters are final, as many as one command holds. `members` have closed the Stops before
     /// their numbers.
     pub fn take_final(&mut self, now: Duration, members: &[u64]) -> Vec<u64> {
+        if now < self.paused_until {
+            return Vec::new();
+        }
         let own = self.closed_before();
         let everybody = members.iter().copied().min().unwrap_or(u64::MAX);
         let is_final = |sequence: u64, since: Duration| {
-            sequence < own && (sequence < everybody || since + LAST_PACKETS + PATIENCE <= now)
+            sequence < own && (sequence < everybody || self.deadline(since) <= now)
         };
         let found: Vec<u64> = self
             .wanted
@@ -103,12 +117,13 @@ impl Closing {
     /// When to look again.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let own = self.open.front().map(|(_, since)| *since + LAST_PACKETS);
-        let others = self
-            .wanted
-            .values()
-            .next()
-            .map(|since| *since + LAST_PACKETS + PATIENCE);
+        let others = self.wanted.values().next().map(|since| self.deadline(*since));
         own.into_iter().chain(others).min()
+    }
+
+    /// Until when a Stop waits for connected members.
+    fn deadline(&self, wanted_since: Duration) -> Duration {
+        wanted_since.max(self.paused_until) + LAST_PACKETS + PATIENCE
     }
 }
 
@@ -118,6 +133,18 @@ mod tests {
 
     const fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn after_an_outage_a_stop_waits_for_members_that_reconnect_after_the_quorum() {
+        let mut closing = Closing::default();
+        closing.note(ms(0), 4, true);
+        closing.want(ms(0), 4);
+        closing.close(ms(500));
+        closing.note_outage(ms(60_000));
+        assert!(closing.take_final(ms(61_000), &[5]).is_empty());
+        assert!(closing.take_final(ms(62_000), &[5, 0]).is_empty());
+        assert_eq!(closing.take_final(ms(62_500), &[5, 5]), [4]);
     }
 
     #[test]

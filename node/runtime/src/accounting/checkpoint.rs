@@ -388,8 +388,11 @@ impl Checkpoint {
     pub(super) async fn gather(&self, ids: &[&str]) -> bool {
         let give_up_at = clock::since_boot() + GATHER_TIMEOUT;
         while !self.query(ids).await && clock::since_boot() < give_up_at {
-            let fresh_until = self.common.members.as_ref().map(|members| members.fresh_until());
-            let has_lease = fresh_until >= Some(clock::since_boot());
+            let has_lease = self
+                .common
+                .members
+                .as_ref()
+                .is_some_and(|members| members.has_lease());
             sleep(GATHER_PAUSE).await;
             if !has_lease {
                 return false;

@@ -341,6 +341,14 @@ impl DeliveryTask {
 
     /// Stops of which every node has said its last word get their traffic, by the table, so that each copy says the same.
     fn finalize_stops(&mut self) {
+        if self
+            .common
+            .members
+            .as_ref()
+            .is_some_and(|members| members.is_lonely() && !members.has_lease())
+        {
+            self.closing.note_outage(clock::since_boot());
+        }
         if self.finalizing >= FINALIZING_MAX {
             return;
         }
@@ -435,9 +443,13 @@ impl DeliveryTask {
     }
 
     async fn make_interims(&mut self) {
-        // Who is no owner any more may not know it yet, and its figures would be other ones than its successor's.
-        let fresh_until = self.common.members.as_ref().map(|members| members.fresh_until());
-        if fresh_until.is_some_and(|until| until < clock::since_boot()) {
+        // Without a lease, another node may own these sessions already, and would send other counters.
+        if self
+            .common
+            .members
+            .as_ref()
+            .is_some_and(|members| !members.has_lease())
+        {
             return;
         }
         // They stay due until this process can say no less than the one before it, or another owner.

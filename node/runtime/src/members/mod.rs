@@ -293,6 +293,11 @@ impl Members {
         Duration::from_millis(self.fresh_until_ms.load(Acquire))
     }
 
+    /// Whether a quorum has recently confirmed what this node owns.
+    pub fn has_lease(&self) -> bool {
+        crate::io::clock::since_boot() < self.fresh_until()
+    }
+
     /// Traffic that other members have counted.
     pub fn reports(&self) -> &Reports {
         &self.exchange().reports
