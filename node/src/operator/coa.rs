@@ -257,7 +257,7 @@ impl Listener {
 
 fn has_quorum(shared: &Shared) -> bool {
     let members = shared.members.as_ref();
-    members.is_none_or(|members| members.fresh_until() > clock::since_boot())
+    members.is_none_or(|members| members.has_lease())
 }
 
 /// A session that a request means.
@@ -296,39 +296,72 @@ async fn carry_out(shared: &Arc<Shared>, request: &mut Request, addressed: IpAdd
     let nas = NasIdentity::of(&shared.config.load());
     let wanted = identify::wanted(&request.packet(), &nas, addressed)?;
     // Without a quorum the table may be outdated, and the owner would apply the request long after its client gave up.
-    while !has_quorum(shared) {
-        if Instant::now() >= until {
+    wait_until(until, || has_quorum(shared)).await?;
+    let is_exact = wanted.is_exact();
+    let mut found = find(shared, wanted, request.is_disconnect()).await;
+    if !is_exact {
+        drop_later_sessions(shared, request, &mut found, until).await?;
+    }
+    let (found, change) = plan(shared, request, found, change)?;
+    have_done(shared, request, &found, &change, until).await
+}
+
+/// Waits for something that needs a quorum.
+async fn wait_until(deadline: Instant, is_ready: impl Fn() -> bool) -> Result<(), NotDone> {
+    while !is_ready() {
+        if Instant::now() >= deadline {
             return Err(NO_QUORUM);
         }
         sleep(LOOK).await;
     }
-    let (found, change) = plan(shared, request, wanted, change).await?;
-    have_done(shared, request, &found, &change, until).await
+    Ok(())
+}
+
+/// Removes the sessions that began after the request was made, so that a replay cannot affect them.
+async fn drop_later_sessions(
+    shared: &Shared,
+    request: &Request,
+    found: &mut Vec<Found>,
+    deadline: Instant,
+) -> Result<(), NotDone> {
+    let is_later = |(_, row): &Found| request.is_older_than(age(shared, row), clock::unix().as_secs());
+    if !found.iter().any(is_later) {
+        return Ok(());
+    }
+    // The table learns of an outage with its next tick. Until then, all sessions seem younger than they are.
+    let published = shared.table.published();
+    let before = published.table_ms();
+    wait_until(deadline, || {
+        published.table_ms() > before && published.caught_up()
+    })
+    .await?;
+    found.retain(|session| !is_later(session));
+    if found.is_empty() {
+        shared.metrics.count(Counter::CoaReplayed);
+        let why = "the request is older than the session: it was replayed, or the clocks differ";
+        return Err(Refusal::new(ErrorCause::SessionContextNotFound, why).into());
+    }
+    Ok(())
+}
+
+/// Table time stands still in an outage. Elapsed time does not, but a row has it only from the opening on.
+fn age(shared: &Shared, row: &SessionRow) -> Duration {
+    let now = shared.engine.now();
+    let since_call = Duration::from_millis(now.table_ms.saturating_sub(row.created_ms));
+    let opened = row.ppp.as_ref().filter(|ppp| ppp.opened_ms != 0);
+    opened.map_or(since_call, |ppp| since_call.max(ppp.lasted(now.elapsed_ms)))
 }
 
 /// The sessions whose owners must act, and the change for them.
-async fn plan(
-    shared: &Arc<Shared>,
+fn plan(
+    shared: &Shared,
     request: &Request,
-    wanted: Wanted,
+    found: Vec<Found>,
     (mut change, replaced): (Change, Replaced),
 ) -> Result<(Vec<Found>, Change), Refusal> {
     let end = request.is_disconnect();
-    let exact = wanted.is_exact();
-    let mut found = find(shared, wanted, end).await;
     let most = if end { SESSIONS_MAX } else { 1 };
-    let published = shared.table.published();
-    if !found.is_empty() && !exact {
-        let (now_ms, unix_s) = (published.table_ms(), clock::unix().as_secs());
-        let age = |row: &SessionRow| Duration::from_millis(now_ms.saturating_sub(row.created_ms));
-        found.retain(|(_, row)| !request.is_older_than(age(row), unix_s));
-        if found.is_empty() {
-            shared.metrics.count(Counter::CoaReplayed);
-            let why = "the request is older than the session: it was replayed, or the clocks differ";
-            return Err(Refusal::new(ErrorCause::SessionContextNotFound, why));
-        }
-    }
-    if published.version() >= ORDERS_FROM && !end {
+    if shared.table.published().version() >= ORDERS_FROM && !end {
         change.order = request.mark();
     }
     if found.is_empty() {

@@ -249,11 +249,9 @@ fn without_a_quorum_a_request_gets_no_reply_and_its_retransmission_is_acknowledg
     let site = Site::new();
     let (server, mut daemons) = start(&site);
     let (mut line, mut client) = (Line::dial(&site, 1, false), Client::new(&site));
-    // Table time stands still without a quorum, so a request by user name would seem older than this new session.
-    let start = crate::accounting::until_heard(&site, &mut line, &server, START, 1).remove(0);
     // This timeout ends the session as soon as it is applied, which must not turn the reply into a NAK.
     let request = client.request(Code::COA_REQUEST, 0, SECRET, |b| {
-        b.octets(attribute::ACCT_SESSION_ID, &start.name)
+        b.text(attribute::USER_NAME, USER)
             .u32(attribute::SESSION_TIMEOUT, 1);
     });
     crate::site::stop_all(daemons.split_off(1), Signal::SIGKILL);
