@@ -80,10 +80,12 @@ pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> 
     let (started, mut said) = (Instant::now(), Instant::now());
     loop {
         let theirs = members.agreements().pasts();
-        if let Some(why) = contradiction(me, memory, &theirs) {
+        let is_over = started.elapsed() >= PATIENCE || theirs.len() >= others;
+        // After a promotion, a joining node may first hear a node with obsolete data, which the promoted one overrules.
+        let is_certain = is_over || memory != Memory::Joins;
+        if let Some(why) = contradiction(me, memory, &theirs).filter(|_| is_certain) {
             return Err(format!("{}: {why}", config.node.data_dir.display()));
         }
-        let is_over = started.elapsed() >= PATIENCE || theirs.len() >= others;
         let goes_on = match memory {
             // Without a quorum it could do nothing anyway.
             Memory::None => (theirs.len() + 1) * 2 > others + 1 && is_over,
