@@ -27,6 +27,8 @@ pub struct Observer {
     tunnels: BTreeMap<TunnelId, Trust>,
     /// The facts that decide how this node is announced to the routers.
     state: Option<[bool; 5]>,
+    /// The members that do not answer, but may still run.
+    cut_off: Vec<NodeId>,
     drops: u64,
     send_errors: u64,
 }
@@ -77,7 +79,7 @@ impl Observer {
             ..View::default()
         };
         if let Some(members) = &quality.common.members {
-            let has_lease = now < members.fresh_until();
+            let has_lease = members.has_lease();
             let ways = members.ways(me);
             let state = [
                 has_lease,
@@ -86,9 +88,18 @@ impl Observer {
                 ways.lacs.is_sure(),
                 ways.core.is_sure(),
             ];
-            view.is_unsettled =
-                self.state.replace(state).is_some_and(|before| before != state) || ways.lacs.is_absent();
             view.faults = faults(quality, members, now, has_lease);
+            let is_cut_off =
+                |node: &NodeId| view.faults[node] == Fault::Unreliable && !members.is_alive(*node);
+            let before = replace(
+                &mut self.cut_off,
+                view.faults.keys().copied().filter(is_cut_off).collect(),
+            );
+            // A member that was just cut off stays a preferred route for some seconds, and any change of the routes
+            // may send it further tunnels.
+            view.is_unsettled = self.state.replace(state).is_some_and(|before| before != state)
+                || ways.lacs.is_absent()
+                || self.cut_off.iter().any(|node| !before.contains(node));
         }
         view
     }

@@ -27,7 +27,7 @@ pub enum Fault {
 #[derive(Debug, Default)]
 pub struct View {
     pub faults: BTreeMap<NodeId, Fault>,
-    /// This node has no route to the LACs, or its announcement to the routers may just have changed.
+    /// This node has no route to the LACs, or the announcement of this node or of an unreachable member is changing.
     pub is_unsettled: bool,
     /// The kernel has refused to send datagrams, perhaps because this node's own link is down.
     pub has_send_errors: bool,
