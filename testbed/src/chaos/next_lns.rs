@@ -10,7 +10,7 @@ use crate::next_lns;
 use crate::node_config::NodeUnderTest;
 
 /// Where it listens.
-const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 20, 0, 3);
+pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 20, 0, 3);
 
 /// What the nodes of the cluster say of it.
 pub fn sections() -> String {

@@ -51,7 +51,8 @@ pub fn there_and_back(stage: &mut Stage) -> Result<()> {
         wait_raised(&stage.bed, |version| version == COMMAND_VERSION)?;
         go_back_too_late(stage, 1, COMMAND_VERSION)?;
         place_and_check(stage, "after the finalization")
-    })
+    })?;
+    callers.close(&stage.bed)
 }
 
 /// A rolling restart. While the releases are mixed, the finalization must be refused.

@@ -14,6 +14,8 @@ const SLACK: Duration = Duration::from_secs(2);
 const INTERVAL: Duration = Duration::from_secs(5).saturating_add(SLACK);
 /// From the end of a fault until the node is back, which means started, connected and caught up.
 const REJOIN: Duration = Duration::from_secs(10);
+/// The most that PPP adds to the pings of a switched session, averaged over all its frames.
+const SWITCHED_OVERHEAD_BYTES: u64 = 20;
 
 /// The records of one session, in the order of their arrival.
 #[derive(Debug, Default)]
@@ -114,6 +116,11 @@ impl Balance {
 pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balance; 2] {
     let last = |flow: &Flow| flow.forwarded.last().map(|it| it.at);
     let ended = last(&traffic.up).max(last(&traffic.down)).unwrap_or_default();
+    // A switched session is billed for whole PPP frames, including the control frames that the meter does not see.
+    let overhead = |packets| match stop.contains_key("Tunnel-Server-Endpoint:1") {
+        true => counter(stop, packets) * SWITCHED_OVERHEAD_BYTES,
+        false => 0,
+    };
     let mut by_node = BTreeMap::new();
     let mut is_excused = |it: &&Forwarded| {
         let spans = by_node
@@ -122,10 +129,10 @@ pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balan
         spans.iter().any(|span| span.contains(&it.at))
     };
     [
-        ("upstream", "Input-Octets", &traffic.up),
-        ("downstream", "Output-Octets", &traffic.down),
+        ("upstream", "Input-Octets", "Input-Packets", &traffic.up),
+        ("downstream", "Output-Octets", "Output-Packets", &traffic.down),
     ]
-    .map(|(direction, name, flow)| Balance {
+    .map(|(direction, name, packets, flow)| Balance {
         direction,
         billed: counter(stop, name),
         forwarded: flow.forwarded.iter().map(|it| it.bytes).sum(),
@@ -135,7 +142,7 @@ pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balan
             .filter(&mut is_excused)
             .map(|it| it.bytes)
             .sum(),
-        offered: flow.offered,
+        offered: flow.offered + overhead(packets),
     })
 }
 

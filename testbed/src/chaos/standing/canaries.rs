@@ -15,7 +15,7 @@ use crate::load_generator::{Command, HangUp, Plan, SessionState, Simulator};
 
 /// The names of the users and of the LACs start with this.
 pub const CANARY: &str = "canary";
-pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 200);
+pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 230);
 /// Each has one tunnel. With so many, every node is likely to own one.
 pub const LACS: u16 = 12;
 const LINES: u32 = LACS as u32;

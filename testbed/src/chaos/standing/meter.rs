@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::chaos::bed::{ANYCAST, CORE};
+use crate::chaos::next_lns;
 use crate::load_generator::Label;
 
 const ICMP: u8 = 1;
@@ -58,6 +59,10 @@ impl Meter {
             self.by_lac_ids.insert(lac_ids, label);
             let Traffic { up, down } = self.calls.entry(label).or_default();
             match (ping[20] == ECHO_REQUEST, is_tunnelled) {
+                (true, true) if packet[16..20] == next_lns::ADDRESS.octets() => {
+                    up.add(Forwarded { at, node, bytes })
+                }
+                (false, true) if packet[12..16] == next_lns::ADDRESS.octets() => down.offered += bytes,
                 (true, true) if packet[12..16] == ANYCAST.octets() => down.offered += ERROR_BYTES + bytes,
                 (true, true) => {
                     up.offered += bytes;

@@ -38,6 +38,8 @@ const CLEANUP_LIMIT: Duration = Duration::from_secs(75);
 const POLL: Duration = Duration::from_millis(500);
 /// The longest period that has fine bins.
 const GRAPH_SECONDS: u64 = 24 * 3600;
+/// Addresses after those of the stage's LACs. A scenario that uses them closes their tunnels itself.
+const FURTHER_LACS: u16 = 16;
 /// Violations of one check that are listed at a time.
 const LISTED_MAX: usize = 6;
 
@@ -225,7 +227,7 @@ fn leftovers(bed: &Bed, with_closed_tunnels: bool) -> Result<Vec<String>> {
     Ok([listed("leftovers", found), listed("bills", open.collect())].concat())
 }
 
-/// Whether a tunnel belongs to the LACs that [`Checks::finish`] closes.
+/// Whether a tunnel belongs to the LACs that have left by the end of [`Checks::finish`].
 fn has_left(tunnel: &TunnelInfo) -> bool {
     let address = tunnel
         .peer
@@ -235,7 +237,7 @@ fn has_left(tunnel: &TunnelInfo) -> bool {
     let is_among = |first: Ipv4Addr, count: u16| {
         address.is_some_and(|it| it.to_bits().wrapping_sub(first.to_bits()) < count.into())
     };
-    is_among(FIRST_LAC, LACS) || is_among(canaries::FIRST_LAC, canaries::LACS)
+    is_among(FIRST_LAC, LACS + FURTHER_LACS) || is_among(canaries::FIRST_LAC, canaries::LACS)
 }
 
 fn running(bed: &Bed) -> impl Iterator<Item = &Node> {

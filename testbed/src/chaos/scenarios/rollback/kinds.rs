@@ -7,9 +7,11 @@ use crate::caller::v3::Transport;
 use crate::chaos::bed::{ANYCAST, Bed, CORE, FIRST_LAC, LACS};
 use crate::chaos::error::Result;
 use crate::chaos::next_lns;
-use crate::lab::error::expect_that;
+use crate::faults::node_api;
+use crate::lab::capture::retry;
+use crate::lab::error::{LabError, expect_that};
 use crate::lab::process::own_program;
-use crate::load_generator::{Plan, Simulator};
+use crate::load_generator::{Command, Plan, Simulator};
 use crate::node_config::NodeUnderTest;
 
 /// Calls of each kind in one round. A LAC with outgoing calls makes one in eight.
@@ -110,6 +112,18 @@ impl Callers {
             placed: 0,
             _next_lns: next_lns,
         })
+    }
+
+    /// Closes all tunnels, so that the standing checks see the Stops of these calls too.
+    pub fn close(mut self, bed: &Bed) -> Result<()> {
+        for lac in &mut self.lacs {
+            lac.ask(&Command::Close)?;
+        }
+        Ok(retry(|| {
+            let mut open = node_api::tunnels(&bed.nodes[&1].socket()).map_err(LabError::unmet)?;
+            open.retain(|it| it.state != "closed" && KINDS.iter().any(|kind| kind.name == it.profile));
+            expect_that(open.is_empty(), || format!("tunnels are not closed: {open:?}"))
+        })?)
     }
 
     /// Places more calls of every kind, and checks that these and all earlier ones are up and have never been disturbed.
