@@ -10,6 +10,7 @@ const NEXT_FIELD: &str =
 /// Public messages and `oneof`s that may gain fields or variants. The names have no leading dot, because a fully
 /// qualified name would also match the types nested in it.
 const EXTENSIBLE: &[&str] = &[
+    "commands.ChangeSharedNetworks",
     "commands.ExtendedBatch",
     "commands.ExtendedCommand",
     "commands.ExtendedCommand.kind",

@@ -75,6 +75,12 @@ pub const RIDE_THROUGH_FROM: u32 = 12;
 /// From this version on rows have [extension lists](crate::extensions).
 pub const EXTENSIONS_FROM: u32 = 12;
 
+/// From this version on the table stores [shared networks](crate::Table::shared_networks).
+pub const SHARED_NETWORKS_FROM: u32 = 13;
+
+/// Shared networks in the table. A change that would exceed it is refused.
+pub const SHARED_NETWORKS_MAX: usize = 16_384;
+
 /// What seems to have passed between the last tick of one leader and the first one of the next, in seconds, where it may as well be the
 /// difference of two clocks. Elections take less.
 pub const CLOCKS_DIFFER_S: u64 = 10;

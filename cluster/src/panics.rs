@@ -183,6 +183,7 @@ fn describe(kind: &Kind) -> (&'static str, Option<u32>) {
         Kind::Acknowledge(_) => ("Acknowledge", None),
         Kind::Finalize(_) | Kind::FinalizeBackdated(_) => ("Finalize", None),
         Kind::SetTimers(_) => ("SetTimers", None),
+        Kind::ChangeSharedNetworks(_) => ("ChangeSharedNetworks", None),
     }
 }
 

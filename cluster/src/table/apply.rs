@@ -87,6 +87,9 @@ impl Table {
             Some(Kind::Finalize(finalize)) => self.finalize(finalize),
             Some(Kind::FinalizeBackdated(backdated)) => self.finalize_backdated(backdated),
             Some(Kind::SetTimers(step)) => self.set_timers(&step),
+            Some(Kind::ChangeSharedNetworks(change)) => {
+                self.change_shared_networks(&change.add, &change.remove)
+            }
             None => Err(Refusal::Malformed("unknown command")),
         }
     }

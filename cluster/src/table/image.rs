@@ -49,6 +49,7 @@ impl Table {
             table_version: self.version,
             generation: self.generation,
             timers: (self.timers != Timers::default()).then(|| self.timers.to_row()),
+            shared_networks: super::shared_networks::encode(self.shared_networks.iter().copied()),
             next_accounting: self.outbox.next,
             accounting_dropped: self.outbox.dropped,
             groups: (0..)

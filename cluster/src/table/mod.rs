@@ -16,6 +16,7 @@ mod ownership;
 mod rendezvous;
 mod restore;
 mod sequence;
+mod shared_networks;
 mod shares;
 mod spans;
 mod stage;
@@ -37,6 +38,7 @@ pub use image::{ImageParts, TableImage};
 pub use outbox::Owed;
 pub use rendezvous::winner as preferred_owner;
 pub use restore::{Restore, RestoreError};
+pub use shared_networks::SharedNetworks;
 pub use shares::Shares;
 pub use verdict::{AddressRefusal, Effect, Refusal, Verdict};
 
@@ -89,6 +91,7 @@ pub struct Table {
     version: u32,
     generation: u64,
     timers: Timers,
+    shared_networks: SharedNetworks,
     groups: Vec<Ownership>,
     incarnations: BTreeMap<NodeId, u64>,
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
@@ -120,6 +123,7 @@ impl Table {
             version: 1,
             generation: 0,
             timers: Timers::default(),
+            shared_networks: SharedNetworks::default(),
             groups: vec![Ownership::default(); Group::COUNT],
             incarnations: BTreeMap::new(),
             tunnels: BTreeMap::new(),

@@ -107,6 +107,11 @@ impl Restore {
         if let Some(row) = &part.timers {
             table.timers = Timers::of_row(row).ok_or(RestoreError::Inconsistent("invalid timers"))?;
         }
+        if !part.shared_networks.is_empty() {
+            table
+                .change_shared_networks(&part.shared_networks, &[])
+                .map_err(|_| RestoreError::Inconsistent("invalid shared networks"))?;
+        }
         table.outbox.next = part.next_accounting;
         table.outbox.dropped = part.accounting_dropped;
         for &snapshot::Group {

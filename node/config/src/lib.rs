@@ -82,7 +82,7 @@ pub use http::HttpConfig;
 pub use ipsec::{IpsecConfig, LacIpsec, PeerIpsec};
 pub use l2tp::{L2tpConfig, LacConfig};
 pub use load::environment;
-pub use login::{DefaultPools, Duplicate, LoginConfig};
+pub use login::{DefaultPools, Duplicate, LoginConfig, NetmaskRoutes};
 pub use member_address::MemberAddress;
 pub use mistake::{LoadError, Location, Mistake};
 pub use model::Config;

@@ -47,6 +47,10 @@ section! {
         /// The IPv4 and IPv6 blocks from which RADIUS or a `[[user]]` assigns [fixed addresses, prefixes and
         /// routes](fixed-addresses.md). Each block is routed and announced whole, instead of one route per network.
         fixed_blocks: Vec<IpNet> = list().example("198.18.0.0/16, 2001:db8:8000::/33").default(""),
+        /// Which [netmasks](fixed-addresses.md#netmasks) from RADIUS (Framed-IP-Netmask) route their network to the
+        /// subscriber. `narrow` means /28 to /31. Without this key, a wider network is routed until two users are online
+        /// in it, and causes a warning. Framed-Route is not affected.
+        netmask_routes: Option<NetmaskRoutes> = value().optional("detected").since(13),
     }
 }
 
@@ -69,6 +73,15 @@ choices! {
         Allow = "allow",
         Replace = "replace",
         Refuse = "refuse",
+    }
+}
+
+choices! {
+    /// The values of `[login] netmask_routes`.
+    pub enum NetmaskRoutes {
+        All = "all",
+        Narrow = "narrow",
+        None = "none",
     }
 }
 

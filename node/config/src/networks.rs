@@ -11,8 +11,9 @@ use std::sync::LazyLock;
 
 use ipnet::{IpNet, Ipv4Net};
 
-use crate::Config;
+use crate::lns::netmask;
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route};
+use crate::{Config, NetmaskRoutes};
 
 mod index;
 
@@ -184,13 +185,18 @@ pub fn fixed(profile: &Profile) -> impl Iterator<Item = IpNet> {
 }
 
 /// The route that a subscriber's netmask makes: none if its network overlaps a pool, or contains a block or an address of
-/// ours, because all subscribers share such a network.
+/// ours, because all subscribers share such a network. `[login] netmask_routes` may rule out more.
 pub fn route_of_netmask(config: &Config, own: &Own, network: Ipv4Net) -> Option<Route> {
     let net = IpNet::V4(network);
     let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);
     let is_shared = config.networks().iter().any(overlaps)
         || config.login.fixed_blocks.iter().any(|block| net.contains(block));
-    (!is_shared && own.forbids(&net).is_none()).then_some(Route { net, metric: 0 })
+    let is_wanted = match config.login.netmask_routes {
+        Some(NetmaskRoutes::All) | None => true,
+        Some(NetmaskRoutes::Narrow) => !netmask::is_wide(network),
+        Some(NetmaskRoutes::None) => false,
+    };
+    (is_wanted && !is_shared && own.forbids(&net).is_none()).then_some(Route { net, metric: 0 })
 }
 
 fn is_host(net: &IpNet) -> bool {

@@ -27,6 +27,9 @@ pub fn write(ppp: &mut PppRow, grant: &Grant) {
     ppp.interim_interval = profile.interim_interval_s;
     ppp.service = service_row(&profile.service);
     ppp.identity = identity_row(&profile.identity);
+    if profile.network.is_none() {
+        crate::netmask::protect_framed_route(ppp);
+    }
     ppp.dns6 = profile
         .dns6
         .iter()
@@ -171,6 +174,35 @@ mod tests {
         let mut again = PppRow::default();
         keep(&mut again, &row);
         assert_eq!(again, row);
+    }
+
+    #[test]
+    fn only_the_route_of_a_wide_netmask_is_found_in_the_row() {
+        let (wide, narrow) = ("100.64.0.0/27", "100.64.0.0/28");
+        for (framed, netmask, expected) in [
+            (None, Some(wide), Some(wide)),
+            (Some("100.64.0.0/24"), Some(wide), Some(wide)),
+            (None, Some(narrow), None),
+            (Some(wide), None, None),
+            (Some(wide), Some(wide), None),
+            (Some(wide), Some(narrow), None),
+        ] {
+            let net = |text: &str| text.parse::<ipnet::Ipv4Net>().expect("a network");
+            let (mut grant, mut row) = (grant(), PppRow::default());
+            grant.profile.identity.server_group = "default".to_owned();
+            grant.profile.network = netmask.map(net);
+            let routes = framed.into_iter().chain(netmask);
+            grant.profile.routes.extend(routes.map(|text| Route {
+                net: net(text).into(),
+                metric: 0,
+            }));
+            write(&mut row, &grant);
+            assert_eq!(
+                crate::netmask::wide_route(&row),
+                expected.map(net),
+                "{framed:?} {netmask:?}"
+            );
+        }
     }
 
     #[test]

@@ -26,6 +26,7 @@ pub mod kind;
 pub mod line_rate;
 pub mod mppe;
 pub mod names;
+pub mod netmask;
 pub mod onward;
 pub mod ordered;
 pub mod pace;

@@ -26,7 +26,7 @@ pub struct Profile {
     pub interface_id: Option<[u8; 8]>,
     /// Networks behind the subscriber.
     pub routes: Vec<Route>,
-    /// The network of his address by a netmask. Most servers send that of the pool, so it is a route only where it can be his alone.
+    /// The network of a Framed-IP-Netmask. Once the login is granted, it is either the last of `routes` or `None`.
     pub network: Option<Ipv4Net>,
     /// Name servers offered in IPCP; empty: as configured.
     pub dns: Vec<Ipv4Addr>,

@@ -22,6 +22,7 @@ mod keeper;
 mod kubernetes;
 mod lacs;
 mod list;
+mod netmasks;
 mod output;
 mod owner;
 mod password;
@@ -238,6 +239,19 @@ enum Command {
         user: String,
         #[command(flatten)]
         node: NodeArgs,
+    },
+    /// Let a Framed-IP-Netmask route a network again that several users have shared
+    ///
+    /// The command applies to all members. A subscriber who logged in while the network was listed gets the route at
+    /// the next login.
+    ClearSharedNetwork {
+        /// IPv4 network as listed by `holdfast status`, such as 203.0.113.0/24
+        network: ipnet::Ipv4Net,
+        #[command(flatten)]
+        node: NodeArgs,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Delete a user's call history and graphs on all nodes
     Forget {
@@ -469,6 +483,9 @@ pub fn main(commit: &str) -> ExitCode {
         },
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::Export { user, node }) => why::export(&node, user),
+        Some(Command::ClearSharedNetwork { network, node, json }) => {
+            netmasks::clear(&node, network.trunc(), json)
+        }
         Some(Command::Forget {
             user,
             yes,

@@ -74,6 +74,7 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     }
     output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
     output.line(format_args!("sessions   {}", states(&report.sessions)))?;
+    super::netmasks::print_shared(&report.shared_networks, output)?;
     report
         .warnings
         .iter()

@@ -67,6 +67,8 @@ pub struct Process {
     pub history: History,
     /// The countdown to the finalization of an upgrade.
     pub finalization: super::finalization::Finalization,
+    /// The exchange of shared networks before that finalization.
+    pub netmasks: super::netmasks::Exchange,
     /// The loss, latency and throughput of lines.
     pub quality: Arc<Quality>,
     /// Whether the threads that matter get on.
@@ -286,6 +288,10 @@ impl Backend for NodeBackend {
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
             finalization: self.process.finalization.pending(shared),
+            shared_networks: super::netmasks::withheld(shared)
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
             ride_through_remaining_seconds: crate::watchers::ride_through::remaining(shared)
                 .map(|time| time.as_secs()),
             ipsec: ipsec::status(shared),
@@ -468,6 +474,10 @@ impl Backend for NodeBackend {
         cluster_orders::carry_out(&self.shared, &self.process, order).await
     }
 
+    async fn clear_shared_network(&self, network: ipnet::Ipv4Net) -> Result<(), ApiError> {
+        super::netmasks::clear(self, network.trunc()).await
+    }
+
     async fn finalize(&self) -> Result<crate::api::Finalized, ApiError> {
         self.process.finalization.finalize(&self.shared).await
     }
@@ -544,6 +554,7 @@ pub(super) fn note_current(shared: &Shared) {
             directory.ids().used(shared.table.published().table_ms()),
         ),
         (Limit::OutsideNetworks, directory.outside()),
+        (Limit::SharedNetworks, super::netmasks::withheld(shared).len()),
         (Limit::HalfOpen, half_open as usize),
         (Limit::SccrqWaiting, waiting),
         (Limit::TableWaiting, shared.table.waiting()),

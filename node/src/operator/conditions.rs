@@ -161,6 +161,7 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
         .chain(of_supervision(process))
         .chain(of_undecodable_rows(shared))
+        .chain(super::netmasks::condition(shared))
         .chain(when(
             Code::UnknownNames,
             shared.engine.subscribers.unknown_names().warning(),

@@ -35,6 +35,7 @@ pub fn find(
         .directory
         .select(usize::MAX, |_, facts| facts.row.is_open())
     {
+        let row = shared.directory.netmasks().effective(&row);
         let mut record = Record::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
         if search.network(&record).is_some() {

@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{NodeBackend, conditions, quality, why};
+use super::{NodeBackend, conditions, netmasks, quality, why};
 use crate::api::{ApiError, Backend, ClusterOrder, Condition, ErrorCode, WorstLine};
 use crate::logging::Escaped;
 use crate::members::topics::{Listener, Topic};
@@ -55,6 +55,8 @@ pub enum Question {
         lac: String,
     },
     Finalization,
+    SharedNetworks,
+    ClearSharedNetwork(ipnet::Ipv4Net),
     Reload {
         operator: String,
     },
@@ -182,7 +184,11 @@ impl AllMembers {
             }
         };
         let time = match question {
-            Question::Status { .. } | Question::WorstLines { .. } | Question::Finalization => QUERY_TIMEOUT,
+            Question::Status { .. }
+            | Question::WorstLines { .. }
+            | Question::Finalization
+            | Question::SharedNetworks
+            | Question::ClearSharedNetwork(_) => QUERY_TIMEOUT,
             Question::Reload { .. } | Question::Shutdown { .. } => COMMAND_TIMEOUT,
         };
         timeout(time, answer).await.ok().flatten().unwrap_or_else(|| {
@@ -247,6 +253,11 @@ async fn answer(backend: Arc<NodeBackend>, question: Question) -> Result<Value, 
             why::blocking(move || quality::worst_here(&backend.shared, &lac)).await?
         )),
         Question::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
+        Question::SharedNetworks => Ok(json!(netmasks::withheld(&backend.shared))),
+        Question::ClearSharedNetwork(network) => {
+            netmasks::clear_here(&backend, network);
+            Ok(Value::Null)
+        }
         Question::Reload { .. } => Ok(json!(backend.reload().await?)),
         Question::Shutdown {
             disconnect, in_turn, ..

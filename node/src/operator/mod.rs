@@ -33,6 +33,7 @@ pub mod leader_orders;
 pub mod link_resets;
 pub mod members;
 pub mod membership;
+pub mod netmasks;
 pub mod observer;
 mod over_ip;
 pub mod overview;

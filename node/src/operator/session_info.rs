@@ -17,7 +17,7 @@ use crate::lns::line_rate::LineRate;
 use crate::lns::{access_line, granted, mppe, rows};
 use crate::names;
 use crate::support::LineIds;
-use crate::table::forwarding;
+use crate::table::{forwarding, reach};
 use crate::watchers::path_mtu;
 
 /// Of a session that is there. `now`: table time and elapsed time of the table, in milliseconds.
@@ -55,12 +55,17 @@ pub fn tell(
         IpAddr::V4(_) => rows::has_open(row, Ncp::Ipcp),
         IpAddr::V6(_) => ipv6,
     });
+    let routed = ppp
+        .and(facts.as_ref())
+        .map(|facts| shared.directory.netmasks().effective(&facts.row));
+    let routes = routed.iter().flat_map(|row| reach::framed(row));
     SessionInfo {
         circuit_id: names::text(line.circuit_id),
         remote_id: names::text(line.remote_id),
         line_down_bits_per_second: actual.tx,
         line_up_bits_per_second: actual.rx,
         dns_servers: dns_servers.map(|server| server.to_string()).collect(),
+        routes: routes.map(|net| net.to_string()).collect(),
         site: SessionKind::of(row).site_name().to_owned(),
         diagnosis: None,
         policy: service.policy,

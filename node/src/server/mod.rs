@@ -116,6 +116,7 @@ pub fn run(
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
         let all_members = AllMembers::start(backend.for_frequent_requests());
         watchers.push(tokio::spawn(all_members.clone().keep_reporting()));
+        watchers.push(tokio::spawn(crate::operator::netmasks::keep(all_members.clone())));
         watchers.push(tokio::spawn(crate::operator::finalization::keep(
             all_members.clone(),
         )));

@@ -262,6 +262,7 @@ impl Node {
             tun_text,
             over_ip,
             finalization,
+            netmasks: Default::default(),
             filters: ArcSwap::from(filters),
             history: History::start(common.clone(), checkpoint.clone(), quality.clone())?,
             quality,

@@ -198,6 +198,12 @@ fn judge(request: &Packet) -> Builder {
     for part in String::from_utf8_lossy(user).split('+').skip(1) {
         if let Ok(address) = part.parse::<std::net::Ipv4Addr>() {
             reply.octets(attribute::FRAMED_IP_ADDRESS, &address.octets());
+        } else if let Ok(net) = part.parse::<ipnet::Ipv4Net>() {
+            reply
+                .ipv4(attribute::FRAMED_IP_ADDRESS, net.addr())
+                .ipv4(attribute::FRAMED_IP_NETMASK, net.netmask());
+        } else if let Some(route) = part.strip_prefix("route=") {
+            reply.text(attribute::FRAMED_ROUTE, route);
         } else if let Ok(prefix) = part.parse::<ipnet::Ipv6Net>() {
             let kind = match prefix.prefix_len() {
                 64 => attribute::FRAMED_IPV6_PREFIX,

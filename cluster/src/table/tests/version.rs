@@ -3,8 +3,10 @@
 use super::*;
 use crate::ids::NodeId;
 
-use crate::commands::{Raise, Reclaim, RemoveTunnel};
-use crate::limits::{COMMAND_VERSION, PROPOSER_CHECKED_FROM, TIMERS_FROM};
+use crate::commands::{ExtendedCommand, Raise, Reclaim, RemoveTunnel};
+use crate::limits::{
+    COMMAND_VERSION, PROPOSER_CHECKED_FROM, SHARED_NETWORKS_FROM, SHARED_NETWORKS_MAX, TIMERS_FROM,
+};
 use crate::table::Restore;
 use crate::testing::create;
 use crate::timers::Timers;
@@ -103,4 +105,29 @@ fn the_timers_change_from_their_version_on_and_survive_a_snapshot() {
     let encoded = bench.table.image().encode(|part| restore.part(part));
     encoded.expect("the parts of a table");
     assert_eq!(restore.finish().expect("a whole table").timers(), longer);
+}
+
+#[test]
+fn shared_networks_need_their_version_are_bounded_and_survive_a_snapshot() {
+    let mut bench = Bench::new();
+    let net = |number: usize| (((number as u32) << 8).into(), 24);
+    let add = |network| ExtendedCommand::change_shared_networks([network], []);
+    for version in [SHARED_NETWORKS_FROM - 1, SHARED_NETWORKS_FROM] {
+        assert!(bench.run(Raise { version }).is_accepted());
+        assert_eq!(
+            bench.run(add(net(1))).is_accepted(),
+            version == SHARED_NETWORKS_FROM
+        );
+    }
+    for length in [0, 23, 32, 200] {
+        assert!(!bench.run(add((net(1).0, length))).is_accepted(), "{length}");
+    }
+    let fill = ExtendedCommand::change_shared_networks((0..=SHARED_NETWORKS_MAX).map(net), [net(1)]);
+    assert!(bench.run(fill).is_accepted());
+    assert!(!bench.run(add(net(1))).is_accepted());
+    let mut restore = Restore::default();
+    let encoded = bench.table.image().encode(|part| restore.part(part));
+    encoded.expect("the parts of a table");
+    let restored = restore.finish().expect("a whole table");
+    assert_eq!(restored.shared_networks(), bench.table.shared_networks());
 }

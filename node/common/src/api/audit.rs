@@ -72,6 +72,7 @@ pub fn note(operator: Option<Operator>, request: &Request) {
         Request::Sessions { user: None } => ("listed all sessions", String::new()),
         Request::Reload => ("reloaded the configuration", String::new()),
         Request::Finalize => ("asked to finalize the upgrade", String::new()),
+        Request::ClearSharedNetwork { network } => ("asked to clear a shared network", network.to_string()),
         Request::Shutdown { .. } => ("stopped the node", String::new()),
         Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),
         // A node that waits for its turn repeats that request.

@@ -115,6 +115,15 @@ pub trait Backend: Send + Sync + 'static {
     /// Carries out an order for the cluster, and says how that is then.
     fn cluster(&self, order: ClusterOrder) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
+    /// Forgets on all members that a network is shared.
+    fn clear_shared_network(
+        &self,
+        network: ipnet::Ipv4Net,
+    ) -> impl Future<Output = Result<(), ApiError>> + Send {
+        let text = format!("{network} was not cleared: this node is still starting; see \"holdfast status\"");
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
+    }
+
     /// Finalizes an upgrade.
     fn finalize(&self) -> impl Future<Output = Result<super::Finalized, ApiError>> + Send {
         let text = "the upgrade was not finalized: this node is still starting; see \"holdfast status\"";
@@ -327,6 +336,10 @@ async fn answer<B: Backend>(
             .await
             .map(|status| Reply::Cluster(Box::new(status))),
         Request::Finalize => backend.finalize().await.map(Reply::Finalized),
+        Request::ClearSharedNetwork { network } => backend
+            .clear_shared_network(network)
+            .await
+            .map(|()| Reply::SharedNetworkCleared),
         Request::Revoke { certificate, node } => backend
             .revoke(&certificate, node)
             .await

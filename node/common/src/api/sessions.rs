@@ -205,6 +205,8 @@ pub struct SessionInfo {
     pub line_up_bits_per_second: u64,
     /// Addresses of the DNS servers offered to the subscriber.
     pub dns_servers: Vec<String>,
+    /// Networks that are routed to the subscriber, including that of a Framed-IP-Netmask.
+    pub routes: Vec<String>,
     /// Name of the `[[site]]` that the session was dialled for; empty for a subscriber.
     pub site: String,
     /// Live diagnosis. Present only in the result of a `why` query or of a lookup of a single session.

@@ -123,6 +123,11 @@ pub enum Request {
     },
     /// Finalizes an upgrade, also on a standalone node. Answered by [`Reply::Finalized`].
     Finalize,
+    /// Forgets on all members that a network is shared. Answered by [`Reply::SharedNetworkCleared`].
+    ClearSharedNetwork {
+        /// As `holdfast status` lists it.
+        network: ipnet::Ipv4Net,
+    },
     /// Revokes a node certificate on all members. Answered by [`Reply::Cluster`].
     Revoke {
         /// SHA-256 fingerprint of the certificate, as 64 hexadecimal digits.
@@ -198,6 +203,8 @@ pub enum Reply {
     Reloaded(ReloadReport),
     /// The response to [`Request::Finalize`].
     Finalized(super::Finalized),
+    /// The response to [`Request::ClearSharedNetwork`].
+    SharedNetworkCleared,
     /// The response to [`Request::Cluster`] or [`Request::Revoke`].
     Cluster(Box<ClusterStatus>),
     /// The response to [`Request::Inject`].

@@ -11,10 +11,11 @@ use super::SharedState;
 use crate::aaa::{Rejection, local};
 use crate::config::Config;
 use crate::config::networks::{self, Misfit, OUTSIDE_MAX, Own};
+use crate::lns::netmask;
 use crate::lns::profile::Profile;
 use crate::lns::session::Denial;
 use crate::metrics::{Counter, Limit};
-use crate::names;
+use crate::{names, throttled};
 
 /// Checks the profile. The network of a Framed-IP-Netmask becomes a route if it can belong exclusively to this
 /// subscriber.
@@ -95,14 +96,31 @@ fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<
             own = own.and(local.ip(), "the local address of the tunnel");
         }
     }
-    let network = profile.network.take();
-    let route = network.and_then(|network| networks::route_of_netmask(&config, &own, network));
-    profile.routes.extend(route);
+    route_netmask(shared, &config, &own, profile);
     networks::check(profile, &own)?;
     if shared.directory.outside() >= OUTSIDE_MAX && brings_outside(&config, profile) {
         return Err(Misfit::Outside);
     }
     Ok(())
+}
+
+/// A network that is known to be shared stays out of the row, so that members of an older release do not route it either.
+fn route_netmask(shared: &SharedState, config: &Config, own: &Own, profile: &mut Profile) {
+    let Some(network) = profile.network.take() else {
+        return;
+    };
+    let Some(route) = networks::route_of_netmask(config, own, network) else {
+        return;
+    };
+    if config.login.netmask_routes.is_none() && netmask::is_wide(network) {
+        if shared.directory.netmasks().is_withheld(network) {
+            return;
+        }
+        throttled!(warn, %network, "RADIUS sent a Framed-IP-Netmask wider than /28, which routes the whole network to one \
+            subscriber until a second user is online in it; set [login] netmask_routes");
+    }
+    profile.network = Some(network);
+    profile.routes.push(route);
 }
 
 fn brings_outside(config: &Config, profile: &Profile) -> bool {

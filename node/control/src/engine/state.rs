@@ -266,6 +266,10 @@ impl SharedState {
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, config.max_sessions()),
             (Limit::OutsideNetworks, OUTSIDE_MAX),
+            (
+                Limit::SharedNetworks,
+                holdfast_cluster::limits::SHARED_NETWORKS_MAX,
+            ),
             (Limit::TableEntries, SESSIONS_MAX),
             (Limit::TunnelIds, u16::MAX.into()),
             (

@@ -128,8 +128,9 @@ impl Agreement {
         if config.login != LoginConfig::default() {
             let mut login = config.login.clone();
             login.fixed_blocks.sort();
-            // A release without `fixed_blocks` agrees as long as that key is not set.
-            subscribers.add(&format!("{login:?}").replace(", fixed_blocks: [] }", " }"));
+            // A release without these keys agrees as long as they are not set.
+            let text = format!("{login:?}").replace(", netmask_routes: None", "");
+            subscribers.add(&text.replace(", fixed_blocks: [] }", " }"));
         }
         for lac in config
             .lacs

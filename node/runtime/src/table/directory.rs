@@ -42,6 +42,7 @@ use crate::table::circuits::CircuitIndex;
 use crate::table::ended::EndedSessions;
 use crate::table::lines::SiteStatuses;
 use crate::table::names::Names;
+use crate::table::netmasks::Netmasks;
 use crate::table::passes::Passes;
 use crate::table::tunnel_ids::TunnelIds;
 use crate::table::undecodable::UndecodableRows;
@@ -163,6 +164,7 @@ pub struct Directory {
     circuits: CircuitIndex,
     aggregates: AggregateState,
     ended: EndedSessions,
+    netmasks: Mutex<Netmasks>,
     undecodable: UndecodableRows,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
     /// By accounting id: sessions that are gone and whose traffic is yet to be told.
@@ -210,6 +212,7 @@ impl Directory {
             circuits: CircuitIndex::default(),
             aggregates: AggregateState::new(shards),
             ended: EndedSessions::default(),
+            netmasks: Mutex::default(),
             undecodable: UndecodableRows::default(),
             missing_filters: Default::default(),
             departed: DashMap::new(),
@@ -370,6 +373,11 @@ impl Directory {
     /// The Ethernet pseudowires.
     pub fn circuits(&self) -> &CircuitIndex {
         &self.circuits
+    }
+
+    /// The wide netmasks and the shared networks. The table's thread needs this lock for every session.
+    pub fn netmasks(&self) -> MutexGuard<'_, Netmasks> {
+        self.netmasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The rows that this release cannot decode.

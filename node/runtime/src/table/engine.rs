@@ -187,6 +187,9 @@ impl TableEngine {
         for node in self.replica.take_fenced() {
             self.forwarding.note_fenced(node);
         }
+        if self.forwarding.settle_netmasks(self.replica.table()) {
+            return Ok(Step::Progress);
+        }
         Ok(match self.answer_next() || self.replica.apply_next()? {
             true => Step::Progress,
             false => Step::Idle,
@@ -423,7 +426,7 @@ impl TableEngine {
         let over = Over {
             tunnel,
             lac: lac.map(|lac| (lac.peer, lac.host_name)),
-            row: row.clone(),
+            row: self.forwarding.directory().netmasks().effective(row),
             reason,
             table_ms: table.now_ms(),
             elapsed_ms: table.elapsed_ms(),

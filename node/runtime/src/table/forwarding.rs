@@ -3,6 +3,7 @@
 
 mod decoding;
 mod ethernet;
+mod netmasks;
 mod rebuild;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -241,6 +242,7 @@ impl Forwarding {
         self.change_holders(|holders, applied| holders.remove(applied, ids));
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
+            self.follow_netmask(ids, Some(&facts.row), None);
             self.directory.depart(facts, self.applied);
             if let Some(lac) = self.directory.tunnel(tunnel) {
                 self.directory.ended().note(lac, facts);
@@ -389,6 +391,8 @@ impl Forwarding {
         if is_plain_call(row) && before.as_ref().is_some_and(is_same) {
             return;
         }
+        self.follow_netmask(ids, before.as_ref().map(|before| &*before.row), Some(row));
+        let row = &self.directory.netmasks().effective(row);
         let had = before
             .as_ref()
             .map(|before| of_row(&before.row))

@@ -31,6 +31,7 @@ mod isolation;
 pub mod lines;
 mod name_servers;
 mod names;
+pub mod netmasks;
 pub mod online;
 pub mod over;
 pub mod packet_path;

@@ -167,9 +167,11 @@ pub(super) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
         .collect()
 }
 
-/// The routed networks (Framed-Route) of a session.
+/// The routed networks of a session, each once.
 pub fn framed(row: &SessionRow) -> impl Iterator<Item = IpNet> {
-    row.ppp.iter().flat_map(|ppp| &ppp.routes).filter_map(net)
+    let mut seen = BTreeSet::new();
+    let routes = row.ppp.iter().flat_map(|ppp| &ppp.routes).filter_map(net);
+    routes.filter(move |net| seen.insert(*net))
 }
 
 fn net(prefix: &Prefix) -> Option<IpNet> {

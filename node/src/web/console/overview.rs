@@ -44,6 +44,12 @@ pub async fn page(web: State, frame: Frame) -> Result<Page> {
             (graph::sessions(&counts, frame.clock, monitor::KEPT_S))
         }
         @if let Some(cluster) = &cluster { (card("nodes", "Nodes", nodes(cluster))) }
+        @if !status.shared_networks.is_empty() {
+            (card("shared-networks", "Shared networks", html! {
+                p { "A Framed-IP-Netmask does not route these networks, because several users have addresses in them." }
+                p { (status.shared_networks.join(", ")) }
+            }))
+        }
         (card("lacs", "LACs", html! {
             (lacs::table_of(&lacs[..lacs.len().min(LACS_SHOWN)]))
             @if lacs.len() > LACS_SHOWN { p { a href="/lacs" { "All " (human::number(lacs.len() as u64)) " LACs" } } }

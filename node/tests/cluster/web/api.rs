@@ -353,6 +353,16 @@ fn of_nodes(survey: &mut Survey<'_>) {
         survey.ask("operate", "POST /cluster/change", "", drain)["nodes"][2]["groups"],
         0
     );
+    let (path, body) = (
+        "/api/v1/shared-networks/clear",
+        json!({ "network": "203.0.113.0/24" }),
+    );
+    let (client, _) = survey.admit("operate", "POST /shared-networks/clear", path, &body);
+    let unknown = client.send("POST", path, &body.to_string());
+    assert!(
+        unknown.status == 404 && unknown.text.contains("203.0.113.0/24"),
+        "{unknown:?}"
+    );
     let finalized = survey.ask("operate", "POST /cluster/finalize", "", Value::Null);
     assert_eq!(finalized["previous_version"], finalized["table_version"]);
     let revoked = survey.ask(

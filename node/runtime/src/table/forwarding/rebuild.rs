@@ -32,10 +32,13 @@ impl Forwarding {
             self.check_tunnel(id, tunnel.row(), table);
             self.put_tunnel(id, tunnel.row());
         }
+        // First, so that a network that is known to be shared is not routed even for a moment.
+        while self.settle_netmasks(table) {}
         self.packets.begin_load();
         self.put_sessions(table);
         panics::note_rebuild(None);
         self.packets.finish_load();
+        while self.settle_netmasks(table) {}
     }
 
     /// Another table has taken the place of the one that was followed so far.
@@ -110,9 +113,9 @@ impl Forwarding {
                 let has_changed = self.check_session(ids, row, Some(list));
                 // A snapshot leaves most sessions as they were.
                 match SessionKind::of(row) {
-                    SessionKind::Terminated if !has_changed && self.directory.share_row(ids, row) => {
-                        self.reach.set_row(ids, Some(row))
-                    }
+                    SessionKind::Terminated if !has_changed && self.directory.share_row(ids, row) => self
+                        .reach
+                        .set_row(ids, Some(&self.directory.netmasks().effective(row))),
                     _ => self.put_session(ids.0, ids.1, row),
                 }
             }

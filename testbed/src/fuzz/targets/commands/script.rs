@@ -115,6 +115,12 @@ impl Script {
                 groups: vec![group],
                 to: if argument & 3 == 1 { OTHER_NODE } else { ME.get() },
             }),
+            13 if argument & 0x80 != 0 => {
+                let network = |bit: u8| {
+                    (argument & bit != 0).then_some(([203, 0, 113, 0].into(), 20 + (argument >> 2 & 15)))
+                };
+                self.push(ExtendedCommand::change_shared_networks(network(1), network(2)));
+            }
             13 => self.push(Assign {
                 from: OTHER_NODE,
                 incarnation: 1,

@@ -1,0 +1,60 @@
+//! Feeds [`crate::table::netmasks`], and updates the sessions whose routes it changes.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use holdfast_cluster::Table;
+use holdfast_cluster::records::SessionRow;
+use holdfast_protocol::SessionIds;
+
+use super::{Forwarding, address};
+use crate::config::{LoginConfig, NetmaskRoutes};
+use crate::lns::netmask;
+use crate::table::netmasks::Subscriber;
+use crate::{names, throttled};
+
+/// Sessions that are updated in one step of the table's thread.
+const BATCH: usize = 64;
+
+impl Forwarding {
+    /// Withdraws and restores the routes of wide netmasks. Returns `false` if nothing was left to do.
+    pub fn settle_netmasks(&mut self, table: &Table) -> bool {
+        let routes_all = self.config.load().login.netmask_routes == Some(NetmaskRoutes::All);
+        let changed = {
+            let mut netmasks = self.directory.netmasks();
+            netmasks.follow(table.shared_networks(), routes_all);
+            netmasks.take_changed(BATCH)
+        };
+        self.regroup(&changed);
+        !changed.is_empty()
+    }
+
+    pub(super) fn follow_netmask(
+        &self,
+        ids: SessionIds,
+        before: Option<&SessionRow>,
+        after: Option<&SessionRow>,
+    ) {
+        let config = self.config.load();
+        let [before, after] = [before, after].map(|row| subscriber(&config.login, row?));
+        let found = self.directory.netmasks().replace(ids, before, after);
+        for network in found {
+            throttled!(warn, %network, "two users are online inside the network of a Framed-IP-Netmask, so that \
+                netmask no longer routes the network to a subscriber");
+        }
+    }
+}
+
+fn subscriber(login: &LoginConfig, row: &SessionRow) -> Option<Subscriber> {
+    let (address, ppp) = (address(row)?, row.ppp.as_ref()?);
+    // The sessions of a name in `shared_users` belong to different customers.
+    let is_shared = login
+        .shared_users
+        .iter()
+        .any(|name| name.as_bytes().eq_ignore_ascii_case(&ppp.user));
+    let user = (names::folded(&ppp.user), is_shared.then_some(address));
+    Some(Subscriber {
+        address,
+        user: BuildHasherDefault::<DefaultHasher>::default().hash_one(user),
+        claim: netmask::wide_route(ppp),
+    })
+}

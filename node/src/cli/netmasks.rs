@@ -1,0 +1,36 @@
+//! `holdfast clear-shared-network`, and the shared networks in `holdfast status`.
+
+use ipnet::Ipv4Net;
+
+use super::output::{self, Output};
+use super::query::{ask, unexpected};
+use super::{CliError, NodeArgs};
+use crate::api::{Reply, Request};
+
+/// Networks that `holdfast status` prints without `--json`.
+const SHOWN_MAX: usize = 32;
+
+/// Clears the network on all members.
+pub fn clear(node: &NodeArgs, network: Ipv4Net, json: bool) -> Result<(), CliError> {
+    match ask(node, Request::ClearSharedNetwork { network })? {
+        Reply::SharedNetworkCleared if json => output::print_json(&serde_json::json!({ "cleared": network })),
+        Reply::SharedNetworkCleared => output::print(format!("{network} is no longer a shared network.")),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Prints nothing if there are none.
+pub fn print_shared(networks: &[String], output: &mut Output) -> Result<(), CliError> {
+    let list = match networks.len() {
+        0 => return Ok(()),
+        1..=SHOWN_MAX => networks.join(", "),
+        all => format!(
+            "{} and {} more (see --json)",
+            networks[..SHOWN_MAX].join(", "),
+            all - SHOWN_MAX
+        ),
+    };
+    output.line(format_args!(
+        "netmasks   shared by several users, so not routed: {list}"
+    ))
+}
