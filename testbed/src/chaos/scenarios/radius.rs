@@ -18,7 +18,7 @@ pub use orders::orders;
 use super::super::bed::CORE;
 use super::super::error::{Error, Result};
 use super::super::stage::Stage;
-use super::super::standing::CANARY;
+use super::super::standing::is_of_canary;
 use crate::faults::node_api;
 use crate::lab::freeradius::SECRET;
 use crate::load_generator::SessionState;
@@ -142,7 +142,7 @@ fn in_tables(stage: &Stage, living: &Living) -> Result<Vec<String>> {
         let mut sessions = node.sessions()?;
         // A canary that is logging in has no user name yet.
         let mut canaries = node_api::tunnels(&node.socket())?;
-        canaries.retain(|tunnel| tunnel.host_name.starts_with(CANARY));
+        canaries.retain(is_of_canary);
         sessions.retain(|session| {
             canaries
                 .iter()
@@ -154,7 +154,7 @@ fn in_tables(stage: &Stage, living: &Living) -> Result<Vec<String>> {
             if living.get(&session.user) != Some(&address) {
                 let (id, user, state) = (node.id, &session.user, &session.state);
                 wrong.push(format!(
-                    "node {id} has a session ({state}) of {user:?} with {address:?}, who says that he has {:?}",
+                    "node {id} has a session ({state}) of {user:?} with {address:?}, but the subscriber has {:?}",
                     living.get(user)
                 ));
             }

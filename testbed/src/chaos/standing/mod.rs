@@ -229,15 +229,21 @@ fn leftovers(bed: &Bed, with_closed_tunnels: bool) -> Result<Vec<String>> {
 
 /// Whether a tunnel belongs to the LACs that have left by the end of [`Checks::finish`].
 fn has_left(tunnel: &TunnelInfo) -> bool {
+    is_among(tunnel, FIRST_LAC, LACS + FURTHER_LACS) || is_of_canary(tunnel)
+}
+
+/// Whether a tunnel belongs to the canaries. Their host names do not tell, because L2TPv3 LACs have their own.
+pub fn is_of_canary(tunnel: &TunnelInfo) -> bool {
+    is_among(tunnel, canaries::FIRST_LAC, canaries::LACS)
+}
+
+fn is_among(tunnel: &TunnelInfo, first: Ipv4Addr, count: u16) -> bool {
     let address = tunnel
         .peer
         .split(':')
         .next()
         .and_then(|address| address.parse::<Ipv4Addr>().ok());
-    let is_among = |first: Ipv4Addr, count: u16| {
-        address.is_some_and(|it| it.to_bits().wrapping_sub(first.to_bits()) < count.into())
-    };
-    is_among(FIRST_LAC, LACS + FURTHER_LACS) || is_among(canaries::FIRST_LAC, canaries::LACS)
+    address.is_some_and(|it| it.to_bits().wrapping_sub(first.to_bits()) < count.into())
 }
 
 fn running(bed: &Bed) -> impl Iterator<Item = &Node> {
