@@ -17,6 +17,9 @@ use crate::ncp::{Ncp, NcpConfig};
 use crate::negotiator::{Effect, Negotiator, OptionHandling, RESTART_CAP, Run, Trouble};
 use crate::packet::{Packet, encode_options};
 
+/// Restart periods without a CCP packet after which a link with optional MPPE continues without it.
+const SILENT_PERIODS_MAX: u8 = 3;
+
 /// What a link knows about MPPE. Links without MPPE have none.
 #[derive(Debug, Default)]
 pub(super) struct Encryption {
@@ -36,6 +39,8 @@ pub(super) struct Ccp {
     /// The peer's newest Configure-Request for each of them. Without these, the peer would wait for its restart timer.
     early: Vec<(Ncp, Vec<u8>)>,
     has_peer_spoken: bool,
+    /// Restart periods that have ended since the peer's last CCP packet.
+    silent_periods: u8,
 }
 
 impl Link {
@@ -120,6 +125,7 @@ impl Machine {
             ncps: ncps.to_vec(),
             early: Vec::new(),
             has_peer_spoken: false,
+            silent_periods: 0,
         });
         if shared
             .encryption
@@ -144,13 +150,17 @@ impl Machine {
         let Some(ccp) = &mut self.ccp else {
             return self.handle_open_ccp(now, &packet, shared);
         };
-        ccp.has_peer_spoken = true;
+        (ccp.has_peer_spoken, ccp.silent_periods) = (true, 0);
         self.run_ccp(now, shared, |negotiator, run| match packet.code {
             // Windows answers this way if it may not encrypt.
             code::TERMINATE_REQUEST => {
                 negotiator.handle_packet(&packet, &mut MppeOptions, run)?;
                 Err(Trouble::Fatal(GIVEN_UP))
             }
+            // The automaton would repeat the request after a Terminate-Ack, with which a closed CCP answers, and after a Reject or
+            // an Ack with changed bits. Our request never changes, so the answer would not either.
+            code::TERMINATE_ACK | code::CONFIGURE_REJECT => Err(Trouble::Fatal(GIVEN_UP)),
+            code::CONFIGURE_ACK if !has_our_options(&packet) => Err(Trouble::Fatal(GIVEN_UP)),
             _ => negotiator.handle_packet(&packet, &mut MppeOptions, run),
         });
     }
@@ -165,10 +175,14 @@ impl Machine {
     }
 
     pub(super) fn ccp_timeout(&mut self, now: Duration, shared: &mut Shared) {
-        let Some(ccp) = &self.ccp else { return };
+        let is_due = |ccp: &&mut Ccp| ccp.deadline().is_some_and(|deadline| now >= deadline);
+        let Some(ccp) = self.ccp.as_mut().filter(is_due) else {
+            return;
+        };
+        ccp.silent_periods = ccp.silent_periods.saturating_add(1);
         // Some CPEs drop CCP instead of rejecting it. They must not wait for all retransmissions.
         let is_ignored = !ccp.has_peer_spoken && !ccp.early.is_empty();
-        if is_ignored && !shared.requires_mppe() && ccp.deadline().is_some_and(|deadline| now >= deadline) {
+        if (is_ignored || ccp.silent_periods >= SILENT_PERIODS_MAX) && !shared.requires_mppe() {
             return self.give_up_mppe(now, Status::Refused, shared);
         }
         self.run_ccp(now, shared, |negotiator, run| {
@@ -194,8 +208,8 @@ impl Machine {
             // Stateless mode has nothing to reset, because every packet has its own key.
             code::RESET_REQUEST => answer(code::RESET_ACK, &[]),
             // The Configure-Ack was lost, or the network has delivered a copy late.
-            code::CONFIGURE_REQUEST if is_recent || !shared.data_seen => {
-                if packet.data == encode_options(&MppeOptions.request()) {
+            code::CONFIGURE_REQUEST if is_recent || (!shared.data_seen && has_our_options(packet)) => {
+                if has_our_options(packet) {
                     answer(code::CONFIGURE_ACK, packet.data);
                 }
                 shared.outputs.count(Counter::RequestRepeated);
@@ -269,4 +283,8 @@ impl Machine {
             (Ok(()) | Err(Trouble::Fatal(_)), _) => self.give_up_mppe(now, Status::Refused, shared),
         }
     }
+}
+
+fn has_our_options(packet: &Packet<'_>) -> bool {
+    packet.data == encode_options(&MppeOptions.request())
 }

@@ -73,7 +73,10 @@ fn weaker_modes_get_a_nak_and_compression_gets_a_reject() {
 
 #[test]
 fn a_refusal_ends_the_link_if_mppe_is_required_and_otherwise_starts_ipcp() {
-    let refusals: [fn(&mut Bench, u8) -> Vec<Said>; 5] = [
+    let refusals: [fn(&mut Bench, u8) -> Vec<Said>; 8] = [
+        |bench, id| bench.input(CCP, TERMINATE_ACK, id, &[]),
+        |bench, id| bench.input(CCP, REJECT, id, &[18, 6, 0, 0, 0, 0]),
+        |bench, id| bench.input(CCP, ACK, id, &[18, 6, 0, 0, 0, 0x40]),
         |bench, id| bench.input(CCP, REJECT, id, &STATELESS_128),
         |bench, _| bench.input(CCP, TERMINATE, 1, &[]),
         |bench, _| bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0xfd, 1, 1, 0, 4]),
@@ -147,4 +150,20 @@ fn a_peer_that_stops_or_restarts_ccp_loses_the_link_also_after_a_failover() {
         assert!(matches!(&said[..], [Said::Leave(_, Some(_))]), "{said:?}");
         assert_eq!(bench.link.mppe_status(), Status::Interrupted);
     }
+}
+
+#[test]
+fn optional_mppe_does_not_wait_long_for_a_peer_that_falls_silent() {
+    let (mut bench, id) = negotiating(Mode::Optional);
+    bench.input(CCP, ACK, id, &STATELESS_128);
+    assert!(!has(&bench.run_until(seconds(7)), IPCP, REQUEST));
+    assert!(has(&bench.run_until(seconds(10)), IPCP, REQUEST));
+}
+
+#[test]
+fn a_later_request_for_another_mode_is_not_left_unanswered() {
+    let mut bench = open();
+    bench.run_until(seconds(5));
+    bench.input(CCP, REQUEST, 2, &[]);
+    assert_eq!(bench.link.mppe_status(), Status::Interrupted);
 }
