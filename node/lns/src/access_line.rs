@@ -12,6 +12,14 @@ const ACTUAL_RATE_UP: u32 = 129;
 const ACTUAL_RATE_DOWN: u32 = 130;
 const ENCAPSULATION: u32 = 144;
 
+/// No broadband line is slower than this, in bit/s. A lower value is a placeholder, or is meant as kbit/s.
+const SPEED_MIN: u64 = 64_000;
+
+/// Whether a line can have this reported speed. Any other value counts as unknown.
+pub fn is_plausible(speed: u64) -> bool {
+    speed >= SPEED_MIN
+}
+
 /// The actual data rates of the line; 0 where the LAC has sent none.
 pub fn actual_rates(row: &SessionRow) -> Speeds {
     let rate = |number| value(row, number).map_or(0, u64::from_be_bytes);
@@ -21,17 +29,19 @@ pub fn actual_rates(row: &SessionRow) -> Speeds {
     }
 }
 
-/// The lower of the connect speed and the actual data rate, in each direction; 0 where the LAC has sent neither.
+/// The lower of the connect speed and the actual data rate, in each direction; 0 where neither is known.
 ///
 /// Some LACs send the speed of their own port as the connect speed, and others a profile that is below the line's rate.
 pub fn speeds(row: &SessionRow) -> Speeds {
-    let lower = |connect: u64, actual| {
+    let lower = |connect: u64, actual: u64| {
+        // The connect speed once more, in kbit/s. From 1 Mbit/s on, it may as well be a slow line on a fast port.
+        let actual = Some(actual).filter(|rate| *rate != connect / 1_000 || *rate >= 1_000_000);
         // The largest value of the 32-bit AVP only says that the line is faster.
         let connect = Some(connect).filter(|speed| *speed != u64::from(u32::MAX));
         connect
             .into_iter()
-            .chain([actual])
-            .filter(|speed| *speed > 0)
+            .chain(actual)
+            .filter(|speed| is_plausible(*speed))
             .min()
             .unwrap_or(0)
     };

@@ -187,20 +187,40 @@ mod tests {
     #[test]
     fn the_lower_known_speed_counts_until_an_update_replaces_it() {
         const SATURATED: u64 = u32::MAX as u64;
+        const M: u64 = 1_000_000;
         for (connect, actual, expected) in [
-            (9, 0, 9),
-            (0, 7, 7),
-            (9, 7, 7),
-            (5, 7, 5),
+            (9 * M, 0, 9 * M),
+            (0, 7 * M, 7 * M),
+            (9 * M, 7 * M, 7 * M),
+            (5 * M, 7 * M, 5 * M),
+            (1, 0, 0),
+            (1_000, 0, 0),
+            (64_000, 0, 64_000),
+            (1_000, 40 * M, 40 * M),
+            (40 * M, 39_000, 40 * M),
+            (250 * M, 250_000, 250 * M),
+            (1_000 * M, M, M),
             (SATURATED, 1 << 33, 1 << 33),
             (SATURATED, 0, 0),
         ] {
             let mut row = row(connect, &[(130, &u64::to_be_bytes(actual))]);
             assert_eq!(access_line::speeds(&row).tx, expected);
-            access_line::update(&mut row, Speeds { tx: 0, rx: 3 });
-            assert_eq!(access_line::speeds(&row), Speeds { tx: expected, rx: 3 });
-            access_line::update(&mut row, Speeds { tx: 20, rx: 0 });
-            assert_eq!(access_line::speeds(&row), Speeds { tx: 20, rx: 3 });
+            access_line::update(&mut row, Speeds { tx: 0, rx: 3 * M });
+            assert_eq!(
+                access_line::speeds(&row),
+                Speeds {
+                    tx: expected,
+                    rx: 3 * M
+                }
+            );
+            access_line::update(&mut row, Speeds { tx: 20 * M, rx: 0 });
+            assert_eq!(
+                access_line::speeds(&row),
+                Speeds {
+                    tx: 20 * M,
+                    rx: 3 * M
+                }
+            );
         }
     }
 }

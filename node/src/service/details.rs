@@ -174,12 +174,10 @@ fn aggregates(info: &SessionInfo) -> String {
 }
 
 fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
-    let speed = |speed| {
-        if speed == 0 {
-            "unknown".to_owned()
-        } else {
-            bit_rate(speed)
-        }
+    let speed = |speed| match speed {
+        0 => "unknown".to_owned(),
+        _ if crate::lns::access_line::is_plausible(speed) => bit_rate(speed),
+        _ => format!("unknown (reported as {})", bit_rate(speed)),
     };
     let speeds = |down: u64, up: u64| nonzero(down | up, |_| both([down, up].map(speed)));
     // Without an Rx Connect Speed the line is symmetric (RFC 2661 §4.4.4).

@@ -73,14 +73,14 @@ fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
     daemons[usize::from(owner) - 1].signal(Signal::SIGKILL);
     caller.send_to(&site.address(other));
     // An unknown speed changes nothing.
-    report(&mut caller, 0, 20_000);
+    report(&mut caller, 1_000, 64_000);
     until_rates(
         &mut caller,
         &site,
         other,
         Speeds {
             tx: 9_000_000,
-            rx: 10_000,
+            rx: 32_000,
         },
     );
 
@@ -98,11 +98,11 @@ fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
             ));
             client.out.push(frame);
         }
-        session(&site, other).drops > 0 && shown("why").contains("which is 50 % of the line's speed of 20")
+        session(&site, other).drops > 0 && shown("why").contains("which is 50 % of the line's speed of 64")
     });
     let details = shown("session");
     assert!(
-        details.contains("down (ethernet, 50 bytes of overhead), 50 % of 20"),
+        details.contains("down (ethernet, 50 bytes of overhead), 50 % of 64"),
         "{details}"
     );
 }

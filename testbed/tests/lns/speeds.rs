@@ -36,9 +36,13 @@ fn an_update_survives_a_crash_after_any_input() {
                 says_it: true,
                 in_flight,
             });
-            report(&mut world, 8_000, 1_000);
+            report(&mut world, 8_000_000, 1_000_000);
             world.run_for(seconds(20));
-            assert_eq!(stored(&world), (8_000, 1_000, true), "{after} {in_flight:?}");
+            assert_eq!(
+                stored(&world),
+                (8_000_000, 1_000_000, true),
+                "{after} {in_flight:?}"
+            );
         }
     }
 }
@@ -48,7 +52,7 @@ fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
     let mut world = World::new(1);
     world.way = Way::Held;
     world.add_lac(0x1001, 1);
-    let mut speed = 0;
+    let mut speed = 1_000_000;
     // One update before each verdict, so that one is behind every change of the login.
     while !world.lacs[0].line.calls.values().any(|call| call.client.is_up()) {
         world.run_for(Duration::from_millis(20));
@@ -58,7 +62,7 @@ fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
         });
         world.run_for(Duration::from_millis(20));
         world.release(usize::MAX);
-        assert!(speed < 100, "the login does not complete");
+        assert!(speed < 1_000_100, "the login does not complete");
     }
     world.way = Way::Open;
     world.run_for(seconds(5));

@@ -156,9 +156,9 @@ impl Limit {
         })
     }
 
-    /// The rate of full-size IP packets, in bit/s.
+    /// The rate of full-size IP packets, in bit/s. Never 0, which reports use for "unlimited".
     pub fn ip_rate(&self) -> u64 {
-        self.rate * FULL_PACKET as u64 / self.overhead.charged(FULL_PACKET) as u64
+        (self.rate * FULL_PACKET as u64 / self.overhead.charged(FULL_PACKET) as u64).max(1)
     }
 
     fn with_default(rate: u64, burst: u32, default: Duration) -> Option<Self> {

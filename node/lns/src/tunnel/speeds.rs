@@ -32,8 +32,8 @@ impl Tunnel {
         };
         let speeds = self.speeds.entry(session).or_default();
         for (known, reported) in [(&mut speeds.tx, reported.tx), (&mut speeds.rx, reported.rx)] {
-            // A line that is retraining reports 0, which must not remove its limit.
-            if reported > 0 {
+            // A line that is retraining reports 0 or a placeholder, which must not remove its limit.
+            if access_line::is_plausible(reported) {
                 *known = reported;
             }
         }
