@@ -36,7 +36,7 @@ struct Probe {
 pub enum Verdict {
     /// It has been measured.
     Measured,
-    /// Pass it to the node that sent the probe. If that is no member, the CPE has made up the data of a keepalive.
+    /// Pass it to the node that sent the probe.
     Pass(u32),
     /// It answers a probe, but is late, repeated or forged.
     Stray,

@@ -207,6 +207,14 @@ impl Worker {
         };
         let session = self.table.session(index);
         let plan = self.table.tunnel_of(session).shared.plan();
+        // A reply may carry any data (RFC 1661 §5.8), so only the ID of a member names a sender.
+        let is_member = |node: u32| {
+            self.members
+                .as_ref()
+                .is_some_and(|it| it.sender.round_trip(NodeId::new(node.into())).is_some())
+        };
+        let sender = reply.sender.filter(|node| *node == plan.node || is_member(*node));
+        let reply = Reply { sender, ..reply };
         let verdict = line.receive(clock::since_boot(), reply, plan, &session.shared.meter);
         let is_keepalive = line.take_keepalive();
         // A subscriber can send any number of the others, and must not slow down the probes of all lines.
