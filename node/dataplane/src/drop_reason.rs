@@ -40,7 +40,7 @@ drop_reasons! {
     /// A subscriber that plays the router or the DHCPv6 server (S-139), or a Redirect for one: there is no other way than ours.
     Guard = "ipv6_guard",
     /// IPv6 for the link alone, or for a group, and nothing that is answered there; or to the prefixes of the session that sends it,
-    /// which would come back for ever.
+    /// which would come back for ever. Despite the name, also IPv4 broadcast and multicast.
     LinkScope = "ipv6_link_scope",
     /// From a subscriber to this host, another member, a router beside one, a LAC, or a network of `[protect]`.
     Protected = "protected",

@@ -446,7 +446,7 @@ fn classify_frame(
     let [own, far] = session.shared.ends();
     if far != Some(view.source) && !table.may_send_from(session, view.source) {
         if view.source.is_ipv4() {
-            return Err(DropReason::SourceAddress);
+            return Err(unless_broadcast(&view, DropReason::SourceAddress));
         }
         let shared = &session.shared;
         shared.count_drop(policy.shard, DropReason::SourceAddress);
@@ -470,7 +470,7 @@ fn classify_frame(
     }
     let protected = table.protected();
     if protected.may_cover(view.destination) && protected.stops(table.routes(), session, &view, octets) {
-        return Err(DropReason::Protected);
+        return Err(unless_broadcast(&view, DropReason::Protected));
     }
     if !policy.has_tun {
         let echo = icmp::is_echo_request(octets, &view, policy.own_address);
@@ -488,6 +488,15 @@ fn classify_frame(
         session: index,
         packet,
     })
+}
+
+/// Clients send DHCP, name lookups and service discovery to everyone on the link, also from 0.0.0.0 or from the address of
+/// another interface. Dropping that indicates no fault.
+fn unless_broadcast(view: &View, reason: DropReason) -> DropReason {
+    match view.destination {
+        IpAddr::V4(to) if to.is_broadcast() || to.is_multicast() => DropReason::LinkScope,
+        _ => reason,
+    }
 }
 
 /// The PPP protocol number of a frame and where the information field begins. `FF 03` and the first octet of the

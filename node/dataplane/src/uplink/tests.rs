@@ -344,6 +344,28 @@ fn s_98_nr_of_data_is_ignored() {
 }
 
 #[test]
+fn a_clients_broadcasts_are_dropped_as_normal() {
+    let mut bench = Bench::new();
+    let nets = ["224.0.0.0/3", "192.0.2.9/32"].map(|net| net.parse().expect("a prefix"));
+    let protected = crate::protect::Protected::new(nets, [], Vec::new());
+    bench.table.apply(TableUpdate::Protected(protected.into()));
+    for (source, to, reason) in [
+        (SUBSCRIBER, [255; 4], DropReason::LinkScope),
+        (SUBSCRIBER, [224, 0, 0, 252], DropReason::LinkScope),
+        ([0; 4], [255; 4], DropReason::LinkScope),
+        ([192, 168, 1, 2], [239, 255, 255, 250], DropReason::LinkScope),
+        (SUBSCRIBER, [192, 0, 2, 9], DropReason::Protected),
+    ] {
+        let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, to, 67));
+        assert_eq!(
+            bench.input(&data(10, None, &frame)),
+            Uplink::Drop(reason),
+            "{to:?}"
+        );
+    }
+}
+
+#[test]
 fn s_99_a_foreign_source_address_drops() {
     let mut bench = Bench::new();
     let mut verdict = |session: u16, source: [u8; 4]| {

@@ -107,7 +107,7 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
             "Turn off router advertisements and the DHCPv6 server on the WAN interface of the CPE.",
         ),
         Some(R::LinkScope) => (
-            "as link-local, multicast or self-addressed, which is normal",
+            "as link-local, broadcast, multicast or self-addressed, which is normal",
             "",
             "",
         ),
