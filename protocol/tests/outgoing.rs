@@ -210,3 +210,44 @@ fn a_lac_reports_a_busy_number_before_or_after_its_reply() {
         .expect("dialling");
     assert_eq!(disconnected(&lac.send(None, &Message::Hello)), (THEIRS, 8, None));
 }
+
+#[test]
+fn the_occn_waits_until_the_ocrp_is_acknowledged() {
+    let mut lac = dialling();
+    lac.connection
+        .connect_outgoing_call(session(OURS), occn())
+        .expect("dialling");
+    assert_eq!(messages(lac.drain()), []);
+    assert_eq!(messages(lac.send(None, &Message::Hello)), [Message::Occn(occn())]);
+}
+
+#[test]
+fn a_refusal_that_returns_our_own_id_ends_only_an_unanswered_call() {
+    for (answers, left) in [(vec![], 0), (vec![ocrp()], 1)] {
+        let mut lns = calling(&answers);
+        lns.send(None, &cdn(Some(OURS)));
+        assert_eq!(lns.connection.call_count(), left);
+    }
+}
+
+#[test]
+fn the_cdn_for_a_faulty_ocrp_names_the_peers_session() {
+    let faulty = body(8, &[(true, 0, 14, &THEIRS.to_be_bytes()), (true, 0, 999, &[])]);
+    assert_eq!(
+        disconnected(&calling(&[]).send_body(Some(OURS), &faulty)),
+        (THEIRS, 2, Some(8))
+    );
+}
+
+#[test]
+fn a_permissive_reader_needs_only_the_session_id() {
+    for bare in [body(7, &[(true, 0, 14, &[0, 1])]), body(9, &[])] {
+        for permissive in [false, true] {
+            let context = avp::Context {
+                permissive,
+                secret: None,
+            };
+            assert_eq!(Message::decode(&bare, &context).is_ok(), permissive);
+        }
+    }
+}

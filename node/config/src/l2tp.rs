@@ -83,8 +83,8 @@ section! {
         /// answers the LAC's challenge.
         require_challenge: bool = value().unset("`true` with a secret", false),
         /// Tolerate LACs that deviate from RFC 2661: ignore unknown vendor-specific AVPs even if they are
-        /// marked mandatory, and accept an SCCRQ without Framing Capabilities or an ICCN without Tx Connect
-        /// Speed or Framing Type.
+        /// marked mandatory, and accept an SCCRQ without Framing Capabilities, an ICCN or OCCN without Tx Connect
+        /// Speed or Framing Type, and an OCRQ with nothing but its session ID.
         permissive: bool = value().default(false),
         /// The L2TP versions with which these LACs may open new tunnels. See [L2TPv3](l2tpv3.md).
         versions: Vec<Version> = list().example("2, 3").default("2"),
@@ -146,7 +146,8 @@ impl LacConfig {
         self.is_at(address) && self.host_name.matches(host_name)
     }
 
-    pub(super) fn is_at(&self, address: IpAddr) -> bool {
+    /// Whether a LAC of this section may have this address.
+    pub fn is_at(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.addresses.is_empty() || self.addresses.iter().any(|net| net.contains(&address))
     }

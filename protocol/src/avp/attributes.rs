@@ -256,6 +256,15 @@ impl<'a> Attributes<'a> {
         self.required(attribute, self.u32(attribute))
     }
 
+    /// A required attribute that a permissive reader can do without.
+    pub(crate) fn expected<T: Default>(&self, attribute: u16, value: Option<T>) -> Result<T, Fault> {
+        self.required(attribute, value.or_else(|| self.permissive.then(T::default)))
+    }
+
+    pub(crate) fn expected_u32(&self, attribute: u16) -> Result<u32, Fault> {
+        self.expected(attribute, self.u32(attribute))
+    }
+
     pub(crate) fn tunnel_id(&self) -> Option<TunnelId> {
         self.u16(ASSIGNED_TUNNEL_ID).and_then(TunnelId::new)
     }

@@ -15,7 +15,9 @@ use std::time::Duration;
 
 use super::Timing;
 use super::congestion::Congestion;
-use crate::header::ControlHeader;
+use crate::avp::message_type;
+use crate::header::{CONTROL_HEADER_LEN, ControlHeader};
+use crate::iana::MessageType;
 use crate::sequence::distance;
 
 /// Messages that may wait for their acknowledgement or for the window, whichever the peer.
@@ -158,6 +160,9 @@ impl Sender {
         if index >= self.congestion.window() || index >= distance(self.released, self.oldest) {
             return None;
         }
+        if self.awaits_its_reply(index.into()) {
+            return None;
+        }
         let mut octets = self.queue[usize::from(index)].to_vec();
         ControlHeader::patch_nr(&mut octets, nr);
         if self.next == self.highest {
@@ -168,6 +173,16 @@ impl Sender {
         self.due
             .get_or_insert_with(|| now + timing.interval(retransmissions));
         Some(octets)
+    }
+
+    /// Whether this message is an OCCN whose OCRP is unacknowledged. RFC 2661 lets it follow at once, but some peers keep only
+    /// the newest message that they have received, and would miss the OCRP.
+    fn awaits_its_reply(&self, index: usize) -> bool {
+        session_of(MessageType::Occn, &self.queue[index]).is_some_and(|session| {
+            self.queue
+                .range(..index)
+                .any(|earlier| session_of(MessageType::Ocrp, earlier) == Some(session))
+        })
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
@@ -188,4 +203,10 @@ impl Sender {
         self.due = Some(now + timing.interval(self.retransmissions));
         Ok(())
     }
+}
+
+/// The Session ID field of a message's header, if the message has this type.
+fn session_of(kind: MessageType, message: &[u8]) -> Option<&[u8]> {
+    let (found, _) = message_type(message.get(CONTROL_HEADER_LEN..)?).ok()?;
+    (found == kind.wire()).then(|| &message[6..8])
 }

@@ -232,7 +232,16 @@ impl Connection {
             self.step_call(now, local, CallInput::Cdn, end);
         } else if session.is_none() && assigned.is_some_and(|peer| self.calls.take_request(peer)) {
             self.closed(None, assigned, end);
+        } else if let Some(local) = assigned.filter(|id| session.is_none() && self.awaits_ocrp(*id)) {
+            // A peer that refuses an OCRQ has no ID of its own for the call, and may return ours.
+            self.step_call(now, local, CallInput::Cdn, end);
         }
+    }
+
+    fn awaits_ocrp(&self, local: SessionId) -> bool {
+        self.calls
+            .get(local)
+            .is_some_and(|call| (call.direction, call.state) == (Direction::Outgoing, CallState::WaitReply))
     }
 
     pub(super) fn on_wen(&mut self, session: Option<SessionId>, errors: CallErrors) {
@@ -268,8 +277,14 @@ impl Connection {
             }
             // Nobody to answer: the peer did not say by which id it knows the call.
             (Some(MessageType::Icrq | MessageType::Ocrq), None) => {}
-            (message, _) => {
+            (message, assigned) => {
                 let Some(local) = self.named(session) else { return };
+                // Without its ID in the CDN, the peer may go on dialling.
+                if let Some(peer) =
+                    assigned.filter(|peer| self.awaits_ocrp(local) && self.calls.by_peer(*peer).is_none())
+                {
+                    self.calls.learn_peer(local, peer);
+                }
                 let input = match message {
                     Some(MessageType::Iccn) => CallInput::ConnectedRefused,
                     Some(MessageType::Icrp) => CallInput::ReplyRefused,

@@ -47,8 +47,8 @@ impl Connection {
         self.accept_request(now, (Direction::Outgoing, CallRole::Lac), (peer, local), &ocrp)
     }
 
-    /// LAC: the called party has answered. Sends the OCCN, and data may flow. If the OCCN finds no room, the call keeps
-    /// waiting.
+    /// LAC: the called party has answered. Sends the OCCN as soon as the OCRP is acknowledged, and data may flow. If the
+    /// OCCN finds no room, the call keeps waiting.
     pub fn connect_outgoing_call(&mut self, local: SessionId, occn: Occn) -> Result<(), CallError> {
         let mut call = self.calls.get(local).ok_or(CallError::Unknown)?.clone();
         let (CallAction::SendConnected, state) = call.transition(CallInput::Answered) else {

@@ -83,14 +83,9 @@ impl Drop for Proxy {
 
 impl Iccn {
     pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
-        let lenient_u32 = |attribute| match attributes.u32(attribute) {
-            Some(value) => Ok(value),
-            None if attributes.permissive() => Ok(0),
-            None => Err(attributes.missing(attribute)),
-        };
         Ok(Self {
-            tx_speed: lenient_u32(TX_CONNECT_SPEED)?,
-            framing_type: lenient_u32(FRAMING_TYPE)?,
+            tx_speed: attributes.expected_u32(TX_CONNECT_SPEED)?,
+            framing_type: attributes.expected_u32(FRAMING_TYPE)?,
             proxy: Proxy {
                 initial_received_confreq: attributes.octets(INITIAL_RECEIVED_CONFREQ),
                 last_sent_confreq: attributes.octets(LAST_SENT_CONFREQ),
