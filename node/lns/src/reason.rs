@@ -6,6 +6,7 @@ use holdfast_cluster::records::{CloseReason as CloseReasonRow, Reason, Why};
 use holdfast_ppp::{AuthMethod, Cause, Direction, Ncp};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, stop_result};
+use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{CallEnd, CloseReason};
 
 use super::terminate_cause;
@@ -62,6 +63,27 @@ pub fn of_user(reason: Reason, user: &[u8]) -> Reason {
         user: user[..user.len().min(USER_MAX)].to_vec(),
         ..reason
     }
+}
+
+/// Starts the detail of a reason that concerns the setup of a LAC's tunnel. [`Why`] cannot gain a variant for that.
+pub const NO_TUNNEL: &[u8] = b"tunnel setup failed: ";
+
+/// For a LAC whose tunnel was refused by either side.
+pub fn of_refused_tunnel(why: Why, text: impl AsRef<[u8]>) -> Reason {
+    of(why, [NO_TUNNEL, text.as_ref()].concat())
+}
+
+/// Adds what the peer has said.
+pub fn with_text(mut reason: Reason, text: &[u8]) -> Reason {
+    reason.detail = joined([&reason.detail, text], "; ");
+    reason.detail.truncate(DETAIL_MAX);
+    reason
+}
+
+/// The parts that are not empty.
+pub fn joined<'a>(parts: impl IntoIterator<Item = &'a [u8]>, separator: &str) -> Vec<u8> {
+    let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    parts.join(separator.as_bytes())
 }
 
 /// Of a link that ended by itself.
@@ -146,11 +168,7 @@ pub fn of_call(end: &CallEnd, was_connected: bool) -> Reason {
                 call_result::LOSS_OF_CARRIER | call_result::NO_CARRIER => Why::LineLost,
                 _ => Why::LacCleared,
             };
-            let said = cdn.disconnect.iter().map(|cause| cause.text.as_slice());
-            let text = said
-                .chain([cdn.result.text.as_slice()])
-                .find(|text| !text.is_empty());
-            of(why, said_by_lac(&cdn.result, text.unwrap_or_default()))
+            of(why, said_in_cdn(cdn))
         }
         CallEnd::Peer(None) => of(Why::LacCleared, "the CDN could not be parsed"),
         CallEnd::Local(result) if !result.text.is_empty() => of(Why::Protocol, &result.text),
@@ -171,24 +189,21 @@ pub fn of_own_call(end: &CallEnd) -> Reason {
 
 /// For an outgoing call to a site that has ended before its OCCN.
 pub fn of_unanswered_call(end: &CallEnd) -> Reason {
-    let result = match end {
-        CallEnd::Peer(Some(cdn)) => &cdn.result,
+    let cdn = match end {
+        CallEnd::Peer(Some(cdn)) => cdn,
         CallEnd::Local(result) if result.result == call_result::NOT_ESTABLISHED_IN_TIME => {
             return of(Why::SiteSilent, "no answer within [l2tp] connect_timeout");
         }
         CallEnd::Peer(None) | CallEnd::Local(_) | CallEnd::Replaced => return of_own_call(end),
     };
-    let (why, outcome) = match result.result {
+    let (why, outcome) = match cdn.result.result {
         call_result::BUSY => (Why::SiteCleared, "the number is busy"),
         call_result::NO_CARRIER | call_result::NOT_ESTABLISHED_IN_TIME => (Why::SiteSilent, "no answer"),
         call_result::NO_DIAL_TONE => (Why::SiteSilent, "no dial tone"),
         call_result::INVALID_DESTINATION => (Why::SiteCleared, "invalid number"),
         _ => (Why::SiteCleared, "the call was refused"),
     };
-    of(
-        why,
-        [outcome.as_bytes(), b", ", &said_by_lac(result, &result.text)].concat(),
-    )
+    of(why, [outcome.as_bytes(), b", ", &said_in_cdn(cdn)].concat())
 }
 
 /// For the sessions of a tunnel that ended; `own` is what we said of it if the end is ours.
@@ -224,6 +239,21 @@ pub fn of_unopened(said: Option<&CloseReasonRow>) -> Reason {
     }
 }
 
+/// The result code, the PPP Disconnect Cause Codes (RFC 3145) and the Q.931 cause, each with its text.
+fn said_in_cdn(cdn: &Cdn) -> Vec<u8> {
+    let ppp = cdn
+        .disconnect
+        .iter()
+        .map(|it| ("PPP disconnect", it.code, &it.text));
+    let q931 = cdn.q931.iter().map(|it| ("Q.931", it.cause, &it.text));
+    let mut said = said_by_lac(&cdn.result, &cdn.result.text);
+    for (kind, code, text) in ppp.chain(q931) {
+        let text = if *text == cdn.result.text { &[][..] } else { text };
+        said.extend(joined([format!("; {kind} cause {code}").as_bytes(), text], ": "));
+    }
+    said
+}
+
 fn said_by_lac(result: &ResultCode, text: &[u8]) -> Vec<u8> {
     let error = result.error.filter(|error| *error != 0);
     let error = error.map_or_else(String::new, |error| format!(", error {error}"));
@@ -237,7 +267,7 @@ fn said_by_lac(result: &ResultCode, text: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_protocol::message::Cdn;
+    use holdfast_protocol::avp::{DisconnectCause, Q931Cause};
 
     use super::*;
 
@@ -274,6 +304,31 @@ mod tests {
         );
         let long = cleared(ResultCode::with_error(3, 0, vec![b'x'; 1_000]));
         assert_eq!(long.detail.len(), DETAIL_MAX);
+    }
+
+    #[test]
+    fn every_cause_in_a_cdn_is_kept() {
+        let end = CallEnd::Peer(Some(Box::new(Cdn {
+            q931: Some(Q931Cause {
+                cause: 21,
+                message: 0,
+                text: b"barred".to_vec(),
+            }),
+            disconnect: vec![DisconnectCause {
+                code: 16,
+                protocol: 0,
+                direction: 0,
+                text: Vec::new(),
+            }],
+            ..Cdn::new(ResultCode::with_error(3, 0, "no"))
+        })));
+        for reason in [of_call(&end, true), of_unanswered_call(&end)] {
+            assert!(
+                reason
+                    .detail
+                    .ends_with(b"result 3: no; PPP disconnect cause 16; Q.931 cause 21: barred")
+            );
+        }
     }
 
     #[test]

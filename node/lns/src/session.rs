@@ -321,6 +321,7 @@ impl Session {
             return;
         }
         if is_terminate_request(frame) {
+            self.note_terminate_text(parsed.map_or(&[], |frame| frame.information));
             self.note_ending(Cause::Terminated(Direction::Peer));
         }
         match parsed {

@@ -1,9 +1,7 @@
 //! The thread that writes the call history, and the handle for searching it. Every node stores a record of each ended
 //! call, and the node that served the call also logs it.
 
-use std::collections::HashMap;
 use std::io;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
@@ -21,7 +19,7 @@ use super::compaction::Compaction;
 use super::disk::{Disk, Limits};
 use super::index::{Index, TERMS_BYTES_MAX};
 use super::search::{Reader, of_user};
-use super::{Record, backups, disk, lines};
+use super::{Record, backups, disk, lines, refusals};
 use crate::accounting::Checkpoint;
 use crate::config::Config;
 use crate::io::clock;
@@ -41,10 +39,6 @@ const FOLDER: &str = "history";
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the wall clock and `[history]` are checked for a change.
 const POLL: Duration = Duration::from_secs(1);
-/// A LAC that is turned away for the same reason again and again is noted once in so long.
-const REPEATED_MS: u64 = 60_000;
-/// Of so many such LACs; beyond it all are forgotten, and noted anew.
-const REPEATED_MAX: usize = 4_096;
 /// The table's clock is wall time within a second or so. What is further away was decided while this node was not there.
 const LIVE_S: u64 = 5;
 
@@ -85,7 +79,7 @@ impl History {
             compaction,
             folder: folder.clone(),
             disk: None,
-            noted: HashMap::new(),
+            noted: refusals::Recent::default(),
             runtime: Handle::current(),
         };
         let events = common.table.published().calls_over.take();
@@ -157,8 +151,7 @@ struct HistoryWriter {
     folder: PathBuf,
     /// `None`: it could not be opened, or written to; it is tried again.
     disk: Option<Disk>,
-    /// When who was last turned away, and why.
-    noted: HashMap<(Option<IpAddr>, i32), u64>,
+    noted: refusals::Recent,
     runtime: Handle,
 }
 
@@ -205,7 +198,7 @@ impl HistoryWriter {
             Event::TurnedAway(away) => self.turned_away(*away),
             Event::Told(octets) => {
                 let record = Record::decode(&*octets).ok()?;
-                self.is_new(&record).then_some(record)
+                self.note_refusal(&record).then_some(record)
             }
             Event::Online(..) | Event::Forget(..) | Event::Look | Event::Stop => None,
         }
@@ -235,11 +228,10 @@ impl HistoryWriter {
     fn turned_away(&mut self, away: TurnedAway) -> Option<Record> {
         let record = Record {
             over_ms: now_ms(),
-            calling_number: away.calling_number,
-            ..Record::default()
+            ..Record::of_session(&away.call.unwrap_or_default(), Some(&away.reason), 0, 0)
         };
-        let record = record.because(Some(&away.reason)).by(away.lac, &away.host_name);
-        if !self.is_new(&record) {
+        let record = record.by(away.lac, &away.host_name);
+        if !self.note_refusal(&record) {
             return None;
         }
         if let Some(members) = &self.common.members {
@@ -250,17 +242,14 @@ impl HistoryWriter {
         Some(record)
     }
 
-    /// Whether this LAC was not noted for the same reason just now.
-    fn is_new(&mut self, record: &Record) -> bool {
-        if self.noted.len() >= REPEATED_MAX {
-            self.noted.clear();
-        }
-        let last = self.noted.entry((record.lac_address(), record.why)).or_default();
-        let is_new = record.over_ms >= *last + REPEATED_MS;
-        if is_new {
-            *last = record.over_ms;
-        }
-        is_new
+    /// Returns whether the refusal is to be recorded.
+    fn note_refusal(&mut self, record: &Record) -> bool {
+        refusals::explain_pseudowires(
+            &self.common.config.load(),
+            self.common.directory.circuits(),
+            record,
+        );
+        self.noted.is_new(now_ms(), record)
     }
 
     fn write(&mut self, records: &[Record]) {

@@ -17,6 +17,7 @@ mod index;
 mod keeper;
 mod lines;
 mod record;
+mod refusals;
 mod search;
 
 pub use disk::Disk;

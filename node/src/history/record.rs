@@ -166,6 +166,7 @@ impl Record {
     /// Whether it tells of a LAC that was refused a tunnel.
     pub fn is_lac_turned_away(&self) -> bool {
         matches!(self.why(), Why::LacUnknown | Why::LacSecret)
+            || (self.session.is_empty() && self.detail.starts_with(crate::lns::reason::NO_TUNNEL))
     }
 
     /// Whether the subscriber was online.

@@ -140,10 +140,14 @@ fn why_closed(shared: &Shared, config: &Config, wire: &PseudowireConfig, status:
         }
         Signalling::Dial => ("dialling", status.last_end.clone()),
     };
-    last.map_or_else(
-        || now.to_owned(),
-        |last| format!("{now}; last failure: {}", cause(&last)),
-    )
+    let causes = [
+        ("last failure", &last),
+        ("a request that matched no pseudowire", &status.unmatched),
+    ];
+    let causes = causes
+        .into_iter()
+        .filter_map(|(what, reason)| Some(format!("; {what}: {}", cause(reason.as_ref()?))));
+    std::iter::once(now.to_owned()).chain(causes).collect()
 }
 
 /// The usual texts speak of LACs, sites and subscribers.
@@ -152,6 +156,8 @@ fn cause(reason: &Reason) -> String {
         Why::SiteCleared | Why::LacCleared | Why::SiteRefused => "the peer ended or refused the session",
         Why::LacClosedTunnel => "the peer closed the control connection",
         Why::SiteSilent | Why::LacSilent => "the peer does not respond, or has another secret",
+        Why::CallRefused => "refused by this LNS",
+        Why::LacSecret => "the peer has another secret",
         why => return words::cause(why, &reason.detail),
     };
     match names::text(&reason.detail).as_str() {

@@ -240,7 +240,8 @@ fn connecting_on(shared: &Shared, line: LineIds<'_>) -> Option<There> {
 /// Whether a LAC that was turned away has established a tunnel since.
 fn has_tunnel(shared: &Shared, lac: &Record) -> bool {
     let serves = |tunnel: &TunnelFacts| {
-        let is_same = Some(tunnel.peer.ip()) == lac.lac_address() && *tunnel.host_name == *lac.lac;
+        let is_same = Some(tunnel.peer.ip()) == lac.lac_address()
+            && (lac.lac.is_empty() || *tunnel.host_name == *lac.lac);
         is_same && tunnel.state == TunnelState::Established
     };
     !shared.directory.tunnels_where(serves).is_empty()

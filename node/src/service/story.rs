@@ -529,7 +529,11 @@ fn unknown(who: &str, report: &WhyReport, clock: Clock) -> Story {
 fn turned_away(lac: &PastCall, clock: Clock) -> String {
     format!(
         "LAC {} ({}) was refused at {}: {}. {} Until this is fixed, its subscribers cannot connect.",
-        lac.lac,
+        if lac.lac.is_empty() {
+            "of unknown name"
+        } else {
+            &lac.lac
+        },
         lac.lac_address,
         clock.at(lac.over_unix_s),
         lac.cause,

@@ -39,6 +39,11 @@ fn s_81_an_outgoing_call_comes_online_whenever_the_lns_crashes() {
         .map(|(_, row)| row.called_number.clone())
         .collect();
     assert_eq!(numbers, [b"0800"]);
+    assert!(
+        tunnel
+            .sessions()
+            .all(|(_, row)| (row.tx_speed, row.rx_speed) == (0, 0))
+    );
     for after in 0..calm.steps {
         for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
             let crash = Crash {

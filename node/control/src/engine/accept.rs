@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
-use holdfast_cluster::records::{Reason, TunnelState, Why};
+use holdfast_cluster::records::{Reason, SessionRow, TunnelState, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::{AuthMethod, LinkConfig};
 use holdfast_protocol::avp::ResultCode;
@@ -269,6 +269,9 @@ fn on_candidate(
     }
     if let Some((limit, why)) = no_room(shared, config, &candidate.profile.name) {
         shared.metrics.hit(limit);
+        if let NoRoom::Limit(why) = why {
+            report_refused(shared, from, candidate, why);
+        }
         answer(shard, from, to, &acceptor::refuse(local, candidate, why));
         return false;
     }
@@ -319,9 +322,15 @@ fn refuse_for_ipsec(
     why: ipsec::Refusal,
 ) {
     shard.shared.metrics.count(Counter::IpsecRefused);
-    throttled!(of Some(from.ip()) => warn, %from, "LAC refused: {}", why.text());
+    report_refused(&shard.shared, from, candidate, why.text());
     let refusal = acceptor::refuse(local, candidate, NoRoom::Limit(why.answer()));
     answer(shard, from, to, &refusal);
+}
+
+fn report_refused(shared: &SharedState, from: SocketAddr, candidate: &Candidate, why: &str) {
+    throttled!(of Some(from.ip()) => warn, %from, "LAC refused: {}", why);
+    let reason = reason::of_refused_tunnel(Why::CallRefused, why);
+    turned_away(shared, from, &candidate.sccrq.host_name, None, reason);
 }
 
 /// Whether the peer may open a tunnel while this node is opening one to the same peer. If both ends want a single
@@ -454,7 +463,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 &shard.shared,
                 from,
                 &host_name,
-                Vec::new(),
+                None,
                 reason::of(Why::LacUnknown, ""),
             );
             answer(shard, from, to, &refusal);
@@ -465,7 +474,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 &shard.shared,
                 from,
                 &host_name,
-                Vec::new(),
+                None,
                 reason::of(Why::LacSecret, error.to_string()),
             );
         }
@@ -478,6 +487,9 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 _ => "",
             };
             throttled!(of Some(from.ip()) => warn, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused{remedy}");
+            let reason =
+                reason::of_refused_tunnel(Why::Protocol, [&refusal.result.text, remedy.as_bytes()].concat());
+            turned_away(&shard.shared, from, b"", None, reason);
             answer(shard, from, to, &refusal);
         }
     }
@@ -488,13 +500,13 @@ pub fn turned_away(
     shared: &SharedState,
     lac: SocketAddr,
     host_name: &[u8],
-    calling_number: Vec<u8>,
+    call: Option<Box<SessionRow>>,
     reason: Reason,
 ) {
     let away = TurnedAway {
         lac,
         host_name: host_name.to_vec(),
-        calling_number,
+        call,
         reason,
     };
     let published = shared.table.published();

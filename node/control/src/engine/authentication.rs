@@ -10,6 +10,7 @@ use tracing::span::EnteredSpan;
 
 use super::{Output, ShardContext, SharedState, attributes, subscriber};
 use crate::aaa::radius::client::{Ask, Purpose};
+use crate::aaa::radius::dictionary::attribute;
 use crate::aaa::radius::findings::Outcome;
 use crate::aaa::radius::packet::Packet;
 use crate::aaa::radius::reply::{self, Asked, Decision, Refusal};
@@ -160,7 +161,7 @@ fn on_reply(
             };
             subscriber::grant(shared, ids, &request.name, profile, span)
         }
-        Decision::Refuse(refusal) => Err(refused(shared, refusal)),
+        Decision::Refuse(refusal) => Err(refused(shared, &packet, refusal)),
         Decision::Unusable(why) => {
             shared.metrics.count(Counter::RadiusUnusable);
             let why = format!("{server}: {why}; correct the reply, or see [aaa] ignore_attributes");
@@ -173,11 +174,21 @@ fn on_reply(
     }
 }
 
-fn refused(shared: &SharedState, refusal: Refusal) -> Denial {
+fn refused(shared: &SharedState, reply: &Packet<'_>, refusal: Refusal) -> Denial {
     shared.metrics.count(Counter::AuthRejected);
     let said = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
-    let said: Vec<&[u8]> = said.into_iter().filter(|said| !said.is_empty()).collect();
-    let reason = reason::of(Why::RadiusRefused, said.join(&b": "[..]));
+    let cause = reply
+        .first(attribute::ERROR_CAUSE)
+        .and_then(|cause| cause.u32().ok());
+    let codes = [
+        refusal.ms_chap_error.map(ms_chap_error),
+        cause.map(|cause| format!("Error-Cause {cause}")),
+    ];
+    let reason = reason::of(Why::RadiusRefused, reason::joined(said, ": "));
+    let reason = codes
+        .iter()
+        .flatten()
+        .fold(reason, |reason, code| reason::with_text(reason, code.as_bytes()));
     Denial {
         message: if refusal.message.is_empty() {
             FAILED.to_vec()
@@ -188,6 +199,19 @@ fn refused(shared: &SharedState, refusal: Refusal) -> Denial {
         is_temporary: false,
         reason,
     }
+}
+
+/// RFC 2759 §6.
+fn ms_chap_error(code: u16) -> String {
+    let meaning = match code {
+        646 => " (restricted logon hours)",
+        647 => " (account disabled)",
+        648 => " (password expired)",
+        649 => " (no dial-in permission)",
+        691 => " (authentication failure)",
+        _ => "",
+    };
+    format!("MS-CHAP error {code}{meaning}")
 }
 
 fn not_asked(shared: &SharedState, why: Unaskable) -> Denial {

@@ -346,7 +346,8 @@ impl TunnelEngine {
                     .tell_session((self.id, session), SessionOrder::Accepted(serial));
             }
             Command::NotBrought { caller, reason } => not_brought(&self.shard.shared, &caller, reason),
-            Command::PseudowireRefused(result) => self.on_pseudowire_refused(&result),
+            Command::CallRefused(call, reason) => self.on_call_refused(call, reason),
+            Command::TunnelRefused(reason) => self.turned_away(reason, None),
             Command::CircuitUp(session) => self.on_circuit_up(session),
             Command::Established => {
                 let _span = self.span();

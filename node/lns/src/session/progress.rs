@@ -84,4 +84,17 @@ impl Session {
                 .push_back(Command::Request(SessionRequest::Refused(overdue)));
         }
     }
+
+    /// Keeps the text of a Terminate-Request with which the peer refuses the link. Windows sends binary data instead.
+    pub(super) fn note_terminate_text(&mut self, packet: &[u8]) {
+        let [_, _, high, low, ..] = *packet else { return };
+        let text = packet
+            .get(4..usize::from(u16::from_be_bytes([high, low])))
+            .unwrap_or_default();
+        let is_text = !text.is_empty() && text.iter().all(|byte| (b' '..=b'~').contains(byte));
+        if is_text && self.reason.is_none() && (self.row.ppp.is_none() || self.is_ppp_client()) {
+            let cause = holdfast_ppp::Cause::Terminated(holdfast_ppp::Direction::Peer);
+            self.give_reason(reason::with_text(self.reason(cause), text));
+        }
+    }
 }

@@ -183,3 +183,15 @@ fn an_answer_for_an_earlier_core_is_none_for_the_next() {
     session.handle_accepted(NOW, serial);
     assert!(session.asked.is_empty());
 }
+
+#[test]
+fn the_text_of_a_terminate_request_explains_a_failed_login() {
+    for (data, detail) in [(b"no MPPE", "no MPPE"), (b"\0<\xcdt\0\0\0", "")] {
+        let mut session = born(1);
+        session.handle_input(NOW, &[&[0xff, 3, 0xc0, 0x21, 5, 1, 0, 11][..], data].concat());
+        assert_eq!(
+            session.reason(Cause::Terminated(Direction::Peer)).detail,
+            detail.as_bytes()
+        );
+    }
+}

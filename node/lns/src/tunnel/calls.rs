@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_protocol::avp::ResultCode;
-use holdfast_protocol::message::{Cdn, Iccn, Icrq};
+use holdfast_protocol::message::{Iccn, Icrq};
 use holdfast_protocol::v3::iana::pseudowire_type::PPP;
 use holdfast_protocol::{CallEnd, SessionId};
 
@@ -50,7 +49,7 @@ impl Tunnel {
         };
         let session = match accepted {
             Ok(session) => session,
-            Err(why) => return self.refuse_call(now, peer, why, why.incoming_result()),
+            Err(why) => return self.refuse_call(now, icrq, why, why.incoming_result()),
         };
         let mut row = rows::session_from_icrq(self.id, session, icrq, self.accounting_id(), now.table_ms);
         // The Remote End ID says which circuit is called, and RADIUS gets it as the Called-Station-Id.
@@ -84,13 +83,6 @@ impl Tunnel {
         foreign.or(self.calls_refused).or(full)
     }
 
-    pub(super) fn refuse_call(&mut self, now: Now, peer: SessionId, why: CallRefusal, result: ResultCode) {
-        let cdn = Cdn::new(result);
-        // A full queue keeps the CDN back; the LAC clears the call when its own timers run out.
-        let _ = self.connection.reject_call(now.monotonic, peer, cdn);
-        self.count(Occurrence::CallRefused(why));
-    }
-
     /// A free id, drawn at random: unpredictable, and late data of an old session finds no new one.
     pub(super) fn draw_session_id(&mut self) -> Option<SessionId> {
         (0..SESSION_ID_DRAWS)
@@ -107,22 +99,27 @@ impl Tunnel {
     }
 
     pub(super) fn on_call_connected(&mut self, now: Now, session: SessionId, iccn: &Iccn) {
-        let Some(mut row) = self.waiting.remove(&session) else {
-            return;
-        };
+        let start = self.connect(now, session, iccn);
+        self.held.extend(start);
+    }
+
+    /// Proposes the connected row. Returns the command that starts the session once the row is accepted.
+    pub(super) fn connect(&mut self, now: Now, session: SessionId, iccn: &Iccn) -> Option<Command> {
+        let mut row = self.waiting.remove(&session)?;
         rows::add_iccn(&mut row, iccn);
         if row.is_ethernet() {
-            return self.on_circuit_connected(now, session, row);
+            self.on_circuit_connected(now, session, row);
+            return None;
         }
         self.complete(session, &mut row);
         self.under_way.put(session, &row);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
         self.changes.push_back(put(row.clone(), None));
-        self.held.push(Command::StartSession {
+        Some(Command::StartSession {
             session,
             row: Arc::new(row),
             proxy,
-        });
+        })
     }
 
     /// A call has ended without a request of its session.

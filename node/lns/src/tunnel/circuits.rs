@@ -12,6 +12,7 @@ use holdfast_protocol::v3::iana::circuit_status::{ACTIVE, ATTACHMENT_FAULT};
 use holdfast_protocol::v3::{Cookie, Pseudowire};
 
 use super::dialled::{OwnCall, own_call};
+use super::turned_away::UNIDENTIFIED;
 use super::{CallRefusal, Command, Purpose, Tunnel, put};
 use crate::ethernet::{self, Circuit};
 use crate::reason::End;
@@ -22,6 +23,11 @@ pub trait CircuitPolicy: Debug {
     /// # Errors
     /// The result code for the CDN.
     fn find(&self, requested: &Pseudowire) -> Result<Circuit, ResultCode>;
+
+    /// The name of the pseudowire that is meant, even if the request is refused.
+    fn name(&self, _requested: &Pseudowire) -> Option<String> {
+        None
+    }
 }
 
 impl Tunnel {
@@ -103,8 +109,11 @@ impl Tunnel {
             let _ = self
                 .connection
                 .reject_call(now.monotonic, peer, Cdn::new(result.clone()));
-            self.commands
-                .push_back(Command::PseudowireRefused(result.clone()));
+            let name = self
+                .circuits
+                .as_ref()
+                .and_then(|circuits| circuits.name(requested));
+            self.report_refused_pseudowire(&name.unwrap_or_else(|| UNIDENTIFIED.to_owned()), &result.text);
         };
         found.inspect_err(refuse).ok()
     }

@@ -45,6 +45,7 @@ mod resync;
 mod speeds;
 #[cfg(test)]
 mod tests;
+mod turned_away;
 mod under_way;
 mod vocabulary;
 
@@ -130,6 +131,8 @@ pub struct Tunnel {
     /// Not proposed yet.
     extension_changes: Vec<ExtensionChange>,
     held: Vec<Command>,
+    /// The starts of sessions that wait for their OCCN to leave, by its Ns.
+    after_occn: BTreeMap<u16, Command>,
     /// Rows of calls that wait for their ICCN.
     waiting: BTreeMap<SessionId, SessionRow>,
     /// Every session that the table has or is about to have.
@@ -208,6 +211,7 @@ impl Tunnel {
             extensions: ExtensionLists::new(),
             extension_changes: Vec::new(),
             held: Vec::new(),
+            after_occn: BTreeMap::new(),
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
             under_way: UnderWay::default(),
@@ -546,7 +550,7 @@ impl Tunnel {
                 ExtendedEvent::DigestRefused(error) => self.count(Occurrence::DigestRefused(error)),
                 ExtendedEvent::PseudowireRefused(result) => {
                     self.count(Occurrence::CallReceived);
-                    self.commands.push_back(Command::PseudowireRefused(result));
+                    self.report_refused_pseudowire(turned_away::UNIDENTIFIED, &result.text);
                 }
                 // The connection reports later kinds of event only to an owner that asks for them.
                 _ => {}
@@ -575,14 +579,16 @@ impl Tunnel {
                 };
                 self.close_reason = Some(reason.clone());
                 match self.purpose {
-                    Purpose::Access => {}
+                    Purpose::Access => self.report_unopened(&reason),
                     Purpose::Switching => self.on_next_lns_closed(&reason),
                     Purpose::Site | Purpose::Ethernet | Purpose::Static => self.on_site_closed(),
                 }
+                let failed = self.failed_logins(&reason);
                 self.drop_sessions();
+                self.changes.extend(failed);
                 self.held.push(Command::Closed(reason));
             }
-            Event::Fault(_) => self.count(Occurrence::Fault),
+            Event::Fault(fault) => self.on_fault(&fault),
             Event::CallAnswered { local, peer } => self.on_call_answered(now, local, peer),
             // What the row needs of these is in the connection's state; the rest is of no use here.
             Event::Finished
@@ -621,7 +627,8 @@ impl Tunnel {
     }
 
     fn transmit(&mut self, datagram: Vec<u8>) {
-        if let Some(ns) = control_ns(&datagram) {
+        let ns = control_ns(&datagram);
+        if let Some(ns) = ns {
             let repeated = ns.wrapping_sub(self.next_to_send) >= 0x8000;
             if repeated {
                 self.count(Occurrence::ControlRetransmitted);
@@ -633,6 +640,9 @@ impl Tunnel {
             }
         }
         self.commands.push_back(Command::Transmit(datagram));
+        if let Some(ns) = ns {
+            self.start_after_occn(ns);
+        }
     }
 
     fn forget_session(&mut self, now: Now, session: SessionId, end: impl Into<End>) {

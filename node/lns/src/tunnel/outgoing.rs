@@ -1,7 +1,8 @@
 //! Outgoing calls (RFC 2661 §7.5): those that a LAC requests from us, and those that we request to reach a site.
 //!
-//! A peer that sends an OCRQ wants a session with us, so there is no line to dial. The OCRP and the OCCN leave together,
-//! and the session's first row is already connected. From then on nothing tells it from the session of an incoming call.
+//! A peer that sends an OCRQ wants a session with us, so there is no line to dial. The OCRP and the OCCN are committed
+//! together, and the session's first row is already connected. The OCCN leaves when the OCRP is acknowledged, and PPP starts
+//! with it. From then on nothing tells the session from that of an incoming call.
 
 use std::fmt::Debug;
 
@@ -11,7 +12,7 @@ use holdfast_protocol::iana::{bearer, framing};
 use holdfast_protocol::message::{Iccn, Icrq, Occn, Ocrq};
 
 use super::dialled::{OwnCall, SPEED};
-use super::{CallRefusal, Occurrence, Purpose, Tunnel};
+use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel};
 use crate::{Now, rows};
 
 /// Decides which numbers a tunnel's peer may call.
@@ -38,7 +39,7 @@ impl Tunnel {
             None => self.answer(now, peer, ocrq).ok_or(CallRefusal::NoSessionId),
         };
         if let Err(why) = answered {
-            self.refuse_call(now, peer, why, why.outgoing_result());
+            self.refuse_call(now, &as_icrq(ocrq), why, why.outgoing_result());
         }
     }
 
@@ -60,8 +61,20 @@ impl Tunnel {
         );
         self.sessions.insert(session);
         self.waiting.insert(session, row);
-        self.on_call_connected(now, session, &as_iccn(&occn));
+        // The Maximum BPS of the request is not the speed of a line.
+        let start = self.connect(now, session, &as_iccn(&Occn { tx_speed: 0, ..occn }))?;
+        let ns = self.connection.progress().queued.wrapping_sub(1);
+        self.after_occn.insert(ns, start);
         Some(())
+    }
+
+    /// Starts the session whose OCCN has just left with this Ns. The peer would drop an earlier Configure-Request.
+    pub(super) fn start_after_occn(&mut self, ns: u16) {
+        if let Some(start @ Command::StartSession { session, .. }) = self.after_occn.remove(&ns)
+            && self.sessions.contains(&session)
+        {
+            self.commands.push_back(start);
+        }
     }
 
     /// Calls a site's number, unless the tunnel has a call for that site. A tunnel that we have opened for the site is closed

@@ -123,3 +123,86 @@ fn v_49_a_static_tunnel_neither_takes_nor_sends_control_messages() {
     assert!(matches!(drain(&mut tunnel)[..], [Command::Propose(_)]));
     assert_eq!(tunnel.state(), TunnelState::Closed);
 }
+
+/// Delivers a control message with these mandatory AVPs, and accepts the change that it causes.
+fn deliver(tunnel: &mut Tunnel, [ns, nr]: [u8; 2], avps: &[(u8, &[u8])]) -> Vec<Command> {
+    let mut message = vec![0xc8, 2, 0, 0, 0, 7, 0, 0, 0, ns, 0, nr];
+    for (attribute, value) in avps {
+        message.extend(
+            [0x80, 6 + value.len() as u8, 0, 0, 0, *attribute]
+                .iter()
+                .chain(*value),
+        );
+    }
+    message[3] = message.len() as u8;
+    tunnel.handle_input(NOW, &message);
+    tunnel.handle_verdict(NOW, tunnel.proposals.next_revision() - 1, None);
+    drain(tunnel)
+}
+
+const STOP_CCN: [(u8, &[u8]); 3] = [(0, &[0, 4]), (9, &[0, 9]), (1, b"\0\x02\0\0no licence")];
+
+#[test]
+fn ppp_starts_when_the_occn_leaves() {
+    #[derive(Debug)]
+    struct AnyNumber;
+    impl NumberPolicy for AnyNumber {
+        fn refusal(&self, _: &[u8]) -> Option<CallRefusal> {
+            None
+        }
+    }
+    let mut tunnel = born(&row(TunnelState::Established));
+    tunnel.set_number_policy(Box::new(AnyNumber));
+    let mut ocrq: Vec<(u8, &[u8])> = vec![(0, &[0, 7]), (14, &[0, 5]), (21, b"1")];
+    ocrq.extend((15..=19).map(|attribute| (attribute, &[0, 0, 0, 1][..])));
+    let starts = |commands: Vec<Command>| {
+        commands
+            .iter()
+            .any(|it| matches!(it, Command::StartSession { .. }))
+    };
+    assert!(!starts(deliver(&mut tunnel, [1, 1], &ocrq)));
+    assert!(starts(deliver(&mut tunnel, [2, 2], &[])));
+}
+
+#[test]
+fn an_invalid_request_and_a_refused_sccrp_are_reported() {
+    for (state, avps, expected) in [
+        (
+            TunnelState::Established,
+            &[(0, &[0, 10][..]), (14, &[0, 5])][..],
+            "invalid ICRQ: AVP 0/15 is missing",
+        ),
+        (
+            TunnelState::HalfOpen,
+            &STOP_CCN,
+            "tunnel setup failed: result 2: no licence",
+        ),
+    ] {
+        let commands = deliver(&mut born(&row(state)), [1, 1], avps);
+        let reported = commands.iter().find_map(|command| match command {
+            Command::CallRefused(_, reason) | Command::TunnelRefused(reason) => Some(&reason.detail[..]),
+            _ => None,
+        });
+        assert_eq!(reported, Some(expected.as_bytes()), "{commands:?}");
+    }
+}
+
+#[test]
+fn a_rejected_login_keeps_its_reason_if_the_peer_closes_the_tunnel() {
+    let mut tunnel = born(&row(TunnelState::Established));
+    tunnel.sessions.extend([session(5), session(6)]);
+    let reason = Some(reason::of_user(reason::of(Why::WrongPassword, ""), b"ada"));
+    tunnel.handle_request(NOW, session(5), SessionRequest::Refused(reason.clone()));
+    let removal = RemoveSession {
+        session_id: 5,
+        terminate_cause: terminate_cause::LOST_SERVICE,
+        reason,
+    };
+    let changes = deliver(&mut tunnel, [1, 1], &STOP_CCN)
+        .into_iter()
+        .find_map(|command| match command {
+            Command::Propose(change) => Some(change.sessions.clone()),
+            _ => None,
+        });
+    assert_eq!(changes, Some(vec![removal.into()]));
+}

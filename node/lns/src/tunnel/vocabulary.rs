@@ -57,8 +57,10 @@ pub enum Command {
         /// Why.
         reason: Reason,
     },
-    /// An L2TPv3 call was refused with this CDN, because of what it asked for.
-    PseudowireRefused(ResultCode),
+    /// A call was refused before the table had it. The row has what the request said about the line.
+    CallRefused(Box<SessionRow>, Reason),
+    /// Either side has refused the tunnel after the SCCRP.
+    TunnelRefused(Reason),
     /// The row of an open Ethernet pseudowire is accepted.
     CircuitUp(SessionId),
     /// The tunnel is up.

@@ -39,8 +39,10 @@ struct Known {
 pub struct CircuitStatus {
     /// Its sessions, by generation. There are several only until the older ones are cleared.
     pub sessions: BTreeSet<(u64, SessionIds)>,
-    /// Why the last one ended.
+    /// Why the last one ended, or why the peer was refused since.
     pub last_end: Option<Arc<Reason>>,
+    /// Why a request of the peer was refused that may have been meant for this pseudowire.
+    pub unmatched: Option<Arc<Reason>>,
     /// The end of the sequence numbers that its earlier sessions have reserved.
     pub numbers_used: u64,
     /// The hosts behind the peer. They outlast a session.
@@ -124,6 +126,17 @@ impl CircuitIndex {
         self.lock().unreached.get(&peer).cloned()
     }
 
+    /// Records a refusal of the pseudowire's peer, unless the pseudowire has a session.
+    pub fn note_refused(&self, name: &str, reason: Arc<Reason>, is_meant: bool) {
+        let mut known = self.lock();
+        let status = known.by_name.entry(name.to_owned()).or_default();
+        match is_meant {
+            _ if !status.sessions.is_empty() => {}
+            true => (status.last_end, status.unmatched) = (Some(reason), None),
+            false => status.unmatched = Some(reason),
+        }
+    }
+
     /// `None` until the trunks have been checked.
     pub fn trunks(&self) -> Option<Arc<TrunkView>> {
         self.trunks.load_full()
@@ -160,6 +173,7 @@ impl CircuitIndex {
         known.last_generation = known.last_generation.max(row.generation);
         let status = known.by_name.entry(row.name.clone()).or_default();
         status.sessions.insert((row.generation, ids));
+        status.unmatched = None;
         let size = row.max_addresses as usize;
         status.stations.take_if(|stations| !stations.is_sized_for(size));
         status

@@ -59,8 +59,8 @@ pub struct TurnedAway {
     pub lac: SocketAddr,
     /// As it calls itself.
     pub host_name: Vec<u8>,
-    /// Of the call; empty where it was the LAC.
-    pub calling_number: Vec<u8>,
+    /// What the request said about the line; `None` if the LAC's tunnel was refused.
+    pub call: Option<Box<SessionRow>>,
     /// Why.
     pub reason: Reason,
 }

@@ -120,6 +120,12 @@ impl Lab {
                 Some("no pseudowire with the Remote End ID \"unknown\""),
             )
         })?;
+        for (name, reason) in [
+            ("other-mode", "has the type 4, and not 5"),
+            ("unknown", "Remote End ID \"unknown\""),
+        ] {
+            retry(|| expect_state(&self.wires(1)?, name, Some(reason)))?;
+        }
         let why = self.bed.ask(&self.nodes[1], &["why", "unknown"])?;
         expect_that(why.contains("is down: waiting for the peer"), || why.clone())?;
         let before = self.sessions()?;

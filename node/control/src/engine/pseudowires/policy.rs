@@ -24,20 +24,36 @@ pub struct ConfiguredCircuits {
     pub tunnel: TunnelId,
 }
 
-impl CircuitPolicy for ConfiguredCircuits {
-    fn find(&self, requested: &Pseudowire) -> Result<Circuit, ResultCode> {
-        let (config, facts) = (
-            self.shared.config.load(),
-            self.shared.directory.tunnel(self.tunnel),
-        );
-        let peer = facts
-            .as_ref()
-            .and_then(|facts| Some((lac_of(&config, facts)?, facts.peer.ip())));
+impl ConfiguredCircuits {
+    /// Of the pseudowires that the peer may use, the one that it requests.
+    fn requested<'a>(&self, config: &'a Config, requested: &Pseudowire) -> Option<&'a PseudowireConfig> {
+        let facts = self.shared.directory.tunnel(self.tunnel)?;
+        let (lac, id) = (lac_of(config, &facts)?, &requested.remote_end_id);
         let of_peer = config
             .pseudowires
             .iter()
-            .filter(|wire| peer.is_some_and(|(lac, peer)| wire.is_for(lac, peer)));
-        let wire = choose(of_peer, requested)?;
+            .filter(|wire| wire.is_for(lac, facts.peer.ip()));
+        // V-31: a peer that has only one pseudowire need not name it.
+        let is_only = id.is_empty() && of_peer.clone().count() == 1;
+        // One that names the peer's address goes before one for its whole `[[lac]]`.
+        of_peer
+            .filter(|wire| is_only || wire.has_id(id))
+            .min_by_key(|wire| wire.peer.is_none())
+    }
+}
+
+impl CircuitPolicy for ConfiguredCircuits {
+    fn name(&self, requested: &Pseudowire) -> Option<String> {
+        Some(
+            self.requested(&self.shared.config.load(), requested)?
+                .name
+                .clone(),
+        )
+    }
+
+    fn find(&self, requested: &Pseudowire) -> Result<Circuit, ResultCode> {
+        let config = self.shared.config.load();
+        let wire = check(self.requested(&config, requested), requested)?;
         match refusal(&self.shared, &config, wire) {
             Some(why) => Err(why.incoming_result()),
             None => {
@@ -50,19 +66,13 @@ impl CircuitPolicy for ConfiguredCircuits {
     }
 }
 
-/// Of the pseudowires that a peer may use, the one that it requests.
-fn choose<'a>(
-    of_peer: impl Iterator<Item = &'a PseudowireConfig> + Clone,
+/// The pseudowire must exist and have the requested type.
+fn check<'a>(
+    found: Option<&'a PseudowireConfig>,
     requested: &Pseudowire,
 ) -> Result<&'a PseudowireConfig, ResultCode> {
     let refuse = |result, text: String| ResultCode::with_error(result, error_code::NONE, text);
     let id = &requested.remote_end_id;
-    // V-31: a peer that has only one pseudowire need not name it.
-    let is_only = id.is_empty() && of_peer.clone().count() == 1;
-    // One that names the peer's address goes before one for its whole `[[lac]]`.
-    let found = of_peer
-        .filter(|wire| is_only || wire.has_id(id))
-        .min_by_key(|wire| wire.peer.is_none());
     let wire = found.ok_or_else(|| {
         let text = format!(
             "there is no pseudowire with the Remote End ID \"{}\" for this peer",
@@ -75,7 +85,7 @@ fn choose<'a>(
         kind => Err(refuse(
             UNSUPPORTED_TYPE,
             format!(
-                "the pseudowire \"{}\" has the type {kind}, and not {}",
+                "the pseudowire \"{}\" has the type {kind}, and not {}; set the same mode (port or VLAN) at both ends",
                 remote_end_text(id),
                 requested.kind
             ),

@@ -1,9 +1,8 @@
 //! Counts, logs and traces what happens in a tunnel.
 
 use holdfast_cluster::Initiator;
-use holdfast_cluster::records::{Reason, Why};
+use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_protocol::CloseReason;
-use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 
 use super::TunnelEngine;
@@ -14,7 +13,7 @@ use crate::logging::Escaped;
 use crate::messages::SessionOrder;
 use crate::metrics::{Counter, Limit};
 use crate::support::words;
-use crate::throttled;
+use crate::{names, throttled};
 
 impl TunnelEngine {
     /// The table has rejected one session's part of a change. That session starts over or is cleared, and the others
@@ -56,7 +55,7 @@ impl TunnelEngine {
                     "wrong tunnel secret: the LAC's challenge response is incorrect; configure the same \
                      secret on the LAC and in its [[lac]] section"
                 );
-                self.turned_away(reason::of(Why::LacSecret, ""));
+                self.turned_away(reason::of(Why::LacSecret, ""), None);
             }
             CloseReason::Peer(Some(result)) if result.result == stop_result::NOT_AUTHORIZED => {
                 throttled!(
@@ -65,10 +64,8 @@ impl TunnelEngine {
                     "the LAC does not authorize us: configure the same secret on the LAC and in its \
                      [[lac]] section"
                 );
-                self.turned_away(reason::of(
-                    Why::LacSecret,
-                    "the LAC refused to authorize this LNS",
-                ));
+                let refused = reason::of(Why::LacSecret, "the LAC refused to authorize this LNS");
+                self.turned_away(reason::with_text(refused, &result.text), None);
             }
             CloseReason::Local(_) | CloseReason::Peer(_) | CloseReason::TieLost => {}
         }
@@ -84,11 +81,14 @@ impl TunnelEngine {
         }
     }
 
-    pub(super) fn on_pseudowire_refused(&self, result: &ResultCode) {
+    pub(super) fn on_call_refused(&self, call: Box<SessionRow>, reason: Reason) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::CallsRefused);
-        throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, why = %Escaped(&result.text), "call refused");
-        self.turned_away(reason::of(Why::CallRefused, &result.text));
+        let [user, calling] = [&reason.user, &call.calling_number]
+            .map(|name| (!name.is_empty()).then(|| tracing::field::display(Escaped(name))));
+        let why = names::shown(&reason.detail);
+        throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, why, user, calling, "call refused");
+        self.turned_away(reason, Some(call));
     }
 
     pub(super) fn trace(&self, came: bool, datagram: &[u8]) {
@@ -98,34 +98,15 @@ impl TunnelEngine {
         }
     }
 
-    fn turned_away(&self, reason: Reason) {
+    pub(super) fn turned_away(&self, reason: Reason, call: Option<Box<SessionRow>>) {
         let shared = &self.shard.shared;
         let tunnel = shared.directory.tunnel(self.id);
         let host_name = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
-        accept::turned_away(shared, self.peer, host_name, Vec::new(), reason);
+        accept::turned_away(shared, self.peer, host_name, call, reason);
     }
 
     pub(super) fn count(&self, occurrence: Occurrence) {
         let metrics = &self.shard.shared.metrics;
-        if let Occurrence::CallRefused(why) = occurrence {
-            let _span = self.span();
-            let limit = match why {
-                CallRefusal::NodeSessions => Some(Limit::Sessions),
-                CallRefusal::ProfileSessions => Some(Limit::LacSessions),
-                CallRefusal::TunnelSessions | CallRefusal::NoSessionId => Some(Limit::SessionsPerTunnel),
-                CallRefusal::ShuttingDown
-                | CallRefusal::DiskFull
-                | CallRefusal::NoTun
-                | CallRefusal::NotAllowed
-                | CallRefusal::OutgoingCallsOff
-                | CallRefusal::NumberNotAllowed => None,
-            };
-            if let Some(limit) = limit {
-                metrics.hit(limit);
-            }
-            throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, why = why.text(), "call refused");
-            self.turned_away(reason::of(Why::CallRefused, why.text()));
-        }
         metrics.count(match occurrence {
             Occurrence::DigestRefused(error) => {
                 return v3::report_digest(&self.shard.shared, self.peer, error);
@@ -137,11 +118,28 @@ impl TunnelEngine {
             Occurrence::ControlRetransmitted => Counter::ControlRetransmitted,
             Occurrence::CallReceived => Counter::CallsReceived,
             Occurrence::OutgoingCallReceived => Counter::OutgoingCallsReceived,
-            Occurrence::CallRefused(_) => Counter::CallsRefused,
+            // `on_call_refused` counts the call.
+            Occurrence::CallRefused(why) => {
+                return limit(why).into_iter().for_each(|limit| metrics.hit(limit));
+            }
             Occurrence::CallHeld => Counter::CallsHeld,
             Occurrence::CallAbandoned => Counter::CallsAbandoned,
             Occurrence::SpeedUpdate => Counter::SpeedUpdates,
             Occurrence::Fault => Counter::ControlMalformed,
         });
+    }
+}
+
+const fn limit(why: CallRefusal) -> Option<Limit> {
+    match why {
+        CallRefusal::NodeSessions => Some(Limit::Sessions),
+        CallRefusal::ProfileSessions => Some(Limit::LacSessions),
+        CallRefusal::TunnelSessions | CallRefusal::NoSessionId => Some(Limit::SessionsPerTunnel),
+        CallRefusal::ShuttingDown
+        | CallRefusal::DiskFull
+        | CallRefusal::NoTun
+        | CallRefusal::NotAllowed
+        | CallRefusal::OutgoingCallsOff
+        | CallRefusal::NumberNotAllowed => None,
     }
 }

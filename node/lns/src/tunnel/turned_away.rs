@@ -1,0 +1,94 @@
+//! Reports the calls and logins that fail without a reason in the removal of their row.
+
+use holdfast_cluster::commands::{RemoveSession, SessionChange};
+use holdfast_cluster::limits::SESSION_CHANGES_MAX;
+use holdfast_cluster::records::{TunnelState, Why};
+use holdfast_protocol::avp::{Fault, ResultCode};
+use holdfast_protocol::iana::{MessageType, stop_result};
+use holdfast_protocol::message::{Cdn, Icrq};
+use holdfast_protocol::{CloseReason, SessionId};
+
+use super::{CallRefusal, Command, Occurrence, Tunnel};
+use crate::{Now, ethernet, reason, rows};
+
+/// Stands for the name in a refused request that could not be matched to a `[[pseudowire]]`.
+pub(super) const UNIDENTIFIED: &str = "(unidentified)";
+
+impl Tunnel {
+    pub(super) fn refuse_call(&mut self, now: Now, icrq: &Icrq, why: CallRefusal, result: ResultCode) {
+        let peer = icrq.assigned_session_id;
+        // A full queue keeps the CDN back; the LAC clears the call when its own timers run out.
+        let _ = self.connection.reject_call(now.monotonic, peer, Cdn::new(result));
+        self.count(Occurrence::CallRefused(why));
+        let call = rows::session_from_icrq(self.id, peer, icrq, String::new(), now.table_ms);
+        self.commands.push_back(Command::CallRefused(
+            Box::new(call),
+            reason::of(Why::CallRefused, why.text()),
+        ));
+    }
+
+    pub(super) fn report_refused_pseudowire(&mut self, name: &str, text: &[u8]) {
+        let reason = reason::of_user(
+            reason::of(Why::CallRefused, text),
+            ethernet::listed_as(name).as_bytes(),
+        );
+        self.commands
+            .push_back(Command::CallRefused(Box::default(), reason));
+    }
+
+    /// The connection has already answered the faulty message.
+    pub(super) fn on_fault(&mut self, fault: &Fault) {
+        self.count(Occurrence::Fault);
+        let Some(request @ (MessageType::Icrq | MessageType::Ocrq)) = fault.message else {
+            return;
+        };
+        self.count(Occurrence::CallReceived);
+        let text = format!("invalid {request}: {}", fault.kind);
+        match self.is_v3() {
+            true => self.report_refused_pseudowire(UNIDENTIFIED, text.as_bytes()),
+            false => self.commands.push_back(Command::CallRefused(
+                Box::default(),
+                reason::of(Why::Protocol, text),
+            )),
+        }
+    }
+
+    /// Reports a LAC's tunnel that either side has refused after the SCCRP. [`Command::Closed`] covers a wrong secret.
+    pub(super) fn report_unopened(&mut self, end: &CloseReason) {
+        use stop_result::{ALREADY_EXISTS, GENERAL_ERROR, NOT_AUTHORIZED, STATE_MACHINE_ERROR};
+        let is_refusal = match end {
+            CloseReason::Peer(Some(code)) => ![NOT_AUTHORIZED, ALREADY_EXISTS].contains(&code.result),
+            CloseReason::Local(code) => [GENERAL_ERROR, STATE_MACHINE_ERROR].contains(&code.result),
+            CloseReason::Peer(None) | CloseReason::NoAnswer | CloseReason::TieLost => false,
+        };
+        if is_refusal && self.state == TunnelState::HalfOpen {
+            let reason = reason::of_refused_tunnel(self.end.reason.why(), &self.end.reason.detail);
+            self.held.push(Command::TunnelRefused(reason));
+        }
+    }
+
+    /// The removals of the calls whose login has failed. A VPN client then often closes its tunnel without a CDN, and the
+    /// tunnel's reason would replace the real one. They must fit into the change that closes the tunnel.
+    pub(super) fn failed_logins(&self, end: &CloseReason) -> Vec<SessionChange> {
+        if !matches!(end, CloseReason::Peer(_)) || self.interruption.is_some() {
+            return Vec::new();
+        }
+        let removal = |session: &SessionId| {
+            let ending = self.ending.get(session).map(|end| &end.reason);
+            // Only the reason of a call that was never online has the user name.
+            let reason = ending
+                .or(self.refusals.get(session))
+                .filter(|reason| !reason.user.is_empty())?;
+            Some(SessionChange::from(RemoveSession {
+                session_id: session.get().into(),
+                terminate_cause: self.end.terminate_cause,
+                reason: Some(reason.clone()),
+            }))
+        };
+        self.sessions
+            .iter()
+            .filter_map(removal)
+            .take(SESSION_CHANGES_MAX)
+            .collect()
+    }
+}
