@@ -7,8 +7,11 @@ use holdfast_cluster::limits::RIDE_THROUGH_FROM;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::{Extent, Ways};
 
-/// Ride-through begins this long after the lease has ended. An election takes less, and LACs wait much longer.
+/// Ride-through begins at least this long after the lease has ended. An election takes less, and LACs wait much longer.
 pub const DELAY: Duration = Duration::from_secs(5);
+
+/// The time that routers get to move away from a node that has become the route of last resort.
+const CONVERGENCE: Duration = Duration::from_secs(3);
 
 /// A process that was suspended needs this long to hear the other members again.
 const LISTEN: Duration = Duration::from_secs(1);
@@ -28,6 +31,8 @@ pub struct Observation {
     pub table_version: u32,
     /// The end of this node's lease.
     pub lease_until: Duration,
+    /// The cluster's current failure timeout.
+    pub failure_timeout: Duration,
     /// When this node reaches its isolation limit; zero if this process has never been in sync with a leader.
     pub forward_until: Duration,
     /// This node's routes.
@@ -144,7 +149,10 @@ impl Decider {
     }
 
     fn mode(&self, now: Duration, seen: &Observation) -> Mode {
-        if self.alone_since.is_none_or(|since| now < since + LISTEN) || now < self.leased_at + DELAY {
+        // A node that is cut off stays a preferred route for up to three failure timeouts. Until the routers have moved
+        // away from it, it would discard calls that a working majority can take.
+        let delay = DELAY.max(3 * seen.failure_timeout + CONVERGENCE);
+        if self.alone_since.is_none_or(|since| now < since + LISTEN) || now < self.leased_at + delay {
             return Mode::Normal;
         }
         let until = seen.forward_until.min(self.leased_at + DURATION_MAX);
@@ -238,6 +246,12 @@ mod tests {
             mode(105, |seen| seen.forward_until = at(86_400)),
             Mode::Riding { until }
         );
+    }
+
+    #[test]
+    fn a_long_failure_timeout_delays_the_start() {
+        let modes = [108, 109].map(|end| mode(end, |seen| seen.failure_timeout = at(2)));
+        assert_eq!(modes, [Mode::Normal, RIDING]);
     }
 
     #[test]

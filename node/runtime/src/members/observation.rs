@@ -17,6 +17,7 @@ impl Members {
             |node: &&NodeId| **node != me && (!connected.contains(node) || self.is_witness(**node));
         Observation {
             lease_until: self.fresh_until(),
+            failure_timeout: self.timing().timers.timeout(),
             forward_until: Duration::from_millis(self.forward_until_ms.load(Relaxed)),
             routes: **self.own_ways.load(),
             best_other: self.best_stand_in(),

@@ -54,6 +54,7 @@ impl Process {
             is_configured: true,
             table_version: published.version(),
             lease_until: self.cluster.fresh_until(),
+            failure_timeout: self.replica().table().timers().timeout(),
             forward_until: self.liveness.forward_until().unwrap_or(Duration::MAX),
             routes: self.watch.ways.unwrap_or_default(),
             health: self.pulse.health,
