@@ -19,9 +19,8 @@ const IPV6_TIMERS: &str =
 const METRICS: &str = "[http] serves metrics for Prometheus (see docs/monitoring.md)";
 const NEGOTIATION: &str = "[ppp] setup_timeout limits the negotiation";
 const KERNEL: &str = "is not needed: sessions have no network interfaces of their own";
-const QUEUES: &str = "is not needed: Holdfast shapes downstream traffic with FQ-CoDel and polices upstream traffic, without tc";
+const QUEUES: &str = "is not needed: Holdfast shapes traffic with FQ-CoDel, without tc";
 const SESSION_IDS: &str = "Acct-Session-Id is always 24 hexadecimal digits";
-const COMPRESSION: &str = "Holdfast does not compress packets";
 const INTERFACE_ID: &str =
     "a subscriber chooses its own interface identifier unless RADIUS sends Framed-Interface-Id";
 const NO_AUTHENTICATION: &str = "accel-ppp accepted logins without checking a password. Holdfast \
@@ -189,7 +188,7 @@ const UNUSED: &[Row] = &[
         &["accomp", "pcomp"],
         "Holdfast accepts compressed PPP headers",
     ),
-    ("ppp", &["ccp", "ccp-max-configure"], COMPRESSION),
+    ("ppp", &["ccp-max-configure"], NEGOTIATION),
     ("ppp", &["ipv6-accept-peer-intf-id", "ipv6-intf-id"], INTERFACE_ID),
     (
         "ppp",

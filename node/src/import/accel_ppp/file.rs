@@ -68,6 +68,12 @@ impl Settings {
         self.sections.contains_key(section)
     }
 
+    /// The value of an option that has not been taken yet.
+    pub fn peek(&self, section: &str, name: &str) -> Option<&str> {
+        let mut all = self.sections.get(section)?.iter();
+        all.find(|setting| setting.name == name).map(Setting::text)
+    }
+
     /// Takes an option. Of several the first one counts.
     pub fn take(&mut self, section: &str, name: &str, draft: &mut Draft) -> Option<Setting> {
         let all = self.sections.get_mut(section)?;

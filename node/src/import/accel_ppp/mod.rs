@@ -2,12 +2,15 @@
 //!
 //! Of accel-ppp's access methods, only L2TP has a counterpart. `modules` determines which sections were in use.
 //! `settings` converts the tunnel and PPP options, `login` the login rules, `radius` the servers, `shaper` the rate
-//! limits, `pools` the addresses and `secrets` the local users. `elsewhere` has the notes on all other options.
+//! limits, `pools` the addresses and `secrets` the local users. `elsewhere` has the notes on all other options,
+//! and `implied` those on defaults and combinations.
 
 mod elsewhere;
 mod file;
+mod implied;
 mod login;
 mod modules;
+mod mppe;
 mod pools;
 mod radius;
 mod secrets;
@@ -40,6 +43,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
         modules: Modules::default(),
     };
     reader.modules();
+    reader.implied();
     reader.tunnels();
     reader.ppp();
     let families = reader.login();
@@ -129,6 +133,17 @@ impl Reader<'_> {
             let text = Item::new(setting.value.unwrap_or_default(), setting.origin);
             self.draft.section(ours).set(key, text);
         }
+    }
+
+    /// Adds an attribute that accel-ppp did not read to `[aaa] ignore_attributes`.
+    fn ignore_attribute(&mut self, name: &str) {
+        let aaa = self.draft.section("aaa");
+        let mut names = aaa
+            .get("ignore_attributes")
+            .map_or_else(Vec::new, |entry| entry.items().to_vec());
+        names.push(Item::own(name));
+        aaa.list("ignore_attributes", names)
+            .remark("accel-ppp did not read these attributes. Remove a name to have Holdfast apply it.");
     }
 
     /// A secret that stands in a line.

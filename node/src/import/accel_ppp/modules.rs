@@ -1,7 +1,7 @@
 //! `[modules]`: accel-ppp ignores the section of a module that is not loaded, and offers authentication methods in the
 //! order of their modules.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::{Reader, elsewhere};
 use crate::import::draft::Item;
@@ -36,13 +36,24 @@ const SECTIONS: [(&str, &str); 5] = [
 const NO_METHOD: &str = "loads none of auth_pap, auth_chap_md5 and auth_mschap_v2. Holdfast offers all three ([ppp] auth), \
                          and every subscriber must authenticate";
 
-/// The names of the loaded modules.
+/// The names of the loaded modules, each with its position in the list.
 #[derive(Debug, Default)]
-pub(super) struct Modules(BTreeSet<String>);
+pub(super) struct Modules(BTreeMap<String, usize>);
 
 impl Modules {
     pub(super) fn has(&self, name: &str) -> bool {
-        self.0.contains(name)
+        self.0.contains_key(name)
+    }
+
+    /// Whether both are loaded, in this order.
+    pub(super) fn is_before(&self, first: &str, second: &str) -> bool {
+        self.has(first) && self.0.get(first) < self.0.get(second)
+    }
+
+    /// Returns whether the module is new.
+    fn load(&mut self, name: &str) -> bool {
+        let next = self.0.len();
+        *self.0.entry(name.to_owned()).or_insert(next) == next
     }
 }
 
@@ -52,7 +63,7 @@ impl Reader<'_> {
         let mut methods = Vec::new();
         for setting in self.settings.take_all("modules", |_| true) {
             let name = module_name(&setting.name);
-            if !self.modules.0.insert(name.to_owned()) || BUILT_IN.contains(&name) {
+            if !self.modules.load(name) || BUILT_IN.contains(&name) {
                 continue;
             }
             match METHODS.iter().find(|(module, _)| *module == name) {

@@ -12,6 +12,8 @@ use crate::import::source::Origin;
 use crate::import::{UNSIGNED_REPLIES, dae};
 
 const DAE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 3799);
+/// The default of `[radius] timeout`, which is longer than Holdfast's.
+const TIMEOUT: &str = "3s";
 /// Parts of a `server` that have no counterpart.
 const PARTS: [(&str, &str); 4] = [
     ("req-limit", elsewhere::REQUEST_LIMIT),
@@ -266,6 +268,9 @@ impl Reader<'_> {
 
 /// What is said of all servers, and then what is said of this one.
 fn set_timers(table: &mut DraftTable, server: &Server, timers: &[Timer]) {
+    table
+        .set("timeout", Item::own(TIMEOUT))
+        .remark("The default of accel-ppp.");
     for (key, timer) in timers {
         let Some((number, setting)) = timer else { continue };
         let origin = setting.origin.clone();

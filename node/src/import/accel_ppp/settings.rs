@@ -13,6 +13,8 @@ const L2TP_PORT: u16 = 1701;
 /// The defaults of `[l2tp] ppp-max-mtu` and `[ppp] max-mtu`, in bytes.
 const L2TP_MAX_MTU: u32 = 1420;
 const PPP_MAX_MTU: u32 = 1500;
+/// The defaults of `[l2tp] timeout` and `rtimeout-cap`, which are longer than Holdfast's.
+const L2TP_TIMERS: [(&str, &str); 2] = [("setup_timeout", "60s"), ("retransmit_cap", "16s")];
 /// The most that `[ppp] echo_failures` takes.
 const ECHO_FAILURES_MAX: u32 = 100;
 
@@ -22,10 +24,6 @@ const NO_L2TP: &str = "is not loaded, so accel-ppp accepted no L2TP tunnel, and 
                        The [[lac]] \"any\" has allowed = false; remove that line to accept tunnels";
 const MPPE_REQUIRED: &str = "requires MPPE, for which Holdfast needs MS-CHAPv2, but auth_mschap_v2 is not loaded. The [[lac]] \"any\" has \
                              allowed = false; add \"ms-chap-v2\" to [ppp] auth, and replace that line with mppe = \"required\"";
-const MPPE_PREFERRED: &str =
-    "Holdfast needs MS-CHAPv2 for MPPE, but auth_mschap_v2 is not loaded, so sessions are now unencrypted";
-const MPPE_MODES: &str =
-    "Holdfast supports only stateless MPPE with 128-bit keys and MS-CHAPv2; check that all clients do";
 
 impl Reader<'_> {
     /// `[node]`, `[l2tp]`
@@ -48,6 +46,12 @@ impl Reader<'_> {
             .set("host_name", Item::own("accel-ppp"));
         host_name.remark("The default of accel-ppp. A LAC may check it.");
         self.copy_text(("l2tp", "host-name"), ("node", "host_name"));
+        for (key, default) in L2TP_TIMERS {
+            self.draft
+                .section("l2tp")
+                .set(key, Item::own(default))
+                .remark("The default of accel-ppp.");
+        }
         self.copy_seconds(("l2tp", "hello-interval"), ("l2tp", "hello_interval"));
         self.copy_seconds(("l2tp", "timeout"), ("l2tp", "setup_timeout"));
         self.copy_seconds(("l2tp", "rtimeout"), ("l2tp", "first_retransmit"));
@@ -196,27 +200,6 @@ impl Reader<'_> {
             self.draft.add(loopback_only(&lac));
         }
         self.draft.add(lac);
-    }
-
-    /// Sets `mppe`. Returns the line that requires MPPE if Holdfast could never negotiate it. `[l2tp]` overrides `[ppp]`.
-    fn mppe(&mut self, lac: &mut DraftTable) -> Option<Origin> {
-        let [of_l2tp, of_ppp] = ["l2tp", "ppp"].map(|section| self.take(section, "mppe"));
-        if let (Some(_), Some(overridden)) = (&of_l2tp, &of_ppp) {
-            self.draft
-                .leave(overridden.origin.clone(), "is overridden by [l2tp] mppe");
-        }
-        let setting = of_l2tp.or(of_ppp)?;
-        match (setting.text(), self.modules.has("auth_mschap_v2")) {
-            ("deny", _) => {}
-            ("require", false) => return Some(setting.origin),
-            (_, false) => self.draft.warn(setting.origin, MPPE_PREFERRED),
-            (text, true) => {
-                let mode = if text == "require" { "required" } else { "optional" };
-                lac.set("mppe", Item::new(mode, setting.origin.clone()));
-                self.draft.warn(setting.origin, MPPE_MODES);
-            }
-        }
-        None
     }
 
     /// Where LACs may be; `None` is anywhere.

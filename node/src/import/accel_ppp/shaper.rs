@@ -154,13 +154,7 @@ impl Reader<'_> {
         let names = [name(&down), name(&up)];
         // Scripts get all attributes of the reply, and may have used Filter-Id.
         if !names.contains(&Some(FILTER_ID.to_owned())) && !self.modules.has("pppd_compat") {
-            let entry = self
-                .draft
-                .section("aaa")
-                .list("ignore_attributes", vec![Item::own(FILTER_ID)]);
-            entry.remark(
-                "accel-ppp did not read Filter-Id. Remove this line to select policies and filters by it.",
-            );
+            self.ignore_attribute(FILTER_ID);
         }
         let unit = multiplier
             .filter(|(multiplier, _)| *multiplier != 1.0)

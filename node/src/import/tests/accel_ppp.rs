@@ -38,6 +38,8 @@ fn defaults_are_those_of_accel_ppp() {
     assert_eq!((config.ppp.mtu, config.ppp.mru), (1420, 1420));
     assert_eq!(config.ppp.echo_interval, Duration::ZERO);
     assert_eq!(config.accounting.interim_interval, Duration::ZERO);
+    assert_eq!(config.l2tp.setup_timeout.as_secs(), 60);
+    assert_eq!(config.radius[0].timeout.as_secs(), 3);
     assert_eq!(config.node.host_name, "accel-ppp");
     assert_eq!((config.login.ipv4, config.login.ipv6), (true, false));
     assert!(!config.coa.policy.require_event_timestamp);
@@ -104,6 +106,86 @@ fn mppe_is_imported_where_ms_chap_v2_is_loaded() {
         let rest = format!("{RANGE}{POOL}[ppp]\nmppe={value}");
         let lacs = config(&of("l2tp auth_mschap_v2 radius ippool", &rest, "")).lacs;
         assert_eq!((lacs[0].allowed, lacs[0].mppe), (true, mode));
+    }
+}
+
+#[test]
+fn mppe_follows_the_default_and_the_precedence_of_accel_ppp() {
+    use crate::config::Mppe::{Off, Optional, Required};
+    let policy = "MS-MPPE-Encryption-Policy".parse().expect("a name");
+    for (first, lines, mode, follows_radius, note) in [
+        ("", "", Optional, true, "offers MPPE to every client"),
+        ("auth_pap", "", Off, true, "is now unencrypted"),
+        (
+            "auth_pap",
+            "[ppp]\nmppe=prefere",
+            Optional,
+            true,
+            "offers MS-CHAPv2 first",
+        ),
+        (
+            "",
+            "[l2tp]\nmppe=allow",
+            Optional,
+            false,
+            "offers MPPE to every client",
+        ),
+        (
+            "",
+            "[ppp]\nmppe=require\nccp=0",
+            Off,
+            false,
+            "ccp=0 disabled MPPE",
+        ),
+        (
+            "",
+            "[ppp]\nmppe=require\n[l2tp]\nmppe=no",
+            Required,
+            true,
+            "made MPPE optional",
+        ),
+        ("", "[ppp]\nmppe=deny", Off, true, "still gave MPPE"),
+    ] {
+        let modules = format!("l2tp {first} auth_mschap_v2 radius ippool");
+        let imported = of(&modules, &format!("{RANGE}{POOL}{lines}"), "");
+        let config = config(&imported);
+        assert_eq!(
+            (config.lacs[0].mppe, !config.aaa.attributes.ignores(&policy)),
+            (mode, follows_radius),
+            "{lines}"
+        );
+        expect_warning(&imported, note);
+    }
+    let both = config(&with("[shaper]\nattr=231\n[l2tp]\nmppe=deny"));
+    assert_eq!(both.aaa.attributes.ignored.len(), 2);
+}
+
+#[test]
+fn defaults_and_combinations_are_named_only_where_they_apply() {
+    let ordered = |modules| of(modules, &format!("{RANGE}{POOL}"), "");
+    let nas = "nas-ip-address=10.1.0.9";
+    for (applies, other, note) in [
+        (
+            with("dae-server=0.0.0.0:3799,x"),
+            with(""),
+            "counted it from the request",
+        ),
+        (with(""), with("acct-timeout=0"), "whose accounting got no answer"),
+        (with("acct-on=0"), with("acct-on=1"), "Accounting-On: "),
+        (
+            with(nas),
+            with(&format!("{nas}\nbind=10.1.0.8")),
+            "from nas-ip-address",
+        ),
+        (with(""), with("[common]\ncheck-ip=1"), "have the same address"),
+        (
+            ordered("l2tp ippool radius"),
+            ordered("l2tp radius ippool"),
+            "is loaded before radius",
+        ),
+    ] {
+        expect_warning(&applies, note);
+        assert!(!other.text.contains(note), "{note}");
     }
 }
 
