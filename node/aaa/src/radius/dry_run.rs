@@ -228,9 +228,9 @@ fn value(item: &Item<'_>) -> String {
         Action::Network(Network::LinkPrefix | Network::DelegatedPrefix) => {
             a.prefix().map(|it| it.to_string()).ok()
         }
-        Action::Service(Service::Rate(..) | Service::PeakRate(_) | Service::AscendDataRate) => {
-            a.u32().map(|it| it.to_string()).ok()
-        }
+        Action::Service(
+            Service::Rate(..) | Service::PeakRate(_) | Service::ZteRate(_) | Service::AscendDataRate,
+        ) => a.u32().map(|it| it.to_string()).ok(),
         Action::Service(Service::FilterRules) => Some(names::text(a.value).replace("\\x{00}", "; ")),
         Action::Tunnel { .. } if !is_pair => Some(tagged(item)),
         _ => None,

@@ -12,10 +12,23 @@ use crate::attributes::{Action, AttributeName, Unsupported};
 
 const UNKNOWN: &str = "Holdfast does not use this attribute";
 const UNKNOWN_RESTRICTION: &str =
-    "this looks like an access list, VRF or redirect, in a form that Holdfast does not know";
+    "this looks like an access list, VRF, redirect or limit, in a form that Holdfast does not know";
 /// Cisco's platforms spell pairs in many ways and accept abbreviated commands. One that the table lacks must not pass for harmless if its
 /// name has one of these parts.
-const RESTRICTING_PARTS: [&str; 5] = ["acl", "access-g", "traffic-f", "vrf", "redirect"];
+const RESTRICTING_PARTS: [&str; 12] = [
+    "acl",
+    "access-g",
+    "traffic-f",
+    "vrf",
+    "redirect",
+    "policy-in",
+    "policy-out",
+    "rate-l",
+    "quota",
+    "volume",
+    "prepaid",
+    "session-timeout",
+];
 /// The same for pairs that ask for a tunnel.
 const TUNNEL_PARTS: [&str; 4] = ["tunnel-", "l2tp-", "ip-addresses", "vpdn"];
 const MALFORMED: &str = "the content of this Vendor-Specific attribute is malformed";

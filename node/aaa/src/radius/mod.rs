@@ -20,6 +20,7 @@ pub mod reply;
 pub mod request;
 pub mod service;
 mod tunnels;
+pub(crate) mod unsupported;
 
 pub use crate::attributes::dictionary;
 pub use attributes::{Attribute, Builder};

@@ -10,6 +10,9 @@ const SLOWEST: u64 = 1_000;
 /// The highest rate limit, bit/s.
 const FASTEST: u64 = 400_000_000_000;
 
+/// The highest value of a ZTE attribute that is read as kbit/s. A higher one is more likely in bit/s.
+const ZTE_KILOBITS_MAX: u64 = 1_000_000;
+
 /// bit/s.
 pub const KILO: u64 = 1_000;
 const SEPARATORS: [char; 3] = ['/', '\\', ':'];
@@ -182,6 +185,37 @@ pub fn account_info(text: &str) -> Parsed<Vec<(Direction, Limit)>> {
         while fields.next_if(|burst| burst.parse::<u64>().is_ok()).is_some() {}
     }
     Some(limits).filter(|limits| !limits.is_empty()).ok_or(WRONG)
+}
+
+/// `in|out#NUMBER[#NAME]=all [shape|rate-limit BIT/S [BURST [BURST]]] [pass]`. The bursts are not read.
+pub fn mpd_limit(text: &str) -> Parsed<CiscoLimit> {
+    const WRONG: &str = "must be \"in|out#N=all shape|rate-limit BIT/S\"; use a [[filter]] to block traffic";
+    let (head, rule) = text.split_once('=').ok_or(WRONG)?;
+    let (direction, _) = head.split_once('#').ok_or(WRONG)?;
+    let words: Vec<&str> = rule.split_ascii_whitespace().collect();
+    let is_number = |word: &&str| word.parse::<f64>().is_ok();
+    let limit = match words.strip_suffix(&["pass"]).unwrap_or(&words) {
+        ["all"] => Limit::default(),
+        ["all", "shape" | "rate-limit", rate, bursts @ ..] if bursts.iter().all(is_number) => {
+            Limit::parse(rate, 1)?
+        }
+        _ => return Err(WRONG),
+    };
+    Ok(CiscoLimit {
+        direction: cisco_direction(direction).ok_or(WRONG)?,
+        limit,
+        traffic: Traffic::All,
+    })
+}
+
+/// ABillS sends ZTE's rates in kbit/s and ToughRADIUS in bit/s. Reading the latter as kbit/s would lift the limit.
+pub fn zte(value: u64) -> Parsed<Limit> {
+    match value {
+        0..=ZTE_KILOBITS_MAX => Limit::new(value, KILO),
+        _ => {
+            Err("is above 1000000, so it may be in bit/s or in kbit/s; set the unit in a [[rate_attribute]]")
+        }
+    }
 }
 
 /// The stricter of two limits.

@@ -5,7 +5,7 @@
 
 mod mppe;
 mod ms_chap;
-mod network;
+pub(crate) mod network;
 mod routes;
 mod switching;
 
@@ -17,7 +17,8 @@ use super::findings::{Finding, Outcome};
 use super::items::{Item, items};
 use super::packet::Packet;
 use super::service::{self, Context};
-use crate::attributes::{Action, Session, Unsupported};
+use super::unsupported::{self, PART_OF_VOLUME};
+use crate::attributes::{Action, Session};
 use crate::lns::profile::Profile;
 use crate::policy::UnknownPolicy;
 
@@ -145,13 +146,14 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
             (Action::Network(kind), _) => network.take(place, &item.value, kind, &mut profile),
             (Action::Mppe(kind), _) => mppe.take(place, &item.value, kind),
             (_, Some(outcome)) => outcome,
-            (Action::Unsupported(kind), None) => unsupported(item, kind),
-            (Action::Ignore | Action::Service(_), None) => Outcome::Ignored(item.effect),
+            (Action::Unsupported(kind), None) => unsupported::outcome(item, kind),
+            (Action::Ignore | Action::Harmless | Action::Service(_), None) => Outcome::Ignored(item.effect),
         };
     }
     profile.service = service.finish(&mut findings).service;
     network.finish(&mut profile, &mut findings);
     mppe.finish(&mut profile, &mut findings);
+    unsupported::join_volumes(&mut findings);
     profile.message.truncate(LONGEST_MESSAGE);
     let decision = decide(packet, asked, profile, &findings);
     Reading { decision, findings }
@@ -164,6 +166,7 @@ fn decide(packet: &Packet<'_>, asked: &Asked<'_>, profile: Profile, findings: &[
         Outcome::Rejected(why @ (OTHER_SERVICE | OTHER_PROTOCOL)) => {
             Some(Decision::Refuse(refusal(packet, Some(why))))
         }
+        Outcome::Rejected(PART_OF_VOLUME) => None,
         Outcome::Rejected(_) => Some(Decision::Unusable(finding.to_string())),
         Outcome::UnknownName(name) if !has_fallback => {
             Some(Decision::UnknownName(name.clone(), finding.to_string()))
@@ -237,18 +240,6 @@ pub fn shorten(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongValue> {
     let both = [*seconds, a.u32()?].into_iter();
     *seconds = both.filter(|seconds| *seconds != 0).min().unwrap_or(0);
     Ok(())
-}
-
-/// Rejects the login, unless the value asks for what the subscriber gets anyway.
-fn unsupported(item: &Item<'_>, kind: Unsupported) -> Outcome {
-    let (text, number) = (item.value.text(), item.value.u32());
-    match kind {
-        Unsupported::Vrf if matches!(text, Ok("default" | "default:default")) => {
-            Outcome::Ignored("names the main routing table")
-        }
-        Unsupported::Quota if number == Ok(0) => Outcome::Ignored("0 means no limit"),
-        _ => Outcome::Rejected(item.effect),
-    }
 }
 
 fn refusal(packet: &Packet<'_>, why: Option<&'static str>) -> Refusal {

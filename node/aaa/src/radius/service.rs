@@ -120,7 +120,7 @@ impl<'c> Draft<'c> {
         }
     }
 
-    /// `[[rate_attribute]]` replaces the table's reading, except for names and for Cisco's formats, which say their own direction.
+    /// `[[rate_attribute]]` replaces the table's reading, except for names and for the formats of Cisco and mpd5, which say their own direction.
     fn take_configured_rate(&mut self, item: &Item<'_>) -> Option<Taken> {
         let settings = self.context.settings.rates.iter();
         let mut configured = settings.filter(|rate| rate.name == item.name).peekable();
@@ -131,10 +131,12 @@ impl<'c> Draft<'c> {
             _ => None,
         };
         let text = match kind {
-            Some(Kind::RateLimit | Kind::TrafficShape | Kind::QosClass(_) | Kind::AccountInfo) => {
+            Some(
+                Kind::RateLimit | Kind::TrafficShape | Kind::QosClass(_) | Kind::AccountInfo | Kind::MpdLimit,
+            ) => {
                 return None;
             }
-            Some(Kind::Rate(..) | Kind::PeakRate(_) | Kind::AscendDataRate) => None,
+            Some(Kind::Rate(..) | Kind::PeakRate(_) | Kind::ZteRate(_) | Kind::AscendDataRate) => None,
             Some(_) if text.is_some_and(|text| self.context.policies.knows(text)) => return None,
             Some(Kind::FilterId) if !text.is_some_and(rate::is_rate_like) => return None,
             Some(_) => text,
@@ -168,6 +170,8 @@ impl<'c> Draft<'c> {
         match kind {
             Kind::Rate(direction, unit) => self.rates.set(direction, Limit::new(integer(item)?, unit)?),
             Kind::PeakRate(direction) => self.rates.add_fallback(direction, Limit::new(integer(item)?, 1)?),
+            Kind::ZteRate(direction) => self.rates.set(direction, rate::zte(integer(item)?)?),
+            Kind::MpdLimit => self.rates.add_cisco(rate::mpd_limit(text(item)?)?),
             Kind::AscendDataRate => self.rates.add_ascend(Limit::new(integer(item)?, 1)?),
             Kind::FilterId => match text(item)? {
                 rate if rate::is_rate_like(rate) && !policies.knows(rate) => {

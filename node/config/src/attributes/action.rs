@@ -21,6 +21,8 @@ pub enum Action {
     Unsupported(Unsupported),
     /// Has no effect, and is reported.
     Ignore,
+    /// Like [`Self::Ignore`], but it can never restrict a subscriber, so a CoA-Request may carry it beside a change.
+    Harmless,
 }
 
 /// Attributes about the session as a whole.
@@ -108,6 +110,10 @@ pub enum Service {
     PeakRate(Direction),
     /// Ascend-Data-Rate, whose direction depends on the attributes beside it.
     AscendDataRate,
+    /// A rate in kbit/s, which some billing systems send in bit/s.
+    ZteRate(Direction),
+    /// One rule of mpd5's `mpd-limit`.
+    MpdLimit,
     /// `UP/DOWN`.
     MikrotikRate,
     /// The arguments of Cisco's `rate-limit`.
@@ -133,8 +139,16 @@ pub enum Unsupported {
     Redirect,
     /// A rate limit in a format that Holdfast does not read.
     Rate,
-    /// A limit on the bytes or the end time of a session.
+    /// A limit on the bytes of a session.
     Quota,
+    /// A time limit in a format that Holdfast does not read.
+    Time,
+    /// A flag that blocks the subscriber.
+    Block,
+    /// Cisco-Control-Info, whose first letter says what it is.
+    ControlInfo,
+    /// A vendor's `KEY=VALUE` text, which restricts the subscriber only with some keys.
+    Setting,
     /// Content that cannot be taken apart, from a vendor whose attributes can restrict a subscriber.
     Malformed,
 }

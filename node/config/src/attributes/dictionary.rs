@@ -158,17 +158,33 @@ pub const TUNNEL_MEDIUM_IPV6: u32 = 2;
 #[allow(missing_docs)]
 pub mod vendor {
     pub const CISCO: u32 = 9;
+    pub const DLINK: u32 = 171;
     pub const MICROSOFT: u32 = 311;
     pub const ASCEND: u32 = 529;
+    pub const EXPPP: u32 = 1976;
     pub const HUAWEI: u32 = 2011;
     pub const REDBACK: u32 = 2352;
+    pub const JUNIPER: u32 = 2636;
+    pub const NOMADIX: u32 = 3309;
     pub const ADSL_FORUM: u32 = 3561;
+    pub const ZTE: u32 = 3902;
     pub const ERX: u32 = 4874;
     pub const NOKIA: u32 = 6527;
+    pub const COLUBRIS: u32 = 8744;
     pub const ROARING_PENGUIN: u32 = 10055;
+    pub const MPD: u32 = 12341;
+    pub const PFSENSE: u32 = 13644;
     pub const WISPR: u32 = 14122;
+    pub const AIRESPACE: u32 = 14179;
     pub const CHILLISPOT: u32 = 14559;
+    pub const ARUBA: u32 = 14823;
     pub const MIKROTIK: u32 = 14988;
+    pub const CAMBIUM: u32 = 17713;
+    pub const RUCKUS: u32 = 25053;
+    pub const H3C: u32 = 25506;
+    pub const ELTEX: u32 = 35265;
+    pub const VAS_EXPERTS: u32 = 43823;
+    pub const NETELASTIC: u32 = 54268;
     pub const ACCEL_PPP: u32 = 55999;
 
     pub mod microsoft {

@@ -15,7 +15,7 @@ fn section(action: Action) -> &'static str {
         Action::Service(_) => "Rate limits and filters",
         Action::Tunnel { .. } => "Tunnel switching",
         Action::Unsupported(_) => "Rejected",
-        Action::Ignore => "Reported",
+        Action::Ignore | Action::Harmless => "Reported",
     }
 }
 

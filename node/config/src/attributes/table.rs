@@ -5,8 +5,9 @@
 use super::Direction::{Down, Up};
 use super::Family::{V4, V6};
 use super::dictionary::vendor::{
-    ACCEL_PPP, ASCEND, CHILLISPOT, CISCO, ERX, HUAWEI, MICROSOFT, MIKROTIK, NOKIA, REDBACK, ROARING_PENGUIN,
-    WISPR, cisco, microsoft,
+    ACCEL_PPP, AIRESPACE, ARUBA, ASCEND, CAMBIUM, CHILLISPOT, CISCO, COLUBRIS, DLINK, ELTEX, ERX, EXPPP, H3C,
+    HUAWEI, JUNIPER, MICROSOFT, MIKROTIK, MPD, NETELASTIC, NOKIA, NOMADIX, PFSENSE, REDBACK, ROARING_PENGUIN,
+    RUCKUS, VAS_EXPERTS, WISPR, ZTE, cisco, microsoft,
 };
 use super::dictionary::{self, attribute as a};
 use super::{Action, Mppe, Network as N, Service as S, Session, Unsupported as U};
@@ -104,7 +105,8 @@ pub static TABLE: &[Row] = rows! {
     Action::Session(Session::TerminationAction), "a session always ends at its timeout; a request to reauthenticate is reported":
         standard(a::TERMINATION_ACTION);
     Action::Session(Session::SessionTimeout), "maximum session time in seconds":
-        standard(a::SESSION_TIMEOUT), vsa(ASCEND, 194, "Ascend-Maximum-Time"), vsa(CISCO, 194, "Cisco-Maximum-Time");
+        standard(a::SESSION_TIMEOUT), vsa(ASCEND, 194, "Ascend-Maximum-Time"), vsa(CISCO, 194, "Cisco-Maximum-Time"),
+        unassigned(194, "X-Ascend-Maximum-Time");
     Action::Session(Session::IdleTimeout), "maximum time without traffic in seconds":
         standard(a::IDLE_TIMEOUT), vsa(ASCEND, 244, "Ascend-Idle-Limit"), vsa(CISCO, 244, "Cisco-Idle-Limit");
     Action::Session(Session::InterimInterval), "seconds between Interim-Updates, at least 60": standard(a::ACCT_INTERIM_INTERVAL);
@@ -149,9 +151,13 @@ pub static TABLE: &[Row] = rows! {
         vsa(CISCO, 57, "Cisco-In-ACL"), vsa(CISCO, 58, "Cisco-Out-ACL"), vsa(CISCO, 60, "Cisco-Sub-Activate-Service"),
         pair("subscriber:service-name"), pair("subscriber:sa"),
         vsa(ERX, 10, "ERX-Ingress-Policy-Name"), vsa(ERX, 11, "ERX-Egress-Policy-Name"), vsa(ERX, 65, "ERX-Service-Activate"),
-        vsa(ERX, 106, "ERX-IPv6-Ingress-Policy-Name"), vsa(ERX, 107, "ERX-IPv6-Egress-Policy-Name");
+        vsa(ERX, 106, "ERX-IPv6-Ingress-Policy-Name"), vsa(ERX, 107, "ERX-IPv6-Egress-Policy-Name"),
+        vsa(JUNIPER, 44, "Juniper-Firewall-filter-name"), vsa(REDBACK, 190, "Service-Name"),
+        vsa(AIRESPACE, 6, "Airespace-ACL-Name");
     Action::Service(S::OptionalFilter), "name of a filter or policy; reported if the configuration has none of that name":
-        vsa(MIKROTIK, 19, "Mikrotik-Address-List"), vsa(MIKROTIK, 3, "Mikrotik-Group"), vsa(NOKIA, 12, "Alc-Subsc-Prof-Str");
+        vsa(MIKROTIK, 19, "Mikrotik-Address-List"), vsa(MIKROTIK, 3, "Mikrotik-Group"), vsa(NOKIA, 12, "Alc-Subsc-Prof-Str"),
+        vsa(H3C, 140, "H3C-User-Group"), vsa(ARUBA, 1, "Aruba-User-Role"), vsa(REDBACK, 91, "Subscriber-Profile-Name"),
+        vsa(VAS_EXPERTS, 2, "VasExperts-Service-Profile");
     Action::Service(S::Acl(Up, V4)), "access list for traffic from the subscriber": pair("ip:inacl");
     Action::Service(S::Acl(Down, V4)), "access list for traffic to the subscriber": pair("ip:outacl");
     Action::Service(S::AccessGroup(V4)), "access list for one direction": command!("ip access-group"), command!("ipv4 access-group");
@@ -163,24 +169,40 @@ pub static TABLE: &[Row] = rows! {
     Action::Service(S::Policy(Up)), "name of a policy; limited to the upload when the download has its own policy":
         vsa(CISCO, 37, "Cisco-Policy-Up"), vsa(CISCO, 55, "Cisco-Sub-QoS-Pol-In"), pair("ip:sub-qos-policy-in"),
         vsa(ERX, 26, "ERX-Qos-Profile-Name"), vsa(NOKIA, 13, "Alc-SLA-Prof-Str"), vsa(HUAWEI, 31, "Huawei-Qos-Profile-Name"),
-        vsa(REDBACK, 87, "Qos-Policing-Profile-Name");
+        vsa(REDBACK, 87, "Qos-Policing-Profile-Name"),
+        pair("ip:sub-policy-in"), vsa(ZTE, 94, "ZTE-QOS-Profile-Up"), vsa(HUAWEI, 95, "Huawei-Policy-Name"),
+        vsa(NETELASTIC, 31, "NetElastic-Qos-Profile-Name"), vsa(NETELASTIC, 95, "NetElastic-Policy-Name"),
+        vsa(VAS_EXPERTS, 1, "VasExperts-Policing-Profile"), vsa(NOMADIX, 14, "Nomadix-Qos-Policy");
     Action::Service(S::Policy(Down)), "name of a policy; limited to the download when the upload has its own policy":
         vsa(CISCO, 38, "Cisco-Policy-Down"), vsa(CISCO, 56, "Cisco-Sub-QoS-Pol-Out"), pair("ip:sub-qos-policy-out"),
-        vsa(HUAWEI, 182, "Huawei-Down-QOS-Profile-Name"), vsa(REDBACK, 88, "Qos-Metering-Profile-Name");
+        vsa(HUAWEI, 182, "Huawei-Down-QOS-Profile-Name"), vsa(REDBACK, 88, "Qos-Metering-Profile-Name"),
+        pair("ip:sub-policy-out"), vsa(ZTE, 82, "ZTE-QoS-Profile-Down"), vsa(JUNIPER, 38, "Juniper-CoS-Traffic-Control-Profile");
     Action::Service(S::ServicePolicy), "name of a policy for one direction, or a rate limit in kbit/s": command!("service-policy");
     Action::Service(S::Rate(Up, BIT)), "upload rate limit in bit/s":
-        vsa(WISPR, 7, "WISPr-Bandwidth-Max-Up"), vsa(HUAWEI, 2, "Huawei-Input-Average-Rate");
+        vsa(WISPR, 7, "WISPr-Bandwidth-Max-Up"), vsa(HUAWEI, 2, "Huawei-Input-Average-Rate"),
+        vsa(H3C, 2, "H3C-Input-Average-Rate"), vsa(PFSENSE, 1, "pfSense-Bandwidth-Max-Up");
     Action::Service(S::Rate(Down, BIT)), "download rate limit in bit/s":
         vsa(WISPR, 8, "WISPr-Bandwidth-Max-Down"), vsa(HUAWEI, 5, "Huawei-Output-Average-Rate"),
-        vsa(ASCEND, 255, "Ascend-Xmit-Rate"), unassigned(255, "X-Ascend-Xmit-Rate");
+        vsa(ASCEND, 255, "Ascend-Xmit-Rate"), unassigned(255, "X-Ascend-Xmit-Rate"),
+        vsa(H3C, 5, "H3C-Output-Average-Rate"), vsa(PFSENSE, 2, "pfSense-Bandwidth-Max-Down");
     Action::Service(S::Rate(Up, KBIT)), "upload rate limit in kbit/s":
         vsa(ROARING_PENGUIN, 1, "RP-Upstream-Speed-Limit"), vsa(CHILLISPOT, 4, "ChilliSpot-Bandwidth-Max-Up"),
-        unassigned(230, "PPPD-Upstream-Speed-Limit");
+        unassigned(230, "PPPD-Upstream-Speed-Limit"),
+        vsa(NOMADIX, 1, "Nomadix-Bw-Up");
     Action::Service(S::Rate(Down, KBIT)), "download rate limit in kbit/s":
         vsa(ROARING_PENGUIN, 2, "RP-Downstream-Speed-Limit"), vsa(CHILLISPOT, 5, "ChilliSpot-Bandwidth-Max-Down"),
-        unassigned(231, "PPPD-Downstream-Speed-Limit");
-    Action::Service(S::PeakRate(Up)), "upload rate limit in bit/s, unless another attribute sets it": vsa(HUAWEI, 3, "Huawei-Input-Peak-Rate");
-    Action::Service(S::PeakRate(Down)), "download rate limit in bit/s, unless another attribute sets it": vsa(HUAWEI, 6, "Huawei-Output-Peak-Rate");
+        unassigned(231, "PPPD-Downstream-Speed-Limit"),
+        vsa(NOMADIX, 2, "Nomadix-Bw-Down");
+    Action::Service(S::ZteRate(Up)), "upload rate limit in kbit/s, up to 1 Gbit/s":
+        vsa(ZTE, 89, "ZTE-Rate-Ctrl-SCR-Up");
+    Action::Service(S::ZteRate(Down)), "download rate limit in kbit/s, up to 1 Gbit/s":
+        vsa(ZTE, 83, "ZTE-Rate-Ctrl-SCR-Down");
+    Action::Service(S::MpdLimit), "rate limit in bit/s for all traffic of one direction":
+        vsa(MPD, 7, "mpd-limit");
+    Action::Service(S::PeakRate(Up)), "upload rate limit in bit/s, unless another attribute sets it":
+        vsa(HUAWEI, 3, "Huawei-Input-Peak-Rate"), vsa(H3C, 1, "H3C-Input-Peak-Rate"), vsa(H3C, 3, "H3C-Input-Basic-Rate");
+    Action::Service(S::PeakRate(Down)), "download rate limit in bit/s, unless another attribute sets it":
+        vsa(HUAWEI, 6, "Huawei-Output-Peak-Rate"), vsa(H3C, 4, "H3C-Output-Peak-Rate"), vsa(H3C, 6, "H3C-Output-Basic-Rate");
     Action::Service(S::AscendDataRate), "upload rate limit in bit/s; also for the download, unless another attribute sets it":
         vsa(ASCEND, 197, "Ascend-Data-Rate"), unassigned(197, "X-Ascend-Data-Rate");
     Action::Service(S::MikrotikRate), "rate limits as UP/DOWN in bit/s": vsa(MIKROTIK, 8, "Mikrotik-Rate-Limit");
@@ -200,41 +222,109 @@ pub static TABLE: &[Row] = rows! {
         vsa(ERX, 8, "ERX-Tunnel-Virtual-Router"), vsa(ERX, 9, "ERX-Tunnel-Password"), vsa(ERX, 64, "ERX-Tunnel-Group"),
         vsa(ERX, 91, "ERX-Tunnel-Switch-Profile"), vsa(NOKIA, 46, "Alc-Tunnel-Group"), vsa(HUAWEI, 96, "Huawei-Tunnel-Group-Name"),
         vsa(ASCEND, 127, "Ascend-Tunneling-Protocol"), vsa(ASCEND, 129, "Ascend-Primary-Home-Agent"),
-        vsa(REDBACK, 15, "Tunnel-Domain"), vsa(REDBACK, 29, "Tunnel-Group");
+        vsa(REDBACK, 15, "Tunnel-Domain"), vsa(REDBACK, 29, "Tunnel-Group"),
+        vsa(MPD, 18, "mpd-action");
 
     Action::Unsupported(U::Vrf), "Holdfast has no VRFs":
         pair("ip:vrf-id"), pair("ip:vrf"), pair("ip:vpn-id"), command!("ip vrf"), command!("vrf"),
         vsa(ERX, 1, "ERX-Virtual-Router-Name"), vsa(ERX, 25, "ERX-Redirect-VR-Name"), vsa(ERX, 45, "ERX-IpV6-Virtual-Router"),
         vsa(HUAWEI, 94, "Huawei-VPN-Instance"), vsa(NOKIA, 17, "Alc-Retail-Serv-Id"), vsa(NOKIA, 100, "Alc-Serv-Id"),
-        vsa(ASCEND, 102, "Ascend-VRouter-Name"), vsa(REDBACK, 4, "Context-Name"), vsa(ACCEL_PPP, 1, "Accel-VRF-Name");
+        vsa(ASCEND, 102, "Ascend-VRouter-Name"), vsa(REDBACK, 4, "Context-Name"), vsa(ACCEL_PPP, 1, "Accel-VRF-Name"),
+        vsa(H3C, 104, "H3C-VPN-Instance"), vsa(ZTE, 4, "ZTE-Context-Name"), vsa(ZTE, 190, "ZTE-VPN-ID");
     Action::Unsupported(U::Filter), "Holdfast cannot read this kind of filter":
         vsa(ASCEND, 90, "Ascend-Filter"), vsa(ASCEND, 242, "Ascend-Data-Filter"), unassigned(242, "X-Ascend-Data-Filter"),
         vsa(CISCO, 242, "Cisco-Data-Filter"), pair("ip:traffic-class"), pair("ACS:CiscoSecure-Defined-ACL"), command!("shutdown"),
         vsa(ERX, 191, "ERX-Input-Interface-Filter"), vsa(ERX, 192, "ERX-Output-Interface-Filter"), vsa(HUAWEI, 82, "Huawei-Data-Filter"),
         vsa(NOKIA, 134, "Alc-Subscriber-Filter"), vsa(NOKIA, 158, "Alc-Nas-Filter-Rule-Shared"),
         vsa(NOKIA, 159, "Alc-Ascend-Data-Filter-Host-Spec"), vsa(MICROSOFT, 22, "MS-Filter"), vsa(MICROSOFT, 36, "MS-Quarantine-IPFilter"),
-        vsa(MICROSOFT, 51, "MS-IPv6-Filter"), vsa(REDBACK, 164, "Dynamic-Policy-Filter");
+        vsa(MICROSOFT, 51, "MS-IPv6-Filter"), vsa(REDBACK, 164, "Dynamic-Policy-Filter"),
+        vsa(REDBACK, 70, "ACL-Definition"), vsa(MPD, 1, "mpd-rule"), vsa(MPD, 4, "mpd-table"), vsa(MPD, 5, "mpd-table-static"),
+        vsa(MPD, 6, "mpd-filter"), vsa(MIKROTIK, 30, "Mikrotik-Switching-Filter"), vsa(JUNIPER, 48, "Juniper-Switching-Filter"),
+        vsa(ERX, 198, "ERX-IPv4-Input-Service-Filter"), vsa(ERX, 199, "ERX-IPv4-Output-Service-Filter"),
+        vsa(ERX, 202, "ERX-IPv6-Input-Service-Filter"), vsa(ERX, 203, "ERX-IPv6-Output-Service-Filter"),
+        vsa(NETELASTIC, 82, "NetElastic-Data-Filter"), vsa(DLINK, 12, "Dlink-ACL-Profile"), vsa(DLINK, 13, "Dlink-ACL-Rule"),
+        vsa(DLINK, 14, "Dlink-ACL-Script"), vsa(ARUBA, 51, "Aruba-NAS-Filter-Rule");
+    Action::Unsupported(U::Block), "Holdfast blocks a subscriber only with a filter":
+        vsa(MPD, 154, "mpd-drop-user"), vsa(VAS_EXPERTS, 7, "VasExperts-Restrict-User"),
+        vsa(CAMBIUM, 160, "Cambium-Walled-Garden-State");
     Action::Unsupported(U::Redirect), "Holdfast redirects only with the portal of a filter":
         vsa(WISPR, 4, "WISPr-Redirection-URL"), pair("url-redirect"), pair("url-redirect-acl"), pair("ip:l4redirect"),
         pair("sub-pbr-policy-in"), command!("ip policy"), command!("ipv6 policy"), vsa(CISCO, 59, "Cisco-Sub-PBR-Policy-In"),
         vsa(CISCO, 209, "Cisco-IP-Direct"), vsa(ASCEND, 209, "Ascend-IP-Direct"), vsa(ERX, 175, "ERX-Redirect-GW-Address"),
         vsa(HUAWEI, 27, "Huawei-PortalURL"), vsa(HUAWEI, 87, "Huawei-Policy-Route"), vsa(HUAWEI, 140, "Huawei-HTTP-Redirect-URL"),
         vsa(NOKIA, 177, "Alc-Portal-Url"), vsa(REDBACK, 92, "Forward-Policy"), vsa(REDBACK, 107, "HTTP-Redirect-Profile-Name"),
-        vsa(REDBACK, 165, "HTTP-Redirect-URL");
+        vsa(REDBACK, 165, "HTTP-Redirect-URL"),
+        vsa(H3C, 27, "H3C-Portal-URL"), vsa(H3C, 250, "H3C-WEB-URL"), vsa(HUAWEI, 194, "Huawei-IPv6-Policy-Route"),
+        vsa(HUAWEI, 253, "Huawei-Web-URL"), vsa(NETELASTIC, 27, "NetElastic-PortalURL"),
+        vsa(NETELASTIC, 140, "NetElastic-HTTP-Redirect-URL"), vsa(NOKIA, 136, "Alc-Onetime-Http-Redirection-Filter-Id"),
+        vsa(NOKIA, 178, "Alc-Ipv6-Portal-Url"), vsa(JUNIPER, 50, "Juniper-CWA-Redirect"),
+        vsa(ASCEND, 84, "Ascend-Port-Redir-Server"), vsa(CHILLISPOT, 11, "ChilliSpot-Require-UAM"),
+        vsa(CHILLISPOT, 12, "ChilliSpot-Require-Splash"), vsa(CHILLISPOT, 13, "ChilliSpot-Route-To-Interface"),
+        vsa(NOMADIX, 3, "Nomadix-URL-Redirection"), vsa(ARUBA, 43, "Aruba-Captive-Portal-URL"),
+        vsa(RUCKUS, 132, "Ruckus-Wispr-Redirect-Policy");
     Action::Unsupported(U::Rate), "Holdfast cannot read this kind of rate limit":
         vsa(ERX, 177, "ERX-Cos-Shaping-Rate"), vsa(NOKIA, 126, "Alc-Subscriber-QoS-Override"), vsa(REDBACK, 10, "Rate-Limit-Rate"),
-        vsa(REDBACK, 12, "Police-Rate"), vsa(REDBACK, 156, "QOS-Rate-Inbound"), vsa(REDBACK, 157, "QOS-Rate-Outbound");
-    Action::Unsupported(U::Quota), "Holdfast does not end a session at a data volume or a date":
+        vsa(REDBACK, 12, "Police-Rate"), vsa(REDBACK, 156, "QOS-Rate-Inbound"), vsa(REDBACK, 157, "QOS-Rate-Outbound"),
+        vsa(REDBACK, 101, "Shaping-Profile-Name"), vsa(REDBACK, 126, "Qos-Rate"), vsa(REDBACK, 196, "Dynamic-QoS-Param"),
+        vsa(ERX, 82, "ERX-Qos-Parameters"), vsa(ERX, 108, "ERX-CoS-Shaping-Pmt-Type"),
+        vsa(JUNIPER, 45, "Juniper-Policer-Parameter"), vsa(CISCO, 197, "Cisco-Data-Rate"), vsa(CISCO, 255, "Cisco-Xmit-Rate"),
+        vsa(ASCEND, 98, "Ascend-Dsl-Upstream-Limit"), vsa(ASCEND, 99, "Ascend-Dsl-Downstream-Limit"),
+        vsa(ASCEND, 100, "Ascend-Dsl-CIR-Recv-Limit"), vsa(ASCEND, 101, "Ascend-Dsl-CIR-Xmit-Limit"),
+        vsa(ZTE, 86, "ZTE-Rate-Ctrl-PCR"), vsa(ZTE, 228, "ZTE-Rate-Ctrl-SCR-Up-v6"), vsa(ZTE, 233, "ZTE-Rate-Ctrl-SCR-Down-v6"),
+        vsa(ZTE, 232, "ZTE-QoS-Profile-Up-v6"), vsa(ZTE, 237, "ZTE-QoS-Profile-Down-v6"), vsa(MPD, 2, "mpd-pipe"),
+        vsa(MPD, 3, "mpd-queue"), vsa(EXPPP, 1, "Exppp-Traffic-Shape"), vsa(EXPPP, 15, "Exppp-Input-Pipe"),
+        vsa(EXPPP, 16, "Exppp-Output-Pipe"), vsa(NETELASTIC, 2, "NetElastic-Input-Average-Rate"),
+        vsa(NETELASTIC, 3, "NetElastic-Input-Peak-Rate"), vsa(NETELASTIC, 5, "NetElastic-Output-Average-Rate"),
+        vsa(NETELASTIC, 6, "NetElastic-Output-Peak-Rate"), vsa(NOMADIX, 20, "Nomadix-Group-Bw-Max-Up"),
+        vsa(NOMADIX, 21, "Nomadix-Group-Bw-Max-Down"), vsa(DLINK, 2, "Dlink-Ingress-Bandwidth-Assignment"),
+        vsa(DLINK, 3, "Dlink-Egress-Bandwidth-Assignment"), vsa(CAMBIUM, 26, "Cambium-ePMP-Max-Burst-Uplink-Rate"),
+        vsa(CAMBIUM, 27, "Cambium-ePMP-Max-Burst-Downlink-Rate"), vsa(AIRESPACE, 7, "Airespace-Data-Bandwidth-Average-Contract"),
+        vsa(AIRESPACE, 8, "Airespace-Real-Time-Bandwidth-Average-Contract"),
+        vsa(AIRESPACE, 13, "Airespace-Data-Bandwidth-Average-Contract-Upstream"),
+        vsa(AIRESPACE, 14, "Airespace-Real-Time-Bandwidth-Average-Contract-Upstream");
+    Action::Unsupported(U::Quota), "Holdfast does not end a session at a data volume":
         vsa(MIKROTIK, 1, "Mikrotik-Recv-Limit"), vsa(MIKROTIK, 2, "Mikrotik-Xmit-Limit"), vsa(MIKROTIK, 17, "Mikrotik-Total-Limit"),
         vsa(MIKROTIK, 14, "Mikrotik-Recv-Limit-Gigawords"), vsa(MIKROTIK, 15, "Mikrotik-Xmit-Limit-Gigawords"),
         vsa(MIKROTIK, 18, "Mikrotik-Total-Limit-Gigawords"), vsa(CHILLISPOT, 1, "ChilliSpot-Max-Input-Octets"),
         vsa(CHILLISPOT, 2, "ChilliSpot-Max-Output-Octets"), vsa(CHILLISPOT, 3, "ChilliSpot-Max-Total-Octets"),
-        vsa(HUAWEI, 15, "Huawei-Remanent-Volume"), unassigned(227, "Session-Octets-Limit"), vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
+        vsa(HUAWEI, 15, "Huawei-Remanent-Volume"), unassigned(227, "Session-Octets-Limit"),
+        vsa(CHILLISPOT, 21, "ChilliSpot-Max-Input-Gigawords"), vsa(CHILLISPOT, 22, "ChilliSpot-Max-Output-Gigawords"),
+        vsa(CHILLISPOT, 23, "ChilliSpot-Max-Total-Gigawords"), vsa(PFSENSE, 3, "pfSense-Max-Total-Octets"),
+        vsa(H3C, 15, "H3C-Remanent-Volume"), vsa(NETELASTIC, 15, "NetElastic-Remanent-Volume"),
+        vsa(ERX, 50, "Sdx-Session-Volume-Quota"), vsa(ERX, 67, "ERX-Service-Volume"),
+        vsa(ERX, 179, "ERX-Service-Volume-Gigawords"), vsa(NOKIA, 95, "Alc-Credit-Control-CategoryMap"),
+        vsa(NOKIA, 96, "Alc-Credit-Control-Quota"), vsa(REDBACK, 113, "Session-Traffic-Limit"),
+        vsa(REDBACK, 186, "Class-Volume-limit"), vsa(NOMADIX, 7, "Nomadix-MaxBytesUp"), vsa(NOMADIX, 8, "Nomadix-MaxBytesDown"),
+        vsa(EXPPP, 2, "Exppp-Traffic-Limit"), vsa(EXPPP, 3, "Exppp-Traffic-In-Limit"), vsa(EXPPP, 4, "Exppp-Traffic-Out-Limit"),
+        vsa(EXPPP, 5, "Exppp-LocalTraffic-Limit"), vsa(EXPPP, 6, "Exppp-LocalTraffic-In-Limit"),
+        vsa(EXPPP, 7, "Exppp-LocalTraffic-Out-Limit"), vsa(RUCKUS, 144, "Ruckus-Max-DL-UL-Quota"),
+        vsa(RUCKUS, 146, "Ruckus-TC-Attr-Ids-With-Quota"), vsa(CAMBIUM, 151, "Cambium-Traffic-Quota-Limit-Up"),
+        vsa(CAMBIUM, 152, "Cambium-Traffic-Quota-Limit-Down"), vsa(CAMBIUM, 153, "Cambium-Traffic-Quota-Limit-Up-Gigwords"),
+        vsa(CAMBIUM, 154, "Cambium-Traffic-Quota-Limit-Down-Gigwords"), vsa(CAMBIUM, 155, "Cambium-Traffic-Quota-Limit-Total"),
+        vsa(CAMBIUM, 156, "Cambium-Traffic-Quota-Limit-Total-Gigwords");
+    Action::Unsupported(U::Time), "Holdfast cannot read this kind of time limit":
+        command!("timeout absolute"), vsa(WISPR, 10, "WISPr-Session-Terminate-End-Of-Day"), vsa(NOMADIX, 5, "Nomadix-Expiration"),
+        vsa(NOMADIX, 9, "Nomadix-EndofSession"), vsa(ERX, 68, "ERX-Service-Timeout"), vsa(HUAWEI, 128, "Huawei-Remain-Time"),
+        vsa(NOKIA, 160, "Alc-Relative-Session-Timeout"), vsa(ASCEND, 125, "Ascend-Maximum-Call-Duration"),
+        vsa(MICROSOFT, 37, "MS-Quarantine-Session-Timeout");
+    Action::Unsupported(U::Time), "Holdfast does not end a session at a date": vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
+    Action::Unsupported(U::ControlInfo), "Holdfast does not apply Cisco's prepaid quotas and SSG filters":
+        vsa(CISCO, 253, "Cisco-Control-Info");
+    Action::Unsupported(U::Setting), "Holdfast cannot read a restriction in this form":
+        vsa(HUAWEI, 188, "Huawei-AVpair"), vsa(H3C, 210, "H3C-Av-Pair"), vsa(ELTEX, 1, "Eltex-AVPair"),
+        vsa(COLUBRIS, 0, "Colubris-AVPair"), vsa(CHILLISPOT, 6, "ChilliSpot-Config");
 
-    Action::Ignore, "has no effect":
-        vsa(MICROSOFT, 12, "MS-CHAP-MPPE-Keys"), vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"), vsa(MICROSOFT, 31, "MS-Secondary-NBNS-Server"),
-        vsa(WISPR, 5, "WISPr-Bandwidth-Min-Up"),
-        vsa(WISPR, 6, "WISPr-Bandwidth-Min-Down"), vsa(MIKROTIK, 11, "Mikrotik-Mark-Id"), pair("ip:ip-unnumbered"), command!("ip unnumbered");
+    Action::Ignore, "has no effect": vsa(MICROSOFT, 12, "MS-CHAP-MPPE-Keys"), vsa(MIKROTIK, 11, "Mikrotik-Mark-Id");
+    Action::Harmless, "is not needed for the service":
+        standard(a::FRAMED_ROUTING), standard(a::FRAMED_COMPRESSION), standard(a::PORT_LIMIT), unassigned(228, "Octets-Direction"),
+        pair("ip:ip-unnumbered"), command!("ip unnumbered"), vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"),
+        vsa(MICROSOFT, 31, "MS-Secondary-NBNS-Server"), vsa(WISPR, 1, "WISPr-Location-ID"), vsa(WISPR, 2, "WISPr-Location-Name"),
+        vsa(WISPR, 3, "WISPr-Logoff-URL"), vsa(WISPR, 5, "WISPr-Bandwidth-Min-Up"), vsa(WISPR, 6, "WISPr-Bandwidth-Min-Down"),
+        vsa(WISPR, 11, "WISPr-Billing-Class-Of-Service"), vsa(MIKROTIK, 21, "Mikrotik-Wireless-Comment"),
+        vsa(HUAWEI, 1, "Huawei-Input-Burst-Size"), vsa(HUAWEI, 4, "Huawei-Output-Burst-Size"),
+        vsa(HUAWEI, 77, "Huawei-Input-Peak-Burst-Size"), vsa(HUAWEI, 78, "Huawei-Output-Peak-Burst-Size"),
+        vsa(H3C, 247, "H3C-Input-Committed-Burst-Size"), vsa(H3C, 248, "H3C-Output-Committed-Burst-Size"),
+        vsa(ZTE, 84, "ZTE-Rate-Ctrl-Burst-Down"), vsa(ZTE, 91, "ZTE-Rate-Ctrl-Burst-Up");
 };
 
 /// Every attribute of the table, with its row.

@@ -1,5 +1,7 @@
 //! Every attribute is applied, rejected or reported: from the reply to the packets that pass.
 
+mod billing;
+
 use std::path::Path;
 
 use super::*;

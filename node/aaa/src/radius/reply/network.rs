@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{Ipv4Net, Ipv6Net};
 
-use super::routes::{route4, route6};
+use super::routes::{OTHER_VRF, route4, route6};
 use crate::attributes::Network as Kind;
 use crate::config::LINK_LENGTH;
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route};
@@ -17,8 +17,8 @@ pub const ROUTES_MAX: usize = 64;
 pub const NAS_PICKS: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
 /// Framed-IP-Address: the user picks. Holdfast picks in that case too.
 pub const USER_PICKS: Ipv4Addr = Ipv4Addr::BROADCAST;
-/// Framed-IP-Address: the session has IPv6 only.
-const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
+/// Framed-IP-Address: the session has IPv6 only, unless the reply names a pool.
+pub const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
 const NOT_A_HOST: &str = "must be a valid host address";
 const MISFIT: &str =
@@ -42,6 +42,7 @@ impl Network {
             .unwrap_or_else(|wrong| match kind {
                 // A pool may be a walled garden, and the default pool is none.
                 Kind::Pool { .. } => Outcome::rejected(wrong),
+                _ if wrong.expected == OTHER_VRF => Outcome::rejected(wrong),
                 _ => Outcome::invalid(wrong),
             })
     }
@@ -59,8 +60,8 @@ impl Network {
             Kind::Netmask => self.netmask = Some((a.ipv4()?, place)),
             Kind::Pool { is_standard: true } => self.pool = Some(a.text()?.to_owned()),
             Kind::Pool { is_standard: false } => _ = self.pool.get_or_insert(a.text()?.to_owned()),
-            Kind::Route => add_route(profile, a, route4(a)?)?,
-            Kind::Route6 => add_route(profile, a, route6(a)?)?,
+            Kind::Route => return add_route(profile, a, route4(a)?),
+            Kind::Route6 => return add_route(profile, a, route6(a)?),
             Kind::Address6 => self.address6 = Some((host(a, a.ipv6()?)?, place)),
             Kind::InterfaceId => {
                 let id = <[u8; 8]>::try_from(a.value).ok().filter(|id| *id != [0; 8]);
@@ -101,14 +102,15 @@ impl Network {
                 .get_or_insert(PrefixAssignment::Pool(Some(pool)));
         }
         profile.ipv4 = match self.address {
-            Some((NO_IPV4, place)) => {
+            Some((NO_IPV4, place)) if self.pool.is_none() => {
                 if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() {
-                    findings[place].outcome =
-                        Outcome::Rejected("is 0.0.0.0 (no IPv4), and the reply assigns no IPv6 prefix");
+                    findings[place].outcome = Outcome::Rejected(
+                        "is 0.0.0.0 (no IPv4), and the reply assigns no IPv6 prefix or IPv4 pool",
+                    );
                 }
                 None
             }
-            None | Some((NAS_PICKS | USER_PICKS, _)) => Some(Assignment::Pool(self.pool)),
+            None | Some((NAS_PICKS | USER_PICKS | NO_IPV4, _)) => Some(Assignment::Pool(self.pool)),
             Some((address, _)) => Some(Assignment::Fixed(address)),
         };
         if let (Some(Assignment::Fixed(address)), Some((netmask, place))) = (&profile.ipv4, self.netmask) {
@@ -152,12 +154,16 @@ fn set_prefix(into: &mut Option<PrefixAssignment>, net: Ipv6Net) -> Outcome {
     }
 }
 
-fn add_route(profile: &mut Profile, a: &Attribute<'_>, route: Route) -> Result<(), WrongValue> {
+fn add_route(
+    profile: &mut Profile,
+    a: &Attribute<'_>,
+    (route, outcome): (Route, Outcome),
+) -> Result<Outcome, WrongValue> {
     if profile.routes.len() >= ROUTES_MAX {
         return Err(a.wrong("a subscriber may have at most 64 routes"));
     }
     profile.routes.push(route);
-    Ok(())
+    Ok(outcome)
 }
 
 /// A reply for several makes of router names the same server more than once.

@@ -1,17 +1,24 @@
 //! Parses Framed-Route and Framed-IPv6-Route, in the formats that are common in RADIUS databases.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::lns::profile::Route;
+use crate::radius::findings::Outcome;
+use crate::radius::unsupported::is_main_vrf;
 use crate::radius::{Attribute, WrongValue};
+
+/// The reason for a route that belongs in another routing table.
+pub const OTHER_VRF: &str = "the route is for a VRF, and Holdfast has no VRFs";
+const FORMAT: &str = "must be \"PREFIX/LENGTH GATEWAY METRIC\"";
+const UNUSED_WORDS: &str = "the route applies, but further words such as a tag or a second metric do not";
 
 /// `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 2865 §5.22), or `PREFIX MASK ...` as Cisco has it. The subscriber is the next hop,
 /// whatever gateway is named.
-pub fn route4(a: &Attribute<'_>) -> Result<Route, WrongValue> {
-    let wrong = a.wrong("must be \"PREFIX/LENGTH GATEWAY METRIC\"");
-    let mut words = a.text()?.split_ascii_whitespace().peekable();
+pub fn route4(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
+    let wrong = a.wrong(FORMAT);
+    let mut words = words(a)?.into_iter().peekable();
     let prefix = words.next().ok_or(wrong)?;
     let net = match prefix.parse::<Ipv4Net>() {
         Ok(net) => net,
@@ -24,10 +31,7 @@ pub fn route4(a: &Attribute<'_>) -> Result<Route, WrongValue> {
             Ipv4Net::new(address, mask.unwrap_or(class_length(address))).map_err(|_| wrong)?
         }
     };
-    Ok(Route {
-        net: IpNet::V4(net.trunc()),
-        metric: metric::<Ipv4Addr>(words),
-    })
+    Ok(with_metric(net.into(), words))
 }
 
 /// The length that a netmask stands for. No gateway looks like one.
@@ -40,22 +44,45 @@ fn netmask(word: &str) -> Option<u8> {
 }
 
 /// The same for IPv6 (RFC 3162 §2.5).
-pub fn route6(a: &Attribute<'_>) -> Result<Route, WrongValue> {
-    let wrong = a.wrong("must be \"PREFIX/LENGTH GATEWAY METRIC\"");
-    let mut words = a.text()?.split_ascii_whitespace();
+pub fn route6(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
+    let wrong = a.wrong(FORMAT);
+    let mut words = words(a)?.into_iter();
     let prefix = words.next().ok_or(wrong)?;
     let net = prefix.parse::<Ipv6Net>();
     let net = net.or_else(|_| prefix.parse::<Ipv6Addr>().map(Ipv6Net::from));
-    Ok(Route {
-        net: IpNet::V6(net.map_err(|_| wrong)?.trunc()),
-        metric: metric::<Ipv6Addr>(words),
-    })
+    Ok(with_metric(net.map_err(|_| wrong)?.into(), words))
 }
 
-/// The metric behind a gateway, 0 without one. Whatever else stands there (`tag 5`, `pref 100`) is for other routers.
-fn metric<'t, A: std::str::FromStr>(words: impl Iterator<Item = &'t str>) -> u32 {
-    let mut words = words.skip_while(|word| word.parse::<A>().is_ok());
-    words.next().and_then(|metric| metric.parse().ok()).unwrap_or(0)
+/// The words of a route without `vrf NAME`, which Cisco writes before the prefix and before the gateway.
+fn words<'a>(a: &Attribute<'a>) -> Result<Vec<&'a str>, WrongValue> {
+    let (mut all, mut kept) = (a.text()?.split_ascii_whitespace(), Vec::new());
+    while let Some(word) = all.next() {
+        if !word.eq_ignore_ascii_case("vrf") {
+            kept.push(word);
+        } else if !all.next().is_some_and(is_main_vrf) {
+            return Err(a.wrong(OTHER_VRF));
+        }
+    }
+    Ok(kept)
+}
+
+/// The metric is the number after the gateway, or else Juniper's `distance N` or Nokia's `pref N`, or else 0.
+fn with_metric<'t>(net: IpNet, words: impl Iterator<Item = &'t str>) -> (Route, Outcome) {
+    let words: Vec<&str> = words.skip_while(|word| word.parse::<IpAddr>().is_ok()).collect();
+    let named = |pair: &[&str]| match pair[0].to_ascii_lowercase().as_str() {
+        "distance" | "pref" | "preference" => Some((pair[1].parse().ok()?, pair.len())),
+        _ => None,
+    };
+    let positional = words.first().and_then(|word| Some((word.parse().ok()?, 1)));
+    let (metric, used) = positional
+        .or_else(|| words.windows(2).find_map(named))
+        .unwrap_or((0, 0));
+    let outcome = match words.len() > used {
+        true => Outcome::Ignored(UNUSED_WORDS),
+        false => Outcome::Applied,
+    };
+    let net = net.trunc();
+    (Route { net, metric }, outcome)
 }
 
 /// Without a length the address' class gives it (RFC 2865 §5.22).

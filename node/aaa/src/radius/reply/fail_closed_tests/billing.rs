@@ -1,0 +1,118 @@
+//! Replies in the forms that open-source billing systems send.
+
+use super::*;
+use crate::lns::profile::Assignment;
+
+fn mpd(rule: &str) -> Sent<'_> {
+    (12341, 7, rule.as_bytes())
+}
+
+#[test]
+fn each_vendor_has_its_own_unit_and_directions() {
+    for (vendor, down, up, per_kilobit) in [
+        (25506, 5, 2, 1_000_u32),
+        (25506, 4, 1, 1_000),
+        (13644, 2, 1, 1_000),
+        (3902, 83, 89, 1),
+        (3309, 2, 1, 1),
+    ] {
+        let [fast, slow] = [8_000, 2_000].map(|rate| (rate * per_kilobit).to_be_bytes());
+        let login = login("", &[(vendor, down, &fast), (vendor, up, &slow)]);
+        assert_eq!(login.rates(), (8_000, 2_000), "{vendor}");
+    }
+}
+
+#[test]
+fn a_zte_rate_in_bits_needs_its_unit_configured() {
+    let sent: [Sent<'_>; 1] = [(3902, 83, &2_048_000_u32.to_be_bytes())];
+    login("", &sent).is_rejected_for("ZTE-Rate-Ctrl-SCR-Down");
+    let unit = "[[rate_attribute]]\nname = '26.3902.83'\ndirection = 'down'\nunit = 1";
+    assert_eq!(login(unit, &sent).rates(), (2_048, 0));
+}
+
+#[test]
+fn mpd_rates_for_all_traffic_apply_and_other_rules_reject() {
+    let down = mpd("out#1#0=all shape 2048000 384000 768000");
+    for (other, rates) in [
+        ("in#1=all rate-limit 512000  96000 pass", (2_048, 512)),
+        ("in#1#0=all pass", (2_048, 0)),
+        ("out#2=all pass", (2_048, 0)),
+        ("out#2=all shape 9000000", (2_048, 0)),
+    ] {
+        assert_eq!(login("", &[down, mpd(other)]).rates(), rates, "{other}");
+    }
+    for rule in [
+        "in#1=all deny",
+        "in#1=all shape 64000 deny",
+        "in#1=flt1 pass",
+        "in#1=all shape",
+        "up#1=all",
+        "all",
+    ] {
+        login("", &[down, mpd(rule)]).is_rejected_for("mpd-limit");
+    }
+}
+
+#[test]
+fn the_value_decides_whether_an_unsupported_attribute_restricts() {
+    let cases: [(u32, u8, &[u8], &[u8]); 6] = [
+        (4874, 67, &[1, 0, 0, 0], &[1, 0, 0, 9]),
+        (13644, 3, &[0; 4], &[1, 0, 0, 0]),
+        (12341, 154, &[0; 4], &[0, 0, 0, 1]),
+        (9, 253, b"I0;1234", b"QV1000000"),
+        (
+            25506,
+            210,
+            b"shell:roles=operator",
+            b"url-redirect=http://192.0.2.80",
+        ),
+        (9, 1, b"subscriber:accounting-list=a", b"prepaid-config=a"),
+    ];
+    for (vendor, kind, harmless, restricting) in cases {
+        assert!(login("", &[(vendor, kind, harmless)]).profile.is_ok(), "{vendor}");
+        assert!(
+            login("", &[(vendor, kind, restricting)]).profile.is_err(),
+            "{vendor}"
+        );
+    }
+}
+
+#[test]
+fn a_volume_of_4_gib_is_not_reported_as_unlimited() {
+    let login = login("", &[(14559, 3, &[0; 4]), (14559, 23, &[0, 0, 0, 1])]);
+    login.is_rejected_for("ChilliSpot-Max-Total-Gigawords");
+    assert!(login.reported.is_empty(), "{:?}", login.reported);
+}
+
+#[test]
+fn a_named_pool_wins_over_the_zero_address() {
+    for pool in [(0, 88, &b"p"[..]), pair("ip:addr-pool=p")] {
+        let login = login("", &[(0, 8, &[0; 4]), (0, 9, &[255, 255, 255, 0]), pool]);
+        assert_eq!(
+            login.accepted().ipv4,
+            Some(Assignment::Pool(Some("p".to_owned())))
+        );
+        assert_eq!(login.accepted().network, None);
+    }
+}
+
+#[test]
+fn a_distance_is_the_metric_and_unused_words_are_reported() {
+    for (kind, route, metric, reported) in [
+        (22, "203.0.113.8/29 0.0.0.0 distance 240", 240, 0),
+        (22, "203.0.113.8/29 tag 7 distance 12", 12, 1),
+        (22, "203.0.113.8/29 0.0.0.0 10 pref 100", 10, 1),
+        (22, "203.0.113.8/29 0.0.0.0 distance far", 0, 1),
+        (22, "vrf default 203.0.113.8 255.255.255.248 0.0.0.0 5", 5, 0),
+        (99, "2001:db8:5::/48 :: pref 100", 100, 0),
+    ] {
+        let login = login("", &[(0, kind, route.as_bytes())]);
+        assert_eq!(
+            (login.accepted().routes[0].metric, login.reported.len()),
+            (metric, reported),
+            "{route}"
+        );
+    }
+    login("", &[pair("ip:route=vrf red 203.0.113.8 255.255.255.248")])
+        .is_rejected_for("Cisco-AVPair ip:route");
+}

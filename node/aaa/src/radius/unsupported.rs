@@ -1,0 +1,63 @@
+//! Decides whether the value of an unsupported attribute really restricts the subscriber.
+
+use super::dictionary::vendor::ERX;
+use super::findings::{Finding, Outcome};
+use super::items::Item;
+use crate::attributes::{Action, Unsupported};
+
+/// The reason for a volume of 0 beside another volume, such as the low word of 4 GiB.
+pub const PART_OF_VOLUME: &str = "belongs to a data volume that another attribute sets";
+
+/// Parts of the keys with which vendors restrict a subscriber in `KEY=VALUE` attributes.
+const RESTRICTING_KEYS: &str = "acl access-list filter redirect url require splash logout vrf vpn-instance \
+    rate bandwidth qos polic quota volume octets packets timeout";
+
+/// Rejects the attribute, unless its value asks for what the subscriber gets anyway.
+pub fn outcome(item: &Item<'_>, kind: Unsupported) -> Outcome {
+    use Unsupported::{Block, ControlInfo, Quota, Rate, Setting, Time, Vrf};
+    let text = item.value.text();
+    match kind {
+        Vrf if text.is_ok_and(is_main_vrf) => Outcome::Ignored("names the main routing table"),
+        Quota | Rate | Time | Block if is_zero(item) => Outcome::Ignored("0 means no limit"),
+        ControlInfo if text.is_ok_and(|text| text.starts_with(['I', 'O'])) => {
+            Outcome::Ignored("is a byte counter for accounting")
+        }
+        Setting if text.is_ok_and(|text| !has_restricting_key(text)) => {
+            Outcome::Ignored("Holdfast does not use this setting")
+        }
+        _ => Outcome::Rejected(item.effect),
+    }
+}
+
+/// Whether a VRF's name stands for the main routing table.
+pub fn is_main_vrf(name: &str) -> bool {
+    matches!(name, "default" | "default:default")
+}
+
+/// Keeps the low word of a volume from being reported as "no limit" when its Gigawords are not 0.
+pub fn join_volumes(findings: &mut [Finding<'_>]) {
+    let is_volume = |finding: &Finding<'_>| finding.item.action == Action::Unsupported(Unsupported::Quota);
+    let is_limit =
+        |finding: &Finding<'_>| is_volume(finding) && matches!(finding.outcome, Outcome::Rejected(_));
+    if findings.iter().any(is_limit) {
+        for finding in findings {
+            if is_volume(finding) && matches!(finding.outcome, Outcome::Ignored(_)) {
+                finding.outcome = Outcome::Rejected(PART_OF_VOLUME);
+            }
+        }
+    }
+}
+
+fn is_zero(item: &Item<'_>) -> bool {
+    match item.value.value {
+        [0, 0, 0, 0] | b"0" => true,
+        // Juniper's limits of a service begin with a tag.
+        [1..32, 0, 0, 0] => item.value.vendor == Some(ERX),
+        _ => false,
+    }
+}
+
+fn has_restricting_key(text: &str) -> bool {
+    let key = text.split('=').next().unwrap_or_default().to_ascii_lowercase();
+    RESTRICTING_KEYS.split(' ').any(|part| key.contains(part))
+}
