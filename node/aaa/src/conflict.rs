@@ -10,30 +10,48 @@ use std::collections::HashSet;
 use holdfast_cluster::commands::SessionKey;
 use holdfast_protocol::SessionIds;
 
-use crate::config::{AddressConflict, UserConfig};
+use crate::config::{AddressConflict, Config, UserConfig};
 use crate::names;
 
-/// Which names mean the same user. Letter case is ignored, as most RADIUS databases do, unless the configuration has several `[[user]]`s
-/// that differ only in it.
+/// Which names mean the same user. Letter case is ignored, as most RADIUS databases do, and so is the default realm,
+/// unless the configuration has several `[[user]]`s that differ only in these.
 #[derive(Clone, Debug, Default)]
 pub struct SameUser {
-    /// Folded names that several local users share.
+    /// Folded names, without the default realm, that several local users share.
     case_sensitive: HashSet<Vec<u8>>,
+    default_realm: Option<String>,
 }
 
 impl SameUser {
-    /// For these local users.
+    /// For these local users, without a default realm.
     pub fn new(users: &[UserConfig]) -> Self {
+        Self::in_realm(users, None)
+    }
+
+    /// For the local users and the default realm of a configuration.
+    pub fn of(config: &Config) -> Self {
+        Self::in_realm(&config.users, config.login.default_realm.as_deref())
+    }
+
+    fn in_realm(users: &[UserConfig], realm: Option<&str>) -> Self {
         let mut seen = HashSet::with_capacity(users.len());
-        let folded = users.iter().map(|user| names::folded(user.name.as_bytes()));
+        let folded = users
+            .iter()
+            .map(|user| names::folded(names::without_realm(user.name.as_bytes(), realm)));
         Self {
             case_sensitive: folded.filter(|name| !seen.insert(name.clone())).collect(),
+            default_realm: realm.map(str::to_owned),
         }
+    }
+
+    /// `[login] default_realm`.
+    pub fn default_realm(&self) -> Option<&str> {
+        self.default_realm.as_deref()
     }
 
     /// Equal for all spellings of one user's name.
     pub fn key(&self, name: impl AsRef<[u8]>) -> Vec<u8> {
-        let folded = names::folded(name.as_ref());
+        let folded = names::folded(self.short(name.as_ref()));
         match self.case_sensitive.contains(&folded) {
             true => name.as_ref().to_vec(),
             false => folded,
@@ -42,13 +60,25 @@ impl SameUser {
 
     /// Whether another spelling of this name may be another user.
     pub fn is_case_sensitive(&self, name: &[u8]) -> bool {
-        self.case_sensitive.contains(&names::folded(name))
+        self.case_sensitive.contains(&names::folded(self.short(name)))
     }
 
     /// Whether two names mean one user.
     pub fn matches(&self, one: impl AsRef<[u8]>, other: impl AsRef<[u8]>) -> bool {
         let (one, other) = (one.as_ref(), other.as_ref());
-        one == other || (names::eq_folded(one, other) && !self.is_case_sensitive(one))
+        one == other || (names::eq_folded(self.short(one), self.short(other)) && !self.is_case_sensitive(one))
+    }
+
+    /// The names under which the user can be online, apart from letter case.
+    pub fn spellings(&self, name: &[u8]) -> Vec<Vec<u8>> {
+        names::spellings(
+            name,
+            self.default_realm().filter(|_| !self.is_case_sensitive(name)),
+        )
+    }
+
+    fn short<'n>(&self, name: &'n [u8]) -> &'n [u8] {
+        names::without_realm(name, self.default_realm())
     }
 }
 

@@ -11,7 +11,7 @@ use holdfast_ppp::{AuthRequest, Secret};
 use ipnet::Ipv6Net;
 
 use super::conflict::SameUser;
-use crate::config::{Mppe, UserConfig, UserPrefixes};
+use crate::config::{Config, Mppe, UserConfig, UserPrefixes};
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route, Service};
 use crate::names;
 
@@ -62,7 +62,15 @@ pub enum Rejection {
 }
 
 impl LocalUsers {
-    /// From the configuration; a reload makes a new one.
+    /// The users of a configuration, with its default realm. A reload makes a new one.
+    pub fn of(config: &Config) -> Self {
+        Self {
+            same_user: SameUser::of(config),
+            ..Self::new(&config.users)
+        }
+    }
+
+    /// These users, without a default realm.
     pub fn new(users: &[UserConfig]) -> Self {
         let user = |user: &UserConfig| LocalUser {
             name: user.name.clone(),
@@ -110,8 +118,14 @@ impl LocalUsers {
         self.find(name).is_some()
     }
 
-    /// Routers write names in any letter case.
     fn find(&self, name: &[u8]) -> Option<&LocalUser> {
+        let in_default_realm =
+            || self.find_in_any_case(&names::with_realm(name, self.same_user.default_realm())?);
+        self.find_in_any_case(name).or_else(in_default_realm)
+    }
+
+    /// Routers write names in any letter case.
+    fn find_in_any_case(&self, name: &[u8]) -> Option<&LocalUser> {
         let other_case = || {
             let written = self.in_small_letters.get(&names::folded(name))?.as_ref()?;
             self.users.get(written)

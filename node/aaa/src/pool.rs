@@ -186,6 +186,11 @@ impl Pools {
         this
     }
 
+    /// Sets which names mean one user. [`Self::configure`] resets this, and knows no default realm.
+    pub fn set_same_user(&mut self, users: SameUser) {
+        self.users = users;
+    }
+
     /// Goes over to another configuration. Nobody loses an address, even one that lies in no pool any more.
     pub fn configure(&mut self, pools: &[PoolConfig], users: &[UserConfig]) {
         let pools: Vec<_> = pools.iter().filter(|pool| !pool.prefixes.is_empty()).collect();

@@ -138,6 +138,11 @@ impl Prefixes {
         this
     }
 
+    /// Sets which names mean one user. [`Self::configure`] resets this, and knows no default realm.
+    pub fn set_same_user(&mut self, users: SameUser) {
+        self.users = users;
+    }
+
     /// Goes over to another configuration. Nobody loses a prefix.
     pub fn configure(&mut self, pools: &[PoolConfig], users: &[UserConfig]) {
         let fixed = |user: &UserConfig| {

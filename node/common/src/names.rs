@@ -100,6 +100,30 @@ fn escaped_byte(text: &[u8]) -> Option<u8> {
     u8::try_from(digit(high)? * 16 + digit(low)?).ok()
 }
 
+/// A user name without `@REALM`, if that is its only realm.
+pub fn without_realm<'n>(name: &'n [u8], realm: Option<&str>) -> &'n [u8] {
+    let user = realm.and_then(|realm| {
+        let at = name.iter().position(|byte| *byte == b'@').filter(|at| *at > 0)?;
+        name[at + 1..]
+            .eq_ignore_ascii_case(realm.as_bytes())
+            .then(|| &name[..at])
+    });
+    user.unwrap_or(name)
+}
+
+/// A user name with `@REALM` appended. `None` if the name is empty or has a realm.
+pub fn with_realm(name: &[u8], realm: Option<&str>) -> Option<Vec<u8>> {
+    let realm = realm.filter(|_| !name.is_empty() && !name.contains(&b'@'))?;
+    Some([name, b"@", realm.as_bytes()].concat())
+}
+
+/// The name, and the one that differs from it only by the default realm.
+pub fn spellings(name: &[u8], default_realm: Option<&str>) -> Vec<Vec<u8>> {
+    let short = without_realm(name, default_realm);
+    let other = with_realm(name, default_realm).or_else(|| (short != name).then(|| short.to_vec()));
+    std::iter::once(name.to_vec()).chain(other).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

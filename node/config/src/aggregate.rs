@@ -71,20 +71,13 @@ impl AggregateConfig {
         }
     }
 
-    fn selects(&self, session: &AggregateTerms<'_>) -> bool {
+    fn selects(&self, session: &AggregateTerms<'_>, realm: Option<&[u8]>) -> bool {
         fn allows<T>(list: &[T], matches: impl Fn(&T) -> bool) -> bool {
             list.is_empty() || list.iter().any(matches)
         }
-        let realm = || {
-            session
-                .user
-                .iter()
-                .rposition(|byte| *byte == b'@')
-                .map(|at| &session.user[at + 1..])
-        };
         allows(&self.lacs, |lac| lac == session.lac)
             && allows(&self.realms, |known| {
-                realm().is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()))
+                realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()))
             })
             && allows(&self.policies, |name| session.has_policy(name))
             && allows(&self.classes, |pattern| {
@@ -94,12 +87,23 @@ impl AggregateConfig {
 }
 
 impl Config {
+    /// With `strip_realm`, RADIUS accepts any made-up realm as the default one, which must not lift that realm's limit.
+    fn aggregate_realm<'a>(&'a self, user: &'a [u8]) -> Option<&'a [u8]> {
+        let own = self.login.realm_of(user)?;
+        let mut listed = self.aggregates.iter().flat_map(|aggregate| &aggregate.realms);
+        match self.login.strip_realm && !listed.any(|realm| own.eq_ignore_ascii_case(realm.as_bytes())) {
+            true => self.login.default_realm.as_deref().map(str::as_bytes),
+            false => Some(own),
+        }
+    }
+
     /// The first aggregate of each kind that selects the session, and the session's weight. `number_of` numbers the aggregates.
     pub fn membership(&self, session: &AggregateTerms<'_>, number_of: impl Fn(&str) -> u8) -> Membership {
         let mut membership = Membership::default();
+        let realm = self.aggregate_realm(session.user);
         for aggregate in &self.aggregates {
             let place = &mut membership.numbers[aggregate.kind() as usize];
-            if *place == 0 && aggregate.selects(session) {
+            if *place == 0 && aggregate.selects(session, realm) {
                 *place = number_of(&aggregate.name);
             }
         }

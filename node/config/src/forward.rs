@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
+use holdfast_common::names::with_realm;
+
 use super::keys::{keys_of, list, name, secret, section, value};
 use super::read::{Raw, Reader, Scalar, Section};
 use super::{Config, Pattern, PeerIpsec, Secret};
@@ -135,14 +137,16 @@ impl Config {
 
     /// Where a session of this `[[lac]]` is passed on to; `user` as far as he has said who he is.
     pub fn forward(&self, lac: &str, user: Option<&[u8]>) -> Option<&ForwardConfig> {
-        let realm = user.and_then(|name| {
-            let at = name.iter().rposition(|octet| *octet == b'@')?;
-            Some(&name[at + 1..])
-        });
+        let realm = user.and_then(|name| self.login.realm_of(name));
+        let whole = user.and_then(|name| with_realm(name, self.login.default_realm.as_deref()));
         self.forwards.iter().find(|forward| {
             let is_realm =
                 |known: &String| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()));
-            let is_user = |pattern: &Pattern| user.is_some_and(|user| pattern.matches(user));
+            let is_user = |pattern: &Pattern| {
+                user.into_iter()
+                    .chain(whole.as_deref())
+                    .any(|name| pattern.matches(name))
+            };
             let takes_any_name = forward.realms.is_empty() && forward.users.is_empty();
             (forward.lacs.is_empty() || forward.lacs.iter().any(|name| name == lac))
                 && (takes_any_name

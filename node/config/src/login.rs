@@ -1,5 +1,6 @@
 //! `[login]`: rules for every login that is not switched, whether RADIUS or a `[[user]]` accepts it.
 
+use holdfast_common::names::without_realm;
 use ipnet::IpNet;
 
 use super::keys::{choices, default_from_keys, keys_of, list, name, section, value};
@@ -40,9 +41,9 @@ section! {
         /// Remove the first `@` and everything after it from the user name in Access-Requests. Accounting,
         /// `[[realm]]` and `[[forward]]` still use the whole name. MS-CHAPv2 fails if this changes the name.
         strip_realm: bool = value().default(false),
-        /// A realm that is appended in Access-Requests to a user name that has no realm, or whose realm was
-        /// stripped. An MS-CHAPv2 response covers the user name, so MS-CHAPv2 fails if `strip_realm` or
-        /// `default_realm` changes the name.
+        /// The [realm of user names that have none](radius.md#default-realm). It is appended in Access-Requests, also
+        /// after `strip_realm`, and counts wherever a realm does. An MS-CHAPv2 response covers the user name, so
+        /// MS-CHAPv2 fails if `strip_realm` or `default_realm` changes the name.
         default_realm: Option<String> = name::<253>().example("isp.example").optional("none"),
         /// The IPv4 and IPv6 blocks from which RADIUS or a `[[user]]` assigns [fixed addresses, prefixes and
         /// routes](fixed-addresses.md). Each block is routed and announced whole, instead of one route per network.
@@ -89,9 +90,20 @@ impl LoginConfig {
     /// The rule for this user name. Letter case is ignored, as it is when sessions are counted.
     pub fn duplicate_of(&self, user: &str) -> Duplicate {
         let mut shared = self.shared_users.iter();
-        match shared.any(|name| name.eq_ignore_ascii_case(user)) {
+        let realm = self.default_realm.as_deref();
+        let user = without_realm(user.as_bytes(), realm);
+        match shared.any(|name| without_realm(name.as_bytes(), realm).eq_ignore_ascii_case(user)) {
             true => Duplicate::Allow,
             false => self.duplicate,
+        }
+    }
+
+    /// The part of a user name after its last `@`, or else the default realm.
+    pub fn realm_of<'a>(&'a self, name: &'a [u8]) -> Option<&'a [u8]> {
+        match name.iter().rposition(|byte| *byte == b'@') {
+            Some(at) => Some(&name[at + 1..]),
+            None if name.is_empty() => None,
+            None => self.default_realm.as_deref().map(str::as_bytes),
         }
     }
 
@@ -161,6 +173,47 @@ pub(super) fn check(config: &Config, reader: &Reader) {
 #[cfg(test)]
 mod tests {
     use crate::least;
+
+    #[test]
+    fn the_default_realm_counts_wherever_a_realm_does() {
+        let with = |login: &str, selector: &str| {
+            crate::least::with(&format!(
+                "[login]\ndefault_realm = 'Shop'\nduplicate = 'refuse'\nshared_users = ['ada@shop']\n{login}\n\
+             [[radius]]\naddress = '192.0.2.5'\nsecret = 'a long random secret'\n\
+             [[realm]]\nname = 'shop'\nradius = []\n\
+             [[forward]]\nname = 'f'\n{selector}\nendpoints = ['192.0.2.7']\n\
+             [[aggregate]]\nname = 'a'\nrealms = ['shop']\nrate_down = '1G'\n"
+            ))
+        };
+        let is_limited = |config: &Config, user| {
+            let terms = crate::AggregateTerms {
+                user,
+                ..Default::default()
+            };
+            config.membership(&terms, |_| 1).numbers.contains(&1)
+        };
+        for selector in ["realms = ['shop']", "users = ['a*@shop']"] {
+            let config = with("", selector);
+            for (user, expected) in [
+                ("ada", true),
+                ("ada@shop", true),
+                ("ada@other", false),
+                ("", false),
+            ] {
+                let found = [
+                    config.radius_groups("any", user.as_bytes()).is_empty(),
+                    config.forward("any", Some(user.as_bytes())).is_some(),
+                    config.login.duplicate_of(user) == Duplicate::Allow,
+                    is_limited(&config, user.as_bytes()),
+                ];
+                assert_eq!(found, [expected; 4], "{user}");
+            }
+        }
+        assert!(is_limited(
+            &with("strip_realm = true", "realms = ['x']"),
+            b"ada@other"
+        ));
+    }
 
     #[test]
     fn realms_are_stripped_and_appended() {

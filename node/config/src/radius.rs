@@ -298,10 +298,7 @@ impl Config {
         if self.aaa.local == LocalUse::Only {
             return &[];
         }
-        let realm = name
-            .iter()
-            .rposition(|octet| *octet == b'@')
-            .map(|at| &name[at + 1..]);
+        let realm = self.login.realm_of(name);
         let of_realm = self
             .realms
             .iter()

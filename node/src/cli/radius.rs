@@ -168,7 +168,7 @@ fn decides_first(config: &Config, test: &TestArgs, name: &[u8]) -> Option<String
     if let Some(forward) = config.forward(test.lac.as_deref().unwrap_or_default(), Some(name)) {
         return Some(format!("[[forward]] {:?}", forward.name));
     }
-    let is_local = config.aaa.local == LocalUse::First && LocalUsers::new(&config.users).knows(name);
+    let is_local = config.aaa.local == LocalUse::First && LocalUsers::of(config).knows(name);
     is_local.then(|| "the user's [[user]] section".to_owned())
 }
 

@@ -5,6 +5,7 @@
 //! the request goes to the next owner. A request whose outcome stays unknown gets no reply.
 
 use std::cell::RefCell;
+use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -408,16 +409,20 @@ fn plan(
 /// The sessions that are meant, one more than may be at the most. One that is not open can be ended, not changed.
 async fn find(shared: &Arc<Shared>, wanted: Wanted, end: bool) -> Vec<Found> {
     let directory = shared.directory.clone();
+    let spellings = wanted.spellings(shared.engine.subscribers.users.load().same_user());
     let search = move || {
-        let candidates = match (wanted.ids(), wanted.address()) {
-            (Some(ids), _) => vec![ids],
-            (None, Some(address)) => directory.holder(address).into_iter().collect(),
-            (None, None) => directory.named(&wanted.names()),
-        };
-        let found = candidates.into_iter().filter_map(|ids| {
+        let candidates = spellings
+            .iter()
+            .flat_map(|wanted| match (wanted.ids(), wanted.address()) {
+                (Some(ids), _) => vec![ids],
+                (None, Some(address)) => directory.holder(address).into_iter().collect(),
+                (None, None) => directory.named(&wanted.names()),
+            });
+        let mut seen = HashSet::new();
+        let found = candidates.filter_map(|ids| {
             let row = directory.session(ids.0, ids.1)?.row;
-            let fits = (end || row.is_open()) && wanted.fits(ids.0, &row);
-            fits.then_some((ids, row))
+            let fits = (end || row.is_open()) && spellings.iter().any(|wanted| wanted.fits(ids.0, &row));
+            (fits && seen.insert(ids)).then_some((ids, row))
         });
         found.take(SESSIONS_MAX + 1).collect()
     };

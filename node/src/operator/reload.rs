@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::SessionRow;
 
+use crate::aaa::conflict::SameUser;
 use crate::aaa::filters::Scope;
 use crate::aaa::radius::client::Settings;
 use crate::aaa::{Filters, LocalUsers, Policies};
@@ -93,7 +94,7 @@ pub fn apply(
         .engine
         .subscribers
         .users
-        .store(Arc::new(LocalUsers::new(&config.users)));
+        .store(Arc::new(LocalUsers::of(&config)));
     if let Some(members) = &shared.members {
         members.reconfigure(&config);
         match renew_certificate(members, &config) {
@@ -124,12 +125,14 @@ fn configure_pools(shared: &Shared, config: &Config) {
         .lock()
         .expect("nothing panics with the pools locked");
     pools.configure(&config.pools, &config.users);
+    pools.set_same_user(SameUser::of(config));
     drop(pools);
     let mut prefixes = subscribers
         .prefixes
         .lock()
         .expect("nothing panics with the prefixes locked");
     prefixes.configure(&config.pools, &config.users);
+    prefixes.set_same_user(SameUser::of(config));
 }
 
 /// Takes another certificate in the same file. What is to be said of it, if anything.

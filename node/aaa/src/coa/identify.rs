@@ -9,6 +9,7 @@ use ipnet::Ipv6Net;
 
 use super::answer::{ErrorCause, Refusal};
 use crate::config::LINK_LENGTH;
+use crate::conflict::SameUser;
 use crate::radius::attributes::{Attribute, LONGEST_VALUE};
 use crate::radius::dictionary::attribute;
 use crate::radius::error::name;
@@ -224,6 +225,22 @@ fn clipped(octets: &[u8]) -> &[u8] {
 }
 
 impl Wanted {
+    /// The request itself, and the same request with the default realm added to its User-Name or removed from it.
+    pub fn spellings(self, users: &SameUser) -> Vec<Self> {
+        let mut other = self.clone();
+        for criterion in &mut other.0 {
+            if let Criterion::UserName(name) = criterion {
+                *name = users
+                    .spellings(name)
+                    .pop()
+                    .expect("the name itself is a spelling");
+            }
+        }
+        let mut both = vec![self, other];
+        both.dedup();
+        both
+    }
+
     /// Whether all of it fits this session.
     pub fn fits(&self, tunnel: TunnelId, row: &SessionRow) -> bool {
         self.0.iter().all(|criterion| criterion.fits(tunnel, row))

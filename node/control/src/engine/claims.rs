@@ -44,14 +44,13 @@ pub fn check(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Re
 
 /// How many sessions the user has open besides `ids`.
 pub fn other_sessions(shared: &SharedState, ids: SessionIds, name: &[u8]) -> u32 {
-    if !shared
-        .subscribers
-        .users
-        .load()
-        .same_user()
-        .is_case_sensitive(name)
-    {
-        return shared.directory.sessions_of_user(name, ids);
+    let users = shared.subscribers.users.load();
+    if !users.same_user().is_case_sensitive(name) {
+        let spellings = users.same_user().spellings(name);
+        return spellings
+            .iter()
+            .map(|name| shared.directory.sessions_of_user(name, ids))
+            .sum();
     }
     let all = shared.directory.sessions_of_user(name, ids);
     let spellings = shared.directory.latest_of_user(name, ids);

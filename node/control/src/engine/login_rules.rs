@@ -33,7 +33,10 @@ pub fn admit(
         Duplicate::Allow => Ok(None),
         Duplicate::Replace => {
             let users = shared.subscribers.users.load();
-            let mut earlier = shared.directory.latest_of_user(name, ids);
+            let spellings = users.same_user().spellings(name);
+            let mut earlier = spellings
+                .iter()
+                .flat_map(|name| shared.directory.latest_of_user(name, ids));
             let earlier = earlier.find(|(_, facts)| {
                 let is_same = |user| users.same_user().matches(user, name);
                 facts.row.ethernet().is_none() && facts.row.user().is_some_and(is_same)

@@ -143,14 +143,20 @@ fn earlier(
     name: &[u8],
 ) -> Option<(SessionIds, Arc<SessionRow>)> {
     let line = &row.calling_number;
+    let spellings = shared.subscribers.users.load().same_user().spellings(name);
+    let counts = spellings
+        .iter()
+        .map(|name| shared.directory.sessions_of_user(name, ids));
     // Many lines may share a name. If the LAC does not identify the line, a user's only session is assumed to be on the
     // same line.
-    let is_only_one = shared.directory.sessions_of_user(name, ids) == 1;
+    let is_only_one = counts.sum::<u32>() == 1;
     let is_same_line = |theirs: &SessionRow| match line.is_empty() || theirs.calling_number.is_empty() {
         true => is_only_one,
         false => theirs.calling_number == *line,
     };
-    let mut sessions = shared.directory.latest_of_user(name, ids);
+    let mut sessions = spellings
+        .iter()
+        .flat_map(|name| shared.directory.latest_of_user(name, ids));
     let can_be_probed = |theirs: &SessionRow| match SessionKind::of(theirs).ppp_role() {
         PppRole::Server | PppRole::Client => true,
         PppRole::Relay | PppRole::Absent => false,

@@ -15,6 +15,7 @@ use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 
 use super::{accept, starts};
+use crate::aaa::conflict::SameUser;
 use crate::aaa::{AttributeCounts, Filters, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
 use crate::config::Config;
 use crate::config::networks::OUTSIDE_MAX;
@@ -169,7 +170,7 @@ impl SharedState {
         );
         let cluster_id = config.cluster.as_ref().map(|cluster| &cluster.id);
         let subscribers = Subscribers {
-            users: ArcSwap::from_pointee(LocalUsers::new(&config.users)),
+            users: ArcSwap::from_pointee(LocalUsers::of(&config)),
             policies: ArcSwap::from_pointee(Policies::of(&config)),
             unknown_names: Mutex::default(),
             attribute_counts: Mutex::default(),
@@ -355,6 +356,8 @@ impl SharedState {
 fn stocks(config: &Config, cluster: Option<&dyn ClusterView>, table: &Table, now: Duration) -> Stocks {
     let mut pools = Pools::new(&config.pools, &config.users);
     let mut prefixes = Prefixes::new(&config.pools, &config.users);
+    pools.set_same_user(SameUser::of(config));
+    prefixes.set_same_user(SameUser::of(config));
     if let Some(cluster) = cluster {
         let wait = isolation::wait(cluster.isolation_limit());
         pools.set_isolation_wait(wait);
