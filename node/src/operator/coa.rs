@@ -20,9 +20,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::aaa::coa::remainder::Replaced;
 use crate::aaa::coa::{
-    Arrival, Dropped, ErrorCause, Refusal, Request, Server, Wanted, change, identify, server,
+    Arrival, Dropped, ErrorCause, Refusal, Request, Server, Wanted, change, identify, repeats, server,
 };
 use crate::aaa::radius::dictionary::attribute;
+use crate::aaa::radius::findings::Finding;
+use crate::aaa::radius::items::Item;
 use crate::aaa::radius::request::NasIdentity;
 use crate::aaa::radius::service::Context;
 use crate::actors::context::Shared;
@@ -264,8 +266,11 @@ fn has_quorum(shared: &Shared) -> bool {
 /// A session that a request means.
 type Found = (SessionIds, Arc<SessionRow>);
 
-/// What the request wants changed, with the policies that it names resolved.
-fn wanted_change(shared: &Shared, request: &Request) -> Result<(Change, Replaced), Refusal> {
+/// What the request wants changed, with the policies that it names resolved, and the attributes that it may only repeat.
+fn wanted_change<'r>(
+    shared: &Shared,
+    request: &'r Request,
+) -> Result<(Change, Replaced, Vec<Item<'r>>), Refusal> {
     let packet = request.packet();
     let (config, policies) = (shared.config.load(), shared.engine.subscribers.policies.load());
     let context = Context {
@@ -276,19 +281,36 @@ fn wanted_change(shared: &Shared, request: &Request) -> Result<(Change, Replaced
         true => change::of_disconnect(&packet, context),
         false => change::of_coa(&packet, context),
     };
-    let user = packet.first(attribute::USER_NAME).map(|a| a.value);
-    attributes::report(
-        &shared.engine,
-        &reading.findings,
-        user.unwrap_or_default(),
-        "CoA client",
-    );
+    report(shared, request, &reading.findings);
     let mut change = reading.change?;
     policies.complete_change(&mut change).map_err(|unknown| {
         attributes::count_unknown_name(&shared.engine, &unknown.0);
         Refusal::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
     })?;
-    Ok((change, reading.replaced))
+    Ok((change, reading.replaced, reading.repeated))
+}
+
+fn report(shared: &Shared, request: &Request, findings: &[Finding<'_>]) {
+    let user = request.packet().first(attribute::USER_NAME).map(|a| a.value);
+    attributes::report(&shared.engine, findings, user.unwrap_or_default(), "CoA client");
+}
+
+/// Rejects a request whose unchangeable attributes differ from those of a session.
+fn check_repeats(
+    shared: &Shared,
+    request: &Request,
+    repeated: &[Item<'_>],
+    has_effect: bool,
+    found: &[Found],
+) -> Result<(), Refusal> {
+    let (packet, config) = (request.packet(), shared.config.load());
+    let check = |(_, row): &Found| repeats::check(&packet, repeated, has_effect, row, &config);
+    let Some(finding) = found.iter().find_map(check) else {
+        return Ok(());
+    };
+    let refusal = Refusal::new(ErrorCause::UnsupportedAttribute, finding.to_string());
+    report(shared, request, &[finding]);
+    Err(refusal)
 }
 
 async fn carry_out(shared: &Arc<Shared>, request: &mut Request, addressed: IpAddr) -> Result<(), NotDone> {
@@ -358,9 +380,10 @@ fn plan(
     shared: &Shared,
     request: &Request,
     found: Vec<Found>,
-    (mut change, replaced): (Change, Replaced),
+    (mut change, replaced, repeated): (Change, Replaced, Vec<Item<'_>>),
 ) -> Result<(Vec<Found>, Change), Refusal> {
     let end = request.is_disconnect();
+    let has_effect = end || !change.is_empty();
     let most = if end { SESSIONS_MAX } else { 1 };
     if shared.table.published().version() >= ORDERS_FROM && !end {
         change.order = request.mark();
@@ -394,6 +417,10 @@ fn plan(
     if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
         // Another node has heard it.
         shared.metrics.count(Counter::CoaRepeated);
+        return Ok((Vec::new(), change));
+    }
+    check_repeats(shared, request, &repeated, has_effect, &found)?;
+    if !has_effect {
         return Ok((Vec::new(), change));
     }
     let current = found[0].1.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());

@@ -8,6 +8,7 @@
 use super::answer::{ErrorCause, Refusal};
 use super::identify::identifies;
 use super::remainder::Replaced;
+use super::repeats::{is_constant, is_repeatable};
 use crate::attributes::{Action, Service, Session};
 use crate::lns::change::Change;
 use crate::radius::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
@@ -32,17 +33,24 @@ pub struct Reading<'a> {
     pub replaced: Replaced,
     /// What became of each attribute that does not just name the session.
     pub findings: Vec<Finding<'a>>,
+    /// The attributes that [`super::repeats::check`] must still compare with the session.
+    pub repeated: Vec<Item<'a>>,
 }
 
 /// What a CoA-Request wants.
 pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
     let (mut change, mut service) = (Change::default(), service::Draft::new(context));
+    let mut repeated = Vec::new();
     let mut findings = findings(packet, context, |place, item| {
         match (service.take(place, item), item.action) {
             // The server is told that nothing has changed, which it would not be after an ACK.
             (Some(Outcome::Ignored(why)), Action::Service(Service::OptionalFilter)) => Outcome::Rejected(why),
             (Some(Outcome::Ignored(_)), _) => Outcome::Rejected(UNCHANGEABLE),
             (Some(outcome), _) => outcome,
+            (None, _) if is_repeatable(item) => {
+                repeated.push(item.clone());
+                Outcome::Applied
+            }
             (None, Action::Session(kind)) => {
                 take(&mut change, &item.value, kind).unwrap_or_else(Outcome::rejected)
             }
@@ -54,7 +62,7 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
     let change = with_service(change, wanted);
     let change = match refusal(&findings) {
         Some(refusal) => Err(refusal),
-        None if change.is_empty() => Err(Refusal::new(
+        None if change.is_empty() && repeated.is_empty() => Err(Refusal::new(
             ErrorCause::MissingAttribute,
             "the request has no attribute that changes the session",
         )),
@@ -64,18 +72,23 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
         change,
         replaced,
         findings,
+        repeated,
     }
 }
 
 /// What a Disconnect-Request wants changed before the end: the classes that the Stop is to bear, if it names any.
 pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
-    let mut change = Change::default();
+    let (mut change, mut repeated) = (Change::default(), Vec::new());
     let findings = findings(packet, context, |_, item| {
         match (item.whole.vendor, item.whole.kind) {
             (None, attribute::CLASS) => {
                 take(&mut change, &item.value, Session::Class).unwrap_or_else(Outcome::rejected)
             }
             (None, attribute::ACCT_TERMINATE_CAUSE) => Outcome::Applied,
+            _ if is_repeatable(item) => {
+                repeated.push(item.clone());
+                Outcome::Applied
+            }
             _ => Outcome::Rejected(UNCHANGEABLE),
         }
     });
@@ -84,6 +97,7 @@ pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'
         change,
         replaced: Replaced::default(),
         findings,
+        repeated,
     }
 }
 
@@ -99,7 +113,9 @@ fn findings<'a>(
             Action::Session(Session::Envelope | Session::State | Session::ReplyMessage)
         );
         let is_standard = item.whole.vendor.is_none();
-        is_of_the_packet || (is_standard && (identifies(item.whole.kind) || item.whole.value.is_empty()))
+        is_of_the_packet
+            || is_constant(item)
+            || (is_standard && (identifies(item.whole.kind) || item.whole.value.is_empty()))
     };
     let finding = |(place, item): (usize, Item<'a>)| Finding {
         outcome: match context.settings.ignores(&item.name) {
@@ -299,8 +315,6 @@ mod tests {
             unknown,
             "no usual form"
         );
-        // Addresses are given when the session opens.
-        assert_eq!(coa(|b| _ = b.u32(27, 60).text(88, "other-pool")), unknown);
         let known = [&[0, 0, 0x37, 0x2a, 8, 6][..], &2_000_000_u32.to_be_bytes()].concat();
         let with = |tail: &[u8]| coa(|b| _ = b.octets(26, &[&known, tail].concat()));
         assert!(with(&[]).is_ok());

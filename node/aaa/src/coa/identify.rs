@@ -10,9 +10,11 @@ use ipnet::Ipv6Net;
 use super::answer::{ErrorCause, Refusal};
 use crate::config::LINK_LENGTH;
 use crate::conflict::SameUser;
+use crate::lns::granted;
 use crate::radius::attributes::{Attribute, LONGEST_VALUE};
 use crate::radius::dictionary::attribute;
 use crate::radius::error::name;
+use crate::radius::reply::network::{NAS_PICKS, NO_IPV4, USER_PICKS};
 use crate::radius::request::NasIdentity;
 use crate::radius::{Packet, WrongValue};
 
@@ -31,6 +33,7 @@ enum Criterion {
     ChargeableUser(Vec<u8>),
     InterfaceId(Vec<u8>),
     LinkPrefix(Prefix),
+    DelegatedPrefix(Prefix),
 }
 
 /// The session that a request describes.
@@ -54,6 +57,10 @@ impl Name {
         Self::new(attribute::USER_NAME, &user.to_ascii_lowercase())
     }
 
+    fn of_delegated(prefix: &Prefix) -> Option<Self> {
+        Self::new(attribute::DELEGATED_IPV6_PREFIX, &prefix.address)
+    }
+
     fn of_prefix(prefix: &Prefix) -> Option<Self> {
         Self::new(attribute::FRAMED_IPV6_PREFIX, &prefix.address)
     }
@@ -74,6 +81,8 @@ pub fn names(row: &SessionRow) -> Vec<Name> {
         interface_id(row).and_then(|id| Name::new(attribute::FRAMED_INTERFACE_ID, id)),
         ppp.and_then(|ppp| ppp.link_prefix.as_ref())
             .and_then(Name::of_prefix),
+        ppp.and_then(|ppp| ppp.delegated_prefix.as_ref())
+            .and_then(Name::of_delegated),
     ];
     names.into_iter().flatten().collect()
 }
@@ -102,6 +111,7 @@ fn is_of_session(kind: u8) -> bool {
             | attribute::CHARGEABLE_USER_IDENTITY
             | attribute::FRAMED_INTERFACE_ID
             | attribute::FRAMED_IPV6_PREFIX
+            | attribute::DELEGATED_IPV6_PREFIX
     )
 }
 
@@ -126,6 +136,8 @@ pub fn wanted(packet: &Packet<'_>, nas: &NasIdentity, addressed: IpAddr) -> Resu
             criteria.push(Criterion::read(&a).map_err(malformed)?);
         }
     }
+    // A request that repeats the Access-Accept may have one of the values that stand for a pool.
+    criteria.retain(|criterion| !matches!(criterion, Criterion::Address(NO_IPV4 | NAS_PICKS | USER_PICKS)));
     if criteria.is_empty() {
         let why = "the request has no attribute that identifies a session";
         return Err(Refusal::new(ErrorCause::MissingAttribute, why));
@@ -176,6 +188,7 @@ impl Criterion {
                     length: u32::from(net.prefix_len()),
                 })
             }
+            attribute::DELEGATED_IPV6_PREFIX => Self::DelegatedPrefix(granted::prefix(a.prefix()?.into())),
             _ => Self::MultiSessionId,
         })
     }
@@ -200,6 +213,9 @@ impl Criterion {
             Self::MultiSessionId => false,
             Self::ChargeableUser(user) => identity.is_some_and(|identity| identity.chargeable_user == *user),
             Self::InterfaceId(id) => interface_id(row) == Some(id),
+            Self::DelegatedPrefix(prefix) => {
+                ppp.is_some_and(|ppp| ppp.delegated_prefix.as_ref() == Some(prefix))
+            }
             Self::LinkPrefix(prefix) => ppp.is_some_and(|ppp| ppp.link_prefix.as_ref() == Some(prefix)),
         }
     }
@@ -213,6 +229,7 @@ impl Criterion {
             Self::AcctSessionId(id) => Name::new(attribute::ACCT_SESSION_ID, id),
             Self::ChargeableUser(user) => Name::new(attribute::CHARGEABLE_USER_IDENTITY, user),
             Self::InterfaceId(id) => Name::new(attribute::FRAMED_INTERFACE_ID, id),
+            Self::DelegatedPrefix(prefix) => Name::of_delegated(prefix),
             Self::LinkPrefix(prefix) => Name::of_prefix(prefix),
             Self::NasPort(_) | Self::NasPortId(_) | Self::Address(_) | Self::MultiSessionId => None,
         }
@@ -321,6 +338,10 @@ mod tests {
             user: b"bob".to_vec(),
             ncps: vec![ncp],
             addresses: vec![Prefix::host(IpAddr::from([100, 64, 0, 7])), prefix.clone()],
+            delegated_prefix: Some(Prefix {
+                length: 56,
+                ..prefix.clone()
+            }),
             link_prefix: Some(prefix),
             identity: Some(Identity {
                 accounted_user: b"bob@isp".to_vec(),
@@ -376,6 +397,13 @@ mod tests {
         assert!(fits(|b| _ = b.octets(96, &[1; 8])) && !fits(|b| _ = b.octets(96, &[2; 8])));
         assert!(fits(|b| _ = b.prefix(97, prefix("2001:db8:1::/64"))));
         assert!(!fits(|b| _ = b.prefix(97, prefix("2001:db8:1::/63"))));
+        assert!(fits(|b| _ = b.prefix(123, prefix("2001:db8:1::/56"))));
+        assert!(!fits(|b| _ = b.prefix(123, prefix("2001:db8:2::/56"))));
+        assert!(fits(|b| _ = b.text(1, "bob").ipv4(8, NO_IPV4)));
+        assert_eq!(
+            ask(|b| _ = b.ipv4(8, NAS_PICKS)),
+            Err(ErrorCause::MissingAttribute)
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! module does no I/O; the caller handles sockets, clocks, the session table and the other nodes.
 //!
 //! `server` authenticates requests and detects duplicates, `identify` matches them to sessions, `change` and
-//! `remainder` work out the changes, and `answer` encodes the reply.
+//! `remainder` work out the changes, `repeats` checks what cannot change, and `answer` encodes the reply.
 //!
 //! A CoA-Request that matches several sessions changes none of them (Error-Cause 508), because the table cannot change
 //! rows of several tunnels atomically. A Disconnect-Request ends all matching sessions, because ending a session is
@@ -12,6 +12,7 @@ pub mod answer;
 pub mod change;
 pub mod identify;
 pub mod remainder;
+pub mod repeats;
 pub mod server;
 
 pub use answer::{ErrorCause, Refusal};

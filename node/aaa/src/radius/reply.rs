@@ -3,7 +3,7 @@
 //! [`crate::attributes::table`] decides what each attribute does. An attribute that restricts the subscriber and cannot
 //! be applied rejects the login. Any other attribute that has no effect is reported.
 
-mod mppe;
+pub(crate) mod mppe;
 mod ms_chap;
 pub(crate) mod network;
 mod routes;

@@ -9,11 +9,11 @@ use crate::radius::Attribute;
 use crate::radius::findings::{Finding, Outcome};
 
 /// The values of MS-MPPE-Encryption-Policy.
-const ALLOWED: u32 = 1;
-const REQUIRED: u32 = 2;
+pub const ALLOWED: u32 = 1;
+pub const REQUIRED: u32 = 2;
 
 /// The bit of MS-MPPE-Encryption-Types for 128-bit keys.
-const TYPE_128: u32 = 4;
+pub const TYPE_128: u32 = 4;
 
 const OTHER_MODE: &str = "Holdfast supports only stateless MPPE with 128-bit keys";
 

@@ -9,6 +9,7 @@ use crate::attributes::Network as Kind;
 use crate::config::LINK_LENGTH;
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route};
 use crate::radius::findings::{Finding, Outcome};
+use crate::radius::items::Item;
 use crate::radius::{Attribute, WrongValue};
 
 /// Routes of one subscriber; more are reported.
@@ -36,6 +37,18 @@ pub struct Network {
 }
 
 impl Network {
+    /// The profile of a reply that has only this attribute. `None` if its value is invalid.
+    pub fn read_alone(item: &Item<'_>, kind: Kind) -> Option<Profile> {
+        let (mut network, mut profile) = (Self::default(), Profile::default());
+        let outcome = network.take(0, &item.value, kind, &mut profile);
+        let mut findings = [Finding {
+            item: item.clone(),
+            outcome,
+        }];
+        network.finish(&mut profile, &mut findings);
+        matches!(findings[0].outcome, Outcome::Applied | Outcome::Ignored(_)).then_some(profile)
+    }
+
     /// Applies one attribute. `place` is its index among the findings.
     pub fn take(&mut self, place: usize, a: &Attribute<'_>, kind: Kind, profile: &mut Profile) -> Outcome {
         self.try_take(place, a, kind, profile)
