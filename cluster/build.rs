@@ -20,6 +20,7 @@ const EXTENSIBLE: &[&str] = &[
     "records.AuditDue",
     "records.ControlRow",
     "records.EthernetRow",
+    "records.Expiry",
     "records.ExtensionEntry",
     "records.FormatRow",
     "records.LineRateRow",

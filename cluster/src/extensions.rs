@@ -13,7 +13,7 @@ use prost::Message;
 
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
-use crate::records::{AuditDue, ExtensionEntry};
+use crate::records::{AuditDue, Expiry, ExtensionEntry};
 use crate::table::Refusal;
 
 /// The value of an entry.
@@ -64,12 +64,20 @@ macro_rules! known {
 
 known! {
     1 => AuditDue, mandatory: false;
+    2 => Expiry, mandatory: true;
 }
 
 impl AuditDue {
     /// The mark for an outage and an audit that began at these elapsed times of the table.
     pub fn new(since_ms: u64, begun_ms: u64) -> Self {
         Self { since_ms, begun_ms }
+    }
+}
+
+impl Expiry {
+    /// The end of a session, in seconds since 1970.
+    pub fn new(unix_s: u64) -> Self {
+        Self { unix_s }
     }
 }
 

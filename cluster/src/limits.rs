@@ -7,7 +7,8 @@
 /// adds outbound tunnels and switched sessions; version 9 adds site-to-site tunnels; version 10 stores the timers of
 /// failure detection, outgoing calls, the IPsec mode of a tunnel, MPPE keys, L2TPv3 and rates from the line; version 11 gives
 /// the nodes even shares of the groups, and has room for the addresses and accounting records of a larger mass redial;
-/// version 12 adds the extension lists of rows, and ride-through; version 13 stores the networks that subscribers share.
+/// version 12 adds the extension lists of rows, and ride-through; version 13 stores the networks that subscribers share,
+/// and expiry dates.
 ///
 /// A build with `--cfg holdfast_next` stands for a later release: one version more, and rows with one field more, which is
 /// written from that version on (`replica::next`). It exists to test upgrades, and no release is built so.
@@ -74,6 +75,9 @@ pub const RIDE_THROUGH_FROM: u32 = 12;
 
 /// From this version on rows have [extension lists](crate::extensions).
 pub const EXTENSIONS_FROM: u32 = 12;
+
+/// From this version on a session may have an [`Expiry`](crate::records::Expiry).
+pub const EXPIRY_FROM: u32 = 13;
 
 /// From this version on the table stores [shared networks](crate::Table::shared_networks).
 pub const SHARED_NETWORKS_FROM: u32 = 13;

@@ -44,6 +44,9 @@ pub struct Change {
     /// Seconds from when the session opened; 0: any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session_timeout_s: Option<u32>,
+    /// The expiry date in seconds since 1970. It is stored beside the row, so [`Self::is_in`] does not see it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_unix_s: Option<u64>,
     /// Seconds without user data; 0: any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_timeout_s: Option<u32>,

@@ -17,6 +17,7 @@ pub mod endpoint;
 pub mod endpoints;
 pub mod entropy;
 pub mod ethernet;
+pub mod expiry;
 pub mod granted;
 pub mod handover;
 pub mod inherited;

@@ -129,6 +129,8 @@ pub struct Terms {
     pub interim_interval_s: u32,
     /// Seconds that the session may last; 0: any.
     pub session_timeout_s: u32,
+    /// When the session ends at the latest, in seconds since 1970.
+    pub expires_unix_s: Option<u64>,
     /// Seconds without user data after which it ends; 0: never.
     pub idle_timeout_s: u32,
 }
@@ -137,6 +139,7 @@ pub struct Terms {
 pub fn can_apply(change: &Change) -> bool {
     let rest = Change {
         session_timeout_s: None,
+        expires_unix_s: None,
         idle_timeout_s: None,
         interim_interval_s: None,
         classes: None,

@@ -36,6 +36,8 @@ pub struct Profile {
     pub service: Service,
     /// Seconds that the session may last; 0: any.
     pub session_timeout_s: u32,
+    /// When the session ends at the latest, in seconds since 1970.
+    pub expires_unix_s: Option<u64>,
     /// Seconds without user data after which it ends; 0: never.
     pub idle_timeout_s: u32,
     /// Seconds between two interim records; 0: as configured.

@@ -23,6 +23,7 @@ use ipnet::Ipv6Net;
 
 use super::change::Change;
 use super::entropy::Entropy;
+use super::expiry::ExpiryChange;
 use super::inherited::Inherited;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Delegation, Services};
@@ -535,7 +536,8 @@ impl Session {
     /// Replaces some of what the session is held to, if it is open. Whoever wants to know what came of it looks at the table.
     pub fn change(&mut self, now: Now, change: &Change) {
         if let Some(row) = change.applied(self.latest_row()) {
-            self.ask(Serial::Change, row);
+            let expiry = ExpiryChange::of_coa(change.expires_unix_s);
+            self.ask_for(Serial::Change, row, None, Vec::new(), expiry);
         }
         self.settle(now);
     }
@@ -664,7 +666,7 @@ impl Session {
 
     fn commit(&mut self, now: Now, serial: u32, transition: Transition) {
         let mut row = self.latest_row();
-        let (mut replaces, mut inherits) = (None, Vec::new());
+        let (mut replaces, mut inherits, mut expiry) = (None, Vec::new(), ExpiryChange::Keep);
         match transition {
             Transition::Open(link) => {
                 if row.ppp.as_ref().is_some_and(|ppp| !ppp.is_open()) {
@@ -679,17 +681,18 @@ impl Session {
                     let service = &grant.profile.service;
                     LineRate::store(&mut row, [service.line_up, service.line_down]);
                     replaces = grant.replaces;
+                    expiry = ExpiryChange::of_login(grant.profile.expires_unix_s);
                     // With the first protocol that opens: the next one finds them in the row.
                     inherits = std::mem::take(&mut grant.inherits);
                 }
             }
             Transition::Leave { ending } => ending::leave_open(&mut row, ending),
         }
-        self.ask_for(Serial::Link(serial), row, replaces, inherits);
+        self.ask_for(Serial::Link(serial), row, replaces, inherits, expiry);
     }
 
     fn ask(&mut self, who: Serial, row: SessionRow) {
-        self.ask_for(who, row, None, Vec::new());
+        self.ask_for(who, row, None, Vec::new(), ExpiryChange::Keep);
     }
 
     fn ask_for(
@@ -698,6 +701,7 @@ impl Session {
         row: SessionRow,
         replaces: Option<SessionKey>,
         inherits: Vec<Inherited>,
+        expiry: ExpiryChange,
     ) {
         let serial = self.next_serial;
         self.next_serial = self.next_serial.wrapping_add(1);
@@ -707,6 +711,7 @@ impl Session {
             row: Box::new(row),
             replaces,
             inherits,
+            expiry,
         }));
     }
 

@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use time::{Date, Duration, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
+use holdfast_common::dates::{local_offset, parse_clock, parse_date, parse_offset};
+use time::{Duration, OffsetDateTime, PrimitiveDateTime, UtcOffset};
 
 use super::output::{self, Output};
 use super::{CliError, NodeArgs, query};
@@ -34,10 +35,6 @@ pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Resul
 pub fn parse_time(text: &str) -> Result<u64, String> {
     let time = parse(text.trim(), OffsetDateTime::now_utc(), local_offset)?;
     u64::try_from(time.unix_timestamp()).map_err(|_| "must not be before 1970".to_owned())
-}
-
-fn local_offset(time: OffsetDateTime) -> UtcOffset {
-    UtcOffset::local_offset_at(time).unwrap_or(UtcOffset::UTC)
 }
 
 fn lines(address: IpAddr, report: &HolderReport, zone: fn(OffsetDateTime) -> UtcOffset) -> Vec<String> {
@@ -125,7 +122,14 @@ fn parse(
         .split_once(['T', ' '])
         .filter(|(date, _)| !date.contains(':'))
     {
-        Some((date, rest)) => (Some(parse_date(date).ok_or_else(mistake)?), rest),
+        Some((date, rest)) => (
+            Some(
+                parse_date(date)
+                    .filter(|date| (1970..9999).contains(&date.year()))
+                    .ok_or_else(mistake)?,
+            ),
+            rest,
+        ),
         None => (None, text.as_str()),
     };
     let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
@@ -160,58 +164,6 @@ fn parse(
             "the clocks were changed at that local time; add the offset from UTC, such as +01:00".to_owned(),
         ),
     }
-}
-
-fn parse_date(text: &str) -> Option<Date> {
-    let [year, month, day] = Vec::from_iter(text.split('-'))[..] else {
-        return None;
-    };
-    let year = year.parse().ok().filter(|year| (1970..9999).contains(year))?;
-    Date::from_calendar_date(
-        year,
-        Month::try_from(month.parse::<u8>().ok()?).ok()?,
-        day.parse().ok()?,
-    )
-    .ok()
-}
-
-/// Fractions of a second are cut off.
-fn parse_clock(text: &str) -> Option<Time> {
-    let (text, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let numbers: Option<Vec<u8>> = text.split(':').map(|number| number.parse().ok()).collect();
-    match numbers.filter(|_| fraction.bytes().all(|byte| byte.is_ascii_digit()))?[..] {
-        [hour, minute] => Time::from_hms(hour, minute, 0).ok(),
-        [hour, minute, second] => Time::from_hms(hour, minute, second).ok(),
-        _ => None,
-    }
-}
-
-/// `Z`, `+01`, `+0100` or `+01:00`.
-fn parse_offset(text: &str) -> Option<UtcOffset> {
-    let text = text.strip_prefix('Z').unwrap_or(text).replace(':', "");
-    let (hours, minutes) = match text.len() {
-        0 => return Some(UtcOffset::UTC),
-        2 | 3 => (text.as_str(), "0"),
-        5 => text.split_at_checked(3)?,
-        _ => return None,
-    };
-    let (hours, minutes): (i8, i8) = (
-        hours
-            .parse()
-            .ok()
-            .filter(|hours: &i8| (-14..=14).contains(hours))?,
-        minutes.parse().ok()?,
-    );
-    UtcOffset::from_hms(
-        hours,
-        if text.starts_with('-') {
-            minutes.checked_neg()?
-        } else {
-            minutes
-        },
-        0,
-    )
-    .ok()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::sync::{Arc, mpsc};
 
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_cluster::records::SessionRow;
+use holdfast_common::dates::{self, WallTime};
 use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthRequest, Credential, Secret};
 use holdfast_protocol::TunnelId;
@@ -25,6 +26,7 @@ use crate::aaa::radius::request::{Content, NasIdentity, SessionFacts};
 use crate::aaa::radius::service::Context;
 use crate::aaa::{LocalUsers, Policies};
 use crate::config::{Config, LocalUse, STANDARD_FILE};
+use crate::io::clock;
 use crate::io::radius::{Answer, Radius};
 use crate::names;
 
@@ -119,6 +121,10 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
         context: Context {
             policies: &Policies::of(&config),
             settings: &config.aaa.attributes,
+            time: WallTime {
+                unix_s: clock::unix().as_secs(),
+                zone: dates::local_offset,
+            },
         },
     };
     let packet = Packet::parse(&bytes).expect("the client has parsed it");

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::limits::ORDERS_FROM;
+use holdfast_cluster::limits::{EXPIRY_FROM, ORDERS_FROM};
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::SessionIds;
 use tokio::sync::{Semaphore, mpsc};
@@ -34,10 +34,10 @@ use crate::engine::orders;
 use crate::io::clock;
 use crate::io::coa::{CoaSocket, Datagram};
 use crate::lns::change::Change;
-use crate::lns::granted;
 use crate::lns::kind::{Leg, SessionKind};
 use crate::lns::ordered::ORDERS_REMEMBERED;
 use crate::lns::passing;
+use crate::lns::{expiry, granted};
 use crate::logging::Escaped;
 use crate::members::remote_orders::{Outcome, RemoteOrder};
 use crate::metrics::{Counter, Limit};
@@ -276,6 +276,7 @@ fn wanted_change<'r>(
     let context = Context {
         policies: &policies,
         settings: &config.aaa.attributes,
+        time: shared.engine.wall_time(),
     };
     let reading = match request.is_disconnect() {
         true => change::of_disconnect(&packet, context),
@@ -429,8 +430,21 @@ fn plan(
         &granted::service(current),
         &shared.engine.subscribers.policies.load(),
     )?;
+    make_expiry_storable(shared, &mut change, &found[0].1);
     change.omit_needless(found.iter().map(|(_, row)| &**row));
     Ok((found, change))
+}
+
+/// Converts an expiry date to a session timeout while the table cannot store dates.
+fn make_expiry_storable(shared: &Shared, change: &mut Change, row: &SessionRow) {
+    if shared.table.published().version() < EXPIRY_FROM
+        && let Some(date) = change.expires_unix_s.take()
+    {
+        let current = row.ppp.as_ref().map_or(0, |ppp| ppp.session_timeout);
+        let timeout_s = change.session_timeout_s.unwrap_or(current);
+        let left_s = date.saturating_sub(clock::unix().as_secs());
+        change.session_timeout_s = Some(expiry::as_timeout(left_s, timeout_s, row, shared.engine.now()));
+    }
 }
 
 /// The sessions that are meant, one more than may be at the most. One that is not open can be ended, not changed.
@@ -513,7 +527,7 @@ async fn have_done(
     }
 }
 
-/// Whether the change sets a Session-Timeout that has passed, and so ends the session at once.
+/// Whether the change sets a Session-Timeout or expiry date that has passed, and so ends the session at once.
 fn has_expired(shared: &Shared, row: &SessionRow, change: &Change) -> bool {
     let lasted = row
         .ppp
@@ -521,6 +535,9 @@ fn has_expired(shared: &Shared, row: &SessionRow, change: &Change) -> bool {
         .map(|ppp| ppp.lasted(shared.engine.now().elapsed_ms));
     let timeout = change.session_timeout_s.filter(|seconds| *seconds > 0);
     timeout.is_some_and(|seconds| lasted >= Some(Duration::from_secs(seconds.into())))
+        || change
+            .expires_unix_s
+            .is_some_and(|date| date <= clock::unix().as_secs())
 }
 
 fn log((tunnel, session): SessionIds, row: &SessionRow, end: bool) {

@@ -12,7 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use holdfast_cluster::commands::Raise;
-use holdfast_cluster::limits::{COMMAND_VERSION, RIDE_THROUGH_FROM, ROLLBACK_VERSION, SHARED_NETWORKS_FROM};
+use holdfast_cluster::limits::{
+    COMMAND_VERSION, EXPIRY_FROM, RIDE_THROUGH_FROM, ROLLBACK_VERSION, SHARED_NETWORKS_FROM,
+};
 use holdfast_cluster::replica::{Replica, VersionCeiling};
 use holdfast_cluster::{NodeId, Verdict};
 use tokio::sync::oneshot;
@@ -30,9 +32,10 @@ use crate::io::clock;
 use crate::table::ReplyTo;
 
 /// The features that operators wait for, each with the table version that it needs.
-const FEATURES: [(&str, u32); 2] = [
+const FEATURES: [(&str, u32); 3] = [
     ("ride-through", RIDE_THROUGH_FROM),
     ("stored-shared-networks", SHARED_NETWORKS_FROM),
+    ("stored-expiry-dates", EXPIRY_FROM),
 ];
 
 /// How often each member asks the others while a finalization is pending.

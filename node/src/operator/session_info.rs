@@ -99,6 +99,10 @@ pub fn tell(
         tx_bits_per_second: row.tx_speed,
         rx_bits_per_second: row.rx_speed,
         connected_seconds: ppp.map(|ppp| ppp.lasted(elapsed_ms).as_secs()),
+        expires_in_seconds: shared
+            .directory
+            .expiry(ids)
+            .map(|date| date.saturating_sub(shared.engine.wall_time().unix_s)),
         onward: SessionKind::of(row).next_lns().map_or_else(String::new, onward),
         age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
         rx_packets: totals.rx_packets,

@@ -50,6 +50,10 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
             "online for",
             info.connected_seconds.map_or_else(String::new, human::duration),
         ),
+        (
+            "expires in",
+            info.expires_in_seconds.map_or_else(String::new, human::duration),
+        ),
         ("authentication", info.auth_method.clone()),
         (
             "encryption",

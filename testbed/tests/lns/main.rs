@@ -3,6 +3,7 @@
 mod calls;
 mod closing;
 mod crash;
+mod expiry;
 mod extensions;
 mod gate;
 mod handover;

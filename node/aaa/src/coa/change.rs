@@ -14,7 +14,7 @@ use crate::lns::change::Change;
 use crate::radius::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
 use crate::radius::findings::{Finding, Outcome};
 use crate::radius::items::{Item, items};
-use crate::radius::reply::{interim_interval, shorten};
+use crate::radius::reply::{interim_interval, shorten, take_expiry};
 use crate::radius::service::{self, Context, Wanted};
 use crate::radius::{Attribute, Packet, WrongValue};
 
@@ -50,6 +50,10 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
             (None, _) if is_repeatable(item) => {
                 repeated.push(item.clone());
                 Outcome::Applied
+            }
+            (None, Action::Session(Session::Expiry)) => {
+                take_expiry(&mut change.expires_unix_s, &item.value, context.time.zone)
+                    .map_or_else(Outcome::rejected, |_| Outcome::Applied)
             }
             (None, Action::Session(kind)) => {
                 take(&mut change, &item.value, kind).unwrap_or_else(Outcome::rejected)

@@ -192,6 +192,10 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) 
         Some(Assignment::Fixed(address)) => address.to_string(),
         None => String::new(),
     };
+    let until_expiry = profile
+        .expires_unix_s
+        .map(|date| u32::try_from(date.saturating_sub(asked.context.time.unix_s)).unwrap_or(u32::MAX));
+    let timeouts = until_expiry.into_iter().chain([profile.session_timeout_s]);
     Ok(Granted {
         switched_to: profile
             .next
@@ -206,7 +210,7 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) 
         rate_up_bits_per_second: profile.service.rate_up,
         filters: profile.service.filters,
         filter_rules: profile.service.rules,
-        session_timeout_seconds: profile.session_timeout_s,
+        session_timeout_seconds: timeouts.filter(|seconds| *seconds > 0).min().unwrap_or(0),
         idle_timeout_seconds: profile.idle_timeout_s,
     })
 }

@@ -9,6 +9,8 @@ pub(crate) mod network;
 mod routes;
 mod switching;
 
+use holdfast_common::dates::{self, Zone};
+
 use self::network::Network;
 use super::attributes::Attribute;
 use super::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
@@ -28,6 +30,7 @@ const SHORTEST_INTERIM_S: u32 = 60;
 const LONGEST_MESSAGE: usize = 255;
 
 const SWITCHED: &str = "the session is switched, so the next LNS provides its service";
+const EXPIRED: &str = "the expiry date in WISPr-Session-Terminate-Time has passed";
 const OTHER_SERVICE: &str = "accepted for a Service-Type other than Framed";
 const OTHER_PROTOCOL: &str = "accepted for a Framed-Protocol other than PPP";
 
@@ -166,6 +169,11 @@ fn decide(packet: &Packet<'_>, asked: &Asked<'_>, profile: Profile, findings: &[
         Outcome::Rejected(why @ (OTHER_SERVICE | OTHER_PROTOCOL)) => {
             Some(Decision::Refuse(refusal(packet, Some(why))))
         }
+        // The reply is correct, so the remedy is with the account.
+        Outcome::Rejected(EXPIRED) => Some(Decision::Refuse(Refusal {
+            why: Some(EXPIRED),
+            ..Refusal::default()
+        })),
         Outcome::Rejected(PART_OF_VOLUME) => None,
         Outcome::Rejected(_) => Some(Decision::Unusable(finding.to_string())),
         Outcome::UnknownName(name) if !has_fallback => {
@@ -225,6 +233,14 @@ fn take(profile: &mut Profile, a: &Attribute<'_>, kind: Session, asked: &Asked<'
             Session::SessionTimeout => {
                 shorten(&mut profile.session_timeout_s, a).map_err(Outcome::rejected)?
             }
+            Session::Expiry => {
+                let time = asked.context.time;
+                if take_expiry(&mut profile.expires_unix_s, a, time.zone).map_err(Outcome::rejected)?
+                    <= time.unix_s
+                {
+                    return Err(Outcome::Rejected(EXPIRED));
+                }
+            }
             Session::IdleTimeout => shorten(&mut profile.idle_timeout_s, a).map_err(Outcome::rejected)?,
             Session::InterimInterval => {
                 profile.interim_interval_s = interim_interval(a).map_err(Outcome::invalid)?
@@ -240,6 +256,15 @@ pub fn shorten(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongValue> {
     let both = [*seconds, a.u32()?].into_iter();
     *seconds = both.filter(|seconds| *seconds != 0).min().unwrap_or(0);
     Ok(())
+}
+
+/// Reads an expiry date and returns it, in seconds since 1970. Of several dates the earliest applies.
+pub fn take_expiry(earliest: &mut Option<u64>, a: &Attribute<'_>, zone: Zone) -> Result<u64, WrongValue> {
+    let date = dates::parse_unix_s(a.text()?, zone)
+        .ok_or(a.wrong("must be a date such as 2030-01-31T23:59:59+01:00"))?;
+    let date = u64::try_from(date).unwrap_or(0);
+    *earliest = Some(earliest.map_or(date, |other| other.min(date)));
+    Ok(date)
 }
 
 fn refusal(packet: &Packet<'_>, why: Option<&'static str>) -> Refusal {

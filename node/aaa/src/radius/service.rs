@@ -5,6 +5,8 @@ mod rates;
 
 use std::sync::LazyLock;
 
+use holdfast_common::dates::WallTime;
+
 use self::access::Access;
 use self::rates::{Rates, Source};
 use super::findings::{Finding, Outcome};
@@ -28,6 +30,8 @@ pub struct Context<'c> {
     pub policies: &'c Policies,
     /// The operator's exceptions to the table.
     pub settings: &'c AttributeSettings,
+    /// For expiry dates.
+    pub time: WallTime,
 }
 
 /// A configuration without policies, filters or exceptions.
@@ -35,7 +39,11 @@ impl Default for Context<'_> {
     fn default() -> Self {
         static EMPTY: LazyLock<(Policies, AttributeSettings)> = LazyLock::new(Default::default);
         let (policies, settings) = &*EMPTY;
-        Self { policies, settings }
+        Self {
+            policies,
+            settings,
+            time: WallTime::default(),
+        }
     }
 }
 

@@ -169,6 +169,8 @@ pub struct SessionInfo {
     pub rx_bits_per_second: u64,
     /// Time since PPP opened, in seconds; null until then.
     pub connected_seconds: Option<u64>,
+    /// Time until the expiry date from RADIUS, in seconds; null if the session has none.
+    pub expires_in_seconds: Option<u64>,
     /// Time since the call arrived, in seconds.
     pub age_seconds: u64,
     /// Packets received from the subscriber.

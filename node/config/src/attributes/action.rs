@@ -41,6 +41,7 @@ pub enum Session {
     TerminationAction,
     MsChapSuccess,
     SessionTimeout,
+    Expiry,
     IdleTimeout,
     InterimInterval,
 }

@@ -6,9 +6,11 @@ use super::{Action, Session};
 const PAGE: &str = include_str!("../../../../docs/radius-attributes.md");
 
 fn section(action: Action) -> &'static str {
-    use Session::{Class, IdleTimeout, InterimInterval, SessionTimeout};
+    use Session::{Class, Expiry, IdleTimeout, InterimInterval, SessionTimeout};
     match action {
-        Action::Session(Class | IdleTimeout | InterimInterval | SessionTimeout) => "Timeouts and accounting",
+        Action::Session(Class | Expiry | IdleTimeout | InterimInterval | SessionTimeout) => {
+            "Timeouts and accounting"
+        }
         Action::Session(_) => "Login",
         Action::Mppe(_) => "MPPE",
         Action::Network(_) => "Addresses, routes and DNS",

@@ -107,6 +107,7 @@ pub static TABLE: &[Row] = rows! {
     Action::Session(Session::SessionTimeout), "maximum session time in seconds":
         standard(a::SESSION_TIMEOUT), vsa(ASCEND, 194, "Ascend-Maximum-Time"), vsa(CISCO, 194, "Cisco-Maximum-Time"),
         unassigned(194, "X-Ascend-Maximum-Time");
+    Action::Session(Session::Expiry), "date and time at which the session ends": vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
     Action::Session(Session::IdleTimeout), "maximum time without traffic in seconds":
         standard(a::IDLE_TIMEOUT), vsa(ASCEND, 244, "Ascend-Idle-Limit"), vsa(CISCO, 244, "Cisco-Idle-Limit");
     Action::Session(Session::InterimInterval), "seconds between Interim-Updates, at least 60": standard(a::ACCT_INTERIM_INTERVAL);
@@ -307,7 +308,6 @@ pub static TABLE: &[Row] = rows! {
         vsa(NOMADIX, 9, "Nomadix-EndofSession"), vsa(ERX, 68, "ERX-Service-Timeout"), vsa(HUAWEI, 128, "Huawei-Remain-Time"),
         vsa(NOKIA, 160, "Alc-Relative-Session-Timeout"), vsa(ASCEND, 125, "Ascend-Maximum-Call-Duration"),
         vsa(MICROSOFT, 37, "MS-Quarantine-Session-Timeout");
-    Action::Unsupported(U::Time), "Holdfast does not end a session at a date": vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
     Action::Unsupported(U::ControlInfo), "Holdfast does not apply Cisco's prepaid quotas and SSG filters":
         vsa(CISCO, 253, "Cisco-Control-Info");
     Action::Unsupported(U::Setting), "Holdfast cannot read a restriction in this form":

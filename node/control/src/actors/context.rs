@@ -4,6 +4,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_common::dates::{self, Zone};
+
 use crate::engine::{Clock, SharedState};
 use crate::io::clock;
 use crate::io::radius::Radius;
@@ -39,5 +41,9 @@ impl Clock for SystemClock {
 
     fn unix(&self) -> Duration {
         clock::unix()
+    }
+
+    fn zone(&self) -> Zone {
+        dates::local_offset
     }
 }

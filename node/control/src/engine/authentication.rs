@@ -140,6 +140,7 @@ fn on_reply(
         context: Context {
             policies: &policies,
             settings: &config.aaa.attributes,
+            time: shared.wall_time(),
         },
     };
     let reading = reply::read(&packet, &asked);

@@ -27,7 +27,14 @@ pub fn send(shared: &SharedState, order: &RemoteOrder) {
 
 /// Whether the order is done or has become impossible, according to this node's table. `None` means that it is pending.
 pub fn outcome(shared: &SharedState, order: &RemoteOrder) -> Option<Outcome> {
-    order.outcome(row(shared, order).as_deref())
+    let outcome = order.outcome(row(shared, order).as_deref());
+    // A mark in the row also proves the date, which was committed with it.
+    let date = order
+        .change
+        .expires_unix_s
+        .filter(|_| order.change.order.is_none());
+    let lacks_date = date.is_some() && date != order.ids().and_then(|ids| shared.directory.expiry(ids));
+    outcome.filter(|outcome| *outcome != Outcome::Done || !lacks_date)
 }
 
 /// Carries out the order if this node owns the session.

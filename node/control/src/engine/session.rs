@@ -3,6 +3,7 @@
 //!
 //! If the core panics or the table rejects one of its changes, the engine drops it and restores a new one from the row.
 
+mod expiry;
 mod login;
 mod onward;
 mod restore;
@@ -108,6 +109,8 @@ pub struct SessionEngine {
     given_up: bool,
     /// The tunnel was told that this session is stuck in IPCP or IPV6CP.
     is_stuck_in_ncp: bool,
+    /// The session is being ended because of its expiry date.
+    has_expired: bool,
     /// Set if the session is switched to another LNS, or the search for one is running.
     passed_on: Option<Box<Onwards>>,
 }
@@ -215,6 +218,7 @@ impl SessionEngine {
             begins_anew: false,
             given_up: false,
             is_stuck_in_ncp: false,
+            has_expired: false,
             passed_on: None,
         }
     }
@@ -288,7 +292,7 @@ impl SessionEngine {
         };
         self.panics.handled();
         self.core = Some(core);
-        self.wake_at(deadline);
+        self.wake_for(deadline);
         for command in commands {
             self.carry_out(command);
         }
@@ -479,12 +483,20 @@ impl SessionEngine {
             .set_timer(TimerKey::Session(self.tunnel, self.id), deadline);
     }
 
+    /// Like [`Self::wake_at`], but in time for the expiry date.
+    fn wake_for(&self, deadline: Option<Duration>) {
+        let expiry = self.expiry_wait().map(|wait| self.shard.now().monotonic + wait);
+        self.wake_at(deadline.into_iter().chain(expiry).min());
+    }
+
     fn on_wake(&mut self) {
         match () {
+            () if self.passed_on.is_some() && self.is_past_expiry() => self.expire(),
             () if self.passed_on.is_some() => self.look_onward(),
             () if self.core.is_none() => self.ask_for_row(),
             () if self.shard.is_paused() => self.wake_at(Some(self.shard.now().monotonic + PAUSED_RETRY)),
             () if self.is_mute() => self.wake_at(Some(self.shard.now().monotonic + MUTE_RETRY)),
+            () if self.is_past_expiry() => self.expire(),
             () => self.run(|core, now| core.handle_timeout(now)),
         }
     }
@@ -497,6 +509,10 @@ impl SessionEngine {
                 self.run(|core, now| core.handle_accepted(now, serial));
                 self.share_row();
                 self.refusals = 0;
+                if is_switched {
+                    // The table may have a new expiry date.
+                    self.set_timer();
+                }
             }
             SessionOrder::Judged(answered) => self.on_radius_answer(&answered),
             SessionOrder::EarlierStop { login, is_pending } => self.on_earlier_stop(login, is_pending),

@@ -11,6 +11,7 @@ use dashmap::DashMap;
 use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Life, Table};
+use holdfast_common::dates::{self, WallTime, Zone};
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 
@@ -44,6 +45,11 @@ pub trait Clock: Debug + Send + Sync {
 
     /// The wall clock, since 1970.
     fn unix(&self) -> Duration;
+
+    /// The time zone of dates that have no offset.
+    fn zone(&self) -> Zone {
+        dates::UTC
+    }
 }
 
 /// What the engines get from the daemon, or from the simulation.
@@ -221,6 +227,14 @@ impl SharedState {
     /// This node's clock and the table's.
     pub fn now(&self) -> Now {
         self.table.published().now(self.clock.since_boot())
+    }
+
+    /// The wall clock and its time zone.
+    pub fn wall_time(&self) -> WallTime {
+        WallTime {
+            unix_s: self.clock.unix().as_secs(),
+            zone: self.clock.zone(),
+        }
     }
 
     /// Queues an order for a tunnel of any shard of this node.

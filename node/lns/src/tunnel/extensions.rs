@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange};
 use holdfast_cluster::extensions::{Extension, Extensions, Undecodable};
-use holdfast_cluster::records::{TunnelState, Why};
+use holdfast_cluster::records::{Expiry, TunnelState, Why};
 use holdfast_protocol::SessionId;
 
 use super::{Command, Release, Tunnel};
+use crate::expiry::ExpiryChange;
 use crate::proposals::InFlight;
 use crate::reason::{self, End};
 use crate::{Now, terminate_cause};
@@ -53,6 +54,18 @@ impl Tunnel {
             self.drop_sessions();
         }
         self.settle(now);
+    }
+
+    pub(super) fn change_expiry(&mut self, session: SessionId, change: ExpiryChange) {
+        let change = match change {
+            ExpiryChange::Set(unix_s) => ExtensionChange::set(&Expiry::new(unix_s)),
+            // Most sessions have no list, and an older table would reject the change.
+            ExpiryChange::Clear if self.extensions.contains_key(&Some(session)) => {
+                ExtensionChange::clear(Expiry::TAG)
+            }
+            ExpiryChange::Clear | ExpiryChange::Keep => return,
+        };
+        self.change_extension(change.of_session(session));
     }
 
     pub(super) fn accept_extensions(&mut self, changes: &[ExtensionChange]) {

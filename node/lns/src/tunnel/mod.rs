@@ -406,7 +406,9 @@ impl Tunnel {
                 mut row,
                 replaces,
                 inherits,
+                expiry,
             } => {
+                self.change_expiry(session, expiry);
                 self.complete(session, &mut row);
                 self.under_way.put(session, &row);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));

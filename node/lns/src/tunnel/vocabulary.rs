@@ -12,6 +12,7 @@ use holdfast_protocol::{CloseReason, SessionId};
 
 #[cfg(doc)]
 use super::Tunnel;
+use crate::expiry::ExpiryChange;
 use crate::inherited::Inherited;
 use crate::reason::End;
 
@@ -210,6 +211,8 @@ pub enum SessionRequest {
         replaces: Option<SessionKey>,
         /// What of the row's networks was somebody else's until a moment ago.
         inherits: Vec<Inherited>,
+        /// Committed together with the row.
+        expiry: ExpiryChange,
     },
     /// A core was born after a refusal ([`Command::Refused`]): from here on it is the new one that asks.
     BegunAnew,

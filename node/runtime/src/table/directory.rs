@@ -166,6 +166,8 @@ pub struct Directory {
     ended: EndedSessions,
     netmasks: Mutex<Netmasks>,
     undecodable: UndecodableRows,
+    /// The expiry dates of the sessions that have one, in seconds since 1970.
+    expiries: DashMap<SessionIds, u64, Assigned>,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
     /// By accounting id: sessions that are gone and whose traffic is yet to be told.
     departed: DashMap<String, Departed>,
@@ -214,6 +216,7 @@ impl Directory {
             ended: EndedSessions::default(),
             netmasks: Mutex::default(),
             undecodable: UndecodableRows::default(),
+            expiries: DashMap::default(),
             missing_filters: Default::default(),
             departed: DashMap::new(),
         }
@@ -745,6 +748,18 @@ impl Directory {
         before.map(|facts| *facts)
     }
 
+    /// The expiry date of a session, in seconds since 1970.
+    pub fn expiry(&self, session: SessionIds) -> Option<u64> {
+        self.expiries.get(&session).map(|unix_s| *unix_s)
+    }
+
+    pub(super) fn set_expiry(&self, session: SessionIds, unix_s: Option<u64>) {
+        match unix_s {
+            Some(unix_s) => _ = self.expiries.insert(session, unix_s),
+            None => _ = self.expiries.remove(&session),
+        }
+    }
+
     /// The numbers of sessions by tunnel and state.
     pub fn census(&self) -> &Census {
         &self.census
@@ -777,6 +792,7 @@ impl Directory {
     pub(super) fn remove_session(&self, session: SessionIds) -> Option<SessionFacts> {
         let removed = self.sessions.remove(&session);
         self.undecodable.set((session.0, Some(session.1)), None);
+        self.set_expiry(session, None);
         let (_, before) = removed?;
         self.session_count_changed(session.0, &before.row, false);
         self.census.replace(session.0, Some(&before.row), None);

@@ -12,6 +12,8 @@ use crate::dataplane::filter::{Direction, FilterSet, Flow};
 use crate::radius::Builder;
 use crate::{Filters, Policies};
 
+/// 2026-12-24 18:00:00 UTC
+const NOW_UNIX_S: u64 = 1_798_135_200;
 const MEGA: u64 = 1_000_000;
 const BASE: &str = r#"
 [[pool]]
@@ -75,6 +77,10 @@ fn login(more: &str, attributes: &[Sent<'_>]) -> Login {
         context: Context {
             policies: &policies,
             settings: &config.aaa.attributes,
+            time: dates::WallTime {
+                unix_s: NOW_UNIX_S,
+                zone: dates::UTC,
+            },
         },
     };
     let reading = read(&Packet::parse(&bytes).expect("well-formed"), &asked);

@@ -146,7 +146,11 @@ impl SessionEngine {
             return;
         };
         self.run(|core, _| core.set_radius_overdue(None));
-        match authentication::finish(&self.shard.shared, self.ids(), answered, || self.span()) {
+        let mut decision = authentication::finish(&self.shard.shared, self.ids(), answered, || self.span());
+        if let Ok(grant) = &mut decision {
+            self.make_expiry_storable(&mut grant.profile);
+        }
+        match decision {
             Ok(grant) if !grant.profile.next.is_empty() => {
                 self.goes_by_order(&answered.request, grant.profile)
             }

@@ -21,6 +21,7 @@ use crate::engine::goodbye;
 use crate::engine::traced::Said;
 use crate::io::inbound::is_terminate_request;
 use crate::lns::change::Change;
+use crate::lns::expiry::ExpiryChange;
 use crate::lns::kind::SessionKind;
 use crate::lns::onward::{self, PassedOn};
 use crate::lns::passing::{self, Moved, Terms};
@@ -176,6 +177,7 @@ impl SessionEngine {
             identity: profile.identity,
             interim_interval_s: profile.interim_interval_s,
             session_timeout_s: profile.session_timeout_s,
+            expires_unix_s: profile.expires_unix_s,
             idle_timeout_s: profile.idle_timeout_s,
         };
         self.pass_on_from_here(targets, request, terms);
@@ -262,10 +264,10 @@ impl SessionEngine {
         self.set_timer();
     }
 
-    fn set_timer(&self) {
+    pub(super) fn set_timer(&self) {
         let deadlines = self.passed_on.iter();
         let deadlines = deadlines.flat_map(|passed| [passed.core.poll_timeout(), passed.timeouts.deadline()]);
-        self.wake_at(deadlines.flatten().min());
+        self.wake_for(deadlines.flatten().min());
     }
 
     fn carry_onward(&mut self, command: onward::Command<Target>) {
@@ -420,7 +422,8 @@ impl SessionEngine {
             lac.as_ref().map_or(&[][..], |lac| &lac.host_name),
             &passed.row,
         );
-        self.put_row();
+        let expiry = ExpiryChange::of_login(passed.whose.terms.expires_unix_s);
+        self.put_row(expiry);
         self.follow_row();
     }
 
@@ -437,7 +440,7 @@ impl SessionEngine {
         let Some(passed) = &mut self.passed_on else { return };
         if let Some(row) = change.applied(passed.row.clone()) {
             passed.row = row;
-            self.put_row();
+            self.put_row(ExpiryChange::of_coa(change.expires_unix_s));
             self.follow_row();
         }
     }
@@ -446,17 +449,18 @@ impl SessionEngine {
     pub(super) fn reserve_numbers(&mut self) {
         if let Some(passed) = &mut self.passed_on {
             passed.row.sequence_reserved += SEQUENCE_BLOCK;
-            self.put_row();
+            self.put_row(ExpiryChange::Keep);
         }
     }
 
-    fn put_row(&self) {
+    fn put_row(&self, expiry: ExpiryChange) {
         let Some(passed) = &self.passed_on else { return };
         let put = SessionRequest::Put {
             serial: 0,
             row: Box::new(passed.row.clone()),
             replaces: None,
             inherits: Vec::new(),
+            expiry,
         };
         self.request(put);
     }
@@ -467,7 +471,7 @@ impl SessionEngine {
     }
 
     /// Ends the session as a local one would end: LCP Terminate-Request, then a CDN with the cause.
-    fn end_for(&mut self, cause: Cause, reason: Reason) {
+    pub(super) fn end_for(&mut self, cause: Cause, reason: Reason) {
         let Some(passed) = self.passed_on.take() else {
             return;
         };

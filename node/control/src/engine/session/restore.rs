@@ -62,6 +62,7 @@ impl SessionEngine {
     }
 
     pub(super) fn restore(&mut self, row: Arc<SessionRow>, proxy: Option<&Proxy>, is_new: bool) {
+        self.has_expired = false;
         self.login = None;
         if self.refusals >= REFUSALS_MAX {
             let user = self.core.take().map(|core| core.name().to_vec());

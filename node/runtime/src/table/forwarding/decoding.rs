@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::extensions::{Extensions, Undecodable};
-use holdfast_cluster::records::{SessionRow, TunnelRow};
+use holdfast_cluster::records::{Expiry, SessionRow, TunnelRow};
 use holdfast_cluster::table::Tunnel;
 use holdfast_cluster::{Effect, Table};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
@@ -47,13 +47,15 @@ impl Forwarding {
         }
     }
 
-    /// Returns whether the result differs from the last one.
+    /// Also publishes the expiry date. Returns whether the result differs from the last one.
     pub(super) fn check_session(
         &mut self,
         ids: SessionIds,
         row: &SessionRow,
         list: Option<&Extensions>,
     ) -> bool {
+        let expiry = list.and_then(Extensions::get::<Expiry>);
+        self.directory.set_expiry(ids, expiry.map(|expiry| expiry.unix_s));
         self.record((ids.0, Some(ids.1)), row.check_encoding(), list)
     }
 

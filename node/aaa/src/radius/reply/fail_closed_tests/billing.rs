@@ -116,3 +116,25 @@ fn a_distance_is_the_metric_and_unused_words_are_reported() {
     login("", &[pair("ip:route=vrf red 203.0.113.8 255.255.255.248")])
         .is_rejected_for("Cisco-AVPair ip:route");
 }
+
+#[test]
+fn the_earliest_expiry_date_applies_and_a_past_one_rejects() {
+    let date = |text: &'static str| (14122, 9, text.as_bytes());
+    let two = login(
+        "",
+        &[date("2026-12-25T01:00:08+07:00"), date("2027-01-01T00:00:00Z")],
+    );
+    assert_eq!(two.accepted().expires_unix_s, Some(NOW_UNIX_S + 8));
+    for past in [
+        "2026-12-24T18:00:00Z",
+        "1970-01-01T00:00:00Z",
+        "1969-12-31T00:00:00Z",
+    ] {
+        assert_eq!(
+            login("", &[date(past)]).profile,
+            Err(EXPIRED.to_owned()),
+            "{past}"
+        );
+    }
+    login("", &[date("tomorrow")]).is_rejected_for("WISPr-Session-Terminate-Time");
+}

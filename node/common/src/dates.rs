@@ -1,0 +1,129 @@
+//! Parses dates and times in the notation of ISO 8601.
+
+use time::{Date, Duration, Month, OffsetDateTime, Time, UtcOffset};
+
+/// A time zone: its offset from UTC at each moment.
+pub type Zone = fn(OffsetDateTime) -> UtcOffset;
+
+/// The zone without an offset.
+pub const UTC: Zone = |_| UtcOffset::UTC;
+
+/// The wall clock, as code without I/O receives it.
+#[derive(Clone, Copy, Debug)]
+pub struct WallTime {
+    /// Seconds since 1970.
+    pub unix_s: u64,
+    /// The zone of a time that has no offset.
+    pub zone: Zone,
+}
+
+impl Default for WallTime {
+    fn default() -> Self {
+        Self { unix_s: 0, zone: UTC }
+    }
+}
+
+/// The host's time zone.
+pub fn local_offset(time: OffsetDateTime) -> UtcOffset {
+    UtcOffset::local_offset_at(time).unwrap_or(UtcOffset::UTC)
+}
+
+/// Converts `DATE[THH:MM[:SS][OFFSET]]` to seconds since 1970. A space may replace the `T`.
+pub fn parse_unix_s(text: &str, zone: Zone) -> Option<i64> {
+    let text = text.trim().to_ascii_uppercase();
+    let (date, rest) = text.split_once(['T', ' ']).unwrap_or((&text, "00:00"));
+    let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
+    let wall = parse_date(date)?
+        .with_time(parse_clock(time.trim())?)
+        .assume_utc();
+    let offset = match offset {
+        // The first offset is wrong near a change of the clocks.
+        "" => zone(wall.saturating_sub(Duration::seconds(zone(wall).whole_seconds().into()))),
+        offset => parse_offset(offset)?,
+    };
+    Some(wall.unix_timestamp() - i64::from(offset.whole_seconds()))
+}
+
+/// `YYYY-MM-DD`.
+pub fn parse_date(text: &str) -> Option<Date> {
+    let [year, month, day] = Vec::from_iter(text.split('-'))[..] else {
+        return None;
+    };
+    let year = year.parse().ok().filter(|year| (1000..=9999).contains(year))?;
+    Date::from_calendar_date(
+        year,
+        Month::try_from(month.parse::<u8>().ok()?).ok()?,
+        day.parse().ok()?,
+    )
+    .ok()
+}
+
+/// `HH:MM[:SS]`. Fractions of a second are cut off.
+pub fn parse_clock(text: &str) -> Option<Time> {
+    let (text, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let numbers: Option<Vec<u8>> = text.split(':').map(|number| number.parse().ok()).collect();
+    match numbers.filter(|_| fraction.bytes().all(|byte| byte.is_ascii_digit()))?[..] {
+        [hour, minute] => Time::from_hms(hour, minute, 0).ok(),
+        [hour, minute, second] => Time::from_hms(hour, minute, second).ok(),
+        _ => None,
+    }
+}
+
+/// `Z`, `+01`, `+0100` or `+01:00`.
+pub fn parse_offset(text: &str) -> Option<UtcOffset> {
+    let text = text.strip_prefix('Z').unwrap_or(text).replace(':', "");
+    let (hours, minutes) = match text.len() {
+        0 => return Some(UtcOffset::UTC),
+        2 | 3 => (text.as_str(), "0"),
+        5 => text.split_at_checked(3)?,
+        _ => return None,
+    };
+    let (hours, minutes): (i8, i8) = (
+        hours
+            .parse()
+            .ok()
+            .filter(|hours: &i8| (-14..=14).contains(hours))?,
+        minutes.parse().ok()?,
+    );
+    UtcOffset::from_hms(
+        hours,
+        if text.starts_with('-') {
+            minutes.checked_neg()?
+        } else {
+            minutes
+        },
+        0,
+    )
+    .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_counts_and_a_time_without_one_is_local() {
+        let parse = |text| parse_unix_s(text, |_| UtcOffset::from_hms(6, 0, 0).expect("an offset"));
+        for text in [
+            "2026-12-24T18:00:00Z",
+            "2026-12-24T18:00:00.250-00:00",
+            "2026-12-25T01:00:00+07:00",
+            "2026-12-24 14:30 -0330",
+            "2026-12-25T00:00:00",
+            "2026-12-25",
+        ] {
+            assert_eq!(parse(text), Some(1_798_135_200), "{text}");
+        }
+        assert_eq!(parse("9999-12-31T23:59:59-01"), Some(253_402_304_399));
+        for wrong in [
+            "",
+            "0",
+            "26-12-24",
+            "2026-02-30T00:00",
+            "2026-12-24T25:00",
+            "2026-12-24T18:00+",
+        ] {
+            assert_eq!(parse(wrong), None, "{wrong}");
+        }
+    }
+}

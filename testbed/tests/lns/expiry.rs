@@ -1,0 +1,54 @@
+//! A session ends at its expiry date by the wall clock, independently of its session timeout.
+
+use holdfast::lns::change::Change;
+
+use crate::gate::online;
+use crate::seconds;
+use crate::world::{InFlight, World};
+
+/// A session that has been online for 100 s when a CoA-Request sets its timeout, and another one a date 50 s ahead.
+fn expiring(timeout_s: u32) -> World {
+    let mut world = online();
+    world.run_for(seconds(100));
+    let (tunnel, session) = world.sessions()[0];
+    let timeout = Change {
+        session_timeout_s: Some(timeout_s),
+        ..Change::default()
+    };
+    let date = Change {
+        expires_unix_s: Some(world.lns.shared.wall_time().unix_s + 50),
+        ..Change::default()
+    };
+    for change in [timeout, date] {
+        world.at_session(tunnel, session, |core, now| core.change(now, &change));
+    }
+    world.run_for(seconds(1));
+    world
+}
+
+fn is_over_after(world: &mut World, duration_s: u64) -> bool {
+    world.run_for(seconds(duration_s));
+    world.lacs[0].first().over
+}
+
+#[test]
+fn the_date_holds_across_a_restart_while_table_time_stands_still() {
+    let mut world = expiring(0);
+    world.stop_table_time();
+    world.run_for(seconds(30));
+    world.restart(InFlight::Lost);
+    assert!(!is_over_after(&mut world, 17));
+    assert!(is_over_after(&mut world, 3));
+}
+
+#[test]
+fn a_date_does_not_lift_a_shorter_session_timeout() {
+    assert!(is_over_after(&mut expiring(120), 25));
+}
+
+#[test]
+fn a_new_login_without_a_date_removes_the_date() {
+    let mut world = expiring(0);
+    world.at_client(0, 1, |client, now| client.renegotiate(now));
+    assert!(!is_over_after(&mut world, 100));
+}
