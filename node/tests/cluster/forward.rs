@@ -14,8 +14,8 @@ use crate::data::Line;
 use crate::radius::{Heard, SECRET as RADIUS_SECRET, START, STOP, Server};
 use crate::site::{Daemon, POOL, SECRET, Site, stop_all, text};
 
-mod mocks;
-mod peers;
+pub mod mocks;
+pub mod peers;
 
 /// Of the other LNS.
 const NEXT_POOL: &str = "100.66.0.0/24";
@@ -50,7 +50,7 @@ fn forward(site: &Site, whose: &str) -> String {
     )
 }
 
-fn sessions(site: &Site, node: u8) -> Value {
+pub fn sessions(site: &Site, node: u8) -> Value {
     let output = site.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }

@@ -1,5 +1,7 @@
 //! `[login]` across members: one session per user, default pools, and the name that RADIUS is asked about.
 
+mod billing;
+
 use holdfast_protocol::SessionId;
 
 use crate::caller::Caller;

@@ -23,7 +23,7 @@ use crate::site::{Daemon, PATIENCE, POOL, SECRET, Site, text};
 const USER: &str = "257";
 const MIKROTIK_RATE_LIMIT: u8 = 8;
 
-fn start(site: &Site, sections: &str) -> Daemon {
+pub fn start(site: &Site, sections: &str) -> Daemon {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
     let config = format!(
@@ -43,7 +43,7 @@ fn forward_to(endpoint: impl std::fmt::Display, more: &str) -> String {
     format!("[[forward]]\nname = \"shop\"\nlacs = [\"any\"]\nendpoints = [\"{endpoint}\"]\n{more}")
 }
 
-fn lac(site: &Site) -> Caller {
+pub fn lac(site: &Site) -> Caller {
     let mut caller = Caller::new(&site.address(4), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
@@ -85,7 +85,11 @@ impl Ordered {
 }
 
 /// Sends a request about [`USER`], and returns the code of the answer and its Error-Cause.
-fn request(site: &Site, code: Code, fill: fn(&mut Builder) -> &mut Builder) -> (Code, Option<u32>) {
+pub fn request(
+    site: &Site,
+    code: Code,
+    fill: impl FnOnce(&mut Builder) -> &mut Builder,
+) -> (Code, Option<u32>) {
     let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
     socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
@@ -102,7 +106,7 @@ fn request(site: &Site, code: Code, fill: fn(&mut Builder) -> &mut Builder) -> (
     (answer.code(), cause.and_then(|cause| cause.u32().ok()))
 }
 
-fn until_why_says(site: &Site, words: &str) {
+pub fn until_why_says(site: &Site, words: &str) {
     site.until(words, || {
         text(&site.holdfast(&["why", USER, "--config", "4.toml"]).stdout).contains(words)
     });

@@ -1,0 +1,142 @@
+//! Expiry dates, CoA-Requests that repeat a plan, and the default realm. The node under test is node 4, standalone.
+
+use holdfast::aaa::radius::Builder;
+use holdfast::aaa::radius::dictionary::vendor::{MIKROTIK, WISPR};
+use holdfast::aaa::radius::dictionary::{Code, attribute};
+use holdfast_protocol::SessionId;
+use time::{Duration, OffsetDateTime};
+
+use crate::caller::Caller;
+use crate::forward::mocks::{Accepting, Lns};
+use crate::forward::peers::{self, lac, request, until_why_says};
+use crate::forward::sessions;
+use crate::radius::SECRET;
+use crate::simulated_lac::Client;
+use crate::site::{Daemon, Site};
+
+const ACK: (Code, Option<u32>) = (Code::COA_ACK, None);
+const DAY_S: u64 = 86_400;
+
+fn start(site: &Site, sections: &str, reply: impl Fn(&mut Builder) + Send + 'static) -> (Accepting, Daemon) {
+    let (ip, own) = (site.address(0), site.address(4));
+    let radius = Accepting::start(&ip, reply);
+    let sections = format!(
+        "{sections}\n[[radius]]\naddress = '{ip}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
+         [coa]\nlisten = ['{own}:3799']\n[[coa_client]]\naddress = '{ip}'\nsecret = '{SECRET}'\n",
+        radius.port
+    );
+    (radius, peers::start(site, &sections))
+}
+
+/// Dials until the call is up or cleared.
+fn dial(caller: &mut Caller, number: u16, user: &str) -> SessionId {
+    let call = caller.place_call(number);
+    caller.lac.call(call).client = Client::new(user, number.into());
+    caller.until("the login is decided", |caller| {
+        caller.lac.call(call).client.is_up() || caller.lac.call(call).over
+    });
+    call
+}
+
+fn expiring(packet: &mut Builder, after: Duration) -> &mut Builder {
+    let then = OffsetDateTime::now_utc() + after + Duration::hours(7);
+    packet.vendor(
+        WISPR,
+        9,
+        format!("{}T{}+07:00", then.date(), then.time()).as_bytes(),
+    )
+}
+
+#[test]
+fn an_expiry_date_is_renewed_by_coa_and_survives_a_crash_and_a_new_timeout() {
+    for (is_switched, last) in [(false, Duration::seconds(2)), (true, Duration::days(-1))] {
+        let site = Site::new();
+        let lns = Lns::start(&site.address(1), false);
+        let endpoint = lns.address.to_string();
+        let (_radius, daemon) = start(&site, &format!("[aaa]\nforward = {is_switched}"), move |reply| {
+            expiring(reply, Duration::DAY).tagged_octets(
+                attribute::TUNNEL_SERVER_ENDPOINT,
+                1,
+                endpoint.as_bytes(),
+            );
+        });
+        let days_left = || {
+            Some(
+                sessions(&site, 4)[0]["expires_in_seconds"]
+                    .as_u64()?
+                    .div_ceil(DAY_S),
+            )
+        };
+        let mut caller = lac(&site);
+        let call = caller.place_call(1);
+        caller.until("the session has its date", |_| days_left() == Some(1));
+        assert_eq!(
+            request(&site, Code::COA_REQUEST, |b| expiring(b, Duration::days(30))),
+            ACK
+        );
+        assert_eq!(
+            request(&site, Code::COA_REQUEST, |b| b.u32(attribute::SESSION_TIMEOUT, 0)),
+            ACK
+        );
+        drop(daemon);
+        let _daemon = site.start(4);
+        caller.until("the new process has the date", |_| days_left() == Some(30));
+        assert_eq!(request(&site, Code::COA_REQUEST, |b| expiring(b, last)), ACK);
+        caller.until("the session ends", |caller| caller.lac.call(call).over);
+        until_why_says(&site, "the expiry date from RADIUS has passed");
+    }
+}
+
+#[test]
+fn a_request_may_repeat_the_plan_and_leave_out_the_default_realm() {
+    fn plan(packet: &mut Builder) -> &mut Builder {
+        packet
+            .text(attribute::FRAMED_POOL, "p")
+            .octets(attribute::FRAMED_IP_ADDRESS, &[0; 4])
+            .text(attribute::FRAMED_ROUTE, "203.0.113.8/29 0.0.0.0 1")
+            .prefix(
+                attribute::DELEGATED_IPV6_PREFIX,
+                "2001:db8:aa00::/56".parse().expect("a prefix"),
+            )
+            .vendor(MIKROTIK, 17, &[0; 4])
+    }
+    let site = Site::new();
+    let _node = start(&site, "[login]\ndefault_realm = 'shop'", |reply| _ = plan(reply));
+    let mut caller = lac(&site);
+    let call = dial(&mut caller, 1, "257@shop");
+    assert_eq!(request(&site, Code::COA_REQUEST, plan), ACK);
+    assert_eq!(
+        request(&site, Code::COA_REQUEST, |b| plan(b)
+            .text(attribute::FILTER_ID, "3M")),
+        ACK
+    );
+    let moved = request(&site, Code::COA_REQUEST, |b| {
+        b.text(attribute::FILTER_ID, "9M")
+            .text(attribute::FRAMED_POOL, "unpaid")
+    });
+    assert_eq!(moved, (Code::COA_NAK, Some(401)));
+    assert_eq!(sessions(&site, 4)[0]["rate_down_bits_per_second"], 3_000_000);
+    assert_eq!(
+        request(&site, Code::DISCONNECT_REQUEST, plan),
+        (Code::DISCONNECT_ACK, None)
+    );
+    caller.until("the session ends", |caller| caller.lac.call(call).over);
+}
+
+#[test]
+fn a_name_with_and_without_the_default_realm_is_one_user() {
+    let fixed = "[aaa]\nlocal = 'only'\n[[user]]\nname = 'ada@shop'\npassword = 'pw'\naddress = '192.0.2.50'";
+    for (rule, ended) in [
+        ("duplicate = 'refuse'", 1),
+        ("duplicate = 'replace'", 0),
+        (fixed, 0),
+    ] {
+        let site = Site::new();
+        let _node = start(&site, &format!("[login]\ndefault_realm = 'shop'\n{rule}"), |_| {});
+        let mut caller = lac(&site);
+        let calls = [dial(&mut caller, 1, "ada@shop"), dial(&mut caller, 2, "Ada")];
+        caller.until(rule, |caller| caller.lac.call(calls[ended]).over);
+        let other = caller.lac.call(calls[1 - ended]);
+        assert!(other.client.is_up() && !other.over, "{rule}");
+    }
+}
