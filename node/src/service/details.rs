@@ -67,7 +67,7 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
         ("address", optional(&info.address)),
         ("link prefix", optional(&info.link_prefix)),
         ("delegated", optional(&info.delegated_prefix)),
-        ("routed networks", info.routes.join(", ")),
+        ("routes", info.routes.join(", ")),
         ("DNS servers", dns),
         ("MTU", nonzero(mtu.into(), |mtu| format!("{mtu} bytes"))),
         ("policy", info.policy.clone()),
