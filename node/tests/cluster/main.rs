@@ -30,6 +30,7 @@ mod login;
 mod mistakes;
 mod mppe;
 mod names;
+mod netmasks;
 mod orders;
 mod outgoing;
 mod privacy;
@@ -39,6 +40,7 @@ mod quality;
 mod radius;
 mod rate_mode;
 mod recover;
+mod refusals;
 #[allow(
     dead_code,
     unreachable_pub,

@@ -177,6 +177,9 @@ fn judge(request: &Packet) -> Builder {
             attribute::REPLY_MESSAGE,
             "account suspended\u{1b}[2J: pay first".as_bytes(),
         );
+        if user.ends_with(b"cause") {
+            reply.u32(attribute::ERROR_CAUSE, 501);
+        }
         return reply;
     }
     let mut reply = Builder::new(Code::ACCESS_ACCEPT, request.id());

@@ -195,7 +195,7 @@ fn a_rejected_login_keeps_its_reason_if_the_peer_closes_the_tunnel() {
     tunnel.handle_request(NOW, session(5), SessionRequest::Refused(reason.clone()));
     let removal = RemoveSession {
         session_id: 5,
-        terminate_cause: terminate_cause::LOST_SERVICE,
+        terminate_cause: terminate_cause::PORT_ERROR,
         reason,
     };
     let changes = deliver(&mut tunnel, [1, 1], &STOP_CCN)

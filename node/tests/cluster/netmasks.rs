@@ -1,0 +1,207 @@
+//! A Framed-IP-Netmask that covers other subscribers. The RADIUS server assigns what the user name lists.
+
+use holdfast::api::{SessionInfo, StatusReport};
+use holdfast::call::echo_request;
+use holdfast_protocol::SessionId;
+use nix::sys::signal::Signal;
+use serde::de::DeserializeOwned;
+
+use crate::caller::Caller;
+use crate::finalize::run_previous_release;
+use crate::radius::{SECRET, Server};
+use crate::simulated_lac::Client;
+use crate::site::{POOL, Site, stop_all, text};
+
+const NETWORK: &str = "203.0.113.0/24";
+const ADA: &str = "ada+203.0.113.10/24";
+const BOB: &str = "bob+203.0.113.11/24";
+
+/// A LAC at node 1.
+struct Bed<'a> {
+    site: &'a Site,
+    caller: Caller,
+    calls: u16,
+}
+
+fn configure(site: &Site, joining: &[u8]) -> Server {
+    let radius = Server::start(&site.address(0));
+    let (address, port) = (radius.access.ip(), radius.access.port());
+    for node in 1..=3 {
+        let more = format!(
+            "join = {}\n[login]\n[[radius]]\naddress = '{address}'\nauth_port = {port}\nacct_port = 0\nsecret = '{SECRET}'\n",
+            joining.contains(&node)
+        );
+        site.configure(node, &[1, 2, 3], POOL, &more);
+    }
+    radius
+}
+
+fn ask<T: DeserializeOwned>(site: &Site, node: u8, command: &str) -> Option<T> {
+    serde_json::from_slice(
+        &site
+            .holdfast(&[command, "--json", "--config", &format!("{node}.toml")])
+            .stdout,
+    )
+    .ok()
+}
+
+fn session(site: &Site, node: u8, user: &str) -> Option<SessionInfo> {
+    ask::<Vec<SessionInfo>>(site, node, "sessions")?
+        .into_iter()
+        .find(|session| session.user == user)
+}
+
+impl<'a> Bed<'a> {
+    fn new(site: &'a Site) -> Self {
+        let mut caller = Caller::new(&site.address(1), 1);
+        caller.until("the tunnel is up", |caller| caller.lac.established);
+        Self {
+            site,
+            caller,
+            calls: 0,
+        }
+    }
+
+    fn dial(&mut self, user: &str, routes: &[&str]) -> SessionId {
+        self.calls += 1;
+        let call = self.caller.place_call(self.calls);
+        self.caller.lac.call(call).client = Client::new(user, self.calls.into());
+        self.caller
+            .until(user, |caller| caller.lac.call(call).client.is_up());
+        self.until_routed(user, routes);
+        call
+    }
+
+    /// A neighbour comes and goes.
+    fn share(&mut self) {
+        let bob = self.dial(BOB, &[]);
+        assert!(
+            self.run(&["clear-shared-network", NETWORK])
+                .contains("still online")
+        );
+        self.caller.hang_up(bob.get());
+        self.caller.until("the neighbour is gone", |_| {
+            (1..=3).all(|node| session(self.site, node, BOB).is_none())
+        });
+        self.until_listed(&[NETWORK]);
+    }
+
+    fn clear(&mut self) {
+        self.caller.until("the network is cleared", |_| {
+            self.site
+                .holdfast(&["clear-shared-network", NETWORK, "--config", "2.toml"])
+                .status
+                .success()
+        });
+        self.until_listed(&[]);
+        self.until_routed(ADA, &[NETWORK]);
+    }
+
+    fn until_routed(&mut self, user: &str, routes: &[&str]) {
+        self.caller.until(&format!("{user} has {routes:?}"), |_| {
+            (1..=3).all(|node| session(self.site, node, user).is_some_and(|it| it.routes == routes))
+        });
+    }
+
+    fn until_listed(&mut self, networks: &[&str]) {
+        self.caller.until(&format!("all nodes list {networks:?}"), |_| {
+            (1..=3).all(|node| {
+                ask::<StatusReport>(self.site, node, "status")
+                    .is_some_and(|it| it.shared_networks == networks)
+            })
+        });
+    }
+
+    /// Sends from the neighbour's address until a counter of the session rises.
+    fn until_counted(&mut self, call: SessionId, counter: fn(SessionInfo) -> u64) {
+        let count = || session(self.site, 1, ADA).map(counter);
+        let before = count();
+        self.caller.until("the packet is counted", |caller| {
+            let client = &mut caller.lac.call(call).client;
+            let frame = client.ipv4_frame(&echo_request(
+                [203, 0, 113, 11].into(),
+                [100, 64, 0, 1].into(),
+                1,
+                1,
+                64,
+            ));
+            client.out.push(frame);
+            count() > before
+        });
+    }
+
+    fn run(&self, command: &[&str]) -> String {
+        let output = self.site.holdfast(&[command, &["--config", "1.toml"]].concat());
+        text(&output.stdout) + &text(&output.stderr)
+    }
+
+    fn replace(&self, from: &str, to: &str) {
+        (1..=3).for_each(|node| self.site.edit(node, |file| file.replace(from, to)));
+    }
+}
+
+#[test]
+fn a_second_user_ends_the_route_of_a_wide_netmask_and_of_nothing_else() {
+    let site = Site::new();
+    let _radius = configure(&site, &[]);
+    let _daemons = site.start_three();
+    let mut bed = Bed::new(&site);
+    let ada = bed.dial(ADA, &[NETWORK]);
+    bed.until_counted(ada, |session| session.rx_packets);
+    assert!(bed.run(&["session", ADA]).contains(NETWORK));
+    assert!(bed.run(&["status"]).contains("set [login] netmask_routes"));
+    bed.share();
+    bed.until_counted(ada, |session| session.drops);
+    assert!(bed.run(&["status"]).contains(&format!("not routed: {NETWORK}")));
+    bed.clear();
+
+    bed.dial("subnet+203.0.113.33/29", &["203.0.113.32/29"]);
+    bed.until_routed(ADA, &[]);
+    bed.dial("framed+203.0.113.50+route=203.0.113.0/24", &[NETWORK]);
+    bed.dial("both+203.0.113.51/24+route=203.0.113.0/24", &[NETWORK]);
+
+    bed.replace("[login]", "[login]\nnetmask_routes = 'narrow'");
+    bed.dial("wide+198.51.100.1/27", &[]);
+    bed.dial("narrow+198.51.100.33/28", &["198.51.100.32/28"]);
+    assert!(!bed.run(&["status"]).contains("netmask_routes"));
+    bed.replace("'narrow'", "'none'");
+    bed.dial("none+198.51.100.65/29", &[]);
+    bed.replace("'none'", "'all'");
+    bed.dial(BOB, &[NETWORK]);
+    bed.until_routed(ADA, &[NETWORK]);
+}
+
+#[test]
+fn a_shared_network_is_kept_by_the_members_until_finalization_and_then_by_the_table() {
+    let site = Site::new();
+    let _radius = configure(&site, &[2, 3]);
+    run_previous_release(&site);
+    let [first, second, third] = [1, 2, 3].map(|node| site.start(node));
+    site.until_ordered(1, &["add", "2"]);
+    site.until_ordered(1, &["add", "3"]);
+    let mut bed = Bed::new(&site);
+    let ada = bed.dial(ADA, &[NETWORK]);
+    bed.share();
+    bed.clear();
+    bed.share();
+
+    // This replaces the Raft log, from which a node could detect the network again, with a snapshot.
+    bed.run(&["forget", BOB, "--yes"]);
+    bed.caller.until("the snapshots are written", |_| {
+        (1..=3).all(|node| site.counter(node, "table_snapshots_total") > 0)
+    });
+    first.stop(Signal::SIGKILL);
+    site.until_whole(2, &[2, 3]);
+    let first = site.start(1);
+    bed.until_listed(&[NETWORK]);
+
+    site.until_ordered(1, &["finalize"]);
+    bed.caller.until("the network is stored", |_| {
+        site.logs().contains("stored shared networks")
+    });
+    stop_all([first, second, third], Signal::SIGKILL);
+    let _daemons = [1, 2, 3].map(|node| site.start(node));
+    bed.until_listed(&[NETWORK]);
+    bed.until_routed(ADA, &[]);
+    bed.until_counted(ada, |session| session.drops);
+}

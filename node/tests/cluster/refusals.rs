@@ -1,0 +1,72 @@
+//! Every refusal reaches the log, and `holdfast why` on another member.
+
+use std::net::UdpSocket;
+
+use holdfast_protocol::{Secret, Settings};
+
+use crate::caller::Caller;
+use crate::radius::{SECRET, Server};
+use crate::simulated_lac::Client;
+use crate::site::{POOL, Site, text};
+
+fn until_explained(site: &Site, caller: &mut Caller, who: &str, reason: &str) {
+    caller.until(reason, |_| {
+        text(&site.holdfast(&["why", who, "--config", "3.toml"]).stdout).contains(reason)
+            && (1..=3).any(|node| site.log(node).contains(reason))
+    });
+}
+
+fn connected(site: &Site) -> Caller {
+    let mut caller = Caller::new(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    caller
+}
+
+#[test]
+fn refused_logins_calls_tunnels_and_pseudowires_have_their_reasons() {
+    let site = Site::new();
+    let radius = Server::start(&site.address(0));
+    let more = format!(
+        "[l2tp]\nmax_sessions_per_tunnel = 1\n[[radius]]\naddress = '{}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
+         [[lac]]\nname = 'far'\nhost_name = 'far'\nsecret = 'right'\nversions = [2, 3]\n\
+         [[pseudowire]]\nname = 'wire'\nlac = 'far'\ntrunk = 'absent0'\nvlan = 117\n",
+        radius.access.ip(),
+        radius.access.port(),
+    );
+    (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, &more));
+    let _daemons = site.start_three();
+
+    let mut caller = connected(&site);
+    let call = caller.place_call(1);
+    caller.lac.call(call).client = Client::new("suspended-with-cause", 1);
+    until_explained(&site, &mut caller, "suspended", "pay first; Error-Cause 501");
+
+    caller.place_call(2);
+    for (call, number) in [(3, "040-111"), (4, "040-222")] {
+        caller.lac.line.calling_number = Some(number.into());
+        caller.place_call(call);
+        until_explained(&site, &mut caller, number, "session limit of the tunnel reached");
+    }
+
+    let settings = Settings {
+        host_name: b"far".to_vec(),
+        secret: Some(Secret::new("wrong")),
+        ..Settings::default()
+    };
+    let mut far = Caller::open(
+        UdpSocket::bind("127.0.0.1:0").unwrap(),
+        caller.target,
+        3,
+        settings,
+    )
+    .unwrap();
+    until_explained(&site, &mut far, "wire", "secret");
+
+    (1..=3).for_each(|node| site.edit(node, |file| file.replace("[l2tp]", "[l2tp]\nmax_tunnels = 1")));
+    until_explained(
+        &site,
+        &mut Caller::new(&site.address(1), 2),
+        "someone",
+        "tunnel limit reached",
+    );
+}
