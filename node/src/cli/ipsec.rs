@@ -12,6 +12,14 @@ use crate::config::{Config, STANDARD_FILE};
 
 /// The interface ID or VTI key of the first gateway. It is far above the marks that strongSwan counts up from 1.
 const FIRST_KEY: u32 = 1_701_000_000;
+const ESP_GCM: &str = "aes256gcm16-aes128gcm16";
+const ESP_CBC: &str = "aes256-aes128-sha256-sha1";
+/// The groups for perfect forward secrecy (PFS). RFC 8247 §2.4 advises against the MODP groups below 2048 bits.
+/// A rekey starts with the first group. That is Libreswan's default, because Libreswan 4 ends the IKE SA instead of asking for
+/// another group.
+const PFS_GROUPS: &str = "modp2048-ecp256-ecp384-ecp521-x25519-modp3072-modp4096";
+/// In packets. With strongSwan's default of 32, a priority queue on the path causes replay drops (RFC 4301 §4.1).
+const REPLAY_WINDOW: u32 = 1024;
 
 #[derive(Debug, Subcommand)]
 pub enum IpsecCommand {
@@ -126,6 +134,8 @@ fn write_transport(to: &mut String, config: &Config) -> fmt::Result {
         # Clients behind different NATs can have the same private address as their identity.
         unique = never
         dpd_delay = 30s
+        # The client rekeys. In IKEv1, strongSwan would offer only the first algorithms of each proposal.
+        rekey_time = 0s
         # The built-in clients of Windows and macOS need the proposals with SHA-1.
         proposals = aes256gcm16-prfsha256-ecp256-modp2048, aes256-aes128-sha256-sha1-ecp384-ecp256-modp2048
         local {{
@@ -139,7 +149,14 @@ fn write_transport(to: &mut String, config: &Config) -> fmt::Result {
                 mode = transport
                 local_ts = {selectors}
                 remote_ts = dynamic[udp]
-                esp_proposals = aes256gcm16-aes128gcm16, aes256-aes128-sha256-sha1
+                # With and without PFS.
+                esp_proposals = {ESP_GCM}-{PFS_GROUPS}, {ESP_CBC}-{PFS_GROUPS}, {ESP_GCM}, {ESP_CBC}
+                # The client must rekey within life_time. Without that line, an SA would never expire.
+                rekey_time = 0s
+                life_time = 24h
+                # The default would be subtracted from rekey_time, and strongSwan 5.9.8 would rekey without a pause.
+                rand_time = 0s
+                replay_window = {REPLAY_WINDOW}
                 # Holdfast uses only SAs with these marks. They tell clients behind one NAT apart.
                 mark_in = %unique
                 mark_out = %unique
@@ -157,6 +174,12 @@ fn write_routed(to: &mut String, number: u32, ends: (IpAddr, IpAddr), kind: Inte
         InterfaceKind::Xfrm => (format!("xfrm dev lo if_id {key}"), "if_id"),
         InterfaceKind::Vti => (format!("{vti} local {local} remote {remote} key {key}"), "mark"),
     };
+    if matches!(kind, InterfaceKind::Vti) {
+        writeln!(
+            to,
+            "    # A VTI needs charon.install_routes = no in strongswan.conf."
+        )?;
+    }
     writeln!(
         to,
         "    # Create the interface, and route the peers behind this gateway to it:
@@ -181,8 +204,11 @@ fn write_routed(to: &mut String, number: u32, ends: (IpAddr, IpAddr), kind: Inte
                 remote_ts = 0.0.0.0/0
                 {selector}_in = {key}
                 {selector}_out = {key}
-                esp_proposals = aes256gcm16-aes128gcm16
-                start_action = start
+                # With and without PFS.
+                esp_proposals = {ESP_GCM}-{PFS_GROUPS}, {ESP_GCM}
+                replay_window = {REPLAY_WINDOW}
+                # With the trap policy, traffic sets up the SA again after a failed negotiation.
+                start_action = trap|start
                 close_action = start
                 dpd_action = restart
             }}
