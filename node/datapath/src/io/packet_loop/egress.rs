@@ -27,6 +27,9 @@ pub(super) const CONTROL_TOS: u8 = 48 << 2;
 /// Of all data messages of a sequenced or encrypted session, whatever they carry (RFC 2983 §4.1): packets with different
 /// DSCPs overtake one another, and the receiver drops what comes late.
 pub(super) const NUMBERED_TOS: u8 = 0;
+/// Of all datagrams inside IPsec, including control messages. They share an SA, whose receiver drops an overtaken packet as
+/// a replay (RFC 4301 §4.1).
+const IPSEC_TOS: u8 = 0;
 
 impl Worker {
     pub(super) fn send_outgoing(&mut self) {
@@ -304,7 +307,7 @@ fn destination(
         socket,
         to: peer,
         source,
-        tos,
+        tos: if via == Via::Plain { tos } else { IPSEC_TOS },
         via,
         exceeds_path: false,
     })
