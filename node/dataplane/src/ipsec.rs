@@ -192,6 +192,12 @@ impl Channels {
         let mark = find(Some(peer.port())).or_else(|| find(None))?;
         self.by_mark.get(&(*mark, peer.ip()))
     }
+
+    /// The mark of a newer SA for the same client and L2TP port as the SA with this mark.
+    pub fn successor(&self, mark: u32, peer: SocketAddr) -> Option<Mark> {
+        let (old, new) = (self.confirmed(mark, peer)?, self.newest(peer)?);
+        (new.mark != old.mark && new.port.load(Relaxed) == old.port.load(Relaxed)).then_some(new.mark)
+    }
 }
 
 impl Association {

@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_protocol::TunnelId;
 use tokio::task::spawn_blocking;
 use tokio::time::MissedTickBehavior;
 
 use crate::actors::context::Shared;
-use crate::dataplane::ipsec::{Channels, Interface, Mode};
+use crate::dataplane::ipsec::{Channels, Interface, Mark, Mode};
 use crate::messages::TunnelOrder;
 
 /// A changed route or SA is noticed within this time.
@@ -21,13 +22,13 @@ const TICKS_PER_CHECK: u32 = 10;
 pub async fn keep(shared: Arc<Shared>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut seen = Arc::default();
+    let (mut seen, mut successors) = (Arc::default(), HashMap::new());
     for tick in (0..TICKS_PER_CHECK).cycle() {
         ticks.tick().await;
         let channels = shared.ipsec.view().channels.clone();
         let has_changed = !Arc::ptr_eq(&std::mem::replace(&mut seen, channels.clone()), &channels);
         if has_changed || tick == 0 {
-            confirm_associations(&shared, &channels);
+            confirm_associations(&shared, &channels, &mut successors);
         }
         if has_changed || !channels.interfaces().is_empty() {
             let shared = shared.clone();
@@ -38,9 +39,20 @@ pub async fn keep(shared: Arc<Shared>) {
 }
 
 /// A new SA carries data only after the peer has answered through it, so an idle peer needs a HELLO.
-fn confirm_associations(shared: &Shared, channels: &Channels) {
+///
+/// After a crash of either IKE daemon, the kernel still has an SA that the peer has replaced. Each tunnel therefore tries a
+/// newer SA, but only once, because a peer may prefer the older one. `successors` remembers these attempts.
+fn confirm_associations(shared: &Shared, channels: &Channels, successors: &mut HashMap<TunnelId, Mark>) {
+    let tried = std::mem::take(successors);
     for (id, tunnel) in shared.directory.ipsec_tunnels(Mode::Transport) {
-        if channels.confirmed(tunnel.shared.channel(), tunnel.peer).is_some() {
+        let (channel, tried) = (tunnel.shared.channel(), tried.get(&id).copied());
+        let is_confirmed = channels.confirmed(channel, tunnel.peer).is_some();
+        let successor = match is_confirmed {
+            true => channels.successor(channel, tunnel.peer),
+            false => tried,
+        };
+        successors.extend(successor.map(|mark| (id, mark)));
+        if is_confirmed && (successor.is_none() || successor == tried) {
             continue;
         }
         // Another client's SA may get the same mark later.

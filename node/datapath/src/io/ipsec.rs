@@ -1,9 +1,11 @@
 //! Follows the kernel's IPsec state, and publishes it to the packet threads ([`crate::dataplane::ipsec`]).
 //!
 //! The kernel is the only source, so Holdfast needs no connection to the IKE daemon. The monitor also keeps the guard
-//! policies installed, and stops the fast path when a policy appears that the XDP program would bypass.
+//! policies installed, deletes the [`orphans`] of a crashed IKE daemon, and stops the fast path when a policy appears that
+//! the XDP program would bypass.
 
 mod associations;
+mod orphans;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -28,6 +30,8 @@ const PAUSE_FACTOR: u32 = 4;
 /// The kinds of interface that encrypt everything they send.
 const INTERFACE_KINDS: [&str; 3] = ["xfrm", "vti", "vti6"];
 const IKE_PORT: u16 = 500;
+/// strongSwan is not expected to count its marks up to this one, which takes half a year at one connection per second.
+const UNREACHED_MARK: u32 = 1 << 24;
 
 /// What the monitor has published.
 #[derive(Debug, Default)]
@@ -58,6 +62,8 @@ struct Settings {
     interfaces: Option<Vec<Pattern>>,
     /// A read of the kernel has failed, so it must be repeated.
     is_stale: bool,
+    /// The last result of [`misrouted_mark`].
+    misrouted_mark: Option<u32>,
 }
 
 impl Monitor {
@@ -142,6 +148,14 @@ impl Monitor {
                 ipsec = \"routed\"; create an XFRM or VTI interface and set it up, or check [ipsec] interfaces";
             problems.push(text.to_owned());
         }
+        settings.misrouted_mark = misrouted_mark(&settings.rules);
+        problems.extend(settings.misrouted_mark.map(|mark| {
+            format!(
+                "a routing rule uses the packet mark {mark:#x}, which strongSwan gives to its IPsec connection number \
+                 {mark}, so that client and later ones may get no replies; remove the fwmark rule (\"ip rule\" and \
+                 \"ip -6 rule\" list them), or serve ipsec = \"required\" from another host"
+            )
+        }));
         let channels = Arc::new(Channels::new(interfaces, associations.unwrap_or_default()));
         if needs_associations || settings.interfaces.is_some() || !before.channels.interfaces().is_empty() {
             self.update(TableUpdate::IpsecChannels(channels.clone()));
@@ -167,17 +181,25 @@ impl Monitor {
         problems: &mut Vec<String>,
     ) -> io::Result<Vec<Association>> {
         let mut xfrm = Netlink::open_to(libc::NETLINK_XFRM)?;
-        let policies = xfrm.ipsec_policies()?;
+        let mut policies = xfrm.ipsec_policies()?;
         self.note_policies(policies.iter().any(Policy::applies_to_plain_traffic));
         let Some(dataplane) = self.dataplane.upgrade().filter(|_| rules.demand(Mode::Transport)) else {
             return Ok(Vec::new());
         };
         socket::report_marks(&Socket::new(Domain::IPV4, Type::DGRAM, None)?)?;
-        for policy in guards(rules, dataplane.addresses()).filter(|guard| !policies.contains(guard)) {
+        let is_missing = |guard: &Policy| !policies.iter().any(|policy| policy.is(guard));
+        for policy in guards(rules, dataplane.addresses()).filter(is_missing) {
             xfrm.add_guard(&policy)?;
         }
+        let mut states = xfrm.ipsec_states()?;
+        if delete(
+            &mut xfrm,
+            &orphans::find(&policies, &states, rules, dataplane.addresses()),
+        ) {
+            (policies, states) = (xfrm.ipsec_policies()?, xfrm.ipsec_states()?);
+        }
         let ports: Vec<_> = dataplane.addresses().iter().map(SocketAddr::port).collect();
-        let found = associations::find(&policies, &xfrm.ipsec_states()?, &ports, before);
+        let found = associations::find(&policies, &states, &ports, before);
         // One example stands for all, so that the log does not repeat itself for each client.
         if let Some((peer, why)) = found.unusable.iter().min_by_key(|(peer, why)| (*why, *peer)) {
             problems.push(format!("the IPsec SA with {peer} is not used: {why}"));
@@ -185,10 +207,13 @@ impl Monitor {
         Ok(found.associations)
     }
 
-    /// The periodic check. SAs are read only if `has_changed`, or together with a changed interface.
+    /// The periodic check. SAs are read only if `has_changed`, or together with a changed interface or routing rule.
     fn poll(&self, has_changed: bool) {
         let mut settings = lock(&self.settings);
-        let is_same = || interfaces(settings.interfaces.as_deref()) == self.view().channels.interfaces();
+        let is_same = || {
+            interfaces(settings.interfaces.as_deref()) == self.view().channels.interfaces()
+                && misrouted_mark(&settings.rules) == settings.misrouted_mark
+        };
         if has_changed || settings.is_stale || !is_same() {
             self.refresh(&mut settings);
         }
@@ -238,6 +263,38 @@ fn follow(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
             (polled, pause) = (Instant::now(), (started.elapsed() * PAUSE_FACTOR).min(POLL));
         }
     }
+}
+
+/// Returns whether anything was deleted. An SA that stays is reported as unusable, and tried again after the next change.
+fn delete(xfrm: &mut Netlink, orphans: &orphans::Orphans<'_>) -> bool {
+    let sas = orphans
+        .states
+        .iter()
+        .filter(|state| xfrm.delete_ipsec_state(state).is_ok())
+        .count();
+    let policies = orphans
+        .policies
+        .iter()
+        .filter(|policy| xfrm.delete_ipsec_policy(policy).is_ok())
+        .count();
+    let has_deleted = sas + policies > 0;
+    if has_deleted {
+        tracing::info!(
+            sas,
+            policies,
+            "deleted old IPsec state whose marks the IKE daemon has reused, as after a crash"
+        );
+    }
+    has_deleted
+}
+
+/// The lowest mark of a transport-mode SA whose datagrams a routing rule may send elsewhere.
+fn misrouted_mark(rules: &Rules) -> Option<u32> {
+    let mut netlink = rules.demand(Mode::Transport).then(Netlink::open)?.ok()?;
+    netlink
+        .lowest_routed_mark()
+        .ok()?
+        .filter(|mark| *mark < UNREACHED_MARK)
 }
 
 /// The guard policies for all sockets on which LACs may have to use transport mode.

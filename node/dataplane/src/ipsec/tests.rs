@@ -177,3 +177,12 @@ fn a_refusal_is_never_sent_in_clear_text() {
     assert_eq!(via(at("203.0.113.1", 1701)), Some(Via::Interface(number(VTI))));
     assert_eq!(via(at("10.0.0.1", 1701)), Some(Via::Plain));
 }
+
+#[test]
+fn only_a_newer_sa_of_the_same_client_is_a_successor() {
+    let mut table = table();
+    set_channels(&mut table, &[(7, 4500), (8, 61_000), (1, 4500)]);
+    let successor = |mark, port| table.ipsec().channels.successor(mark, at(NAT, port));
+    assert_eq!(successor(7, 4500), Some(number(1)));
+    assert_eq!((successor(1, 4500), successor(8, 61_000)), (None, None));
+}

@@ -24,8 +24,8 @@ pub enum Unusable {
     )]
     Bypassed,
     #[error(
-        "two clients behind this NAT have the same mark, as after a crash of strongSwan; run \"ip xfrm state \
-         flush\" and restart strongSwan"
+        "two clients behind this NAT have the same mark; if this lasts, reconnect them, and compare strongSwan's \
+         configuration with \"holdfast ipsec swanctl-config\""
     )]
     Ambiguous,
 }
@@ -123,7 +123,7 @@ fn association(mark: Mark, peer: SocketAddr, outbound: &State, before: &Channels
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::atomic::Ordering::Relaxed;
 
     use super::*;
@@ -132,7 +132,7 @@ mod tests {
     const NAT: [u8; 4] = [198, 51, 100, 9];
 
     /// What strongSwan installs for a client behind a NAT.
-    fn client(mark: u32, nat_port: u16) -> (Policy, [State; 2]) {
+    pub fn client(mark: u32, nat_port: u16) -> (Policy, [State; 2]) {
         let [_, block] = Policy::guard(IpAddr::from(LOCAL).into(), 1701);
         let policy = Policy {
             destination: (IpAddr::from(NAT).into(), 52_000),

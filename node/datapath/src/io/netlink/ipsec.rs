@@ -1,4 +1,4 @@
-//! Reads the kernel's IPsec policies and security associations, and installs Holdfast's guard policies (`NETLINK_XFRM`).
+//! Reads and deletes the kernel's IPsec policies and security associations, and installs Holdfast's guard policies (`NETLINK_XFRM`).
 //!
 //! The offsets are those of the structures in `linux/xfrm.h` on 64-bit systems. Keys are never copied out of a reply.
 
@@ -14,8 +14,10 @@ use super::dump::{ANSWER_MAX, Messages};
 use super::lookup::{attribute, word};
 use super::{HEADER, Netlink, Request, family};
 
+const DELETE_SA: u16 = 0x11;
 const GET_SA: u16 = 0x12;
 const NEW_POLICY: u16 = 0x13;
+const DELETE_POLICY: u16 = 0x14;
 const GET_POLICY: u16 = 0x15;
 const UPDATE_POLICY: u16 = 0x19;
 /// The multicast groups for expiries, SAs, policies and NAT mappings.
@@ -33,6 +35,9 @@ const INTERFACE_ID: u16 = 31;
 const POLICY: usize = 168;
 const STATE: usize = 224;
 const TEMPLATE: usize = 64;
+/// The sizes of `xfrm_userpolicy_id` and `xfrm_usersa_id` in bytes.
+const POLICY_ID: usize = 64;
+const STATE_ID: usize = 24;
 
 const OUT: u8 = 1;
 /// Higher directions belong to single sockets, such as those of the IKE daemon.
@@ -70,6 +75,10 @@ pub struct Policy {
     pub mark: (u32, u32),
     pub interface_id: u32,
     pub action: Action,
+    /// The kernel's ID, or 0 for a policy that is not installed.
+    pub index: u32,
+    /// In seconds since 1970, or 0 for a policy that is not installed.
+    pub added: u64,
 }
 
 /// One direction of a transport-mode SA that encrypts.
@@ -112,6 +121,8 @@ impl Policy {
             mark: (0, mask),
             interface_id: 0,
             action,
+            index: 0,
+            added: 0,
         };
         [
             policy(GUARD_ALLOW, u32::MAX, Action::Pass),
@@ -119,9 +130,29 @@ impl Policy {
         ]
     }
 
+    /// Whether it is the installed form of this policy.
+    pub fn is(&self, wanted: &Self) -> bool {
+        *wanted
+            == Self {
+                index: 0,
+                added: 0,
+                ..*self
+            }
+    }
+
+    /// The local and the remote end of its selector.
+    pub fn local_and_remote(&self) -> [(IpNet, u16); 2] {
+        match self.direction {
+            OUT => [self.source, self.destination],
+            _ => [self.destination, self.source],
+        }
+    }
+
     /// Whether it can apply to packets without a mark, and so to packets on the fast path.
     pub fn applies_to_plain_traffic(&self) -> bool {
-        let is_guard = Self::guard(self.source.0, self.source.1).contains(self);
+        let is_guard = Self::guard(self.source.0, self.source.1)
+            .iter()
+            .any(|guard| self.is(guard));
         self.direction <= FORWARD && self.mark.0 == 0 && self.interface_id == 0 && !is_guard
     }
 
@@ -164,6 +195,8 @@ impl Policy {
             destination: end(0, 32, 42)?,
             protocol: info[44],
             priority: word(&info[152..156])?,
+            index: word(&info[156..160])?,
+            added: u64::from_ne_bytes(*info[136..].first_chunk()?),
             direction: info[160],
             mark: mark(attributes),
             interface_id: attribute(attributes, INTERFACE_ID).and_then(word).unwrap_or(0),
@@ -216,10 +249,7 @@ impl Netlink {
     pub(in crate::io) fn add_guard(&mut self, policy: &Policy) -> io::Result<()> {
         let (source, port) = policy.source;
         let mut info = [0; POLICY];
-        match source.addr() {
-            IpAddr::V4(address) => info[16..20].copy_from_slice(&address.octets()),
-            IpAddr::V6(address) => info[16..32].copy_from_slice(&address.octets()),
-        }
+        write_ip(&mut info[16..], source.addr());
         info[36..38].copy_from_slice(&port.to_be_bytes());
         info[38..40].fill(0xff);
         info[40..42].copy_from_slice(&u16::from(family(source.addr())).to_ne_bytes());
@@ -230,11 +260,27 @@ impl Netlink {
         (info[160], info[161]) = (policy.direction, u8::from(policy.action == Action::Block));
         let mut request = Request::new(UPDATE_POLICY, 0);
         request.octets(&info);
-        request.attribute(
-            MARK,
-            &[policy.mark.0, policy.mark.1].map(u32::to_ne_bytes).concat(),
-        );
-        self.ask(request)
+        self.ask_with_mark(request, policy.mark)
+    }
+
+    pub(in crate::io) fn delete_ipsec_policy(&mut self, policy: &Policy) -> io::Result<()> {
+        let mut id = [0; POLICY_ID];
+        id[56..60].copy_from_slice(&policy.index.to_ne_bytes());
+        id[60] = policy.direction;
+        let mut request = Request::new(DELETE_POLICY, 0);
+        request.octets(&id);
+        self.ask_with_mark(request, policy.mark)
+    }
+
+    pub(in crate::io) fn delete_ipsec_state(&mut self, state: &State) -> io::Result<()> {
+        let mut id = [0; STATE_ID];
+        write_ip(&mut id, state.destination);
+        id[16..20].copy_from_slice(&state.spi.to_be_bytes());
+        id[20..22].copy_from_slice(&u16::from(family(state.destination)).to_ne_bytes());
+        id[22] = ESP;
+        let mut request = Request::new(DELETE_SA, 0);
+        request.octets(&id);
+        self.ask_with_mark(request, (state.mark, u32::MAX))
     }
 
     /// A socket for [`Self::next_ipsec_notice`].
@@ -266,6 +312,11 @@ impl Netlink {
         }
     }
 
+    fn ask_with_mark(&mut self, mut request: Request, (value, mask): (u32, u32)) -> io::Result<()> {
+        request.attribute(MARK, &[value, mask].map(u32::to_ne_bytes).concat());
+        self.ask(request)
+    }
+
     fn dump<T>(&mut self, kind: u16, parse: fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
         let mut all = Vec::new();
         self.ask_for(Request::new(kind, libc::NLM_F_DUMP), |_, message| {
@@ -284,6 +335,13 @@ fn ip(bytes: &[u8], family: u16) -> Option<IpAddr> {
         libc::AF_INET => Some(IpAddr::from(*bytes.first_chunk::<4>()?)),
         libc::AF_INET6 => Some(IpAddr::from(*bytes.first_chunk::<16>()?)),
         _ => None,
+    }
+}
+
+fn write_ip(to: &mut [u8], address: IpAddr) {
+    match address {
+        IpAddr::V4(address) => to[..4].copy_from_slice(&address.octets()),
+        IpAddr::V6(address) => to[..16].copy_from_slice(&address.octets()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Checks whether the policy routing rules (ip-rule(8)) depend on the input interface or on the user ID.
+//! Checks whether the policy routing rules (ip-rule(8)) depend on the input interface, the user ID or the packet mark.
 
 use std::io;
 
@@ -9,6 +9,8 @@ use super::{Netlink, Request};
 const RULE_HEADER: usize = 12;
 /// fib_rules.h, where libc has none of them.
 const INPUT_INTERFACE: u16 = 3;
+const MARK: u16 = 10;
+const MARK_MASK: u16 = 16;
 const VRF: u16 = 19;
 const UID_RANGE: u16 = 20;
 
@@ -37,8 +39,26 @@ impl Netlink {
         self.any_rule(|rule| range(rule).is_some_and(|range| range.contains(&user) != range.contains(&0)))
     }
 
+    /// The lowest packet mark that a rule treats differently from a packet without a mark.
+    ///
+    /// # Errors
+    /// The question could not be asked, or was not answered.
+    pub fn lowest_routed_mark(&mut self) -> io::Result<Option<u32>> {
+        let mut marks = Vec::new();
+        self.any_rule(|rule| {
+            let [value, mask] =
+                [MARK, MARK_MASK].map(|kind| attribute(rule, kind).and_then(word).unwrap_or(0));
+            marks.extend(match value & mask {
+                0 => 1u32.checked_shl(mask.trailing_zeros()),
+                mark => Some(mark),
+            });
+            false
+        })?;
+        Ok(marks.into_iter().min())
+    }
+
     /// Whether the attributes of any rule satisfy `matches`.
-    fn any_rule(&mut self, matches: impl Fn(&[u8]) -> bool) -> io::Result<bool> {
+    fn any_rule(&mut self, mut matches: impl FnMut(&[u8]) -> bool) -> io::Result<bool> {
         let mut question = Request::new(libc::RTM_GETRULE, libc::NLM_F_DUMP);
         question.octets(&[0; RULE_HEADER]);
         let mut is_so = false;
