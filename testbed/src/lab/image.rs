@@ -65,6 +65,41 @@ const IPSEC_PACKAGES: &[&str] = &[
     "netbase",
     "zlib1g",
 ];
+/// Libreswan and its libraries. Its package conflicts with strongSwan's, but the unpacked files do not.
+const LIBRESWAN_PACKAGES: &[&str] = &[
+    "libreswan",
+    "libnss3-tools",
+    "libbrotli1",
+    "libcom-err2",
+    "libcurl3-nss",
+    "libevent-2.1-7",
+    "libevent-core-2.1-7",
+    "libevent-pthreads-2.1-7",
+    "libffi8",
+    "libgnutls30",
+    "libgssapi-krb5-2",
+    "libhogweed6",
+    "libk5crypto3",
+    "libkeyutils1",
+    "libkrb5-3",
+    "libkrb5support0",
+    "libldap-2.5-0",
+    "libldns3",
+    "libnettle8",
+    "libnghttp2-14",
+    "libnspr4",
+    "libnss3",
+    "libp11-kit0",
+    "libpcre2-8-0",
+    "libpsl5",
+    "librtmp1",
+    "libsasl2-2",
+    "libselinux1",
+    "libsqlite3-0",
+    "libssh2-1",
+    "libtasn1-6",
+    "libunbound8",
+];
 const KERNEL_PACKAGE: &str = "user-mode-linux";
 /// The programs the tests call; all must find their libraries in the tree.
 const PROGRAMS: &[&str] = &[
@@ -117,9 +152,9 @@ impl Image {
         Self::prepare_with("image", &[])
     }
 
-    /// The same with strongSwan, and with iproute2's `ip` instead of busybox's.
+    /// The same with strongSwan and Libreswan, and with iproute2's `ip` instead of busybox's.
     pub fn prepare_for_ipsec() -> Result<Self> {
-        Self::prepare_with("ipsec", IPSEC_PACKAGES)
+        Self::prepare_with("ipsec", &[IPSEC_PACKAGES, LIBRESWAN_PACKAGES].concat())
     }
 
     fn prepare_with(name: &str, more_packages: &[&str]) -> Result<Self> {

@@ -16,7 +16,7 @@ use crate::lab::{BEHIND_ADDRESS, LNS_ADDRESS as ROUTER, Lab};
 /// The address that LACs dial.
 pub const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 pub const POOL: &str = "100.64.0.0/24";
-pub const SECRETS: &str = "secrets {\n ike {\n secret = only-for-this-test\n }\n}\n";
+pub const KEY: &str = "only-for-this-test";
 
 /// Kills the daemon and waits until only its zombie is left.
 const KILL: &str = "for pid in $(pidof holdfast); do
@@ -27,6 +27,11 @@ const STRONGSWAN_CONF: &str = "charon {
     load = random nonce aes sha1 sha2 md5 hmac gcm gmp kdf openssl kernel-netlink socket-default vici
     install_routes = no
     threads = 8
+    plugins {
+        kernel-netlink {
+            xfrm_acq_expires = 20
+        }
+    }
     filelog {
         log {
             path = /share/charon.log
@@ -55,29 +60,64 @@ pub fn boot(lab: &Lab, image: &Image) -> Result<Guest> {
 /// Starts charon and loads these connections.
 pub fn start_charon(guest: &Guest, connections: &str) -> Result<()> {
     guest.write("strongswan.conf", STRONGSWAN_CONF)?;
-    guest.write("swanctl.conf", &format!("{connections}{SECRETS}"))?;
     guest.check(
         "echo /usr/bin/modprobe >/proc/sys/kernel/modprobe; modprobe -a xfrm_user esp4
         cp /share/strongswan.conf /etc/; rm -f /run/charon.*
         /usr/lib/ipsec/charon >/dev/null 2>&1 &
-        until swanctl --stats >/dev/null 2>&1; do sleep 0.1; done
-        swanctl --load-creds --file /share/swanctl.conf && swanctl --load-conns --file /share/swanctl.conf",
+        until swanctl --stats >/dev/null 2>&1; do sleep 0.1; done",
     )?;
-    Ok(())
+    load(guest, connections)
 }
 
-/// Starts charon as a client in transport mode. With IKEv1 it asks for what Windows can use.
-pub fn start_client_charon(guest: &Guest, ike_version: u8) -> Result<()> {
-    let (ike, esp) = match ike_version {
-        1 => ("aes256-sha1-modp2048", "aes256-sha1"),
-        _ => ("aes256-sha256-ecp256", "aes128gcm16"),
-    };
+/// Replaces the connections of a running charon.
+pub fn load(guest: &Guest, connections: &str) -> Result<()> {
+    guest.write(
+        "swanctl.conf",
+        &format!("{connections}secrets {{\n ike {{\n secret = {KEY}\n }}\n}}\n"),
+    )?;
+    guest.check("swanctl --load-creds --file /share/swanctl.conf && swanctl --load-conns --file /share/swanctl.conf").map(drop)
+}
+
+/// Kills charon, which leaves its SAs and policies in the kernel.
+pub fn crash_charon(guest: &Guest) -> Result<()> {
+    guest
+        .check("kill -9 $(cat /run/charon.pid); while grep -q :01F4 /proc/net/udp; do sleep 0.1; done")
+        .map(drop)
+}
+
+/// Replaces the value of a key in a generated configuration.
+pub fn with_setting(connections: &str, key: &str, value: &str) -> String {
+    let start = format!(" {key} = ");
+    let (before, rest) = connections.split_once(&start).expect("the key is generated");
+    let (_, after) = rest.split_once('\n').expect("the line ends");
+    format!("{before}{start}{value}\n{after}")
+}
+
+/// The IKE version of a strongSwan client, and its proposals for IKE and for ESP.
+#[derive(Clone, Copy)]
+pub struct Proposals(pub u8, pub &'static str, pub &'static str);
+
+pub const WINDOWS: Proposals = Proposals(
+    1,
+    "aes256-sha1-ecp384, aes128-sha1-ecp256, aes256-sha1-modp2048",
+    "aes256-sha1, aes128-sha1",
+);
+pub const IKEV2: Proposals = Proposals(2, "aes256-sha256-ecp256", "aes128gcm16");
+pub const IKEV2_PFS: Proposals = Proposals(2, IKEV2.1, "aes128gcm16-modp2048");
+
+/// Starts charon as a client in transport mode.
+pub fn start_client_charon(guest: &Guest, proposals: Proposals) -> Result<()> {
+    start_charon(guest, &client_connection(proposals))
+}
+
+/// The connection `l2tp` of a client.
+pub fn client_connection(Proposals(ike_version, ike, esp): Proposals) -> String {
     let lines = format!(
         "connections {{;l2tp {{;version = {ike_version};remote_addrs = {LNS};proposals = {ike};mobike = no;\
          local {{;auth = psk;}};remote {{;auth = psk;}};children {{;l2tp {{;mode = transport;\
          local_ts = dynamic[udp/1701];remote_ts = dynamic[udp/1701];esp_proposals = {esp};}};}};}};}};"
     );
-    start_charon(guest, &lines.replace(';', "\n"))
+    lines.replace(';', "\n")
 }
 
 /// Has a client's charon set up its SA. The kernel's first SA can take many seconds, for modules and entropy.
@@ -103,7 +143,10 @@ pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Client<'g>> {
 
 /// Waits until a client is online, and returns its address.
 pub fn wait_online(client: &Client<'_>) -> Result<Ipv4Addr> {
-    let interface = client.wait_up()?;
+    // xl2tpd doubles the pause between its SCCRQs, so a client that dialled before its SA existed can be minutes late.
+    let interface = (0..7)
+        .find_map(|_| client.wait_up().ok())
+        .map_or_else(|| client.wait_up(), Ok)?;
     let route = format!("ip route replace {BEHIND_ADDRESS} dev {}", interface.name);
     client.guest.check(&route)?;
     Ok(interface.local)
@@ -120,10 +163,20 @@ pub fn ping(lab: &Lab, subscriber: Ipv4Addr) -> Result<()> {
     .map(drop)
 }
 
-/// Keeps packets flowing from the core to a subscriber, so that a gap in the protection would show.
+/// Keeps packets flowing from the core to a subscriber, so that a gap in the protection would show. They have the DSCP
+/// of voice, which must not appear on ESP.
 pub fn keep_pinging(lab: &Lab, subscriber: Ipv4Addr) -> Result<ProcessGroup> {
     let mut ping = lab.behind.command("ping");
-    ping.args(["-q", "-i", "0.02", "-w", "600", &subscriber.to_string()]);
+    ping.args([
+        "-q",
+        "-Q",
+        "0xb8",
+        "-i",
+        "0.02",
+        "-w",
+        "600",
+        &subscriber.to_string(),
+    ]);
     ProcessGroup::spawn(
         ping.stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -142,7 +195,8 @@ pub fn expect_only_esp(lab: &Lab, capture: &Capture, node: &Guest, esp_source: I
     expect_that(encrypted > 0, || "the capture has no ESP from the LNS".to_owned())
 }
 
-/// Fails if the node has sent an L2TP datagram in clear text, or a fragment. Returns the number of its ESP packets.
+/// Fails if the node has sent an L2TP datagram in clear text, a fragment, or ESP with a DSCP. Returns the number of its
+/// ESP packets.
 pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_source: Ipv4Addr) -> Result<u32> {
     // The capture is complete once it has this datagram.
     let last = lab
@@ -150,7 +204,14 @@ pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_sour
         .enter(|| std::net::UdpSocket::bind("0.0.0.0:0")?.send_to(b"end", (node.address, 9)))?;
     last.map_err(|source| LabError::io("a UDP socket", source))?;
     let packets = retry(|| {
-        let packets = capture.fields(&["ip.src", "udp.srcport", "udp.dstport", "esp.spi", "ip.flags.mf"])?;
+        let packets = capture.fields(&[
+            "ip.src",
+            "udp.srcport",
+            "udp.dstport",
+            "esp.spi",
+            "ip.flags.mf",
+            "ip.dsfield.dscp",
+        ])?;
         expect_that(packets.contains("\t9\t"), || {
             "the capture does not end".to_owned()
         })
@@ -159,7 +220,7 @@ pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_sour
     let (lns, esp_source) = (LNS.to_string(), esp_source.to_string());
     let mut encrypted = 0;
     for packet in packets.lines() {
-        let [source, port, _, spi, more_fragments] = packet.split('\t').collect::<Vec<_>>()[..] else {
+        let [source, port, _, spi, more_fragments, dscp] = packet.split('\t').collect::<Vec<_>>()[..] else {
             continue;
         };
         let is_ours = source == lns || source == esp_source;
@@ -167,7 +228,11 @@ pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_sour
         expect_that(!is_wrong, || {
             format!("the LNS sent clear text or a fragment: {packet}")
         })?;
-        encrypted += u32::from(source == esp_source && !spi.is_empty());
+        let is_esp = source == esp_source && !spi.is_empty();
+        expect_that(!is_esp || dscp == "0", || {
+            format!("the LNS sent ESP with a DSCP: {packet}")
+        })?;
+        encrypted += u32::from(is_esp);
     }
     Ok(encrypted)
 }

@@ -22,7 +22,7 @@ pub fn holder_dies(image: &Image) -> Result<()> {
     holder.attract(&lab, LNS)?;
     nodes[0].attract(&lab, POOL)?;
     let guest = bed::boot(&lab, image)?;
-    bed::start_client_charon(&guest, 2)?;
+    bed::start_client_charon(&guest, bed::IKEV2)?;
     initiate(&guest)?;
     let client = dial(&guest, "ada")?;
     let address = holder.explain(wait_online(&client))?;

@@ -1,9 +1,12 @@
-//! L2TP/IPsec with strongSwan at both ends. Holdfast runs in a guest too, because the host's kernel may lack ESP.
+//! L2TP/IPsec with strongSwan on the node, and strongSwan or Libreswan as the peer.
+//! Holdfast runs in a guest too, because the host's kernel may lack ESP.
 //!
 //! The lab's namespace `lns` is only a router here, and the NAT of some clients.
 
 mod bed;
 mod cluster;
+mod libreswan;
+mod rekey;
 mod routed;
 mod transport;
 
@@ -25,11 +28,33 @@ const TESTS: &[LabTest] = &[
     },
 ];
 
-const LONG_TESTS: &[LabTest] = &[LabTest {
-    name: "transport mode in a cluster: one node holds the address, and another takes it over",
-    guests: 4,
-    run: cluster::holder_dies,
-}];
+const LONG_TESTS: &[LabTest] = &[
+    LabTest {
+        name: "transport mode in a cluster: one node holds the address, and another takes it over",
+        guests: 4,
+        run: cluster::holder_dies,
+    },
+    LabTest {
+        name: "rekeys: strongSwan with the proposals of Windows and macOS, and an SA that expires",
+        guests: 3,
+        run: rekey::desktops,
+    },
+    LabTest {
+        name: "rekeys: strongSwan clients with PFS, but not with a weak group",
+        guests: 3,
+        run: rekey::with_pfs,
+    },
+    LabTest {
+        name: "rekeys: Libreswan clients with IKEv1 and IKEv2",
+        guests: 3,
+        run: rekey::libreswan_clients,
+    },
+    LabTest {
+        name: "rekeys: Libreswan as a gateway, with and without PFS",
+        guests: 2,
+        run: routed::libreswan_gateway,
+    },
+];
 
 pub fn run(context: &Context) -> Outcome {
     let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();

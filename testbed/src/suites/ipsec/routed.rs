@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 
 use super::bed::{self, LNS, Node, POOL, dial, ping, wait_online};
+use super::{libreswan, rekey};
 use crate::lab::Lab;
 use crate::lab::capture::retry;
 use crate::lab::error::{LabError, Result, expect_that};
@@ -12,8 +13,49 @@ use crate::lab::image::Image;
 
 /// The carrier's LAC, behind its gateway.
 const LAC: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
+const CONNECTION: &str = "holdfast-routed-0";
 
 pub fn one_node(image: &Image) -> Result<()> {
+    with_carrier(image, play)
+}
+
+/// First the node rekeys, and then the gateway. The gateway has policies instead of an interface.
+pub fn libreswan_gateway(image: &Image) -> Result<()> {
+    with_carrier(image, |lab, node, carrier| {
+        node.start()?;
+        let (own, gateway) = (node.guest.address, carrier.address);
+        carrier.check(&format!("ip addr add {LAC}/32 dev lo"))?;
+        carrier.address = LAC;
+        let ends =
+            format!("left={gateway} leftsubnet={LAC}/32 right={own} rightsubnet={LNS}/32 narrowing=yes");
+        libreswan::start(carrier)?;
+        libreswan::load(carrier, &ends)?;
+        let connections = generate(node, own, gateway)?;
+        create_interface(&node.guest, &connections)?;
+        bed::start_charon(&node.guest, &connections)?;
+        node.guest.check(&format!("ip route add {LAC} dev ipsec0"))?;
+        let client = dial(carrier, "ada")?;
+        let address = wait_online(&client)?;
+        let traffic = || ping(lab, address);
+        rekey::twice(node, &node.guest, traffic)?;
+        rekey::through_rekeys(
+            node,
+            |state| libreswan::rekey(carrier, state == rekey::IKE),
+            traffic,
+        )?;
+        // Without PFS, Libreswan needs proposals without groups, as the manual says.
+        libreswan::load(carrier, &format!("{ends} pfs=no"))?;
+        bed::load(
+            &node.guest,
+            &bed::with_setting(&connections, "esp_proposals", "aes256gcm16-aes128gcm16"),
+        )?;
+        retry(traffic)?;
+        rekey::twice(node, &node.guest, traffic)?;
+        client.expect_undisturbed()
+    })
+}
+
+fn with_carrier(image: &Image, play: fn(&Lab, &Node, &mut Guest) -> Result<()>) -> Result<()> {
     let lab = Lab::build(image)?;
     // Nothing answers the site, whose SCCRQs must not leak either.
     let sections = format!(
@@ -40,14 +82,20 @@ fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     carrier.address = LAC;
     let client = dial(carrier, "ada")?;
     node.expect_drop("clear_text")?;
-    for (guest, local, remote) in [(&*carrier, gateway, own), (&node.guest, own, gateway)] {
-        let connections = node.ask(&format!(
-            "ipsec swanctl-config --interface vti --gateway {local},{remote}"
-        ))?;
-        create_interface(guest, &connections)?;
-        // One end is enough to set up the tunnel.
-        let passive = connections.replace("_action = start", "_action = none");
-        bed::start_charon(guest, if local == own { &connections } else { &passive })?;
+    let connections = generate(node, own, gateway)?;
+    // The gateway never initiates, so the node must recover by itself.
+    let passive = ["start_action", "close_action", "dpd_action"]
+        .iter()
+        .fold(generate(node, gateway, own)?, |text, key| {
+            bed::with_setting(&text, key, "none")
+        });
+    let demanding = |esp| bed::with_setting(&passive, "esp_proposals", esp);
+    for (guest, connections) in [
+        (&*carrier, &demanding("aes128gcm16-ecp384")),
+        (&node.guest, &connections),
+    ] {
+        create_interface(guest, connections)?;
+        bed::start_charon(guest, connections)?;
     }
     let route = |verb: &str| {
         node.guest
@@ -55,7 +103,7 @@ fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     };
     route("add")?;
     carrier.check(&format!("ip route add {LNS} dev ipsec0"))?;
-    let address = retry(|| wait_online(&client))?;
+    let address = wait_online(&client)?;
     retry(|| ping(lab, address))?;
     node.expect("tunnels", "through ipsec0")?;
 
@@ -68,10 +116,35 @@ fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     node.kill_and_restart()?;
     route("add")?;
     retry(|| ping(lab, address))?;
-    // The node sets up the SA again by itself.
-    carrier.check("swanctl --terminate --child holdfast-routed-0")?;
-    retry(|| ping(lab, address))?;
+    let traffic = || ping(lab, address);
+    let sas = node.guest.check("swanctl --list-sas")?;
+    expect_that(sas.matches("rekeying in").count() >= 2, || {
+        format!("the node does not rekey both IKE and ESP:\n{sas}")
+    })?;
+    rekey::twice(node, &node.guest, traffic)?;
+    // The gateway closes the SA and refuses the next one. Then it accepts one without PFS.
+    bed::load(carrier, &demanding("aes128-md5"))?;
+    carrier.check(&format!("swanctl --terminate --ike {CONNECTION}"))?;
+    retry(|| {
+        expect_that(node.guest.read("charon.log").contains("N(NO_PROP)"), || {
+            "the gateway has refused nothing".to_owned()
+        })
+    })?;
+    bed::load(carrier, &demanding("aes128gcm16"))?;
+    carrier.check(&format!("swanctl --terminate --ike {CONNECTION}"))?;
+    retry(traffic)?;
+    rekey::twice(node, &node.guest, traffic)?;
+    bed::crash_charon(&node.guest)?;
+    bed::start_charon(&node.guest, &connections)?;
+    retry(|| node.guest.check("swanctl --list-sas | grep INSTALLED"))?;
+    retry(traffic)?;
     client.expect_undisturbed()
+}
+
+fn generate(node: &Node, local: Ipv4Addr, remote: Ipv4Addr) -> Result<String> {
+    node.ask(&format!(
+        "ipsec swanctl-config --interface vti --gateway {local},{remote}"
+    ))
 }
 
 /// Runs the commands in the comments of the generated configuration.

@@ -3,31 +3,40 @@
 use std::net::Ipv4Addr;
 
 use super::bed::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
-use crate::lab::Lab;
+use super::rekey;
 use crate::lab::capture::retry;
 use crate::lab::dialup::Client;
 use crate::lab::error::{Result, expect_that};
 use crate::lab::guest::Guest;
 use crate::lab::image::Image;
 use crate::lab::process::run;
+use crate::lab::{LNS_ADDRESS as ROUTER, Lab};
 
 const PROFILE: &str = "[[lac]]\nname = 'remote'\nhost_name = '*'\nipsec = 'required'\n";
 /// The router's address for the clients behind its NAT.
 const HOME_ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 
+/// An SA of another service with the clients' NAT.
+const FOREIGN_SPI: &str = "0x0000f00d";
+
 pub fn one_node(image: &Image) -> Result<()> {
+    with_node(image, |lab, node| play(lab, image, node))
+}
+
+/// Runs a test with a started node and a NAT, and then checks what the node has sent.
+pub fn with_node(image: &Image, test: impl FnOnce(&Lab, &Node) -> Result<()>) -> Result<()> {
     let lab = Lab::build(image)?;
     let node = Node::boot(&lab, image, 1, PROFILE)?;
     node.attract(&lab, LNS)?;
     node.attract(&lab, POOL)?;
     let capture = bed::capture(&lab, "tap0")?;
-    node.explain(play(&lab, image, &node))?;
+    node.start()?;
+    start_nat(&lab)?;
+    node.explain(test(&lab, &node))?;
     bed::expect_only_esp(&lab, &capture, &node.guest, LNS)
 }
 
 fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
-    node.start()?;
-    start_nat(lab)?;
     let guests = [home(lab, image, 2)?, home(lab, image, 3)?, bed::boot(lab, image)?];
     node.expect("status", "no IKE daemon listens")?;
     bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
@@ -36,8 +45,12 @@ fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     let eve = dial(&guests[2], "eve")?;
     node.expect_drop("clear_text")?;
     node.expect("status", "tunnels    none")?;
-    for (guest, ike_version) in guests.iter().zip([1, 2, 2]).rev() {
-        bed::start_client_charon(guest, ike_version)?;
+    for (guest, proposals) in guests
+        .iter()
+        .zip([bed::WINDOWS, bed::IKEV2_PFS, bed::IKEV2])
+        .rev()
+    {
+        bed::start_client_charon(guest, proposals)?;
         initiate(guest)?;
     }
     let clients = [dial(&guests[0], "ada")?, dial(&guests[1], "bob")?, eve];
@@ -59,12 +72,46 @@ fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
         .iter()
         .map(|address| bed::keep_pinging(lab, *address))
         .collect::<Result<Vec<_>>>()?;
+    rekey::expect_left_to_clients(node)?;
+    rekey::twice(node, &guests[1], || ping(lab, addresses[1]))?;
     lose_association(lab, node, &clients[0], addresses[0])?;
     node.kill_and_restart()?;
     ping_all()?;
     lose_charon(node, &guests)?;
     ping_all()?;
+    crash_charon(node, &guests, ping_all)?;
+    // Cilium has this rule.
+    node.guest.check("ip rule add fwmark 0x200/0xf00 table 2004")?;
+    node.expect("status", "IPsec connection number 512")?;
     clients.iter().try_for_each(Client::expect_undisturbed)
+}
+
+/// The old SAs stay in the kernel. The second client gets the mark of the first, behind the same NAT, and the third gets a
+/// new mark beside its old SA. No client sends anything by itself.
+fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result<()>) -> Result<()> {
+    node.guest.check(&format!(
+        "ip xfrm state add src {LNS} dst {ROUTER} proto esp spi {FOREIGN_SPI} mode transport enc aes 0x{:032x} \
+             encap espinudp 4500 9 0.0.0.0",
+        1
+    ))?;
+    bed::crash_charon(&node.guest)?;
+    bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    ping_all()?;
+    // What a client with another L2TP port leaves. The kernel's timestamps are in seconds.
+    node.guest.check(&format!(
+        "ip xfrm policy add src {LNS} dst {ROUTER} proto udp sport 1701 dport 52000 dir out mark 3 \
+         tmpl proto esp mode transport && sleep 2"
+    ))?;
+    for guest in [&clients[1], &clients[2], &clients[0]] {
+        guest.check("swanctl --terminate --force --ike l2tp")?;
+        initiate(guest)?;
+    }
+    ping_all()?;
+    let left = node.guest.check("ip xfrm state; ip xfrm policy")?;
+    expect_that(
+        left.contains(FOREIGN_SPI) && !left.contains("dport 52000"),
+        || format!("the wrong SAs or policies were deleted:\n{left}"),
+    )
 }
 
 /// The session outlives its SA, although the client sends nothing by itself.
@@ -82,8 +129,9 @@ fn lose_association(lab: &Lab, node: &Node, client: &Client<'_>, address: Ipv4Ad
 /// The kernel's SAs and policies are deleted behind Holdfast's back. The new charon hands out the same marks again, to other
 /// clients.
 fn lose_charon(node: &Node, clients: &[Guest]) -> Result<()> {
+    bed::crash_charon(&node.guest)?;
     node.guest
-        .check("killall -9 charon; ip xfrm state flush; ip xfrm policy deleteall action allow")?;
+        .check("ip xfrm state flush; ip xfrm policy deleteall action allow")?;
     node.expect("status", "3 tunnels, 3 without an SA or route")?;
     bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
     for guest in clients {
@@ -103,7 +151,7 @@ fn start_nat(lab: &Lab) -> Result<()> {
 }
 
 /// A guest behind the NAT.
-fn home(lab: &Lab, image: &Image, host: u8) -> Result<Guest> {
+pub fn home(lab: &Lab, image: &Image, host: u8) -> Result<Guest> {
     let mut guest = bed::boot(lab, image)?;
     let [a, b, c, _] = HOME_ROUTER.octets();
     guest.take_address(Ipv4Addr::new(a, b, c, host))?;

@@ -1,0 +1,171 @@
+//! Sessions last through rekeys of IKE and ESP. The node runs the generated configuration.
+
+use super::bed::{self, IKEV2_PFS, LNS, Node, Proposals, WINDOWS, dial, initiate, ping, wait_online};
+use super::libreswan;
+use super::transport::{home, with_node};
+use crate::lab::Lab;
+use crate::lab::capture::retry;
+use crate::lab::error::{Result, expect_that};
+use crate::lab::guest::Guest;
+use crate::lab::image::Image;
+
+const MACOS: Proposals = Proposals(
+    1,
+    "aes256-sha256-modp2048, aes256-sha1-modp2048",
+    "aes256-sha256, aes256-sha1, aes128-sha1",
+);
+/// RouterOS's default, and the same with the group that the manual recommends.
+const MIKROTIK: Proposals = Proposals(1, "aes128-sha1-modp2048", "aes256-sha1-modp1024");
+const MIKROTIK_ADJUSTED: Proposals = Proposals(1, MIKROTIK.1, "aes256-sha1-modp2048");
+
+/// The states of an IKE SA and of an ESP SA that are in use.
+pub const IKE: &str = "ESTABLISHED";
+const ESP: &str = "INSTALLED";
+
+pub fn desktops(image: &Image) -> Result<()> {
+    with_node(image, |lab, node| {
+        let [guest, _] = strongswan_clients(lab, image, node, [WINDOWS, MACOS])?;
+        expires(node, &guest)
+    })
+}
+
+pub fn with_pfs(image: &Image) -> Result<()> {
+    with_node(image, |lab, node| {
+        let [guest, _] = strongswan_clients(lab, image, node, [MIKROTIK_ADJUSTED, IKEV2_PFS])?;
+        guest.check("swanctl --terminate --ike l2tp")?;
+        bed::load(&guest, &bed::client_connection(MIKROTIK))?;
+        let is_refused =
+            initiate(&guest).is_err_and(|error| error.to_string().contains("NO_PROPOSAL_CHOSEN"));
+        expect_that(is_refused, || "modp1024 was not refused".to_owned())
+    })
+}
+
+/// Libreswan has no command that rekeys IKEv1, so its timers do.
+pub fn libreswan_clients(image: &Image) -> Result<()> {
+    with_node(image, |lab, node| {
+        bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+        for (user, ikev2) in [("ada", "no"), ("bob", "yes")] {
+            // In IKEv2, Libreswan rejects the traffic selectors of transport mode behind a NAT (RFC 7296 §2.23.1).
+            let guest = if ikev2 == "no" {
+                home(lab, image, 2)?
+            } else {
+                bed::boot(lab, image)?
+            };
+            let (own, lifetimes) = (guest.address, libreswan::SHORT_LIFETIMES);
+            libreswan::start(&guest)?;
+            libreswan::load(
+                &guest,
+                &format!(
+                    "ikev2={ikev2} type=transport left={own} leftprotoport=17/1701 right={LNS} rightprotoport=17/1701 {lifetimes}"
+                ),
+            )?;
+            libreswan::initiate(&guest)?;
+            let client = dial(&guest, user)?;
+            let address = wait_online(&client)?;
+            through_rekeys(node, |_| Ok(()), || ping(lab, address))?;
+            client.expect_undisturbed()?;
+        }
+        Ok(())
+    })
+}
+
+/// Has the charon of `initiator` rekey IKE and ESP twice each.
+pub fn twice(node: &Node, initiator: &Guest, traffic: impl Fn() -> Result<()>) -> Result<()> {
+    let rekey = |state: &str| {
+        let kind = if state == IKE { "ike" } else { "child" };
+        let id = newest(initiator, state)?;
+        initiator
+            .check(&format!("swanctl --rekey --{kind}-id {id}"))
+            .map(drop)
+    };
+    through_rekeys(node, rekey, traffic)
+}
+
+/// Waits for two new SAs of each kind, and checks the traffic after each. `start` gets the state of the next kind.
+pub fn through_rekeys(
+    node: &Node,
+    start: impl Fn(&str) -> Result<()>,
+    traffic: impl Fn() -> Result<()>,
+) -> Result<()> {
+    let refusals = || {
+        let log = node.guest.read("charon.log");
+        ["N(NO_PROP)", "N(INVAL_SYN)", "failed to establish"].map(|text| log.matches(text).count())
+    };
+    let before = refusals();
+    for state in [IKE, ESP, IKE, ESP] {
+        let old = newest(&node.guest, state)?;
+        start(state)?;
+        retry(|| {
+            expect_that(newest(&node.guest, state)? > old, || {
+                format!("no new SA is {state}")
+            })
+        })?;
+        retry(&traffic)?;
+    }
+    // A peer may recover from a refused rekey by connecting again, which gives new SAs too.
+    expect_that(refusals() == before, || "a rekey has failed".to_owned())
+}
+
+/// The node has scheduled an expiry but no rekey, and its SAs have the large replay window.
+pub fn expect_left_to_clients(node: &Node) -> Result<()> {
+    let sas = node.guest.check("swanctl --list-sas; ip xfrm state")?;
+    let found =
+        ["rekeying in", "reauth in", "expires in", "replay_window 1024"].map(|text| sas.contains(text));
+    expect_that(found == [false, false, true, true], || {
+        format!("wrong timers or replay window:\n{sas}")
+    })
+}
+
+/// Both clients are behind one NAT.
+fn strongswan_clients(
+    lab: &Lab,
+    image: &Image,
+    node: &Node,
+    proposals: [Proposals; 2],
+) -> Result<[Guest; 2]> {
+    bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    let guests = [home(lab, image, 2)?, home(lab, image, 3)?];
+    let (mut clients, mut addresses) = (Vec::new(), Vec::new());
+    for ((guest, proposals), user) in guests.iter().zip(proposals).zip(["ada", "bob"]) {
+        bed::start_client_charon(guest, proposals)?;
+        initiate(guest)?;
+        let client = dial(guest, user)?;
+        addresses.push(wait_online(&client)?);
+        clients.push(client);
+    }
+    for client in clients {
+        twice(node, client.guest, || {
+            addresses.iter().try_for_each(|address| ping(lab, *address))
+        })?;
+        client.expect_undisturbed()?;
+    }
+    expect_left_to_clients(node)?;
+    Ok(guests)
+}
+
+/// The SA of a client that does not rekey ends at `life_time`.
+fn expires(node: &Node, guest: &Guest) -> Result<()> {
+    guest.check("swanctl --terminate --ike l2tp")?;
+    bed::load(
+        &node.guest,
+        &bed::with_setting(&node.ask("ipsec swanctl-config")?, "life_time", "5s"),
+    )?;
+    initiate(guest)?;
+    retry(|| {
+        let has_expired = node.guest.read("charon.log").contains("closing expired CHILD_SA");
+        expect_that(has_expired, || "the SA does not expire".to_owned())
+    })?;
+    node.expect("why ada", "has no IPsec SA")
+}
+
+/// The highest ID of an SA in this state, or 0. charon counts the IDs up.
+fn newest(guest: &Guest, state: &str) -> Result<u32> {
+    let sas = guest.check("swanctl --list-sas")?;
+    let id = |line: &str| line.split_once('#')?.1.split_once(',')?.0.parse().ok();
+    Ok(sas
+        .lines()
+        .filter(|line| line.contains(state))
+        .filter_map(id)
+        .max()
+        .unwrap_or(0))
+}
