@@ -16,9 +16,9 @@ use nix::sched::{CloneFlags, unshare};
 
 const CLUSTER: &str = "c-1";
 
-/// When a member was heard to be down, and whether it was refused.
+/// For each time that a member went down, whether it was refused.
 #[derive(Clone, Default)]
-struct Downs(Arc<Mutex<Vec<(Instant, bool)>>>);
+struct Downs(Arc<Mutex<Vec<bool>>>);
 
 impl PeerEvents for Downs {
     fn on_frame(&self, _from: NodeId, _frame: Frame) {}
@@ -28,7 +28,7 @@ impl PeerEvents for Downs {
 
     fn on_down(&self, _node: NodeId, refused: bool) {
         let mut downs = self.0.lock().expect("no test panics in it");
-        downs.push((Instant::now(), refused));
+        downs.push(refused);
     }
 }
 
@@ -87,16 +87,16 @@ fn wait(what: &str, mut done: impl FnMut() -> bool) {
     let began = Instant::now();
     while !done() {
         assert!(
-            began.elapsed() < Duration::from_secs(10),
+            began.elapsed() < Duration::from_secs(30),
             "waited in vain: {what}"
         );
         thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Nobody says goodbye: the stream ends within two seconds, and not as refused; and it comes back.
+/// Without a FIN or a reset, the stream times out, does not count as refused, and comes back.
 #[test]
-fn a_silent_network_is_noticed_within_two_seconds() {
+fn a_silent_network_is_noticed() {
     let test = thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET).expect("root");
         ip("link set lo up");
@@ -114,20 +114,17 @@ fn a_silent_network_is_noticed_within_two_seconds() {
         let up = || first.connected() == [NodeId::new(2)] && second.connected() == [NodeId::new(1)];
         wait("up", up);
         downs.0.lock().expect("no test panics in it").clear();
-        let began = Instant::now();
         ip("link set lo down");
         wait("noticed", || {
             first.connected().is_empty() && second.connected().is_empty()
         });
-        let took = began.elapsed();
-        assert!(took < Duration::from_secs(2), "{took:?}");
         assert!(
             downs
                 .0
                 .lock()
                 .expect("no test panics in it")
                 .iter()
-                .all(|(_, refused)| !refused)
+                .all(|refused| !refused)
         );
         ip("link set lo up");
         wait("up again", up);

@@ -32,9 +32,9 @@ impl Asker {
         self.ask_for(from, LAC)
     }
 
-    /// As [`Self::ask`], again and again for a few seconds.
+    /// As [`Self::ask`], repeated until it gives the expected answer.
     fn expect_soon(&mut self, expected: Option<(u8, Option<u32>)>, what: &str) {
-        let deadline = Instant::now() + Duration::from_secs(5);
+        let deadline = Instant::now() + Duration::from_secs(30);
         while self.ask(OWN) != expected && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
         }

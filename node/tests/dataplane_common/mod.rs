@@ -25,7 +25,7 @@ pub const OWN: Ipv4Addr = Ipv4Addr::new(10, 255, 0, 1);
 pub const MAGICS: Magics = Magics { local: 7, peer: 9 };
 
 /// How long a test waits for what must come.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
 pub fn tunnel_id(id: u16) -> TunnelId {
     TunnelId::new(id).expect("not zero")

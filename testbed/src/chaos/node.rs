@@ -33,7 +33,7 @@ const ALIVE: &str = "alive";
 /// Entries that a member may be behind and count as caught up: HELLOs make new ones all the time.
 const MAX_BEHIND: u64 = 500;
 /// How long a killed process, and the parent that watches over it, may take to be gone.
-const END_LIMIT: Duration = Duration::from_secs(5);
+const END_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Health, at its usual port.

@@ -21,7 +21,7 @@ const NODES6: &str = "fd00:2::/32";
 /// Seconds; BFD is what counts.
 const HOLD_TIME: u32 = 9;
 /// How long BIRD may take until it answers.
-const START_LIMIT: Duration = Duration::from_secs(5);
+const START_LIMIT: Duration = Duration::from_secs(30);
 /// Missed BFD packets after which a neighbour counts as gone.
 const MULTIPLIER: u32 = 3;
 

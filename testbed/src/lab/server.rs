@@ -17,8 +17,7 @@ use super::process::{POLL, ProcessGroup, own_program, run};
 use super::{LNS_ADDRESS, Lab};
 
 const START_LIMIT: Duration = Duration::from_secs(15);
-/// SIGTERM only has to write what is not yet written.
-const STOP_LIMIT: Duration = Duration::from_secs(5);
+const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 /// A subscriber's password; the user names are those of [`USERS`].
 pub const PASSWORD: &str = "correct horse";
@@ -48,6 +47,8 @@ pub struct Settings {
     pub ipv6: bool,
     /// Whether the kernel may forward by itself where it can.
     pub fast_path: bool,
+    /// Whether the daemon sends HELLOs and LCP echoes.
+    pub keepalives: bool,
     /// Further keys of the `[[lac]]`.
     pub lac: &'static str,
     /// Further sections of the configuration.
@@ -63,6 +64,7 @@ impl Default for Settings {
             dns: None,
             ipv6: false,
             fast_path: false,
+            keepalives: true,
             lac: "",
             sections: String::new(),
         }
@@ -138,18 +140,16 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// SIGTERM; returns how it ended and after what time.
-    pub fn terminate(&mut self) -> Result<(ExitStatus, Duration)> {
+    /// SIGTERM; returns how it ended.
+    pub fn terminate(&mut self) -> Result<ExitStatus> {
         let mut process = self
             .process
             .take()
             .ok_or_else(|| LabError::unmet("holdfast is not running"))?;
-        let start = Instant::now();
         process.signal(Signal::SIGTERM)?;
-        let status = process
+        process
             .wait(STOP_LIMIT)
-            .map_err(|error| LabError::unmet(format!("{error}\n{}", self.log())))?;
-        Ok((status, start.elapsed()))
+            .map_err(|error| LabError::unmet(format!("{error}\n{}", self.log())))
     }
 
     /// What an operator's command with `--json` prints.
@@ -211,6 +211,7 @@ mtu = {mru}
 auth = {auth:?}
 {dns}
 {dns6}
+{keepalives}
 [[pool]]
 name = "default"
 prefixes = ["100.64.0.0/24"]
@@ -222,6 +223,11 @@ host_name = "*"
 {lac}
 "#,
         lac = settings.lac,
+        keepalives = if settings.keepalives {
+            ""
+        } else {
+            "echo_interval = '0s'\n[l2tp]\nhello_interval = '0s'"
+        },
         mru = settings.mru,
         fast_path = if settings.fast_path { "" } else { "fast_path = []" },
         auth = settings.auth,

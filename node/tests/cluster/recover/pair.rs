@@ -246,8 +246,10 @@ mod long {
         let mut line = data::Line::dial(&site, 1, false);
         assert_eq!(dial(&site, 1, 2), None, "the pool has one address");
         second.stop(Signal::SIGKILL);
-        let lost = Instant::now();
         promote(&site, 1);
+        let end = std::fs::read_to_string(site.path("1/hold-down")).expect("the end is stored");
+        let end = Duration::from_millis(end.trim().parse().expect("table time"));
+        assert!(end > ISOLATION_LIMIT, "{end:?}");
         line.hang_up();
         site.until("the session has ended", || {
             line.turn();
@@ -256,13 +258,13 @@ mod long {
         first.stop(Signal::SIGKILL);
         let _first = site.start(1);
         site.until_whole(1, &[1]);
-        let mut calls = 3..;
+        assert_eq!(dial(&site, 1, 3), None, "the address is still withheld");
+        assert!(has_condition(&site, 1, "addresses_held"));
+        let mut calls = 4..;
         site.until("another user gets the address", || {
             std::thread::sleep(Duration::from_secs(2));
             calls.next().and_then(|call| dial(&site, 1, call)).is_some()
         });
-        // A lower bound, which a slow machine cannot break.
-        assert!(lost.elapsed() > ISOLATION_LIMIT, "{:?}", lost.elapsed());
         assert!(!has_condition(&site, 1, "addresses_held"));
     }
 }

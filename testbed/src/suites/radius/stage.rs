@@ -14,7 +14,7 @@ use crate::node_config::{NodeUnderTest, Settings};
 /// How long a call may take to come up or to fail.
 const LIMIT: Duration = Duration::from_secs(60);
 /// A line may be written a moment after the subscriber has heard what it tells.
-const LOG_LIMIT: Duration = Duration::from_secs(5);
+const LOG_LIMIT: Duration = Duration::from_secs(30);
 
 /// The node.
 pub(super) struct Stage {

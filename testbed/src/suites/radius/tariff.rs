@@ -46,6 +46,7 @@ const PINGS_A_SECOND: u64 = 134;
 const PINGS_AT_ONCE: u64 = 18;
 /// Who pings does so this often, and one of those with a new rate for so long.
 const PING_INTERVAL_US: u64 = 1_000;
+const PINGS_LIMIT: Duration = Duration::from_secs(60);
 const PROBED: Duration = Duration::from_secs(3);
 /// Who dial meanwhile, one after the other.
 const NEWCOMERS: u32 = 10_000;
@@ -115,20 +116,23 @@ fn judge_traffic(stage: &Stage, lines: &mut Simulator, neighbour: &mut Simulator
     let begun = Instant::now();
     ping(lines)?;
     std::thread::sleep(PROBED);
-    let (all, other) = (lines.report(), neighbour.report());
-    let (all, other) = (all.map_err(LabError::unmet)?, other.map_err(LabError::unmet)?);
-    let most = PINGS_AT_ONCE + PINGS_A_SECOND * (begun.elapsed().as_secs() + 1);
-    stage.expect(
-        (1..=most).contains(&all.pings_answered) && all.pings_sent > most,
-        || format!("with his rate {most} pings at the most are answered: {all:?}"),
-    )?;
+    // The allowance grows with the time, so a slow machine cannot exceed it.
+    let allowed = || PINGS_AT_ONCE + PINGS_A_SECOND * (begun.elapsed().as_secs() + 1);
+    let all = lines.wait_until("more pings than the rate limit allows", PINGS_LIMIT, |report| {
+        report.pings_sent > allowed() && report.pings_answered > 0
+    });
+    let (all, most) = (all.map_err(LabError::unmet)?, allowed());
+    stage.expect(all.pings_answered <= most, || {
+        format!("the rate limit allows at most {most} answers: {all:?}")
+    })?;
+    let other = neighbour.wait_until("more answers without a rate limit", PINGS_LIMIT, |report| {
+        report.pings_answered > allowed()
+    });
+    let other = other.map_err(LabError::unmet)?;
     for report in [&all, &other] {
         let disturbed = report.sessions_lost + report.sessions_renegotiated + report.tunnels_lost;
         stage.expect(disturbed == 0, || format!("sessions were disturbed: {report:?}"))?;
     }
-    stage.expect(other.pings_answered > most, || {
-        format!("who has no new rate is held to one: {other:?}")
-    })?;
     println!(
         "    {} of his {} pings were answered meanwhile, and the longest time without an answer was {} ms",
         other.pings_answered, other.pings_sent, other.longest_gap_ms

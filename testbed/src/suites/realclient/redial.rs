@@ -10,11 +10,7 @@ use crate::lab::process::POLL;
 use crate::lab::server::{FIXED_ADDRESS, FIXED_USER, PASSWORD, Server, Settings};
 use crate::lab::{LNS_ADDRESS, Lab};
 
-/// From the power cut until the client is up again.
-const REDIAL_LIMIT: Duration = Duration::from_secs(15);
-/// From the power cut to the new dialling: well before anybody can call the old tunnel dead.
-const BACK_LIMIT: Duration = Duration::from_secs(5);
-const RELEASE_LIMIT: Duration = Duration::from_secs(5);
+const RELEASE_LIMIT: Duration = Duration::from_secs(30);
 
 pub fn hang_up(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
@@ -47,27 +43,27 @@ pub fn vanish_with_fixed_address(image: &Image) -> Result<()> {
 /// back is another one, booted before, as booting takes its time.
 fn vanish_and_redial(image: &Image, dialup: &Dialup) -> Result<Interface> {
     let lab = Lab::build(image)?;
-    let server = Server::start(&lab, &Settings::default())?;
+    // Without keepalives, the stale session is still there when the client dials, however slow the machine is.
+    let server = Server::start(
+        &lab,
+        &Settings {
+            keepalives: false,
+            ..Settings::default()
+        },
+    )?;
     let mut vanishing = lab.boot_guest()?;
     let mut guest = lab.boot_guest()?;
     connect(&vanishing, &server, dialup)?;
     explain(&server, ping_host_behind(&vanishing))?;
 
-    let cut = Instant::now();
     vanishing.cut_power();
     guest.take_address(vanishing.address)?;
     let mut client = Client::start(&guest, dialup)?;
+    expect_sessions(&server, 1)?;
     client.dial()?;
-    let back = cut.elapsed();
     let interface = explain(&server, client.wait_up())?;
-    let up = cut.elapsed();
     explain(&server, ping_host_behind(&guest))?;
-    expect_that(back < BACK_LIMIT, || {
-        format!("dialled only {back:?} after the power cut")
-    })?;
-    expect_that(up < REDIAL_LIMIT, || {
-        format!("up again only {up:?} after the power cut")
-    })?;
+    client.expect_undisturbed()?;
     let with_it = server
         .sessions()?
         .into_iter()

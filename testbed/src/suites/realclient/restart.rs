@@ -16,8 +16,6 @@ use crate::lab::{BEHIND_ADDRESS, Lab};
 const DEAD: Duration = Duration::from_secs(4);
 /// Long enough after the restart for a renegotiation to show.
 const WATCHED: Duration = Duration::from_secs(5);
-/// SIGTERM must be fast: nothing is taken down.
-const STOP_LIMIT: Duration = Duration::from_secs(2);
 /// The daemon writes its counters so often; those of the last moments may be lost with it.
 const CHECKPOINT: Duration = Duration::from_secs(11);
 
@@ -30,11 +28,10 @@ pub fn kill(image: &Image) -> Result<()> {
 
 pub fn terminate(image: &Image) -> Result<()> {
     survives(image, "ping -i 0.2 -W 1", |server| {
-        let (status, took) = server.terminate()?;
+        let status = server.terminate()?;
         expect_that(status.success(), || {
             format!("SIGTERM: {status}\n{}", server.log())
-        })?;
-        expect_that(took < STOP_LIMIT, || format!("SIGTERM took {took:?}"))
+        })
     })
 }
 

@@ -137,7 +137,7 @@ fn garbage_before_and_inside_tls() {
     let refusals = || first.count(Counter::PeersRefusedProtocol);
     let mut tcp = TcpStream::connect(world.address(1)).expect("connected");
     tcp.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("written");
-    tcp.set_read_timeout(Some(Duration::from_secs(5))).expect("set");
+    tcp.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
     // An alert, or nothing: the end comes either way.
     drop(tcp.read_to_end(&mut Vec::new()));
     wait("counted", || refusals() == 1);

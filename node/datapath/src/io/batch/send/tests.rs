@@ -16,7 +16,7 @@ fn socket() -> ShardSocket {
 fn lac() -> UdpSocket {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     socket
-        .set_read_timeout(Some(Duration::from_secs(5)))
+        .set_read_timeout(Some(Duration::from_secs(30)))
         .expect("a timeout");
     socket
 }

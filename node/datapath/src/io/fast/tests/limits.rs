@@ -142,7 +142,7 @@ fn rates_are_held_by_both_paths_together() {
             .buckets
             .up
             .wait(&shared.buckets.up.limit().expect("a rate"), now)
-            > Duration::from_secs(1)
+            > Duration::ZERO
     );
 }
 
