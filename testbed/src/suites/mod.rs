@@ -184,7 +184,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "ipsec",
-        about: "L2TP/IPsec with strongSwan at both ends",
+        about: "L2TP/IPsec with strongSwan and Libreswan",
         load: Load::Waits,
         after: None,
         run: ipsec::run,
