@@ -4,7 +4,7 @@
 Run it as root. It works in a network namespace of its own, where a second node plays the LACs and the remote sites.
 The archive has the same table twice: as a Raft log in log/, and as a snapshot in snapshot/.
 """
-import ctypes, json, os, pathlib, select, signal, socket, struct, subprocess, sys, tempfile, threading, time
+import ctypes, hashlib, hmac, json, os, pathlib, re, select, shutil, signal, socket, struct, subprocess, sys, tempfile, threading, time
 
 PROGRAM, ARCHIVE = map(os.path.abspath, sys.argv[1:3])
 NODE, FAR, SECRET = "127.0.0.1", "127.0.0.8", "only for this recording"
@@ -12,6 +12,9 @@ CLONE_NEWNET = 0x40000000
 DATA, SCCCN, ICRQ, ICCN = None, 3, 10, 12
 # RFC 5515: the circuit ID, the actual rates upstream and downstream, and the encapsulation.
 LINE = {1: b"dslam 1/1/3", 129: struct.pack("!Q", 2_000_000), 130: struct.pack("!Q", 16_000_000), 144: b"\1\2\0"}
+# Framed-IP-Address with a Framed-IP-Netmask or a Framed-Route. Together they make a shared network.
+REPLIES = {"netmask": {8: bytes([198, 51, 100, 10]), 9: bytes([255, 255, 255, 0])},
+           "framed-route": {8: bytes([198, 51, 100, 33]), 22: b"198.51.100.32/27"}}
 
 
 def section(header, **keys):
@@ -39,6 +42,7 @@ def common(name, addresses, pool):
         section("[[pool]]", name="default", prefixes=[f"100.{pool}.0.0/24"], link_prefixes=[f"2001:db8:{pool}::/56"],
                 delegated_prefixes=[f"2001:db8:1{pool}::/48"], delegated_length=56),
         section("[[lac]]", name="protected", addresses=["127.0.0.13/32"], secret=SECRET, ipsec="routed"),
+        section("[[lac]]", name="without-mppe", addresses=["127.0.0.20/31"], secret=SECRET),
         section("[[lac]]", name="any", host_name="*", secret=SECRET, versions=[2, 3], mppe="optional"),
         section("[ipsec]", interfaces=["lo"]),
     ]
@@ -51,8 +55,8 @@ def recorded_node():
         section("[[policy]]", name="dsl", rate_up="40M", rate_down="100M", line_percent_up=80, line_percent_down=90,
                 line_type="atm", line_overhead=10),
         section("[[forward]]", name="shops", realms=["shop.example"], endpoints=["127.0.0.7"], secret=SECRET),
-        # The server never answers, so its records stay in the table.
-        section("[[radius]]", address=NODE, auth_port=9, acct_port=9, secret=SECRET),
+        # The server never answers accounting, so its records stay in the table.
+        section("[[radius]]", address=NODE, auth_port=1812, acct_port=9, secret=SECRET),
         section("[aaa]", local="first"),
         user("dual-stack", policy="fibre", routes=["203.0.113.0/28 1"]),
         user("line-rate", policy="dsl"),
@@ -84,6 +88,7 @@ def far_node():
         site("line-rate", "127.0.0.11"),
         site("ending", "127.0.0.12"),
         site("ipsec-routed", "127.0.0.13"),
+        *(site(name, f"127.0.0.{last}", ipv6=False) for last, name in enumerate(REPLIES, 20)),
         wire("dialled", 100, "switch", lac="any", mode="vlan"),
         wire("answered", 101, "switch", signalling="dial", lac="any", peer=NODE),
     ]
@@ -119,6 +124,18 @@ def relay(address, target, change=lambda datagram: datagram, answer_port=1701):
     threading.Thread(target=run, daemon=True).start()
 
 
+def serve_radius():
+    server = socket.socket(type=socket.SOCK_DGRAM)
+    server.bind((NODE, 1812))
+    while True:
+        request, client = server.recvfrom(4096)
+        reply = next((reply for name, reply in REPLIES.items() if name.encode() in request), {})
+        body = b"".join(bytes([number, 2 + len(value)]) + value for number, value in (reply | {80: bytes(16)}).items())
+        head = struct.pack("!BBH", 2, request[1], 20 + len(body))
+        body = body[:-16] + hmac.digest(SECRET.encode(), head + request[4:20] + body, "md5")
+        server.sendto(head + hashlib.md5(head + request[4:20] + body + SECRET.encode()).digest() + body, client)
+
+
 def start(*arguments, **environment):
     children.append(subprocess.Popen([PROGRAM, *arguments], env=os.environ | environment))
     return children[-1]
@@ -127,6 +144,18 @@ def start(*arguments, **environment):
 def start_node(name, sections):
     pathlib.Path(f"{name}.toml").write_text("".join(sections))
     return start("run", "--config", f"{name}.toml")
+
+
+def ask(request, **fields):
+    """Faster than the command line."""
+    with socket.socket(socket.AF_UNIX) as control:
+        control.connect("node.sock")
+        control.sendall(json.dumps({"version": 1, "request": request} | fields).encode() + b"\n")
+        return control.makefile().readline()
+
+
+def applied():
+    return re.search(r'"applied_index":(\d+)', ask("status", counters=False))[1]
 
 
 def listed(what):
@@ -148,34 +177,40 @@ def until(what, happens):
 def copy(node, name):
     node.send_signal(signal.SIGSTOP)
     os.waitpid(node.pid, os.WUNTRACED)
-    subprocess.run(["cp", "-a", "node", name], check=True)
+    shutil.copytree("node", name, ignore=shutil.ignore_patterns("spare*"))
     node.send_signal(signal.SIGCONT)
 
 
 def record():
     muted = threading.Event()
+    threading.Thread(target=serve_radius, daemon=True).start()
     relay("127.0.0.7", FAR)
     relay("127.0.0.10", FAR, answer_port=1702)
     relay("127.0.0.11", NODE, with_line)
     relay("127.0.0.12", NODE, lambda datagram: not muted.is_set() and datagram)
     relay("127.0.0.13", NODE)
+    relay("127.0.0.20", NODE)
+    relay("127.0.0.21", NODE)
     start_node("far", far_node())
     node = start_node("node", recorded_node())
-    until("all sessions are online", lambda: online() == 18)
+    until("all sessions are online", lambda: online() == 20)
     time.sleep(3)
     # A half-open tunnel, a call without its ICCN, and a call without PPP.
     for last, lost in enumerate([SCCCN, ICCN, DATA], 14):
         relay(f"127.0.0.{last}", NODE, lambda datagram, lost=lost: kind(datagram) != lost and datagram)
         start("call", f"127.0.0.{last}", "--user", "ipv4", HOLDFAST_CALL_PASSWORD="pw", HOLDFAST_CALL_SECRET=SECRET)
-    until("the unfinished calls have rows", lambda: len(listed("sessions")) == 20)
+    until("the unfinished calls have rows", lambda: len(listed("sessions")) == 22)
     muted.set()
     start("disconnect", "--user", "ending", "--config", "node.toml")
-    until("a session is ending", lambda: online() == 17)
+    until("a session is ending", lambda: online() == 19)
+    # Both copies must be made between two ticks of the table.
+    before = applied()
+    until("the table ticks", lambda: applied() != before)
     copy(node, "log")
-    start("forget", "unknown", "--config", "node.toml")
+    ask("forget", user="unknown")
     until("a snapshot is written", lambda: any(pathlib.Path("node").glob("snapshot-*[0-9]")))
     copy(node, "snapshot")
-    subprocess.run(["tar", "--exclude=spare*", "-Sczf", ARCHIVE, "log", "snapshot"], check=True)
+    subprocess.run(["tar", "-Sczf", ARCHIVE, "log", "snapshot"], check=True)
 
 
 if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:

@@ -30,6 +30,9 @@ pub fn open(directory: &Path) -> Replica {
 pub fn table(table: &Table) -> String {
     // The digest covers the encoding of all fields, including those that are not shown.
     let mut text = format!("version {}, digest {:016x}\n", table.version(), table.digest());
+    for (address, length) in table.shared_networks().iter() {
+        text += &format!("shared network {address}/{length}\n");
+    }
     for (id, found) in table.tunnels() {
         text += &format!("\ntunnel {id} {}\n", found.row().profile);
         tunnel(&mut text, found.row());

@@ -14,10 +14,11 @@ use holdfast_cluster::Table;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
 
 /// The archives, and the data directories in each.
-const RECORDINGS: [(&str, &[&str]); 3] = [
+const RECORDINGS: [(&str, &[&str]); 4] = [
     ("kinds-11", &["log", "snapshot"]),
     ("ipsec-11", &["log"]),
     ("kinds-12", &["log", "snapshot"]),
+    ("kinds-13", &["log", "snapshot"]),
 ];
 
 /// A child process inherits the lock of an open log until its exec. So `tar` must not start while a test reopens a log.
