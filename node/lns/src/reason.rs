@@ -73,6 +73,12 @@ pub fn of_refused_tunnel(why: Why, text: impl AsRef<[u8]>) -> Reason {
     of(why, [NO_TUNNEL, text.as_ref()].concat())
 }
 
+/// For a refused L2TPv3 call. `name` is `None` if the request could not be matched to a `[[pseudowire]]`.
+pub fn of_refused_pseudowire(name: Option<&str>, text: &[u8]) -> Reason {
+    let user = crate::ethernet::listed_as(name.unwrap_or("(unidentified)"));
+    of_user(of(Why::CallRefused, text), user.as_bytes())
+}
+
 /// Adds what the peer has said.
 pub fn with_text(mut reason: Reason, text: &[u8]) -> Reason {
     reason.detail = joined([&reason.detail, text], "; ");

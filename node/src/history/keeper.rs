@@ -195,7 +195,8 @@ impl HistoryWriter {
     fn record(&mut self, event: Event) -> Option<Record> {
         match event {
             Event::Over(over) => self.over(&over),
-            Event::TurnedAway(away) => self.turned_away(*away),
+            Event::TurnedAway(away) => self.turned_away(*away, &SessionRow::default()),
+            Event::CallRefused(away, call) => self.turned_away(*away, &call),
             Event::Told(octets) => {
                 let record = Record::decode(&*octets).ok()?;
                 self.note_refusal(&record).then_some(record)
@@ -225,10 +226,11 @@ impl HistoryWriter {
         Some(record)
     }
 
-    fn turned_away(&mut self, away: TurnedAway) -> Option<Record> {
+    fn turned_away(&mut self, away: TurnedAway, call: &SessionRow) -> Option<Record> {
         let record = Record {
             over_ms: now_ms(),
-            ..Record::of_session(&away.call.unwrap_or_default(), Some(&away.reason), 0, 0)
+            calling_number: away.calling_number,
+            ..Record::of_session(call, Some(&away.reason), 0, 0)
         };
         let record = record.by(away.lac, &away.host_name);
         if !self.note_refusal(&record) {

@@ -183,7 +183,8 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         text(&output.stdout)
     };
     let oldest = ask(&["sessions", "--find", "LAC-1", "--sort", "age", "--top", "3"]);
-    assert_eq!(oldest.matches(" open ").count(), 3, "{oldest}");
+    // The mute call is among them if a second has passed during the other logins.
+    assert_eq!(oldest.matches(" 030").count(), 3, "{oldest}");
     let unpaid = ask(&["sessions", "--find", "100.64.0.77"]);
     let id = unpaid.lines().nth(1).and_then(|line| line.split(' ').next());
     let whole = ask(&["session", id.expect("he is there")]);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
-use holdfast_cluster::records::{Reason, SessionRow, TunnelState, Why};
+use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::{AuthMethod, LinkConfig};
 use holdfast_protocol::avp::ResultCode;
@@ -330,7 +330,7 @@ fn refuse_for_ipsec(
 fn report_refused(shared: &SharedState, from: SocketAddr, candidate: &Candidate, why: &str) {
     throttled!(of Some(from.ip()) => warn, %from, "LAC refused: {}", why);
     let reason = reason::of_refused_tunnel(Why::CallRefused, why);
-    turned_away(shared, from, &candidate.sccrq.host_name, None, reason);
+    turned_away(shared, from, &candidate.sccrq.host_name, Vec::new(), reason);
 }
 
 /// Whether the peer may open a tunnel while this node is opening one to the same peer. If both ends want a single
@@ -463,7 +463,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 &shard.shared,
                 from,
                 &host_name,
-                None,
+                Vec::new(),
                 reason::of(Why::LacUnknown, ""),
             );
             answer(shard, from, to, &refusal);
@@ -474,7 +474,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 &shard.shared,
                 from,
                 &host_name,
-                None,
+                Vec::new(),
                 reason::of(Why::LacSecret, error.to_string()),
             );
         }
@@ -489,7 +489,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
             throttled!(of Some(from.ip()) => warn, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused{remedy}");
             let reason =
                 reason::of_refused_tunnel(Why::Protocol, [&refusal.result.text, remedy.as_bytes()].concat());
-            turned_away(&shard.shared, from, b"", None, reason);
+            turned_away(&shard.shared, from, b"", Vec::new(), reason);
             answer(shard, from, to, &refusal);
         }
     }
@@ -500,13 +500,13 @@ pub fn turned_away(
     shared: &SharedState,
     lac: SocketAddr,
     host_name: &[u8],
-    call: Option<Box<SessionRow>>,
+    calling_number: Vec<u8>,
     reason: Reason,
 ) {
     let away = TurnedAway {
         lac,
         host_name: host_name.to_vec(),
-        call,
+        calling_number,
         reason,
     };
     let published = shared.table.published();

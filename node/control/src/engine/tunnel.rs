@@ -346,6 +346,9 @@ impl TunnelEngine {
                     .tell_session((self.id, session), SessionOrder::Accepted(serial));
             }
             Command::NotBrought { caller, reason } => not_brought(&self.shard.shared, &caller, reason),
+            Command::PseudowireRefused(result) => {
+                self.on_call_refused(Box::default(), reason::of_refused_pseudowire(None, &result.text))
+            }
             Command::CallRefused(call, reason) => self.on_call_refused(call, reason),
             Command::TunnelRefused(reason) => self.turned_away(reason, None),
             Command::CircuitUp(session) => self.on_circuit_up(session),

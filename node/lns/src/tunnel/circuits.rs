@@ -12,7 +12,6 @@ use holdfast_protocol::v3::iana::circuit_status::{ACTIVE, ATTACHMENT_FAULT};
 use holdfast_protocol::v3::{Cookie, Pseudowire};
 
 use super::dialled::{OwnCall, own_call};
-use super::turned_away::UNIDENTIFIED;
 use super::{CallRefusal, Command, Purpose, Tunnel, put};
 use crate::ethernet::{self, Circuit};
 use crate::reason::End;
@@ -113,7 +112,7 @@ impl Tunnel {
                 .circuits
                 .as_ref()
                 .and_then(|circuits| circuits.name(requested));
-            self.report_refused_pseudowire(&name.unwrap_or_else(|| UNIDENTIFIED.to_owned()), &result.text);
+            self.report_refused_pseudowire(name.as_deref(), &result.text);
         };
         found.inspect_err(refuse).ok()
     }

@@ -552,7 +552,7 @@ impl Tunnel {
                 ExtendedEvent::DigestRefused(error) => self.count(Occurrence::DigestRefused(error)),
                 ExtendedEvent::PseudowireRefused(result) => {
                     self.count(Occurrence::CallReceived);
-                    self.report_refused_pseudowire(turned_away::UNIDENTIFIED, &result.text);
+                    self.commands.push_back(Command::PseudowireRefused(result));
                 }
                 // The connection reports later kinds of event only to an owner that asks for them.
                 _ => {}

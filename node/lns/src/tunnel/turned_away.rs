@@ -9,10 +9,7 @@ use holdfast_protocol::message::{Cdn, Icrq};
 use holdfast_protocol::{CloseReason, SessionId};
 
 use super::{CallRefusal, Command, Occurrence, Tunnel};
-use crate::{Now, ethernet, reason, rows};
-
-/// Stands for the name in a refused request that could not be matched to a `[[pseudowire]]`.
-pub(super) const UNIDENTIFIED: &str = "(unidentified)";
+use crate::{Now, reason, rows};
 
 impl Tunnel {
     pub(super) fn refuse_call(&mut self, now: Now, icrq: &Icrq, why: CallRefusal, result: ResultCode) {
@@ -27,11 +24,8 @@ impl Tunnel {
         ));
     }
 
-    pub(super) fn report_refused_pseudowire(&mut self, name: &str, text: &[u8]) {
-        let reason = reason::of_user(
-            reason::of(Why::CallRefused, text),
-            ethernet::listed_as(name).as_bytes(),
-        );
+    pub(super) fn report_refused_pseudowire(&mut self, name: Option<&str>, text: &[u8]) {
+        let reason = reason::of_refused_pseudowire(name, text);
         self.commands
             .push_back(Command::CallRefused(Box::default(), reason));
     }
@@ -45,7 +39,7 @@ impl Tunnel {
         self.count(Occurrence::CallReceived);
         let text = format!("invalid {request}: {}", fault.kind);
         match self.is_v3() {
-            true => self.report_refused_pseudowire(UNIDENTIFIED, text.as_bytes()),
+            true => self.report_refused_pseudowire(None, text.as_bytes()),
             false => self.commands.push_back(Command::CallRefused(
                 Box::default(),
                 reason::of(Why::Protocol, text),

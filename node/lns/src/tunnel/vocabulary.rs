@@ -58,6 +58,8 @@ pub enum Command {
         /// Why.
         reason: Reason,
     },
+    /// An L2TPv3 call was refused with this CDN, before it was matched to a `[[pseudowire]]`.
+    PseudowireRefused(ResultCode),
     /// A call was refused before the table had it. The row has what the request said about the line.
     CallRefused(Box<SessionRow>, Reason),
     /// Either side has refused the tunnel after the SCCRP.

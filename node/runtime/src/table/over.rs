@@ -23,6 +23,8 @@ pub enum Event {
     Over(Over),
     /// There was none: a LAC or its call was turned away.
     TurnedAway(Box<TurnedAway>),
+    /// The same for a call, with what its request said about the line.
+    CallRefused(Box<TurnedAway>, Box<SessionRow>),
     /// Another member has turned somebody away, and says so.
     Told(Vec<u8>),
     /// All that is kept of this user is to be deleted, by an order given here or at another member.
@@ -59,8 +61,8 @@ pub struct TurnedAway {
     pub lac: SocketAddr,
     /// As it calls itself.
     pub host_name: Vec<u8>,
-    /// What the request said about the line; `None` if the LAC's tunnel was refused.
-    pub call: Option<Box<SessionRow>>,
+    /// Of the call; empty where it was the LAC.
+    pub calling_number: Vec<u8>,
     /// Why.
     pub reason: Reason,
 }

@@ -13,6 +13,7 @@ use crate::logging::Escaped;
 use crate::messages::SessionOrder;
 use crate::metrics::{Counter, Limit};
 use crate::support::words;
+use crate::table::over::{Event, TurnedAway};
 use crate::{names, throttled};
 
 impl TunnelEngine {
@@ -102,7 +103,17 @@ impl TunnelEngine {
         let shared = &self.shard.shared;
         let tunnel = shared.directory.tunnel(self.id);
         let host_name = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
-        accept::turned_away(shared, self.peer, host_name, call, reason);
+        let Some(call) = call else {
+            return accept::turned_away(shared, self.peer, host_name, Vec::new(), reason);
+        };
+        let away = TurnedAway {
+            lac: self.peer,
+            host_name: host_name.to_vec(),
+            calling_number: call.calling_number.clone(),
+            reason,
+        };
+        let event = Event::CallRefused(Box::new(away), call);
+        shared.table.published().calls_over.note(&shared.metrics, event);
     }
 
     pub(super) fn count(&self, occurrence: Occurrence) {
