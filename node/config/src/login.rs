@@ -185,7 +185,7 @@ mod tests {
              [[aggregate]]\nname = 'a'\nrealms = ['shop']\nrate_down = '1G'\n"
             ))
         };
-        let is_limited = |config: &Config, user| {
+        let is_limited = |config: &crate::Config, user| {
             let terms = crate::AggregateTerms {
                 user,
                 ..Default::default()
@@ -203,7 +203,7 @@ mod tests {
                 let found = [
                     config.radius_groups("any", user.as_bytes()).is_empty(),
                     config.forward("any", Some(user.as_bytes())).is_some(),
-                    config.login.duplicate_of(user) == Duplicate::Allow,
+                    config.login.duplicate_of(user) == super::Duplicate::Allow,
                     is_limited(&config, user.as_bytes()),
                 ];
                 assert_eq!(found, [expected; 4], "{user}");
