@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::time::{Duration, SystemTime};
 
-use holdfast::aaa::radius::dictionary::{Code, attribute};
+use holdfast::aaa::radius::dictionary::{Code, attribute, vendor};
 use holdfast::aaa::radius::{Builder, Packet};
-use holdfast_cluster::limits::ORDERS_FROM;
+use holdfast_cluster::limits::EXPIRY_FROM;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -107,10 +107,10 @@ fn start(site: &Site) -> (Server, Vec<Daemon>) {
         site.configure(node, &[1, 2, 3], POOL, &format!("{radius}{coa}"));
     }
     let daemons = site.start_three().into();
-    // A second after its first start a cluster has raised the table's version; rows remember orders from then on.
+    // A second after its first start a cluster has raised the table's version; rows store requests and dates from then on.
     site.until("the table remembers orders", || {
         let version = |node| site.status(node)["table_version"].as_u64();
-        (1..=3).all(|node| version(node) >= Some(ORDERS_FROM.into()))
+        (1..=3).all(|node| version(node) >= Some(EXPIRY_FROM.into()))
     });
     (server, daemons)
 }
@@ -282,4 +282,26 @@ fn without_a_quorum_a_request_gets_no_reply_and_its_retransmission_is_acknowledg
         line.turn();
         !server.heard(STOP).is_empty()
     });
+}
+
+#[test]
+fn the_next_owner_ends_a_session_at_its_expiry_date() {
+    const SESSION_TIMEOUT: u32 = 5;
+    let site = Site::new();
+    let (server, mut daemons) = start(&site);
+    let (mut line, mut client) = (Line::dial(&site, 1, false), Client::new(&site));
+    let end = time::OffsetDateTime::now_utc() + Duration::from_secs(5);
+    let date = format!("{}T{}Z", end.date(), end.time());
+    let reply = client.ask(&site, &mut line, 2, Code::COA_REQUEST, |b| {
+        b.text(attribute::USER_NAME, USER)
+            .vendor(vendor::WISPR, 9, date.as_bytes());
+    });
+    assert_eq!(reply, (Code::COA_ACK, None));
+    daemons.remove(0).stop(Signal::SIGKILL);
+    line.node = l2tp(&site, 2);
+    let stops = crate::accounting::until_heard(&site, &mut line, &server, STOP, 1);
+    assert_eq!(
+        stops[0].number(attribute::ACCT_TERMINATE_CAUSE),
+        Some(SESSION_TIMEOUT)
+    );
 }

@@ -1,5 +1,5 @@
-//! Writes out a table as the daemon decodes it. This file also compiles against commit 05707f7, which has produced the
-//! expected texts of table version 11.
+//! Writes out a table as the daemon decodes it. The decoders of commit 05707f7 have produced the expected texts of
+//! table version 11.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use holdfast::lns::kind::{L2tpCall, SessionKind};
 use holdfast::lns::line_rate::{self, LineRate};
 use holdfast::lns::{Now, ending, ethernet, ipsec, mppe, repeats, rows, tunnel, v3};
 use holdfast_cluster::log::DiskLog;
-use holdfast_cluster::records::{PppRow, Prefix, SessionRow, TunnelRow};
+use holdfast_cluster::records::{Expiry, PppRow, Prefix, SessionRow, TunnelRow};
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 
 /// Appends a line, unless the value is absent or empty.
@@ -42,6 +42,7 @@ pub fn table(table: &Table) -> String {
                 String::from_utf8_lossy(row.user().unwrap_or_default())
             );
             session(&mut text, row);
+            show!(text, "expiry": found.session_extensions(session_id).and_then(|list| list.get::<Expiry>()));
             row.ppp.iter().for_each(|row| ppp(&mut text, row));
         }
     }
