@@ -14,6 +14,7 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tracing::Dispatch;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
@@ -21,7 +22,6 @@ use tracing_subscriber::{Layer, Registry, fmt as lines, reload};
 
 use crate::metrics::CounterRow;
 use crate::names;
-use targets::{Filter, Output};
 
 pub use crate::throttled;
 
@@ -46,7 +46,7 @@ pub enum LogFormat {
 
 /// Changes the level of a running subscriber.
 #[derive(Clone, Debug)]
-pub struct LogControl(reload::Handle<Filter, Registry>);
+pub struct LogControl(reload::Handle<Targets, Registry>);
 
 /// Sets up logging for the process, with `level` as in `[log] level`; fails if that has been done before.
 pub fn init(level: &str, format: LogFormat) -> Result<LogControl, TryInitError> {
@@ -60,7 +60,7 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogControl, TryInitError> 
 impl LogControl {
     /// `level` as in `[log] level`, where it has been checked. Fails only if logging itself is gone.
     pub fn set_level(&self, level: &str) -> Result<(), reload::Error> {
-        self.0.reload(Filter::new(level))
+        self.0.reload(targets::filter(level))
     }
 }
 
@@ -68,8 +68,8 @@ fn subscriber<W>(level: &str, format: LogFormat, colours: bool, writer: W) -> (D
 where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
-    let (filter, handle) = reload::Layer::new(Filter::new(level));
-    let lines = lines::layer().with_writer(Output { writer, format });
+    let (filter, handle) = reload::Layer::new(targets::filter(level));
+    let lines = lines::layer().with_writer(writer);
     let output = match format {
         LogFormat::Text => lines.with_ansi(colours).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
@@ -157,14 +157,17 @@ impl Throttle {
 #[macro_export]
 macro_rules! throttled {
     ($level:ident, $($line:tt)+) => { $crate::throttled!(of None => $level, $($line)+) };
-    (of $lac:expr => $level:ident, $($line:tt)+) => {{
+    (of $lac:expr => $level:ident, target: $target:expr, $($line:tt)+) => {{
         static THROTTLE: $crate::logging::Throttle = $crate::logging::Throttle::new();
         match THROTTLE.admit(|| $lac) {
-            Some(0) => ::tracing::$level!($($line)+),
-            Some(suppressed) => ::tracing::$level!(suppressed, $($line)+),
+            Some(0) => ::tracing::$level!(target: $target, $($line)+),
+            Some(suppressed) => ::tracing::$level!(target: $target, suppressed, $($line)+),
             None => {}
         }
     }};
+    (of $lac:expr => $level:ident, $($line:tt)+) => {
+        $crate::throttled!(of $lac => $level, target: module_path!(), $($line)+)
+    };
 }
 
 /// What logging counts about itself.

@@ -24,6 +24,8 @@ use crate::io::clock;
 use crate::table::Common;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::history::compaction";
+
 /// In the data directory: when the next round is due, in seconds since 1970.
 const FILE: &str = "compaction-due";
 /// Between two rounds.
@@ -153,7 +155,7 @@ impl Compaction {
         if stage == Stage::Done {
             state.round = None;
             schedule(&self.file, state.due);
-            tracing::info!("ended sessions were erased from the session table's files");
+            tracing::info!(target: LOG_TARGET, "ended sessions were erased from the session table's files");
         } else if let Some(round) = &mut state.round {
             round.stage = stage;
         }
@@ -203,7 +205,7 @@ impl Round {
 /// If the time cannot be stored, the next start only compacts earlier or later than planned.
 fn schedule(file: &Path, due: Duration) {
     if let Err(error) = write_due(file, due) {
-        throttled!(warn, "cannot write {}: {error}", file.display());
+        throttled!(warn, target: LOG_TARGET, "cannot write {}: {error}", file.display());
     }
 }
 

@@ -31,6 +31,8 @@ use crate::table::Common;
 use crate::table::over::{Event, Over, TurnedAway};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::history::keeper";
+
 /// Events that are written in one piece.
 const BATCH: usize = 1_024;
 /// In the data directory.
@@ -265,6 +267,7 @@ impl HistoryWriter {
                 .add(Counter::HistoryDropped, records.len() as u64);
             throttled!(
                 warn,
+                target: LOG_TARGET,
                 "cannot write the call history to {}: {error}; some calls will be missing from \"holdfast \
                  why\"",
                 self.folder.display()
@@ -293,7 +296,7 @@ impl HistoryWriter {
                 data_dir.display()
             ),
         };
-        tracing::error!("{text}");
+        tracing::error!(target: LOG_TARGET, "{text}");
         Err(text)
     }
 
@@ -368,6 +371,7 @@ fn prune(folder: &Path, disk: &mut Option<Disk>, limits: Limits) {
     if let Err(error) = pruned {
         throttled!(
             warn,
+            target: LOG_TARGET,
             "cannot delete expired calls from {}: {error}",
             folder.display()
         );

@@ -10,7 +10,7 @@ use crate::support::words::{Side, words};
 const LINES: usize = 1_000;
 
 /// The target that these lines have always had, by which `[log] level` leaves them out.
-const TARGET: &str = "holdfast::table::online";
+const LOG_TARGET: &str = "holdfast::table::online";
 
 /// By the node that served.
 pub fn log_over((tunnel, session): SessionIds, record: &Record) {
@@ -35,20 +35,20 @@ pub fn log_over((tunnel, session): SessionIds, record: &Record) {
         .filter(|_| record.was_online())
     {
         let (pseudowire, seconds) = (Escaped(name), record.online_ms / 1_000);
-        tracing::warn!(target: TARGET, suppressed, %tunnel, session = session.get(), %pseudowire, seconds, "pseudowire is down: {cause}");
+        tracing::warn!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %pseudowire, seconds, "pseudowire is down: {cause}");
     } else if record.is_line {
         let seconds = record.online_ms / 1_000;
         match words.side {
             Side::Nowhere => {
-                tracing::info!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "site-to-site session ended: {cause}");
+                tracing::info!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "site-to-site session ended: {cause}");
             }
             _ => {
-                tracing::warn!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "site-to-site session ended: {cause}");
+                tracing::warn!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "site-to-site session ended: {cause}");
             }
         }
     } else if record.was_online() {
         tracing::info!(
-            target: TARGET,
+            target: LOG_TARGET,
             suppressed,
             %tunnel,
             session = session.get(),
@@ -63,8 +63,8 @@ pub fn log_over((tunnel, session): SessionIds, record: &Record) {
             "subscriber offline"
         );
     } else if matches!(words.side, Side::Account | Side::Provider) {
-        tracing::warn!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber refused: {cause}");
+        tracing::warn!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber refused: {cause}");
     } else {
-        tracing::info!(target: TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber failed to connect: {cause}");
+        tracing::info!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber failed to connect: {cause}");
     }
 }

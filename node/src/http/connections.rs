@@ -13,6 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use super::{Certificate, Slot, Slots};
 
+const LOG_TARGET: &str = "holdfast::http::connections";
+
 /// Connections that may wait in the kernel to be accepted; the default of `net.core.somaxconn`, which caps it.
 const BACKLOG: u32 = 4096;
 /// A client that is silent for so long, or takes so long over TLS, is dropped.
@@ -58,7 +60,7 @@ pub async fn accept<F: Future<Output = ()> + Send>(
             Ok(accepted) => accepted,
             Err(error) => {
                 // Out of descriptors, most likely: they come back, and clients wait in the backlog.
-                tracing::warn!(%error, "cannot accept an HTTP connection");
+                tracing::warn!(target: LOG_TARGET, %error, "cannot accept an HTTP connection");
                 sleep(Duration::from_millis(200)).await;
                 continue;
             }
@@ -94,6 +96,6 @@ async fn secure(stream: TcpStream, certificate: Option<&Certificate>) -> Option<
         .await
         .ok()?;
     let stream = handshake
-        .inspect_err(|error| tracing::debug!(%error, "the TLS handshake with an HTTP client failed"));
+        .inspect_err(|error| tracing::debug!(target: LOG_TARGET, %error, "the TLS handshake with an HTTP client failed"));
     Some(Box::new(stream.ok()?))
 }

@@ -38,6 +38,8 @@ pub use self::slots::{Slot, Slots};
 pub use self::tls::Certificate;
 use crate::config::http::HttpConfig;
 
+const LOG_TARGET: &str = "holdfast::http";
+
 /// Between two renderings of `/metrics`, so that scrapes leave time for probes and for the other tasks of this thread.
 const METRICS_PAUSE: Duration = Duration::from_millis(20);
 /// No connection lasts longer, whatever comes over it: whoever watches connects again.
@@ -161,7 +163,7 @@ impl<P: Pages> Server<P> {
             .half_close(true)
             .serve_connection(TokioIo::new(stream), service);
         if let Err(error) = connection.await {
-            tracing::debug!(%error, "an HTTP connection ended early");
+            tracing::debug!(target: LOG_TARGET, %error, "an HTTP connection ended early");
         }
     }
 

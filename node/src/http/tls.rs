@@ -12,6 +12,8 @@ use tokio_rustls::TlsAcceptor;
 use crate::config::http::TlsFiles;
 use crate::config::pem;
 
+const LOG_TARGET: &str = "holdfast::http::tls";
+
 /// A certificate is this old at most when it is shown.
 const READ_AGAIN: Duration = Duration::from_secs(60);
 
@@ -49,6 +51,7 @@ impl Certificate {
             match acceptor(&self.files) {
                 Ok(acceptor) => read.1 = acceptor,
                 Err(error) => tracing::warn!(
+                    target: LOG_TARGET,
                     "cannot reload the {} certificate, so the previous one stays in use: {error}",
                     self.section
                 ),

@@ -13,6 +13,8 @@ use crate::config::Config;
 use crate::io::fast::{Hook, Succession};
 use crate::io::tun::{self, LeftTun};
 
+const LOG_TARGET: &str = "holdfast::keeper::claim";
+
 /// Processes in a row that may die before they have taken over; the next one begins afresh.
 const PROCESSES_MAX: usize = 16;
 
@@ -39,7 +41,7 @@ impl Call {
     pub fn place() -> Self {
         let connection = KeeperConnection::connect_to_end(NAME).inspect_err(|error| {
             if error.kind() != io::ErrorKind::ConnectionRefused {
-                tracing::warn!("keeper: {error}; run \"ss -xlp\" to identify the process");
+                tracing::warn!(target: LOG_TARGET, "keeper: {error}; run \"ss -xlp\" to identify the process");
             }
         });
         Self(connection.ok())
@@ -53,6 +55,7 @@ impl Call {
             .transpose();
         let claimed = claimed.inspect_err(|error| {
             tracing::warn!(
+                target: LOG_TARGET,
                 %error,
                 "cannot take over from the keeper; if the L2TP port is reported as in use, stop the \
                  keeper process"
@@ -115,7 +118,7 @@ fn claim(
 
 /// Ends the previous process's forwarding. This process reuses its `hooks`, so that no link is reset.
 fn end(connection: KeeperConnection, hooks: Vec<Hook>, why: &str) -> io::Result<Claim> {
-    tracing::info!("stopping the fast path of the previous process: {why}");
+    tracing::info!(target: LOG_TARGET, "stopping the fast path of the previous process: {why}");
     connection.end()?;
     let mut claim = Claim::default();
     claim.succession.hooks = hooks;
@@ -150,6 +153,7 @@ fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> 
 pub(super) fn close(earlier: &Kept) {
     if let Err(error) = earlier.close() {
         tracing::warn!(
+            target: LOG_TARGET,
             %error,
             "session counters are missing the traffic since the last checkpoint of the previous process"
         );

@@ -22,6 +22,8 @@ use crate::io::memory::{self, Mapping};
 use crate::io::{Dataplane, SocketGroup, Tun, clock};
 use crate::traffic::figures::{FILE, KEPT_FILE};
 
+const LOG_TARGET: &str = "holdfast::keeper::deposit";
+
 /// How often is looked whether the keeper lives and has all.
 const LOOK: Duration = Duration::from_millis(100);
 /// How long after a failure it is tried again.
@@ -129,6 +131,7 @@ impl Own {
         {
             Ok(file) => kept.add(SUMS, file),
             Err(error) => tracing::warn!(
+                target: LOG_TARGET,
                 path = %path.display(), %error,
                 "cannot open the counters file for writing: traffic that the fast path forwards while the \
                  daemon is down will be missing from accounting"
@@ -190,7 +193,7 @@ impl Deposit {
             state.earlier = state.own.counted_before()?;
         }
         self.look();
-        tracing::info!("fast path: took over forwarding and counters from the previous process");
+        tracing::info!(target: LOG_TARGET, "fast path: took over forwarding and counters from the previous process");
         Ok(())
     }
 
@@ -223,7 +226,7 @@ impl Deposit {
         }
         // `END` has also ended the endless lease, if the keeper had it.
         if let Err(error) = links.add_endless_lease().and_then(|()| state.give(links)) {
-            tracing::warn!("keeper: the XDP program is detached, which resets the links: {error}");
+            tracing::warn!(target: LOG_TARGET, "keeper: the XDP program is detached, which resets the links: {error}");
         }
     }
 
@@ -244,7 +247,7 @@ impl Deposit {
         let Some(fast) = loaded else { return };
         fast.note_deposited();
         if *self.prospect.swap(Arc::new(now.clone())) != now && now != Prospect::Idle {
-            tracing::info!("keeper: {now}");
+            tracing::info!(target: LOG_TARGET, "keeper: {now}");
         }
     }
 

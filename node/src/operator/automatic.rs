@@ -13,6 +13,8 @@ use crate::api::ClusterOrder;
 use crate::members::Members;
 use crate::members::joining::{Step, View};
 
+const LOG_TARGET: &str = "holdfast::operator::automatic";
+
 const LOOK: Duration = Duration::from_secs(1);
 /// After an order that could not be carried out.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -43,12 +45,13 @@ pub async fn keep(shared: Arc<Shared>) {
         match leader_orders::carry_out(&shared, members, order).await {
             Ok(_) => {
                 said.clear();
-                tracing::info!(step, "changed the cluster membership to match the configuration");
+                tracing::info!(target: LOG_TARGET, step, "changed the cluster membership to match the configuration");
             }
             Err(error) => {
                 let text = error.to_string();
                 if text != said {
                     tracing::warn!(
+                        target: LOG_TARGET,
                         step,
                         "cannot change the cluster membership to match the configuration yet: {text}"
                     );

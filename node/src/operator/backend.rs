@@ -41,6 +41,8 @@ use crate::watchers::disk_space::DiskSpace;
 use crate::watchers::serving::{Hindrance, Sources};
 use crate::watchers::ways::Outlook;
 
+const LOG_TARGET: &str = "holdfast::operator::backend";
+
 /// See [`Process::is_supervised`].
 pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
      service (for systemd, with Restart=always), or set HOLDFAST_SUPERVISED=1 in its environment if it does \
@@ -176,7 +178,7 @@ impl NodeBackend {
             Ok(report) => Ok(report),
             Err(mistakes) => {
                 self.shared.metrics.count(Counter::ReloadsFailed);
-                tracing::error!("reload: nothing has changed: {mistakes}");
+                tracing::error!(target: LOG_TARGET, "reload: nothing has changed: {mistakes}");
                 Err(ApiError::new(ErrorCode::Configuration, mistakes))
             }
         }

@@ -43,6 +43,8 @@ use crate::members::remote_orders::{Outcome, RemoteOrder};
 use crate::metrics::{Counter, Limit};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::operator::coa";
+
 /// Requests that are carried out at once; further ones are refused.
 const REQUESTS_MAX: usize = 256;
 
@@ -78,7 +80,7 @@ pub fn start(shared: &Arc<Shared>, sockets: Vec<CoaSocket>) -> Vec<JoinHandle<()
     });
     let mut tasks = vec![actix::spawn(carry_out_others(shared.clone()))];
     tasks.extend(sockets.into_iter().map(|socket| {
-        tracing::info!(address = %socket.address(), "listening for CoA and Disconnect requests");
+        tracing::info!(target: LOG_TARGET, address = %socket.address(), "listening for CoA and Disconnect requests");
         actix::spawn(listen(listener.clone(), socket))
     }));
     tasks
@@ -138,7 +140,7 @@ async fn listen(listener: Rc<Listener>, mut socket: CoaSocket) {
                     }
                 }
                 Err(error) => {
-                    throttled!(warn, %error, "cannot read from the CoA socket");
+                    throttled!(warn, target: LOG_TARGET, %error, "cannot read from the CoA socket");
                     sleep(AFTER_ERROR).await;
                 }
             },
@@ -178,7 +180,7 @@ impl Listener {
                 metrics.hit(Limit::CoaRemembered);
                 metrics.count(Counter::CoaRefused);
                 let window = duration::format(policy.window);
-                throttled!(warn, %from, "CoA or Disconnect request rejected: too many requests within {window}");
+                throttled!(warn, target: LOG_TARGET, %from, "CoA or Disconnect request rejected: too many requests within {window}");
                 Some(nak.into())
             }
             Arrival::Work(request) => self.begin(request, datagram, answers),
@@ -194,7 +196,7 @@ impl Listener {
             Dropped::UnderWay => return self.shared.metrics.count(Counter::CoaRepeated),
         };
         self.shared.metrics.count(counter);
-        throttled!(warn, %from, "packet on the CoA socket dropped: {why}");
+        throttled!(warn, target: LOG_TARGET, %from, "packet on the CoA socket dropped: {why}");
     }
 
     fn begin(
@@ -246,11 +248,11 @@ impl Listener {
             Some(Ok(())) => metrics.count(Counter::CoaDone),
             Some(Err(_)) => {
                 metrics.count(Counter::CoaRefused);
-                throttled!(warn, %from, %user, "{what} rejected: {why}");
+                throttled!(warn, target: LOG_TARGET, %from, %user, "{what} rejected: {why}");
             }
             None => {
                 metrics.count(Counter::CoaUnanswered);
-                throttled!(warn, %from, %user, "{what} not answered, because its outcome is unknown: {why}; send it again");
+                throttled!(warn, target: LOG_TARGET, %from, %user, "{what} not answered, because its outcome is unknown: {why}; send it again");
                 self.server.borrow_mut().leave_unanswered(request);
             }
         }
@@ -546,5 +548,5 @@ fn log((tunnel, session): SessionIds, row: &SessionRow, end: bool) {
         true => ("ended", "Disconnect-Request"),
         false => ("changed", "CoA-Request"),
     };
-    tracing::info!(%tunnel, %session, %user, "session {what} by a RADIUS {request}");
+    tracing::info!(target: LOG_TARGET, %tunnel, %session, %user, "session {what} by a RADIUS {request}");
 }

@@ -31,6 +31,8 @@ use crate::http::exposition::Exposition;
 use crate::io::clock;
 use crate::table::ReplyTo;
 
+const LOG_TARGET: &str = "holdfast::operator::finalization";
+
 /// The features that operators wait for, each with the table version that it needs.
 const FEATURES: [(&str, u32); 3] = [
     ("ride-through", RIDE_THROUGH_FROM),
@@ -185,7 +187,7 @@ pub async fn keep(all: Arc<AllMembers>) {
             && published.leads()
             && let Err(error) = raise(shared, "auto_finalize").await
         {
-            tracing::warn!("{error}");
+            tracing::warn!(target: LOG_TARGET, "{error}");
         }
         let stored = {
             let (mut state, delay) = (this.state(), shared.config.load().node.auto_finalize.0);
@@ -269,6 +271,7 @@ async fn raise(shared: &Shared, cause: &str) -> Result<(), ApiError> {
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     };
     tracing::info!(
+        target: LOG_TARGET,
         version,
         cause,
         "finalized the upgrade; a rollback is no longer possible"

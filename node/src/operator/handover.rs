@@ -29,6 +29,8 @@ use crate::metrics::Counter;
 use crate::peers::Frame;
 use crate::table::ReplyTo;
 
+const LOG_TARGET: &str = "holdfast::operator::handover";
+
 /// How often it is looked who may go, and who is gone.
 const LOOK: Duration = Duration::from_millis(10);
 
@@ -117,6 +119,7 @@ pub async fn give(
     }
     if !left.is_empty() {
         tracing::warn!(
+            target: LOG_TARGET,
             groups = left.len(),
             "the owner did not hand over these tunnel groups in time; reassigning them without a handover"
         );
@@ -190,7 +193,7 @@ async fn take_lead_from(shared: &Shared, members: &Members, drained: NodeId) {
 
 async fn pass_lead_on(shared: &Shared) {
     if let Some(leader) = membership::hand_over(shared).await {
-        tracing::info!(leader = leader.get(), "transferred the leadership");
+        tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
     }
 }
 
@@ -321,8 +324,9 @@ fn note_end(shared: &Shared, gone: usize, kept: usize) {
         shared.metrics.count(Counter::GroupsKept);
     }
     match kept {
-        0 => tracing::info!(groups = gone, "tunnel groups handed over"),
+        0 => tracing::info!(target: LOG_TARGET, groups = gone, "tunnel groups handed over"),
         _ => tracing::warn!(
+            target: LOG_TARGET,
             groups = gone,
             kept,
             "handover incomplete: this node keeps the tunnel groups that no other node took over"

@@ -16,6 +16,8 @@ use crate::members::leader_orders::{Answered, Asked, Message, Outcome, Waiting};
 use crate::metrics::{Counter, Metrics};
 use crate::peers::Frame;
 
+const LOG_TARGET: &str = "holdfast::operator::leader_orders";
+
 /// How long an order may take, whoever leads in the end; the client waits for 30 s.
 const PATIENCE: Duration = Duration::from_secs(26);
 
@@ -69,7 +71,7 @@ pub async fn serve(shared: Arc<Shared>) {
     let work = async {
         while let Some(waiting) = orders.recv().await {
             let (node, order) = (waiting.from.get(), in_words(waiting.asked.order));
-            tracing::info!(node, order, "received a cluster command from another node");
+            tracing::info!(target: LOG_TARGET, node, order, "received a cluster command from another node");
             reply(&shared, members, waiting).await;
         }
     };
@@ -120,7 +122,7 @@ fn must_be_in_time(metrics: &Metrics, until: Instant) -> Result<(), ApiError> {
     metrics.count(Counter::OrdersLate);
     let text =
         "nothing was done: the command timed out before the leader could start it; run the command again";
-    tracing::warn!("dropped a cluster command from another node: {text}");
+    tracing::warn!(target: LOG_TARGET, "dropped a cluster command from another node: {text}");
     Err(ApiError::new(ErrorCode::Unavailable, text))
 }
 

@@ -20,6 +20,8 @@ use crate::io::Dataplane;
 use crate::io::fast::{Carriers, Expected, FastPath};
 use crate::members::Members;
 
+const LOG_TARGET: &str = "holdfast::operator::link_resets";
+
 const POLL: Duration = Duration::from_millis(200);
 /// How long the carrier may take. It is less than the 31 seconds after which a LAC gives up a standalone node's tunnel.
 const CARRIER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -92,6 +94,7 @@ pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
     if !missing.is_empty() {
         let seconds = CARRIER_TIMEOUT.as_secs();
         return tracing::warn!(
+            target: LOG_TARGET,
             "fast path: {missing} still has no carrier after {seconds} s; continuing without it"
         );
     }
@@ -102,7 +105,7 @@ pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
         fast.wake();
         sleep(POLL).await;
     }
-    tracing::info!("fast path: the link of {names} is up");
+    tracing::info!(target: LOG_TARGET, "fast path: the link of {names} is up");
 }
 
 /// Returns the interfaces that are still without a carrier.
@@ -158,6 +161,7 @@ async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw:
     };
     if let Err(error) = used {
         tracing::warn!(
+            target: LOG_TARGET,
             "fast path: attaching the XDP program is postponed: {}",
             error.message
         );
@@ -213,6 +217,7 @@ async fn step_aside(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)
         false => 0,
     };
     tracing::info!(
+        target: LOG_TARGET,
         groups,
         "fast path: handed over the tunnel groups; withdrawing the routes for a link reset"
     );
@@ -234,7 +239,7 @@ fn owns_groups(shared: &Shared) -> bool {
 }
 
 fn log(text: String) {
-    tracing::info!("fast path: {text}");
+    tracing::info!(target: LOG_TARGET, "fast path: {text}");
 }
 
 /// Runs a blocking call of the fast path. `None` if there is no fast path, or if the call has panicked.

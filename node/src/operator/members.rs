@@ -23,6 +23,8 @@ use crate::members::topics::{Listener, Topic};
 use crate::metrics::Counter;
 use crate::peers::Frame;
 
+const LOG_TARGET: &str = "holdfast::operator::members";
+
 const PROBLEMS: u8 = 1;
 const QUESTION: u8 = 2;
 const ANSWER_PIECE: u8 = 3;
@@ -208,7 +210,7 @@ impl AllMembers {
         self.runtime.spawn(async move {
             if let Ok(Question::Reload { operator } | Question::Shutdown { operator, .. }) = &question {
                 let operator = Escaped(operator.as_bytes());
-                tracing::info!(%operator, through = from.get(), "an operator sent a command through another member");
+                tracing::info!(target: LOG_TARGET, %operator, through = from.get(), "an operator sent a command through another member");
             }
             let answer = json!(async { answer(backend.clone(), question?).await }.await).to_string();
             let mut pieces = answer.as_bytes().chunks(PIECE_BYTES).peekable();

@@ -18,6 +18,8 @@ use crate::members::Members;
 use crate::members::leader_orders::Outcome;
 use crate::table::TableHandle;
 
+const LOG_TARGET: &str = "holdfast::operator::membership";
+
 /// How long one order may take, however long its giver waits.
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -120,7 +122,7 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
     }
     while table.published().status().role == "leader" {
         if Instant::now() > until || table.published().stopped() {
-            tracing::warn!("the leadership transfer timed out; the other members must elect a new leader");
+            tracing::warn!(target: LOG_TARGET, "the leadership transfer timed out; the other members must elect a new leader");
             return None;
         }
         // Asked again when nobody took it: an attempt ends by itself after 200 ms.
@@ -130,7 +132,7 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
             willing.or_else(|| replica.pass_leadership_on(&BTreeSet::new()))
         });
         if asked.await.flatten().is_none() {
-            tracing::info!("cannot transfer the leadership: no other voter is available");
+            tracing::info!(target: LOG_TARGET, "cannot transfer the leadership: no other voter is available");
             return None;
         }
         let attempt = Instant::now() + HANDOVER / 4;

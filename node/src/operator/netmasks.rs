@@ -24,6 +24,8 @@ use crate::metrics::Limit;
 use crate::table::ReplyTo;
 use crate::table::netmasks::key;
 
+const LOG_TARGET: &str = "holdfast::operator::netmasks";
+
 /// How often a node looks for networks to store, and how often it asks the other members for theirs instead.
 const STORE_INTERVAL: Duration = Duration::from_millis(200);
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,7 +63,7 @@ pub async fn keep(all: Arc<AllMembers>) {
             && shared.table.published().caught_up()
             && commit(shared, ExtendedCommand::change_shared_networks(unstored, [])).await
         {
-            tracing::info!("stored shared networks in the session table");
+            tracing::info!(target: LOG_TARGET, "stored shared networks in the session table");
             if withheld(shared).len() >= SHARED_NETWORKS_MAX {
                 shared.metrics.hit(Limit::SharedNetworks);
             }

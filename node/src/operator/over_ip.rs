@@ -5,6 +5,8 @@ use std::io;
 use crate::config::Config;
 use crate::io::SocketGroup;
 
+const LOG_TARGET: &str = "holdfast::operator::over_ip";
+
 /// What became of the sockets at start-up.
 #[derive(Debug)]
 pub enum OverIp {
@@ -27,7 +29,7 @@ impl OverIp {
             .map_or_else(Self::Failed, |()| Self::Open);
         opened
             .warning(config)
-            .inspect(|warning| tracing::warn!("{warning}"));
+            .inspect(|warning| tracing::warn!(target: LOG_TARGET, "{warning}"));
         opened
     }
 

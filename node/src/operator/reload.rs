@@ -23,6 +23,8 @@ use crate::metrics::Counter;
 use crate::table::reach::PoolNetworks;
 use crate::watchers::too_early;
 
+const LOG_TARGET: &str = "holdfast::operator::reload";
+
 /// Carries a reload out. Sessions that are up keep what they have; users, secrets and limits count from their next use.
 ///
 /// # Errors
@@ -73,7 +75,7 @@ pub fn apply(
         admission.set_limits(admission_limits(&config));
     }
     if let Err(error) = log.set_level(&config.log.level) {
-        tracing::warn!(%error, "cannot change the log level");
+        tracing::warn!(target: LOG_TARGET, %error, "cannot change the log level");
     }
     shared.radius.configure(Settings::of(&config));
     let policies = Policies::of(&config);
@@ -152,16 +154,16 @@ fn renew_certificate(members: &Members, config: &Config) -> Option<Result<String
 
 fn log_report(report: &ReloadReport) {
     for change in &report.applied {
-        tracing::info!("reload: {change}");
+        tracing::info!(target: LOG_TARGET, "reload: {change}");
     }
     for change in &report.needs_restart {
-        tracing::warn!("reload: needs a restart: {change}");
+        tracing::warn!(target: LOG_TARGET, "reload: needs a restart: {change}");
     }
     if report.applied.is_empty() && report.needs_restart.is_empty() {
-        tracing::info!("reload: nothing has changed");
+        tracing::info!(target: LOG_TARGET, "reload: nothing has changed");
     }
     for warning in &report.warnings {
-        tracing::warn!("reload: {warning}");
+        tracing::warn!(target: LOG_TARGET, "reload: {warning}");
     }
 }
 

@@ -13,6 +13,8 @@ use crate::actors::context::Shared;
 use crate::api::ClusterOrder;
 use crate::members::Members;
 
+const LOG_TARGET: &str = "holdfast::operator::role";
+
 /// How often it looks: what is handed over may come back from a node that does not know yet.
 const LOOK: Duration = Duration::from_secs(1);
 /// How long files may differ: a platform takes up to two minutes to bring them to all.
@@ -43,6 +45,7 @@ pub async fn follow(shared: Arc<Shared>) {
             Ok(groups) => {
                 said.clear();
                 tracing::info!(
+                    target: LOG_TARGET,
                     groups,
                     "this node has become a witness and has handed over its tunnels"
                 );
@@ -51,6 +54,7 @@ pub async fn follow(shared: Arc<Shared>) {
                 let text = error.to_string();
                 if text != said {
                     tracing::warn!(
+                        target: LOG_TARGET,
                         "this node is a witness but cannot hand over its tunnels, so it still serves them: \
                          {text}"
                     );

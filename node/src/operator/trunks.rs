@@ -15,6 +15,8 @@ use crate::metrics::Counter;
 use crate::table::circuits::CircuitStatus;
 use crate::table::trunk_moves;
 
+const LOG_TARGET: &str = "holdfast::operator::trunks";
+
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Everything is reported again after this long, for a member that has missed a report.
@@ -89,10 +91,10 @@ pub async fn hand_over(shared: Arc<Shared>) {
         let fit = members.fit(view.others.keys().copied().chain([me]).collect());
         let moves = trunk_moves::due(&shared.directory, shared.table.published(), &view, &fit);
         if !moves.is_empty() {
-            tracing::warn!("this node cannot use a trunk; handing its pseudowires over to members that can");
+            tracing::warn!(target: LOG_TARGET, "this node cannot use a trunk; handing its pseudowires over to members that can");
             shared.metrics.count(Counter::TrunkHandovers);
             if let Err(error) = handover::give(&shared, members, moves, None, None).await {
-                tracing::warn!(%error, "cannot hand over the pseudowires");
+                tracing::warn!(target: LOG_TARGET, %error, "cannot hand over the pseudowires");
             }
         }
     }

@@ -16,6 +16,8 @@ use crate::api::{ApiError, ClusterOrder, ErrorCode};
 use crate::io::clock;
 use crate::members::Members;
 
+const LOG_TARGET: &str = "holdfast::operator::turns";
+
 /// A leader that has not answered by then runs an older program, or is about to be one no longer.
 const ANSWER: Duration = Duration::from_secs(5);
 /// With `[cluster] automatic` whoever comes back without having been told to stop has its share after so long, so that one that comes and goes
@@ -101,6 +103,7 @@ fn leave_mark(shared: &Shared, members: &Members) {
 pub fn expect_share(data_dir: &Path) {
     if let Err(error) = fs::write(data_dir.join(MARK), "") {
         tracing::warn!(
+            target: LOG_TARGET,
             "cannot write the restart marker file, so this node may need \"holdfast cluster undrain\" after \
              it restarts: {error}"
         );
@@ -158,11 +161,11 @@ async fn take_share_as(shared: &Shared, members: &Members, is_new: bool) {
             false => move_groups(shared, members, ClusterOrder::Undrain { node }).await,
         };
         match moved {
-            Ok(groups) => tracing::info!(groups, "this node has taken over its share of the tunnel groups"),
+            Ok(groups) => tracing::info!(target: LOG_TARGET, groups, "this node has taken over its share of the tunnel groups"),
             // It has not found its ways to LACs and core yet, most likely.
             Err(_) if Instant::now() < until || is_said => continue,
             Err(error) => {
-                tracing::warn!("this node could not take over its share of the tunnel groups: {error}");
+                tracing::warn!(target: LOG_TARGET, "this node could not take over its share of the tunnel groups: {error}");
                 is_said = config.is_automatic();
                 if is_said {
                     continue;

@@ -20,6 +20,8 @@ use super::{Bin, Key, Series, Width, lock};
 use crate::metrics::{Counter, Metrics};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::quality::store";
+
 /// In the data directory.
 pub const FOLDER: &str = "quality";
 /// Ends the name of a file that no other member has a copy of.
@@ -304,6 +306,7 @@ impl Store {
         self.metrics.count(Counter::QualityDamaged);
         throttled!(
             warn,
+            target: LOG_TARGET,
             "cannot read {name} in {}: {error}; some graphs of lines may have a gap",
             self.folder.display()
         );

@@ -15,6 +15,8 @@ use crate::metrics::{Counter, Limit};
 use crate::throttled;
 use crate::watchers::disk_space;
 
+const LOG_TARGET: &str = "holdfast::quality::writer";
+
 /// How often the retention, the quota and the free space are checked.
 const UPKEEP: Duration = Duration::from_secs(5);
 /// The free space that the series leave for the Raft log, besides room for two snapshots. It is twice the level at which
@@ -83,7 +85,7 @@ impl Writer<'_> {
             let text = format!(
                 "cannot store the measurements of lines in {folder}: {error}; their graphs will have a gap"
             );
-            throttled!(warn, "{text}");
+            throttled!(warn, target: LOG_TARGET, "{text}");
             self.quality.store.set_warning(Some(text));
         }
     }

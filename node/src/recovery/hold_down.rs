@@ -21,6 +21,8 @@ use crate::io::clock;
 use crate::members::topics::{Listener, Topic};
 use crate::service::human;
 
+const LOG_TARGET: &str = "holdfast::recovery::hold_down";
+
 /// Contains the end of the hold-down, in milliseconds of table time.
 pub(super) const FILE: &str = "hold-down";
 /// Well below the second that a new member waits before it asks for tunnel groups.
@@ -132,7 +134,7 @@ async fn keep(shared: Arc<Shared>, mut end_ms: u64) {
             let _ = spawn_blocking(move || store(&config, heard_ms)).await;
         } else if is_active && remaining(&shared).is_zero() {
             is_active = false;
-            tracing::info!("the hold-down after the promotion or recovery has ended");
+            tracing::info!(target: LOG_TARGET, "the hold-down after the promotion or recovery has ended");
             // A file that stays names a time in the past.
             let _ = spawn_blocking(move || super::remove_file(&config.node.data_dir, FILE)).await;
         } else if is_active {

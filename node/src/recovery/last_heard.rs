@@ -10,6 +10,8 @@ use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::table::directory::Directory;
 
+const LOG_TARGET: &str = "holdfast::recovery::last_heard";
+
 const FILE: &str = "last-heard";
 
 /// Tunnel ID, session ID, and milliseconds since boot.
@@ -29,7 +31,7 @@ impl LastHeard {
         });
         let text = serde_json::to_vec(&entries).expect("the entries are plain numbers");
         if let Err(error) = fs::write(data_dir.join(FILE), text) {
-            tracing::warn!(%error, "cannot save when the sessions were last active; calls that were cleared during the outage are billed only up to its start");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot save when the sessions were last active; calls that were cleared during the outage are billed only up to its start");
         }
     }
 

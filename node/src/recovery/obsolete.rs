@@ -14,6 +14,8 @@ use super::hold_down;
 use crate::config::Config;
 use crate::peers::{Frame, Hello, PeerEvents};
 
+const LOG_TARGET: &str = "holdfast::recovery::obsolete";
+
 /// The file is empty, so that it fits on a full disk.
 const MARKER: &str = "obsolete";
 
@@ -54,6 +56,7 @@ pub fn set_aside(config: &Config) -> Result<(), String> {
         )
     })?;
     tracing::warn!(
+        target: LOG_TARGET,
         backup = %backup.display(),
         "moved the obsolete session table aside; this node joins the cluster as a new member"
     );
@@ -101,7 +104,7 @@ impl<E: PeerEvents> PeerEvents for Marking<E> {
     fn on_superseded(&self, node: NodeId) {
         // Not synced, so that a stalled disk does not delay the exit.
         if let Err(error) = File::create(self.data_dir.join(MARKER)) {
-            tracing::error!("cannot mark the data directory as obsolete: {error}; move it away by hand");
+            tracing::error!(target: LOG_TARGET, "cannot mark the data directory as obsolete: {error}; move it away by hand");
         }
         self.events.on_superseded(node);
     }

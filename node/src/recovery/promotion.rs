@@ -30,6 +30,8 @@ use crate::members::Members;
 use crate::service::human;
 use crate::table::TableHandle;
 
+const LOG_TARGET: &str = "holdfast::recovery::promotion";
+
 const MARKER: &str = "promote";
 /// An older marker is ignored, because the other members may have returned since they were checked.
 const MARKER_LIFETIME: Duration = Duration::from_secs(120);
@@ -81,7 +83,7 @@ impl Candidate<'_> {
                 format!("cannot write to {data_dir}: {error}"),
             )
         })?;
-        tracing::warn!("an operator has promoted this node; restarting as the only member of the cluster");
+        tracing::warn!(target: LOG_TARGET, "an operator has promoted this node; restarting as the only member of the cluster");
         tokio::spawn(async {
             sleep(REPLY_DELAY).await;
             RESTART.send_replace(true);
@@ -219,6 +221,7 @@ pub fn complete(config: &Config) -> Result<Option<LastHeard>, String> {
         |it: &Marker| it.is_current(&boot_id(), clock::since_boot()) && !obsolete::is_marked(data_dir);
     let Some(marker) = marker.filter(is_valid) else {
         tracing::warn!(
+            target: LOG_TARGET,
             "ignoring an interrupted promotion; run \"holdfast cluster promote\" again if it is needed"
         );
         return Ok(None);
@@ -229,6 +232,7 @@ pub fn complete(config: &Config) -> Result<Option<LastHeard>, String> {
     let survivor = survivor.map_err(|error| failed(&error))?;
     let generation = super::begin_alone(config, survivor).map_err(|error| failed(&error))?;
     tracing::warn!(
+        target: LOG_TARGET,
         generation,
         "this node was promoted and is now the only member of the cluster"
     );

@@ -19,6 +19,8 @@ use crate::members::Members;
 use crate::peers::Past;
 use crate::recovery::obsolete;
 
+const LOG_TARGET: &str = "holdfast::server::data_folder";
+
 /// The file in the data folder that says which cluster it belongs to.
 const FILE: &str = "cluster";
 
@@ -69,7 +71,7 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
 /// On a disk that is full it is noted next time.
 fn note_cluster(file: &Path, id: &str) {
     if let Err(error) = fs::write(file, format!("{id}\n")) {
-        tracing::debug!(file = %file.display(), "cannot write the cluster ID to the data directory: {error}");
+        tracing::debug!(target: LOG_TARGET, file = %file.display(), "cannot write the cluster ID to the data directory: {error}");
     }
 }
 
@@ -99,6 +101,7 @@ pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> 
         if said.elapsed() > REMINDER {
             said = Instant::now();
             tracing::warn!(
+                target: LOG_TARGET,
                 waited_seconds = started.elapsed().as_secs(),
                 "waiting for a quorum of the cluster: start the other members, or check why they are \
                  unreachable"

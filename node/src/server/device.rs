@@ -12,6 +12,8 @@ use crate::io::fast::{self, Expected, FastPathConfig, Succession};
 use crate::io::netlink::Untracked;
 use crate::io::{Dataplane, KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunError, clock, host};
 
+const LOG_TARGET: &str = "holdfast::server::device";
+
 /// How long a TUN device that is busy is waited for.
 const TUN_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -51,12 +53,14 @@ pub fn open_tun(
         Ok(tun) => {
             if !host::forwards_ipv4() {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     "IPv4 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
                      sysctl net.ipv4.ip_forward=1"
                 );
             }
             if config.whole_networks().iter().any(|net| net.addr().is_ipv6()) && !host::forwards_ipv6() {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     "IPv6 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
                      sysctl net.ipv6.conf.all.forwarding=1"
                 );
@@ -66,13 +70,14 @@ pub fn open_tun(
         Err(error) if config.tun.enabled == TunMode::Always => Err(StartError::Tun(error)),
         Err(error) if config.tun.enabled == TunMode::Optional => {
             tracing::warn!(
+                target: LOG_TARGET,
                 "subscriber traffic is not forwarded: {error}; L2TP and PPP still work, and the node answers \
                  pings to its own address"
             );
             Ok(Err(error.to_string()))
         }
         Err(error) => {
-            tracing::error!("this node refuses calls because it cannot forward subscriber traffic: {error}");
+            tracing::error!(target: LOG_TARGET, "this node refuses calls because it cannot forward subscriber traffic: {error}");
             Ok(Err(error.to_string()))
         }
     }
@@ -98,7 +103,7 @@ pub fn start_presence(
 ) -> Result<Option<Arc<Presence>>, StartError> {
     let Some(tun) = tun else {
         if config.anycast.is_some() {
-            tracing::warn!("the anycast address is not announced because there is no TUN interface");
+            tracing::warn!(target: LOG_TARGET, "the anycast address is not announced because there is no TUN interface");
         }
         return Ok(None);
     };
@@ -137,6 +142,7 @@ pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
     let made = Untracked::make(&config.tun.name, &ports);
     made.inspect_err(|error| {
         tracing::error!(
+            target: LOG_TARGET,
             "cannot exempt subscriber packets from connection tracking ([tun] conntrack), so a firewall may \
              drop them: nf_tables: {error}"
         );

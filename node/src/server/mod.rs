@@ -54,6 +54,8 @@ use crate::watchers::{
     certificate, disk_space, fitness, frozen, ipsec, path_mtu, removed, serving, too_early, ways,
 };
 
+const LOG_TARGET: &str = "holdfast::server";
+
 /// Runs a node until it is told to stop. `leash` leads to the parent process, if there is one.
 ///
 /// # Errors
@@ -80,7 +82,7 @@ pub fn run(
             () = signals.stop() => return Ok(ExitCode::SUCCESS),
             () = promotion::restart_due() => return Ok(ExitCode::SUCCESS),
             () = changed => {
-                tracing::warn!("the configuration changed while the node was starting; exiting so that the \
+                tracing::warn!(target: LOG_TARGET, "the configuration changed while the node was starting; exiting so that the \
                                 node can be restarted with the new configuration");
                 return Ok(ExitCode::FAILURE);
             }
@@ -143,7 +145,7 @@ pub fn run(
 fn watch(node: &Node) -> Vec<JoinHandle<()>> {
     let (shared, process) = (&node.shared, &node.process);
     if let Some(text) = process.unsupervised() {
-        tracing::warn!("{text}");
+        tracing::warn!(target: LOG_TARGET, "{text}");
     }
     let common = || shared.common.clone();
     let folder = shared.config.load().node.data_dir.clone();

@@ -13,6 +13,8 @@ use crate::members::Members;
 use crate::table::handle::take_command;
 use crate::table::{ReplyTo, TableHandle};
 
+const LOG_TARGET: &str = "holdfast::server::ownership";
+
 /// How long a node of one waits for itself to lead and take its groups. A member of a cluster waits for a quorum as long as it
 /// takes.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -70,7 +72,7 @@ pub async fn take(table: &TableHandle, config: &Config, members: Option<&Members
 }
 
 fn remind(node: NodeId, waited: Duration, members: Option<&Members>) {
-    tracing::warn!(waited_seconds = waited.as_secs(), "{}", waits_for(node, members));
+    tracing::warn!(target: LOG_TARGET, waited_seconds = waited.as_secs(), "{}", waits_for(node, members));
 }
 
 /// `None`: ask again.

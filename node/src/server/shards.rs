@@ -14,6 +14,8 @@ use crate::engine::{Restore, restore_tunnels};
 use crate::io::{Pulses, clock};
 use crate::metrics::Counter;
 
+const LOG_TARGET: &str = "holdfast::server::shards";
+
 /// A control thread that handles nothing for this long hangs, and be it the timers that it looks at every 10 ms. Much to do
 /// between two of these is no hang: actors of a takeover, all the tunnels born at once.
 const PULSE_LIMIT: Duration = Duration::from_secs(2);
@@ -66,6 +68,7 @@ async fn watch(
             .is_none()
         {
             tracing::error!(
+                target: LOG_TARGET,
                 shard = index,
                 "cannot restore this shard's tunnels: the session table does not answer"
             );
@@ -87,6 +90,7 @@ async fn watch(
         }
         shared.metrics.count(Counter::ArbiterRestarts);
         tracing::error!(
+            target: LOG_TARGET,
             shard = index,
             "the shard's control thread died; actor restarted, restoring its tunnels from the session table"
         );

@@ -56,6 +56,8 @@ use crate::table::reach::{PoolNetworks, Reach};
 use crate::table::thread::TableThread;
 use crate::watchers::protect;
 
+const LOG_TARGET: &str = "holdfast::server::start";
+
 /// Why the node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -285,6 +287,7 @@ impl Node {
         shared.table.published().bear();
         let shards = shards::Supervisor::start(&shared, inboxes, &pulses);
         tracing::info!(
+            target: LOG_TARGET,
             tunnels = shared.directory.tunnels(),
             sessions = shared.directory.sessions(),
             shards = count,
@@ -315,7 +318,7 @@ fn what_to_leave(
 ) -> Option<Own> {
     let own = tun.filter(|_| device::lingers(config)).and_then(|tun| {
         let own = Own::new(config, sockets, tun);
-        own.inspect_err(|error| tracing::warn!("keeper: the fast path stops if the daemon exits: {error}"))
+        own.inspect_err(|error| tracing::warn!(target: LOG_TARGET, "keeper: the fast path stops if the daemon exits: {error}"))
             .ok()
     });
     if own.is_none() {
@@ -476,6 +479,7 @@ fn open_table(
     };
     if let Some(cut) = &recovery.cut {
         tracing::warn!(
+            target: LOG_TARGET,
             path = %cut.path.display(),
             offset = cut.offset,
             octets = cut.octets,
@@ -484,6 +488,7 @@ fn open_table(
         );
     }
     tracing::info!(
+        target: LOG_TARGET,
         tunnels = replica.table().tunnel_count(),
         sessions = replica.table().session_count(),
         "session table recovered"

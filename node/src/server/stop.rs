@@ -16,6 +16,8 @@ use crate::messages::TunnelOrder;
 use crate::operator::{Stop, handover, membership};
 use crate::recovery::obsolete;
 
+const LOG_TARGET: &str = "holdfast::server::stop";
+
 /// How often the end of the tunnels is looked for.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -57,6 +59,7 @@ impl Node {
         let code = match why {
             Stop::Keep => {
                 tracing::info!(
+                    target: LOG_TARGET,
                     sessions = self.shared.directory.sessions(),
                     "stopping; the sessions are kept for the next start"
                 );
@@ -71,6 +74,7 @@ impl Node {
             Stop::Broken(why) => {
                 let remedy = failure.cloned().unwrap_or_default().remedy();
                 tracing::error!(
+                    target: LOG_TARGET,
                     "the session table cannot go on: {why}; the node is exiting, and sessions are kept as \
                      last written to disk. {remedy}"
                 );
@@ -82,7 +86,7 @@ impl Node {
         if self.shared.members.is_some() {
             // So that no election is needed.
             if let Some(leader) = membership::hand_over(&self.shared).await {
-                tracing::info!(leader = leader.get(), "transferred the leadership");
+                tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
             }
         }
         self.shared.table.stop();
@@ -107,7 +111,7 @@ impl Node {
     /// StopCCN on every tunnel of this node, which clears its sessions, then waits until the LACs have acknowledged or were given up.
     async fn disconnect_all(&self) {
         let sessions = self.own_sessions();
-        tracing::info!(sessions, "disconnecting all sessions of this node");
+        tracing::info!(target: LOG_TARGET, sessions, "disconnecting all sessions of this node");
         let deadline = Instant::now() + DISCONNECT_PATIENCE;
         let mut close = Instant::now();
         while Instant::now() < deadline {
@@ -120,7 +124,7 @@ impl Node {
                 return;
             }
         }
-        tracing::warn!("some LACs did not acknowledge the StopCCN for their tunnels");
+        tracing::warn!(target: LOG_TARGET, "some LACs did not acknowledge the StopCCN for their tunnels");
     }
 
     /// StopCCN for those that have none yet.

@@ -23,6 +23,8 @@ use crate::metrics::Metrics;
 use crate::recovery::promotion::{self, Candidate};
 use crate::table::TableHandle;
 
+const LOG_TARGET: &str = "holdfast::server::waiting";
+
 /// A node that hears the others is ready by then.
 const START_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -54,7 +56,7 @@ impl Waits {
     pub fn say(&self, text: Option<String>) {
         let is_news = self.said.load().as_deref() != text.as_ref();
         if let Some(text) = text.as_ref().filter(|_| is_news) {
-            tracing::warn!("{text}");
+            tracing::warn!(target: LOG_TARGET, "{text}");
         }
         if is_news {
             self.said.store(text.map(Arc::new));
@@ -73,6 +75,7 @@ impl Waits {
             failure.remedy()
         );
         tracing::error!(
+            target: LOG_TARGET,
             log_index = failure.log_index,
             command = failure.command,
             tunnel = failure.tunnel_id,
@@ -118,6 +121,7 @@ pub async fn answer(listener: &Listener, waits: Arc<Waits>, metrics: Arc<Metrics
     let backend = Arc::new(Waiting(waits));
     let ended = api::serve(listener, backend, metrics).await;
     tracing::warn!(
+        target: LOG_TARGET,
         error = ended.err().map(|error| error.to_string()),
         "the control socket is unavailable until the node is ready"
     );

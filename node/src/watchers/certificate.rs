@@ -8,6 +8,8 @@ use arc_swap::ArcSwap;
 use crate::config::Config;
 use crate::peers::credentials;
 
+const LOG_TARGET: &str = "holdfast::watchers::certificate";
+
 /// Between two looks.
 const INTERVAL: Duration = Duration::from_secs(86_400);
 
@@ -19,7 +21,7 @@ pub async fn keep(config: Arc<ArcSwap<Config>>) {
         let config = config.load();
         let Some(cluster) = &config.cluster else { return };
         if let Some(text) = credentials::ends_soon(cluster, config.node.id) {
-            tracing::warn!("{text}");
+            tracing::warn!(target: LOG_TARGET, "{text}");
         }
     }
 }

@@ -14,6 +14,8 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::metrics::{Limit, Metrics};
 
+const LOG_TARGET: &str = "holdfast::watchers::disk_space";
+
 /// Less free space is worth a warning: room for 16 segments of the log.
 pub const FREE_SPACE_MIN_MIB: u64 = 256;
 
@@ -68,9 +70,10 @@ impl DiskSpace {
         match (was_low, self.warning()) {
             (false, Some(warning)) => {
                 metrics.hit(Limit::FreeSpace);
-                tracing::warn!("{warning}");
+                tracing::warn!(target: LOG_TARGET, "{warning}");
             }
             (true, None) => tracing::info!(
+                target: LOG_TARGET,
                 free_mib,
                 "the volume of the data directory has enough free space again"
             ),

@@ -17,6 +17,8 @@ use crate::members::settings::Settings;
 use crate::metrics::Counter;
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::watchers::fitness";
+
 const INTERVAL: Duration = Duration::from_millis(250);
 /// Unchanged digests are repeated for members that have connected since.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(2);
@@ -108,14 +110,14 @@ fn view(shared: &Shared, members: &Members, config: &Config, is_reloaded: bool) 
 
 fn log_changes(shared: &Shared, before: &Note, now: &Note) {
     for lack in now.lacks.difference(&before.lacks) {
-        tracing::error!("{}", lack.text("this node"));
+        tracing::error!(target: LOG_TARGET, "{}", lack.text("this node"));
     }
     for lack in before.lacks.difference(&now.lacks) {
         let Condition { code, subject, .. } = lack.condition("this node");
-        tracing::info!(code, subject, "a problem of this node has ended");
+        tracing::info!(target: LOG_TARGET, code, subject, "a problem of this node has ended");
     }
     if now.is_unfit && !before.is_unfit {
         shared.metrics.count(Counter::Unfit);
-        tracing::warn!("this node gives up its tunnel groups, because another member can serve them better");
+        tracing::warn!(target: LOG_TARGET, "this node gives up its tunnel groups, because another member can serve them better");
     }
 }

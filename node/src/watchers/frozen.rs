@@ -9,6 +9,8 @@ use crate::api::TableFailure;
 use crate::io::clock;
 use crate::members::frozen::{Exit, NOTE_INTERVAL, Note, Rank};
 
+const LOG_TARGET: &str = "holdfast::watchers::frozen";
+
 /// What a frozen node says about itself.
 pub fn text(failure: &TableFailure) -> String {
     format!(
@@ -37,6 +39,7 @@ pub async fn keep(sources: Sources) -> Option<String> {
         tokio::time::sleep(NOTE_INTERVAL).await;
     };
     tracing::error!(
+        target: LOG_TARGET,
         log_index = failure.log_index,
         command = failure.command,
         tunnel = failure.tunnel_id,

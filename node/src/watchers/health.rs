@@ -19,6 +19,8 @@ use crate::io::{Condition, Pulses, clock};
 use crate::lns::ride_through::decision::Decider;
 use crate::metrics::Counter;
 
+const LOG_TARGET: &str = "holdfast::watchers::health";
+
 /// Between two checks. After the TUN link was restored, the announcer waits for the next one.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// A thread counts as hung only if it stays late for this many checks. After the whole process was stopped, all threads are late for a moment.
@@ -109,7 +111,7 @@ impl Checks {
         ride_through::check(&mut self.ride_through, common, health);
         let warning = unwatched(pulses);
         if let Some(text) = warning.as_ref().filter(|_| !self.is_unwatched) {
-            tracing::warn!("{text}");
+            tracing::warn!(target: LOG_TARGET, "{text}");
         }
         self.is_unwatched = warning.is_some();
     }
@@ -117,10 +119,10 @@ impl Checks {
 
 fn log_change(before: Health, health: Health, thread: Option<String>) {
     match health {
-        Health::Hung => tracing::error!(thread, "{}", Hindrance::Hung.text()),
-        Health::Stalling => tracing::warn!("{}", Hindrance::Stalling.text()),
+        Health::Hung => tracing::error!(target: LOG_TARGET, thread, "{}", Hindrance::Hung.text()),
+        Health::Stalling => tracing::warn!(target: LOG_TARGET, "{}", Hindrance::Stalling.text()),
         Health::Unsteady | Health::Well if before.is_sick() => {
-            tracing::info!("the threads of this node are making progress again");
+            tracing::info!(target: LOG_TARGET, "the threads of this node are making progress again");
         }
         Health::Unsteady | Health::Well => {}
     }

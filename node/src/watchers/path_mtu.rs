@@ -12,6 +12,8 @@ use crate::table::Common;
 use crate::table::directory::TunnelFacts;
 use crate::table::path_mtu::{PathKey, Paths};
 
+const LOG_TARGET: &str = "holdfast::watchers::path_mtu";
+
 /// A way that becomes narrower is noticed by the first packet that the kernel refuses; this is for one that becomes wider, or whose
 /// route says less than its interface. A look costs some microseconds for each LAC.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,6 +76,7 @@ fn say(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
         return;
     }
     tracing::info!(
+        target: LOG_TARGET,
         lac = %tunnel.peer.ip(),
         path_mtu = mtu,
         "the path to this LAC limits subscriber packets to {room} bytes, less than [ppp] mtu = {wanted}: \

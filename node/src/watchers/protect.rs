@@ -32,6 +32,8 @@ use crate::members::{Members, hosts};
 use crate::metrics::{Counter, Metrics};
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::watchers::protect";
+
 /// An address that comes is protected after this long at most. A look costs some microseconds for each LAC.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -152,6 +154,7 @@ fn note_failure(looked: &io::Result<Host>, is_failing: &mut bool, metrics: &Metr
             metrics.count(Counter::HostLooksFailed);
             if !std::mem::replace(is_failing, true) {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     "cannot read this host's addresses from the kernel, so newly added addresses are not \
                      protected from subscribers: {error}"
                 );
@@ -204,6 +207,7 @@ fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
     );
     if !(added.is_empty() && removed.is_empty()) {
         tracing::info!(
+            target: LOG_TARGET,
             added,
             removed,
             "the set of addresses protected from subscribers has changed; use [protect] to add addresses or \

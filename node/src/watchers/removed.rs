@@ -14,6 +14,8 @@ use crate::members::leader_orders::Message;
 use crate::peers::Frame;
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::watchers::removed";
+
 /// How often who does not belong is told.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -28,7 +30,7 @@ pub async fn keep(common: Common) {
         ticks.tick().await;
         let removed = members.is_removed(node);
         if removed && !was_removed {
-            tracing::error!("{}", removed_text(node));
+            tracing::error!(target: LOG_TARGET, "{}", removed_text(node));
         }
         if let Some(fast) = common.dataplane.fast().filter(|_| removed != was_removed) {
             fast.suspend(removed);

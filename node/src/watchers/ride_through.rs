@@ -12,6 +12,8 @@ use crate::metrics::Counter;
 use crate::service::human;
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::watchers::ride_through";
+
 /// Decides once, publishes the decision and logs a change.
 pub(super) fn check(decider: &mut Decider, common: &Common, health: Health) {
     let Some(members) = &common.members else { return };
@@ -30,14 +32,14 @@ pub(super) fn check(decider: &mut Decider, common: &Common, health: Health) {
     match (published.ride_through.decide(decision), mode) {
         (Mode::Riding { .. }, Mode::Riding { .. }) => {}
         (Mode::Riding { .. }, Mode::Normal) => {
-            tracing::info!("ride-through has ended: the cluster is working again")
+            tracing::info!(target: LOG_TARGET, "ride-through has ended: the cluster is working again")
         }
         (before, _) if before != mode => {
             common.metrics.add(
                 Counter::RideThroughs,
                 u64::from(matches!(mode, Mode::Riding { .. })),
             );
-            condition(common).inspect(|condition| tracing::warn!("{}", condition.text));
+            condition(common).inspect(|condition| tracing::warn!(target: LOG_TARGET, "{}", condition.text));
         }
         _ => {}
     }

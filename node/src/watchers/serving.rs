@@ -22,6 +22,8 @@ use crate::io::Pulses;
 use crate::members::fitness::Lack;
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::watchers::serving";
+
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Looks before something is said: BGP sessions take some seconds to come up.
 const PATIENCE_LOOKS: u32 = 10;
@@ -327,7 +329,7 @@ pub async fn keep(sources: Sources) {
         ticks.tick().await;
         let hindrances = sources.facts().hindrances();
         for hindrance in reporter.handle_look(hindrances) {
-            tracing::warn!("{}", hindrance.text());
+            tracing::warn!(target: LOG_TARGET, "{}", hindrance.text());
         }
     }
 }

@@ -11,6 +11,8 @@ use holdfast_cluster::limits::{IPSEC_FROM, ONWARD_FROM, ORDERS_FROM, OUTGOING_CA
 use crate::config::Config;
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::watchers::too_early";
+
 /// A cluster that starts as a whole agrees on the version within this time.
 const AGREEMENT: Duration = Duration::from_secs(30);
 
@@ -26,6 +28,7 @@ pub fn warn(common: &Common, config: &Config) {
     let (sections, until) = early(config, version);
     if common.members.is_some() && !sections.is_empty() {
         tracing::warn!(
+            target: LOG_TARGET,
             version,
             sections = sections.join(", "),
             "some members run a version that does not support these configuration sections: such a member \

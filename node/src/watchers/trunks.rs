@@ -16,6 +16,8 @@ use crate::table::Common;
 use crate::table::circuits::{TrunkFaults, TrunkView};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::watchers::trunks";
+
 const LOOK: Duration = Duration::from_millis(100);
 
 /// The port guard is installed again after this long, because a reload of the firewall can remove it.
@@ -61,7 +63,7 @@ pub async fn keep(common: Common) {
         let node = common.clone();
         let looked = tokio::task::spawn_blocking(move || {
             if let Err(error) = watch.look(&node, &config) {
-                throttled!(warn, %error, "cannot list the network interfaces, so a lost trunk is not noticed");
+                throttled!(warn, target: LOG_TARGET, %error, "cannot list the network interfaces, so a lost trunk is not noticed");
             }
             watch
         });
@@ -245,9 +247,9 @@ fn log_changes(before: &TrunkFaults, now: &TrunkFaults) {
         .filter(|(name, faults)| before.0.get(*name) != Some(faults))
     {
         match faults.first_key_value() {
-            None => tracing::info!(trunk = %name, "the trunk is usable"),
-            Some((&TrunkFaults::ALL, why)) => tracing::warn!("the trunk {name} {why}"),
-            Some((vlan, why)) => tracing::warn!("VLAN {vlan} of the trunk {name} {why}"),
+            None => tracing::info!(target: LOG_TARGET, trunk = %name, "the trunk is usable"),
+            Some((&TrunkFaults::ALL, why)) => tracing::warn!(target: LOG_TARGET, "the trunk {name} {why}"),
+            Some((vlan, why)) => tracing::warn!(target: LOG_TARGET, "VLAN {vlan} of the trunk {name} {why}"),
         }
     }
 }

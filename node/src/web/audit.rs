@@ -7,6 +7,8 @@ use axum::http::request::Parts;
 use super::guard::{self, CSRF_FIELD, Caller};
 use crate::names::printable;
 
+const LOG_TARGET: &str = "holdfast::web::audit";
+
 /// One request. Nothing of it is cut off in the log, or padding could hide whom it concerns.
 #[derive(Debug)]
 pub struct Entry<'a> {
@@ -35,12 +37,12 @@ impl<'a> Entry<'a> {
 
     pub fn accepted(&self) {
         let [operator, request, parameters] = self.texts();
-        tracing::info!(operator, client = %self.client, request, parameters, "an operator sent a request over HTTP");
+        tracing::info!(target: LOG_TARGET, operator, client = %self.client, request, parameters, "an operator sent a request over HTTP");
     }
 
     pub fn refused(&self, reason: &str) {
         let ([operator, request, parameters], reason) = (self.texts(), printable(reason));
-        tracing::warn!(operator, client = %self.client, request, parameters, reason, "an operator was refused a request");
+        tracing::warn!(target: LOG_TARGET, operator, client = %self.client, request, parameters, reason, "an operator was refused a request");
     }
 
     fn texts(&self) -> [String; 3] {
@@ -49,5 +51,5 @@ impl<'a> Entry<'a> {
 }
 
 pub fn logged_in(operator: &str, client: IpAddr) {
-    tracing::info!(operator = printable(operator), %client, "an operator logged in to the console");
+    tracing::info!(target: LOG_TARGET, operator = printable(operator), %client, "an operator logged in to the console");
 }

@@ -29,6 +29,8 @@ use crate::logging::Escaped;
 use crate::metrics::{Counter, Limit, Metrics};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::web::guard";
+
 /// The cookie of a console login.
 pub const LOGIN_COOKIE: &str = "holdfast_login";
 /// The field of a form that proves that the form comes from the console.
@@ -280,7 +282,7 @@ impl Web {
         });
         let Some(account) = account.filter(|_| is_right) else {
             self.metrics().count(Counter::WebLoginsFailed);
-            throttled!(warn, %operator, %client, "a login to the console failed");
+            throttled!(warn, target: LOG_TARGET, %operator, %client, "a login to the console failed");
             return Err(Failure::new(
                 ErrorCode::Unauthenticated,
                 "the name or the password is wrong",
@@ -355,7 +357,7 @@ impl Web {
     fn note_wrong_token(&self, parts: &Parts) {
         if parts.headers.contains_key(AUTHORIZATION) {
             self.metrics().count(Counter::WebLoginsFailed);
-            throttled!(warn, client = %connection(parts).client, "a request to the HTTP API had a wrong token");
+            throttled!(warn, target: LOG_TARGET, client = %connection(parts).client, "a request to the HTTP API had a wrong token");
         }
     }
 }

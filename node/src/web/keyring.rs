@@ -24,6 +24,8 @@ use crate::members::topics::{Listener, Topic};
 use crate::table::Common;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::web::keyring";
+
 /// In the data directory.
 const FILE: &str = "web-keys";
 const VERSION: u32 = 1;
@@ -117,6 +119,7 @@ impl Keyring {
                     Ok(Ok(())) => stored = keys,
                     Ok(Err(error)) => throttled!(
                         warn,
+                        target: LOG_TARGET,
                         "cannot write {FILE} in the data directory: {error}; console logins and graph links may end when this node restarts"
                     ),
                     Err(_) => {}
@@ -207,6 +210,7 @@ fn load(file: &Path) -> Keys {
     fs::read(file).and_then(parse).unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
             tracing::warn!(
+                target: LOG_TARGET,
                 "cannot read {}: {error}; the console logins and graph links of this node have ended",
                 file.display()
             );

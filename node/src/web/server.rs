@@ -24,6 +24,8 @@ use crate::http::{Certificate, Slot, Slots};
 use crate::metrics::{Counter, Limit, Metrics};
 use crate::operator::members::AllMembers;
 
+const LOG_TARGET: &str = "holdfast::web::server";
+
 /// Threads for searches, disk reads and password checks. With the server's own thread, they bound its CPU use.
 const BLOCKING_THREADS: usize = 3;
 
@@ -105,7 +107,7 @@ impl Server {
             self.slots.clone(),
             speak,
         ));
-        tracing::info!(%address, tls = self.certificate.is_some(), "serving the console and the HTTP API");
+        tracing::info!(target: LOG_TARGET, %address, tls = self.certificate.is_some(), "serving the console and the HTTP API");
         Ok(())
     }
 
@@ -127,7 +129,7 @@ impl Site {
             .serve_connection(TokioIo::new(stream), service)
             .await
         {
-            tracing::debug!(%error, "an HTTP connection ended early");
+            tracing::debug!(target: LOG_TARGET, %error, "an HTTP connection ended early");
         }
     }
 

@@ -15,6 +15,7 @@ mod kubernetes;
 mod l2tpv3;
 pub mod lab;
 pub mod libraries;
+mod log_targets;
 mod module_cycles;
 mod monitoring;
 pub mod nics;

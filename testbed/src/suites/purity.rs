@@ -7,7 +7,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::{Context, Outcome, code_map, module_cycles, overloaded_fields};
+use super::{Context, Outcome, code_map, log_targets, module_cycles, overloaded_fields};
 
 /// Names that stand for a socket, a clock, a task, entropy or the world outside.
 const IMPURE: &[&str] = &[
@@ -73,6 +73,7 @@ pub fn run(context: &Context) -> Outcome {
         "the code map",
         code_map::differences(&context.workspace).and_then(verdict),
     );
+    outcome.add("log targets", verdict(log_targets::find(&context.workspace)));
     outcome.add("module cycles", verdict(module_cycles::find(&context.workspace)));
     outcome.add(
         "overloaded fields",

@@ -2,6 +2,8 @@
 
 use slog::{Drain, Logger, OwnedKVList, Record, o};
 
+const LOG_TARGET: &str = "holdfast_cluster::replica::raft_group::logging";
+
 /// Hands raft's own log lines to `tracing`. What raft calls info is detail to an operator.
 struct Tracing;
 
@@ -11,10 +13,10 @@ impl Drain for Tracing {
 
     fn log(&self, record: &Record<'_>, _values: &OwnedKVList) -> Result<(), slog::Never> {
         match record.level() {
-            slog::Level::Critical | slog::Level::Error => tracing::error!("raft: {}", record.msg()),
-            slog::Level::Warning => tracing::warn!("raft: {}", record.msg()),
-            slog::Level::Info | slog::Level::Debug => tracing::debug!("raft: {}", record.msg()),
-            slog::Level::Trace => tracing::trace!("raft: {}", record.msg()),
+            slog::Level::Critical | slog::Level::Error => tracing::error!(target: LOG_TARGET, "raft: {}", record.msg()),
+            slog::Level::Warning => tracing::warn!(target: LOG_TARGET, "raft: {}", record.msg()),
+            slog::Level::Info | slog::Level::Debug => tracing::debug!(target: LOG_TARGET, "raft: {}", record.msg()),
+            slog::Level::Trace => tracing::trace!(target: LOG_TARGET, "raft: {}", record.msg()),
         }
         Ok(())
     }

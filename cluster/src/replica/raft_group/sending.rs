@@ -14,6 +14,8 @@ use crate::replica::consensus::Consensus;
 use crate::replica::transfer::{self, Arrived, Incoming, Outgoing};
 use crate::replica::{Lineage, ReplicaError};
 
+const LOG_TARGET: &str = "holdfast_cluster::replica::raft_group::sending";
+
 impl RaftGroup {
     pub(super) fn send(&mut self, messages: Vec<Message>) {
         let mut image_used = false;
@@ -106,7 +108,7 @@ impl RaftGroup {
         let (taken, arrived) = match Incoming::take(&mut self.incoming, from, part) {
             Ok(taken) => taken,
             Err(error) => {
-                tracing::debug!(from = from.get(), %error, "rejected a part of a snapshot");
+                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "rejected a part of a snapshot");
                 self.dropped += 1;
                 return Ok(());
             }

@@ -10,6 +10,8 @@ use super::ClusterOrder;
 use super::types::Request;
 use crate::logging::Escaped;
 
+const LOG_TARGET: &str = "holdfast::api::audit";
+
 /// What the system has where nobody has logged in.
 const NOBODY: u32 = u32::MAX;
 
@@ -93,6 +95,6 @@ pub fn note(operator: Option<Operator>, request: &Request) {
     tokio::task::spawn_blocking(move || {
         let operator = operator.map_or_else(|| "unknown".to_owned(), Operator::name);
         let reason = reason.map(|reason| Escaped(reason.as_bytes()).to_string());
-        tracing::info!(operator, reason, who = %Escaped(who.as_bytes()), "an operator {what}");
+        tracing::info!(target: LOG_TARGET, operator, reason, who = %Escaped(who.as_bytes()), "an operator {what}");
     });
 }

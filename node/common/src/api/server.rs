@@ -28,6 +28,8 @@ use super::why::{TraceLine, WhyReport};
 use super::{HolderReport, LacInfo, Listener, SeriesReport, Subject, audit};
 use crate::metrics::{Limit, Metrics};
 
+const LOG_TARGET: &str = "holdfast::api::server";
+
 /// Connections at once; one more is told so and closed.
 pub const MAX_CONNECTIONS: usize = 32;
 /// Octets of a request line.
@@ -155,7 +157,7 @@ pub async fn serve<B: Backend>(
             Ok((stream, _)) => stream,
             Err(error) => {
                 // Out of descriptors, most likely: they come back, and the backlog keeps who is waiting.
-                tracing::warn!(%error, "cannot accept a connection on the control socket");
+                tracing::warn!(target: LOG_TARGET, %error, "cannot accept a connection on the control socket");
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 continue;
             }
@@ -173,7 +175,7 @@ pub async fn serve<B: Backend>(
         tokio::spawn(async move {
             // A client that goes away in the middle (`| head`) is no news.
             if let Err(error) = converse(stream, &*backend).await {
-                tracing::debug!(%error, "a connection on the control socket ended early");
+                tracing::debug!(target: LOG_TARGET, %error, "a connection on the control socket ended early");
             }
             drop(place);
             metrics.set_current(

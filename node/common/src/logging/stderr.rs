@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use nix::sys::signal::{SigSet, SigmaskHow};
 
+const LOG_TARGET: &str = "holdfast::logging::stderr";
+
 /// Bytes that may wait for the reader: about 20,000 lines.
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long an exiting process waits for the reader.
@@ -149,6 +151,7 @@ impl Queue {
             if lines > 0 {
                 reported += lines;
                 tracing::warn!(
+                    target: LOG_TARGET,
                     lines,
                     "log lines were dropped because the log was not read; check journald or the log collector"
                 );

@@ -1,34 +1,10 @@
 //! Log targets, as `[log] level` selects them and as log lines show them.
 //!
-//! The target of a log statement is its module path, but targets are part of the released interface and must not change
-//! when code moves to another crate. [`Filter`] and [`Output`] therefore translate module paths with one table.
+//! Targets are part of the released interface, and must not change when code moves. Each module that logs therefore
+//! names its target in a constant `LOG_TARGET`, instead of using its module path. `testbed/log-targets.txt` lists them.
 
-use std::borrow::Cow;
-use std::io::{self, Write};
-
-use tracing::level_filters::LevelFilter;
-use tracing::subscriber::Interest;
-use tracing::{Level, Metadata, Subscriber};
-use tracing_subscriber::Layer;
+use tracing::Level;
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::MakeWriter;
-use tracing_subscriber::layer::Context;
-
-use super::LogFormat;
-
-/// Module paths and their public targets. The first row that matches applies, and other paths are their own target.
-const PUBLIC: [(&str, &str); 10] = [
-    ("holdfast_aaa", "holdfast::aaa"),
-    ("holdfast_common", "holdfast"),
-    ("holdfast_config::attributes", "holdfast::attributes"),
-    ("holdfast_config", "holdfast::config"),
-    ("holdfast_control::engine", "holdfast::actors"),
-    ("holdfast_control", "holdfast"),
-    ("holdfast_datapath::io::packet_loop", "holdfast::io::shard"),
-    ("holdfast_datapath", "holdfast"),
-    ("holdfast_runtime::table::engine", "holdfast::table::thread"),
-    ("holdfast_runtime", "holdfast"),
-];
 
 /// Targets of earlier releases that `[log] level` still accepts, and the public targets that they select.
 const MOVED: [(&str, &str); 7] = [
@@ -44,97 +20,12 @@ const MOVED: [(&str, &str); 7] = [
 /// The audit log of the console and the HTTP API, which no level turns off.
 const WEB_AUDIT: &str = "holdfast::web::audit";
 
-/// Applies `[log] level` to public targets.
-#[derive(Debug)]
-pub(super) struct Filter(Targets);
-
-impl Filter {
-    pub(super) fn new(level: &str) -> Self {
-        let targets: Targets = with_moved_targets(level)
-            .parse()
-            .expect("the configuration checked it");
-        Self(targets.with_target(WEB_AUDIT, Level::INFO))
-    }
-
-    fn allows(&self, path: &str, level: &Level) -> bool {
-        self.0.would_enable(&public(path), level)
-    }
-}
-
-impl<S: Subscriber> Layer<S> for Filter {
-    /// `tracing` caches a definite answer until the next reload, so a disabled statement does not reach the table again.
-    fn register_callsite(&self, statement: &'static Metadata<'static>) -> Interest {
-        match self.allows(statement.target(), statement.level()) {
-            true => Interest::always(),
-            false => Interest::never(),
-        }
-    }
-
-    fn enabled(&self, statement: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        self.allows(statement.target(), statement.level())
-    }
-
-    fn max_level_hint(&self) -> Option<LevelFilter> {
-        Layer::<S>::max_level_hint(&self.0)
-    }
-}
-
-/// Puts the public target into each formatted line. The formatters of `tracing_subscriber` have no hook for the target.
-pub(super) struct Output<W> {
-    pub(super) writer: W,
-    pub(super) format: LogFormat,
-}
-
-impl<'a, W: MakeWriter<'a>> MakeWriter<'a> for Output<W> {
-    type Writer = TargetWriter<W::Writer>;
-
-    fn make_writer(&'a self) -> Self::Writer {
-        TargetWriter {
-            writer: self.writer.make_writer(),
-            replace: None,
-        }
-    }
-
-    fn make_writer_for(&'a self, statement: &Metadata<'_>) -> Self::Writer {
-        // A peer's text may contain the path. In a text line the target precedes the event's fields, and in a JSON line
-        // the quotes of a value are escaped. In both formats, the first match is therefore the target.
-        let written = |target: &str| match self.format {
-            LogFormat::Text => target.to_owned(),
-            LogFormat::Json => format!(r#""target":"{target}""#),
-        };
-        let (path, target) = (statement.target(), public(statement.target()));
-        TargetWriter {
-            writer: self.writer.make_writer_for(statement),
-            replace: (target != path).then(|| (written(path), written(&target))),
-        }
-    }
-}
-
-/// Writes one line, which the formatter passes in a single call.
-pub(super) struct TargetWriter<W> {
-    writer: W,
-    replace: Option<(String, String)>,
-}
-
-impl<W: Write> Write for TargetWriter<W> {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let Some((path, target)) = &self.replace else {
-            return self.writer.write(line);
-        };
-        let renamed = String::from_utf8_lossy(line).replacen(path, target, 1);
-        self.writer.write_all(renamed.as_bytes())?;
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.writer.flush()
-    }
-}
-
-/// The public target of a module path.
-fn public(path: &str) -> Cow<'_, str> {
-    let translate = |(module, target): &(&str, &str)| Some(format!("{target}{}", below(path, module)?));
-    PUBLIC.iter().find_map(translate).map_or(path.into(), Cow::from)
+/// Builds the filter for `[log] level`.
+pub(super) fn filter(level: &str) -> Targets {
+    let targets: Targets = with_moved_targets(level)
+        .parse()
+        .expect("the configuration checked it");
+    targets.with_target(WEB_AUDIT, Level::INFO)
 }
 
 /// The rest of `path`, if `path` is `module` or a module inside it.
@@ -166,49 +57,17 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::logging::{LogControl, subscriber};
+    use crate::logging::{LogControl, LogFormat, subscriber};
 
-    const ONLINE: &str = "holdfast_runtime::table::online";
+    const ONLINE: &str = "holdfast::table::online";
 
-    fn logs_debug(level: &str, path: &str) -> bool {
-        Filter::new(level).allows(path, &Level::DEBUG)
-    }
-
-    #[test]
-    fn module_paths_have_their_released_targets() {
-        for (path, target) in [
-            ("holdfast_aaa", "holdfast::aaa"),
-            ("holdfast_aaa::radius::client", "holdfast::aaa::radius::client"),
-            ("holdfast_common::api::server", "holdfast::api::server"),
-            ("holdfast_config::load", "holdfast::config::load"),
-            (
-                "holdfast_config::attributes::table",
-                "holdfast::attributes::table",
-            ),
-            ("holdfast_control::actors::tunnel", "holdfast::actors::tunnel"),
-            ("holdfast_control::engine::tunnel", "holdfast::actors::tunnel"),
-            (
-                "holdfast_datapath::io::packet_loop::egress",
-                "holdfast::io::shard::egress",
-            ),
-            ("holdfast_datapath::io::tun", "holdfast::io::tun"),
-            (ONLINE, "holdfast::table::online"),
-        ] {
-            assert_eq!(public(path), target);
-        }
-        for path in [
-            "holdfast::server",
-            "holdfast_cluster::replica",
-            "holdfast_lns",
-            "holdfast_controller",
-        ] {
-            assert_eq!(public(path), path);
-        }
+    fn logs_debug(level: &str, target: &str) -> bool {
+        filter(level).would_enable(target, &Level::DEBUG)
     }
 
     #[test]
     fn the_most_specific_public_target_decides() {
-        let packet_loop = "holdfast_datapath::io::packet_loop";
+        let packet_loop = "holdfast::io::shard";
         assert!(logs_debug("info,holdfast::io=debug", packet_loop));
         assert!(!logs_debug(
             "holdfast::io::shard=warn,holdfast::io=debug",
@@ -221,12 +80,8 @@ mod tests {
 
     #[test]
     fn the_targets_of_earlier_releases_still_select_their_modules() {
-        let thread = "holdfast_runtime::table::thread";
-        for path in [
-            "holdfast_control::actors::shard",
-            thread,
-            "holdfast_runtime::members",
-        ] {
+        let thread = "holdfast::table::thread";
+        for path in ["holdfast::actors::shard", thread, "holdfast::members"] {
             assert!(logs_debug("info,holdfast::actors=debug", path), "{path}");
         }
         assert!(logs_debug("info,holdfast::actors::subscriber=debug", ONLINE));

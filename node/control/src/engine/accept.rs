@@ -34,6 +34,8 @@ use crate::table::directory::TunnelReservation;
 use crate::table::over::{Event, TurnedAway};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::accept";
+
 /// How many random tunnel IDs are tried before a free one is searched for.
 const TUNNEL_ID_DRAWS: u32 = 16;
 
@@ -328,7 +330,7 @@ fn refuse_for_ipsec(
 }
 
 fn report_refused(shared: &SharedState, from: SocketAddr, candidate: &Candidate, why: &str) {
-    throttled!(of Some(from.ip()) => warn, %from, "LAC refused: {}", why);
+    throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, "LAC refused: {}", why);
     let reason = reason::of_refused_tunnel(Why::CallRefused, why);
     turned_away(shared, from, &candidate.sccrq.host_name, Vec::new(), reason);
 }
@@ -448,12 +450,13 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
     match rejection {
         Rejection::Drop(why) => {
             metrics.count(Counter::ControlMalformed);
-            throttled!(of Some(from.ip()) => warn, %from, why, "SCCRQ dropped");
+            throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, why, "SCCRQ dropped");
         }
         Rejection::NotAllowed { host_name, refusal } => {
             metrics.count(Counter::LacRefused);
             throttled!(
                 of Some(from.ip()) => warn,
+                target: LOG_TARGET,
                 %from,
                 host_name = %Escaped(&host_name),
                 "unknown LAC refused: no [[lac]] section allows this host name and address; add a section \
@@ -486,7 +489,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 }
                 _ => "",
             };
-            throttled!(of Some(from.ip()) => warn, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused{remedy}");
+            throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused{remedy}");
             let reason =
                 reason::of_refused_tunnel(Why::Protocol, [&refusal.result.text, remedy.as_bytes()].concat());
             turned_away(&shard.shared, from, b"", Vec::new(), reason);
@@ -608,6 +611,6 @@ pub fn on_established(shard: &ShardContext, tunnel: TunnelId) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::TunnelsOpened);
     if let Some(facts) = shared.directory.tunnel(tunnel) {
-        tracing::info!(profile = %facts.profile, "tunnel established");
+        tracing::info!(target: LOG_TARGET, profile = %facts.profile, "tunnel established");
     }
 }

@@ -8,6 +8,8 @@ use crate::logging::Escaped;
 use crate::metrics::Counter;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::attributes";
+
 /// Counts the findings of one packet, and logs what is new. `server` sent the packet about `user`.
 ///
 /// A server sends the same attributes for most subscribers, so an ignored attribute is logged only the first time. A
@@ -28,12 +30,12 @@ pub fn report(shared: &SharedState, findings: &[Finding<'_>], user: &[u8], serve
     let user = Escaped(user);
     if let Some(what) = ignored.text() {
         // Not throttled, since it is not repeated. The table of counts bounds the number of these lines.
-        tracing::warn!(%user, server, "RADIUS attributes ignored: {what}. Each attribute is logged once \
+        tracing::warn!(target: LOG_TARGET, %user, server, "RADIUS attributes ignored: {what}. Each attribute is logged once \
             and counted in \"holdfast status\"; list it in [aaa] ignore_attributes to suppress this warning");
     }
     if let Some(what) = invalid.text() {
         shared.metrics.count(Counter::RadiusPassedOver);
-        throttled!(warn, %user, server, "invalid RADIUS attributes ignored: {what}");
+        throttled!(warn, target: LOG_TARGET, %user, server, "invalid RADIUS attributes ignored: {what}");
     }
 }
 

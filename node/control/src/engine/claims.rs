@@ -17,6 +17,8 @@ use crate::lns::session::Denial;
 use crate::metrics::{Counter, Limit};
 use crate::{names, throttled};
 
+const LOG_TARGET: &str = "holdfast::actors::claims";
+
 /// Checks the profile. The network of a Framed-IP-Netmask becomes a route if it can belong exclusively to this
 /// subscriber.
 ///
@@ -115,7 +117,7 @@ fn route_netmask(shared: &SharedState, config: &Config, own: &Own, profile: &mut
         if shared.directory.netmasks().is_withheld(network) {
             return;
         }
-        throttled!(warn, %network, "RADIUS sent a Framed-IP-Netmask wider than /28, which routes the whole network to one \
+        throttled!(warn, target: LOG_TARGET, %network, "RADIUS sent a Framed-IP-Netmask wider than /28, which routes the whole network to one \
             subscriber until a second user is online in it; set [login] netmask_routes");
     }
     profile.network = Some(network);

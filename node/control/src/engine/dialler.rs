@@ -32,6 +32,8 @@ pub use target::Target;
 mod dns;
 mod target;
 
+const LOG_TARGET: &str = "holdfast::actors::dialler";
+
 /// The result of [`dial`].
 #[derive(Debug)]
 pub enum Found {
@@ -255,7 +257,7 @@ pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: Socke
     }
     let cause = Escaped(&cause);
     if is_expected {
-        return tracing::info!(name, %endpoint, %cause, "the tunnel to another LNS is closed");
+        return tracing::info!(target: LOG_TARGET, name, %endpoint, %cause, "the tunnel to another LNS is closed");
     }
     let remedy = match closed {
         CloseReason::Peer(Some(result)) | CloseReason::Local(result)
@@ -270,5 +272,5 @@ pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: Socke
         _ if is_silent => ": the LNS does not answer; check that it is running and reachable over UDP",
         _ => "",
     };
-    throttled!(of Some(endpoint.ip()) => warn, name, %endpoint, %cause, "the tunnel to another LNS is down{remedy}");
+    throttled!(of Some(endpoint.ip()) => warn, target: LOG_TARGET, name, %endpoint, %cause, "the tunnel to another LNS is down{remedy}");
 }

@@ -19,6 +19,8 @@ use crate::metrics::Counter;
 use crate::names;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::prefixes";
+
 /// The IPv6 prefixes that a login gets.
 #[derive(Debug, Default)]
 pub struct Assigned {
@@ -47,7 +49,7 @@ pub fn assign(
         let _span = span();
         let (user, why) = (names::printable(claim.user), names::printable(why));
         shared.metrics.count(Counter::PrefixExhausted);
-        throttled!(of shared.lac(claim.session.0) => warn, %user, "no IPv6 prefix: {why}");
+        throttled!(of shared.lac(claim.session.0) => warn, target: LOG_TARGET, %user, "no IPv6 prefix: {why}");
     };
     for (purpose, wish) in [
         (Use::Delegated, &profile.delegated_prefix),

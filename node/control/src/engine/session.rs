@@ -38,6 +38,8 @@ use crate::support::words;
 use crate::table::online;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::session";
+
 /// While this node has no lease, a session's timers are postponed by this much.
 const MUTE_RETRY: Duration = Duration::from_millis(100);
 /// The same during a long outage, in which the timers of all sessions become due and would keep the shard busy.
@@ -339,13 +341,13 @@ impl SessionEngine {
     /// Enters the session's log span. That costs as much as handling a frame, so it is done only where something is
     /// logged.
     fn span(&self) -> tracing::span::EnteredSpan {
-        tracing::info_span!("session", tunnel = %self.tunnel, id = %self.id).entered()
+        tracing::info_span!(target: LOG_TARGET, "session", tunnel = %self.tunnel, id = %self.id).entered()
     }
 
     fn on_panic(&mut self) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::SessionActorRestarts);
-        tracing::error!("session actor restarted from the session table after a panic");
+        tracing::error!(target: LOG_TARGET, "session actor restarted from the session table after a panic");
         self.given_up |= self.panics.panicked(self.shard.now().monotonic);
         match self.given_up {
             true => self.ask_for_row(),
@@ -381,6 +383,7 @@ impl SessionEngine {
                 self.shard.shared.metrics.count(Counter::Ipv6TooNarrow);
                 throttled!(
                     of self.shard.shared.lac(self.tunnel) => warn,
+                    target: LOG_TARGET,
                     "no IPv6: the session's MTU is {mtu} bytes, and IPv6 requires at least {}",
                     crate::lns::ipv6::MIN_MTU
                 );
@@ -452,7 +455,7 @@ impl SessionEngine {
             _ => {}
         }
         let reason = reason::of_link(cause);
-        tracing::debug!("PPP ended: {}", words::cause(reason.why(), &reason.detail));
+        tracing::debug!(target: LOG_TARGET, "PPP ended: {}", words::cause(reason.why(), &reason.detail));
     }
 
     fn ids(&self) -> SessionIds {

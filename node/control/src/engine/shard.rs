@@ -23,6 +23,8 @@ use crate::messages::{Image, SessionOrder, ShardInput, TunnelOrder};
 use crate::metrics::Counter;
 use crate::table::ReplyTo;
 
+const LOG_TARGET: &str = "holdfast::actors::shard";
+
 /// Dispatches the inputs of one shard.
 #[derive(Debug)]
 pub struct ShardEngine {
@@ -362,7 +364,7 @@ impl ShardEngine {
                 // Another tunnel has taken the new tunnel's ID or key meanwhile, or the proposed life is outdated.
                 Some(refusal) => {
                     self.context.shared.metrics.count(Counter::TunnelsNotBorn);
-                    tracing::debug!(%tunnel, %refusal, "the session table rejected the new tunnel");
+                    tracing::debug!(target: LOG_TARGET, %tunnel, %refusal, "the session table rejected the new tunnel");
                 }
             },
         }

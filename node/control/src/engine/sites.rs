@@ -30,6 +30,8 @@ use crate::messages::TunnelOrder;
 use crate::metrics::Counter;
 pub use behind_lac::CallableTunnels;
 
+const LOG_TARGET: &str = "holdfast::actors::sites";
+
 /// How often the sites are checked.
 const LOOK: Duration = Duration::from_millis(200);
 /// The far end is considered down after this many unanswered LCP echoes.
@@ -341,7 +343,7 @@ pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
 /// Logs that a site-to-site tunnel is up. The call history records why it ends.
 pub fn log_up(shared: &SharedState, tunnel: TunnelId, name: &str) {
     if let Some(tunnel) = shared.directory.tunnel(tunnel) {
-        tracing::info!(site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");
+        tracing::info!(target: LOG_TARGET, site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");
     }
 }
 

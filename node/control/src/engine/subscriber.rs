@@ -27,6 +27,8 @@ use crate::metrics::Counter;
 use crate::names;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::subscriber";
+
 /// The message for a subscriber who gets no address, whatever the cause.
 const NO_ADDRESS: &str = "No address available";
 
@@ -140,7 +142,7 @@ fn complete(
         let _span = span();
         count(&unknown);
         let fallback = &granted.service.policy;
-        throttled!(warn, user = %Escaped(name), "the configuration has no [[policy]] or [[filter]] \
+        throttled!(warn, target: LOG_TARGET, user = %Escaped(name), "the configuration has no [[policy]] or [[filter]] \
             {unknown:?}; the subscriber gets the fallback policy {fallback:?}");
     }
     Ok(())

@@ -37,6 +37,8 @@ use crate::messages::{Image, Onwards, SessionOrder, ShardInput, TunnelOrder, ses
 use crate::metrics::Counter;
 use crate::table::ReplyTo;
 
+const LOG_TARGET: &str = "holdfast::actors::tunnel";
+
 /// How many orders may wait until the tunnel is restored. Further orders are dropped.
 const ORDERS_WAITING_MAX: usize = 16;
 
@@ -304,13 +306,13 @@ impl TunnelEngine {
     /// Enters the tunnel's log span. That costs as much as handling a message, so it is done only where something is
     /// logged.
     fn span(&self) -> tracing::span::EnteredSpan {
-        tracing::info_span!("tunnel", id = %self.id, peer = %self.peer).entered()
+        tracing::info_span!(target: LOG_TARGET, "tunnel", id = %self.id, peer = %self.peer).entered()
     }
 
     fn on_panic(&mut self) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::TunnelActorRestarts);
-        tracing::error!("tunnel actor restarted from the session table after a panic");
+        tracing::error!(target: LOG_TARGET, "tunnel actor restarted from the session table after a panic");
         self.give_up |= self.panics.panicked(self.shard.now().monotonic);
         self.shard.emit(Output::Restart);
     }
@@ -364,6 +366,7 @@ impl TunnelEngine {
                 let _span = self.span();
                 self.shard.shared.metrics.count(Counter::TunnelRebirths);
                 tracing::warn!(
+                    target: LOG_TARGET,
                     refusal,
                     "tunnel actor restarted because the session table rejected a change"
                 );

@@ -14,6 +14,8 @@ use crate::lns::tunnel::V3Settings;
 use crate::metrics::Counter;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::v3";
+
 /// Whether all members can take over an L2TPv3 tunnel.
 pub(super) fn is_supported(shared: &SharedState) -> bool {
     shared.table.published().version() >= L2TPV3_FROM
@@ -69,6 +71,7 @@ pub(super) fn report_digest(shared: &SharedState, peer: SocketAddr, error: Diges
     shared.metrics.count(Counter::DigestRefused);
     throttled!(
         of Some(peer.ip()) => warn,
+        target: LOG_TARGET,
         %peer,
         "L2TPv3 control message dropped: {error}; configure the same secret on the peer and in its [[lac]] or [[site]], \
          and turn on the peer's digest authentication"

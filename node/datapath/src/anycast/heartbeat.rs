@@ -17,6 +17,8 @@ use super::watch::{BEAT, Beat};
 use crate::io::TunLink;
 use crate::io::{Pulses, clock};
 
+const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
+
 /// The heart; dropped, it says farewell and stops.
 #[derive(Debug)]
 pub struct Heartbeat {
@@ -93,6 +95,7 @@ impl Beating {
         if let Some((thread, silent)) = self.pulses.fatal(now) {
             if !self.late {
                 tracing::error!(
+                    target: LOG_TARGET,
                     thread,
                     silent_ms = silent.as_millis() as u64,
                     "hangs; no beat for the parent process (heartbeats stop until this thread runs again)"
@@ -120,11 +123,12 @@ impl Beating {
                 self.down = false;
                 self.restored.fetch_add(1, Ordering::Release);
                 tracing::warn!(
+                    target: LOG_TARGET,
                     "the TUN link was set down while the daemon was stalled; the link is up again"
                 );
             }
             Err(error) => {
-                tracing::error!("cannot set the TUN link up again after the daemon was stalled: {error}")
+                tracing::error!(target: LOG_TARGET, "cannot set the TUN link up again after the daemon was stalled: {error}")
             }
         }
     }

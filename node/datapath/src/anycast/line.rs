@@ -16,6 +16,8 @@ use super::parent::LINK_IS_DOWN;
 use super::watch::Beat;
 use crate::io::local::{self, Search, is_ours, peer};
 
+const LOG_TARGET: &str = "holdfast::anycast::line";
+
 /// Heartbeats between two searches for a watch that could not take its plain name: one second.
 const BEATS_PER_SEARCH: u32 = 10;
 
@@ -142,6 +144,7 @@ impl ToWatch {
             (None, Some(uid)) if !self.refused => {
                 self.refused = true;
                 tracing::warn!(
+                    target: LOG_TARGET,
                     uid,
                     "ignoring a process of another user that listens on the watch socket; if it is \
                      \"holdfast anycast watch\", run it as the daemon's user"

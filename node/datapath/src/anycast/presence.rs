@@ -17,6 +17,8 @@ use super::parent::Leash;
 use crate::config::Config;
 use crate::io::{Pulses, TunLink, clock};
 
+const LOG_TARGET: &str = "holdfast::anycast::presence";
+
 /// What failed is tried again, and a restored link noticed, after this long.
 const RETRY: Duration = Duration::from_millis(100);
 /// How long [`Presence::withdraw`] waits for the kernel.
@@ -119,7 +121,7 @@ impl Presence {
                 Standing::LastResort => "last resort",
                 Standing::Ready => "ready",
             };
-            tracing::info!(standing = name, "route announcement state changed");
+            tracing::info!(target: LOG_TARGET, standing = name, "route announcement state changed");
             wish.announcement.standing = standing;
             wish.revision += 1;
             self.wishes.changed.notify_all();
@@ -178,6 +180,7 @@ impl Presence {
         drop(wish);
         if timeout.timed_out() {
             tracing::warn!(
+                target: LOG_TARGET,
                 "timed out withdrawing routes; the remaining routes are withdrawn when the process exits"
             );
         }
@@ -223,7 +226,7 @@ fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) 
                 wishes.changed.notify_all();
             }
             // While the link is down this is so ten times a second.
-            Err(error) if !failing => tracing::warn!("{error}; retrying"),
+            Err(error) if !failing => tracing::warn!(target: LOG_TARGET, "{error}; retrying"),
             Err(_) => {}
         }
         failing = outcome.is_err();

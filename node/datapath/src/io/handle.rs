@@ -25,6 +25,8 @@ use super::tun::Tun;
 use crate::dataplane::uplink::Policy;
 use crate::dataplane::{SessionShared, ShardCounters, ShardTotals, TableUpdate};
 
+const LOG_TARGET: &str = "holdfast::io::handle";
+
 /// Where the PPP frames of one session go. It does not depend on the forwarding table, so that the last frame of a
 /// session that was just removed still leaves.
 #[derive(Clone, Debug)]
@@ -218,8 +220,8 @@ impl Dataplane {
         let (until, tap) = (inner.forward_until_ms.clone(), inner.tap.clone());
         let started = FastPath::start(config, until, tap, succession);
         match &started {
-            Err(why) if config.interfaces.is_empty() => tracing::info!("fast path: off: {why}"),
-            Err(why) => tracing::warn!("fast path: off: {why}"),
+            Err(why) if config.interfaces.is_empty() => tracing::info!(target: LOG_TARGET, "fast path: off: {why}"),
+            Err(why) => tracing::warn!(target: LOG_TARGET, "fast path: off: {why}"),
             Ok(fast) => fast.open_rings(inner.links.iter().map(|link| link.ring.clone()).collect()),
         }
         let _ = inner.fast.set(started);
@@ -469,7 +471,7 @@ impl Inner {
         let threads = std::mem::take(&mut *self.threads());
         for thread in threads {
             if thread.join().is_err() {
-                tracing::error!("a packet thread panicked");
+                tracing::error!(target: LOG_TARGET, "a packet thread panicked");
             }
         }
     }

@@ -23,6 +23,8 @@ use crate::config::{Config, Pattern};
 use crate::dataplane::TableUpdate;
 use crate::dataplane::ipsec::{Association, Channels, Interface, Mode, Rules};
 
+const LOG_TARGET: &str = "holdfast::io::ipsec";
+
 /// How often the interfaces are read, and a failed read of the SAs is repeated.
 const POLL: Duration = Duration::from_secs(1);
 /// After reading all SAs, the monitor pauses this many times as long, which bounds its share of a core.
@@ -164,7 +166,7 @@ impl Monitor {
             .iter()
             .filter(|problem| !before.problems.contains(problem))
         {
-            tracing::warn!("{problem}");
+            tracing::warn!(target: LOG_TARGET, "{problem}");
         }
         let rules = settings.rules.clone();
         self.view.store(Arc::new(View {
@@ -280,6 +282,7 @@ fn delete(xfrm: &mut Netlink, orphans: &orphans::Orphans<'_>) -> bool {
     let has_deleted = sas + policies > 0;
     if has_deleted {
         tracing::info!(
+            target: LOG_TARGET,
             sas,
             policies,
             "deleted old IPsec state whose marks the IKE daemon has reused, as after a crash"

@@ -17,6 +17,8 @@ use super::netlink::{Netlink, ROUTE_PROTOCOL, Route};
 use super::{TunLink, clock};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::io::kernel_routes";
+
 /// The time between two attempts at what failed.
 const RETRY: Duration = Duration::from_secs(5);
 /// `RT_TABLE_MAIN`.
@@ -89,7 +91,7 @@ impl KernelRoutes {
             Ok(()) => {
                 self.present.insert(net);
                 if self.failed.remove(&net) {
-                    tracing::info!(%net, "added the route to the TUN device after an earlier failure");
+                    tracing::info!(target: LOG_TARGET, %net, "added the route to the TUN device after an earlier failure");
                 }
             }
             Err(error) => {
@@ -100,7 +102,7 @@ impl KernelRoutes {
                         }
                         _ => "",
                     };
-                    tracing::error!(%net, "a subscriber's network cannot be routed to the TUN: {error}{hint}");
+                    tracing::error!(target: LOG_TARGET, %net, "a subscriber's network cannot be routed to the TUN: {error}{hint}");
                 }
             }
         }
@@ -113,7 +115,7 @@ impl KernelRoutes {
         {
             self.present.insert(net);
             self.failed.insert(net);
-            throttled!(warn, %net, "cannot remove a route to the TUN device: {error}");
+            throttled!(warn, target: LOG_TARGET, %net, "cannot remove a route to the TUN device: {error}");
         }
     }
 

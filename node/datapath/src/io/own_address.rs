@@ -8,6 +8,8 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
+const LOG_TARGET: &str = "holdfast::io::own_address";
+
 /// Strict, as `rp_filter` has it (RFC 3704).
 const STRICT: u8 = 1;
 /// Any will do: nothing is sent there.
@@ -33,6 +35,7 @@ impl Accepted {
         let _ = fs::write(setting(name, "send_redirects"), "0");
         if let Err(error) = fs::write(setting(name, "accept_local"), "1") {
             tracing::info!(
+                target: LOG_TARGET,
                 %error,
                 "cannot set net.ipv4.conf.{name}.accept_local: ICMP errors use the destination of the \
                  original packet as their source address"

@@ -71,6 +71,8 @@ mod shaping;
 mod tapping;
 mod too_big;
 
+const LOG_TARGET: &str = "holdfast::io::shard";
+
 /// What a packet thread is given.
 pub(crate) struct Shard {
     pub(crate) policy: Policy,
@@ -273,6 +275,7 @@ impl Worker {
         if let Some(index) = ready.tun {
             if ready.poller.is_broken(index) {
                 tracing::error!(
+                    target: LOG_TARGET,
                     shard = self.shard.policy.shard,
                     "the TUN device was removed; this packet thread cannot forward packets to or from the \
                      core"

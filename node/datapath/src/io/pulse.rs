@@ -11,6 +11,8 @@ use std::time::Duration;
 use holdfast_cluster::limits::THREAD_STALL_MS;
 use holdfast_cluster::liveness::Health;
 
+const LOG_TARGET: &str = "holdfast::io::pulse";
+
 /// Threads that are watched at once: every shard and a few more.
 const MAX_PULSES: usize = 512;
 /// A thread that is silent for this long needs a restart of the daemon. A disk may block the table's thread for some seconds.
@@ -161,6 +163,7 @@ impl Pulses {
             all.push(watched.clone());
         } else {
             tracing::warn!(
+                target: LOG_TARGET,
                 thread = name,
                 "too many threads: this thread is not monitored for hangs"
             );

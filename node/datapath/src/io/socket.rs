@@ -19,6 +19,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::steering;
 
+const LOG_TARGET: &str = "holdfast::io::socket";
+
 /// What a socket's queues are asked to hold, octets: some ten milliseconds at 4 Gb/s.
 const BUFFER: usize = 4 << 20;
 
@@ -161,6 +163,7 @@ impl SocketGroup {
         }
         if let Some(error) = refused {
             tracing::warn!(
+                target: LOG_TARGET,
                 %error,
                 "the kernel does not support UDP_GRO (added in Linux 5.0): datagrams are received one at a \
                  time, which uses more CPU"

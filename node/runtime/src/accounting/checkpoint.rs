@@ -29,6 +29,8 @@ use crate::traffic::figures::{FILE, Figures, KEPT_FILE};
 use crate::traffic::tally::Incarnation;
 use crate::traffic::{Reports, Sums, Totals};
 
+const LOG_TARGET: &str = "holdfast::accounting::checkpoint";
+
 /// How often the totals are written.
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -248,7 +250,7 @@ impl Checkpoint {
                 true => "the other members keep this node's counters",
                 false => "the displayed counters are not updated",
             };
-            throttled!(warn, %error, "cannot write the traffic counter checkpoint; {effect}");
+            throttled!(warn, target: LOG_TARGET, %error, "cannot write the traffic counter checkpoint; {effect}");
             is_reported.then_some(())?;
         }
         self.show(round.reported.clone());
@@ -478,11 +480,11 @@ fn read(path: &Path, restore: impl FnOnce(&str) -> bool) {
     match fs::read(path).map(|bytes| restore(&String::from_utf8_lossy(&bytes))) {
         Ok(true) => {}
         Ok(false) => {
-            tracing::warn!(path = %path.display(), "the traffic counter checkpoint is corrupt; {EFFECT}")
+            tracing::warn!(target: LOG_TARGET, path = %path.display(), "the traffic counter checkpoint is corrupt; {EFFECT}")
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "cannot read the traffic counter checkpoint; {EFFECT}")
+            tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot read the traffic counter checkpoint; {EFFECT}")
         }
     }
 }

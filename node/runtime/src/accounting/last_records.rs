@@ -17,6 +17,8 @@ use crate::io::clock;
 use crate::io::radius::Radius;
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::accounting::last_records";
+
 /// How long a node waits for its last records to be confirmed.
 const STOPS_PATIENCE: Duration = Duration::from_secs(20);
 
@@ -54,6 +56,7 @@ pub async fn tell_servers(common: &Common, radius: &Arc<Radius>, others: Duratio
         if left.own_records > 0 {
             let records = left.own_records;
             tracing::warn!(
+                target: LOG_TARGET,
                 records,
                 "no server has acknowledged the pending accounting records; they are kept for the next \
                  start"
@@ -97,10 +100,10 @@ async fn say_off(common: &Common, radius: &Arc<Radius>) {
     for group in servers.groups() {
         let outcome = servers.deliver(&group, Request::Off { unix_s }).await;
         match outcome {
-            Outcome::Confirmed => tracing::info!(group, "Accounting-Off acknowledged"),
-            Outcome::Impossible(why) => tracing::warn!(group, "cannot send the Accounting-Off: {why}"),
+            Outcome::Confirmed => tracing::info!(target: LOG_TARGET, group, "Accounting-Off acknowledged"),
+            Outcome::Impossible(why) => tracing::warn!(target: LOG_TARGET, group, "cannot send the Accounting-Off: {why}"),
             Outcome::Unanswered | Outcome::Cancelled | Outcome::Discarded => {
-                tracing::warn!(group, "no server acknowledged the Accounting-Off")
+                tracing::warn!(target: LOG_TARGET, group, "no server acknowledged the Accounting-Off")
             }
         }
     }

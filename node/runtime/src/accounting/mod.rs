@@ -49,6 +49,8 @@ use crate::table::{Common, ReplyTo};
 use crate::throttled;
 use crate::traffic::{Totals, exchange, reports};
 
+const LOG_TARGET: &str = "holdfast::accounting";
+
 /// How often it looks for what nobody tells it: interims, groups that came or went.
 const TURN: Duration = Duration::from_millis(250);
 
@@ -153,6 +155,7 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
             Some(done) = task.work.join_next() => match done {
                 Ok(done) => task.on_done(done),
                 Err(error) => tracing::error!(
+                    target: LOG_TARGET,
                     %error,
                     "an accounting task panicked; its work is retried after the node restarts"
                 ),
@@ -291,6 +294,7 @@ impl DeliveryTask {
             self.common.metrics.hit(Limit::AccountingOutbox);
             throttled!(
                 error,
+                target: LOG_TARGET,
                 dropped = new,
                 bound = outbox_max(self.common.table.published().version()),
                 "accounting records are lost: the queue is full because no server has acknowledged them; \
@@ -568,6 +572,7 @@ impl DeliveryTask {
                 self.common.metrics.count(Counter::AccountingImpossible);
                 throttled!(
                     error,
+                    target: LOG_TARGET,
                     record = match key {
                         Key::On(_) => "Accounting-On",
                         Key::Owed(_) => "Start or Stop",
@@ -607,6 +612,7 @@ impl DeliveryTask {
         self.sender.take_notices().iter().for_each(log_left_out);
         if tally.on_given_up > 0 {
             tracing::warn!(
+                target: LOG_TARGET,
                 "no server acknowledged the Accounting-On before the first session opened; the server may \
                  still list sessions of an earlier cluster as active"
             );
@@ -614,13 +620,14 @@ impl DeliveryTask {
         let silent: Vec<String> = self.sender.silent().map(str::to_owned).collect();
         for group in silent.iter().filter(|group| !self.silent.contains(group)) {
             tracing::warn!(
+                target: LOG_TARGET,
                 group,
                 records = self.sender.waiting(),
                 "no accounting server of the group answers; the pending records are kept and retried"
             );
         }
         for group in self.silent.iter().filter(|group| !silent.contains(group)) {
-            tracing::info!(group, "the accounting servers of the group answer again");
+            tracing::info!(target: LOG_TARGET, group, "the accounting servers of the group answer again");
         }
         self.silent = silent;
     }
@@ -637,6 +644,7 @@ fn log_left_out(notice: &Notice) {
     match notice.given_up {
         false => throttled!(
             warn,
+            target: LOG_TARGET,
             %session,
             %user,
             %group,
@@ -645,6 +653,7 @@ fn log_left_out(notice: &Notice) {
              answer other records; retrying"
         ),
         true => tracing::error!(
+            target: LOG_TARGET,
             %session,
             %user,
             %group,

@@ -16,6 +16,8 @@ use crate::members::Members;
 use crate::members::topics::{Listener, Topic};
 use crate::peers::Frame;
 
+const LOG_TARGET: &str = "holdfast::accounting::relay";
+
 /// How long the other member tries its servers. With the default timers, that includes one failover.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(18);
 
@@ -119,7 +121,7 @@ impl Listener for Relay {
                 }
             }
             Err(error) => {
-                tracing::debug!(from = from.get(), %error, "cannot decode a relayed accounting message")
+                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a relayed accounting message")
             }
         }
     }

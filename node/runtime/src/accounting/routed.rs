@@ -16,6 +16,8 @@ use crate::members::fitness::{Assessor, Route};
 use crate::metrics::Counter;
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::accounting::routed";
+
 /// How often a pending delivery checks whether its route has changed.
 const POLL: Duration = Duration::from_millis(100);
 /// How long the other member's reply may take after its own timeout.
@@ -136,6 +138,7 @@ impl Routed {
         self.common.metrics.count(Counter::AccountingNoServer);
         // Not throttled, because this line is all that remains for the bill.
         tracing::error!(
+            target: LOG_TARGET,
             session = %owed.session.acct_session_id,
             user = %Escaped(owed.session.user().unwrap_or_default()),
             %group,

@@ -23,6 +23,8 @@ use crate::config::{
 };
 use crate::peers::{Hello, Past};
 
+const LOG_TARGET: &str = "holdfast::members::agreement";
+
 /// Octets of one digest.
 const DIGEST: usize = 16;
 
@@ -587,11 +589,13 @@ impl State {
         for difference in found.iter().filter(|found| !heard.logged.contains(found)) {
             match difference.is_grave() {
                 true => tracing::error!(
+                    target: LOG_TARGET,
                     node = node.get(),
                     "the members disagree: {}",
                     difference.text(node)
                 ),
                 false => tracing::warn!(
+                    target: LOG_TARGET,
                     node = node.get(),
                     "the members disagree: {}",
                     difference.text(node)
@@ -600,6 +604,7 @@ impl State {
         }
         if found.is_empty() && !heard.logged.is_empty() {
             tracing::info!(
+                target: LOG_TARGET,
                 node = node.get(),
                 "a member's configuration and clock match this node's again"
             );

@@ -15,6 +15,8 @@ use crate::peers::{Frame, PeerStatus, PeersHandle};
 use crate::traffic::exchange::{Exchange, Peer, Plan, SUPPORTED_FROM, Scope};
 use crate::traffic::{Sums, reports};
 
+const LOG_TARGET: &str = "holdfast::members::counters";
+
 /// The pause after each frame of a report, so that Raft's messages never queue behind megabytes of counters.
 const FRAME_PAUSE: Duration = Duration::from_micros(500);
 
@@ -37,7 +39,7 @@ pub(crate) struct CounterListener {
 impl Listener for CounterListener {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let Some(handled) = self.exchange.handle_message(clock::since_boot(), from, message) else {
-            return tracing::debug!(from = from.get(), "ignoring a malformed traffic report");
+            return tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
         };
         if let Some(metrics) = self.metrics.get() {
             metrics.add(Counter::ReportsRefused, handled.refused);

@@ -20,6 +20,8 @@ use super::agreement::Difference;
 use super::topics::{Listener, Topic};
 use crate::io::clock;
 
+const LOG_TARGET: &str = "holdfast::members::fitness";
+
 /// The [`Assessor`], shared between threads.
 #[derive(Debug, Default)]
 pub struct Fitness(Mutex<Assessor>);
@@ -35,7 +37,7 @@ impl Listener for Fitness {
         match serde_json::from_slice(message) {
             Ok(note) => self.lock().handle_note(clock::since_boot(), from, note),
             Err(error) => {
-                tracing::debug!(from = from.get(), %error, "cannot decode a member's fitness report")
+                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a member's fitness report")
             }
         }
     }

@@ -9,6 +9,8 @@ use holdfast_cluster::NodeId;
 
 use crate::api::{Condition, ConditionCode};
 
+const LOG_TARGET: &str = "holdfast::members::probe_ways";
+
 /// So long without a datagram, while the stream brings probes, is no accident.
 const MISSED: Duration = Duration::from_secs(3);
 
@@ -34,7 +36,7 @@ impl ProbeWays {
         };
         ways.datagram = now;
         if std::mem::take(&mut ways.is_missed) {
-            tracing::info!(node = from.get(), "receiving UDP from a member again");
+            tracing::info!(target: LOG_TARGET, node = from.get(), "receiving UDP from a member again");
         }
     }
 
@@ -53,7 +55,7 @@ impl ProbeWays {
         ways.stream = now;
         if !ways.is_missed && now > ways.datagram + MISSED {
             ways.is_missed = true;
-            tracing::warn!("{}", text(from));
+            tracing::warn!(target: LOG_TARGET, "{}", text(from));
         }
     }
 

@@ -15,6 +15,8 @@ use super::agreement::Agreements;
 use super::topics::{Listener, Topic};
 use crate::config::Config;
 
+const LOG_TARGET: &str = "holdfast::members::settings";
+
 /// If more keys of a section differ, only the section is named.
 const KEYS_NAMED: usize = 3;
 
@@ -77,6 +79,7 @@ impl Listener for Agreements {
         match serde_json::from_slice(message) {
             Ok(settings) => self.set_settings_of(from, settings),
             Err(_) => tracing::debug!(
+                target: LOG_TARGET,
                 from = from.get(),
                 "cannot decode a member's configuration digests"
             ),

@@ -24,6 +24,8 @@ use super::{Frame, Hello, PeerEvents, StreamPauses};
 use crate::io::clock;
 use crate::metrics::{Counter, Limit};
 
+const LOG_TARGET: &str = "holdfast::peers::accept";
+
 /// Octets read from one that is refused; a Hello is much shorter.
 const PARTING_OCTETS: u64 = 64 * 1024;
 
@@ -70,7 +72,7 @@ impl Acceptor {
             match listener.accept().await {
                 Ok((stream, address)) => self.let_in(stream, address),
                 Err(error) => {
-                    tracing::warn!("cannot accept a connection from another member: {error}");
+                    tracing::warn!(target: LOG_TARGET, "cannot accept a connection from another member: {error}");
                     // Out of descriptors, most likely: trying again at once would only burn time.
                     tokio::time::sleep(SETUP_TIMEOUT / 10).await;
                 }
@@ -113,7 +115,7 @@ impl Acceptor {
                     let metrics = &acceptor.shared.metrics;
                     acceptor.shared.refusals.note(metrics, address, &refusal);
                 }
-                other => tracing::debug!(%address, "an incoming peer connection failed: {other}"),
+                other => tracing::debug!(target: LOG_TARGET, %address, "an incoming peer connection failed: {other}"),
             }
         });
     }
@@ -184,7 +186,7 @@ impl Acceptor {
         let key = match Key::export(stream.get_ref().1) {
             Ok(key) => self.shared.openers.add(hello.node, key),
             Err(error) => {
-                tracing::warn!(%address, "cannot derive the datagram key: {error}");
+                tracing::warn!(target: LOG_TARGET, %address, "cannot derive the datagram key: {error}");
                 return;
             }
         };
@@ -253,7 +255,7 @@ impl Acceptor {
         if let Ended::Refused(refusal) = &ended {
             self.shared.refusals.note(&self.shared.metrics, address, refusal);
         }
-        tracing::debug!(node = node.get(), %address, "the incoming connection from a member closed: {ended}");
+        tracing::debug!(target: LOG_TARGET, node = node.get(), %address, "the incoming connection from a member closed: {ended}");
     }
 
     /// Whether the frame was a word about certificates, which is for us and not for the node.
@@ -269,6 +271,7 @@ impl Acceptor {
         tokio::task::spawn_blocking(move || {
             if let Err(error) = shared.revoke(&revocations) {
                 tracing::error!(
+                    target: LOG_TARGET,
                     "cannot apply a certificate revocation, so this node still accepts the certificate: \
                      {error}"
                 );

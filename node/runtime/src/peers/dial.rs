@@ -26,6 +26,8 @@ use super::{Hello, PeerEvents};
 use crate::io::passage::Destination;
 use crate::metrics::Counter;
 
+const LOG_TARGET: &str = "holdfast::peers::dial";
+
 /// Small frames that wait are written together, up to so many octets.
 const TOGETHER_OCTETS: usize = 32 * 1024;
 
@@ -49,6 +51,7 @@ impl Dialler {
             was_up = hung_up => was_up,
         };
         tracing::info!(
+            target: LOG_TARGET,
             node = self.node.get(),
             "closed the connection to a node that is no longer a member"
         );
@@ -182,7 +185,7 @@ impl Dialler {
         member.connection.store(Some(connection.clone()));
         let _down = Down(member);
         let node = self.node;
-        tracing::info!(node = node.get(), %address, program = hello.program, "connected to a member");
+        tracing::info!(target: LOG_TARGET, node = node.get(), %address, program = hello.program, "connected to a member");
         member.note(|notes| {
             notes.hello = Some(hello.clone());
             notes.last_error = None;
@@ -200,7 +203,7 @@ impl Dialler {
 
     fn lost(&self, address: SocketAddr, ended: &Ended) {
         let node = self.node;
-        tracing::warn!(node = node.get(), %address, "lost the connection to a member: {ended}");
+        tracing::warn!(target: LOG_TARGET, node = node.get(), %address, "lost the connection to a member: {ended}");
         self.member
             .note(|notes| notes.last_error = Some(ended.to_string()));
         self.shared.metrics.count(Counter::PeersLost);
@@ -222,7 +225,7 @@ impl Dialler {
             is_news
         });
         if is_news {
-            tracing::warn!(node = node.get(), %address, "cannot reach a member: {ended}");
+            tracing::warn!(target: LOG_TARGET, node = node.get(), %address, "cannot reach a member: {ended}");
         }
     }
 }

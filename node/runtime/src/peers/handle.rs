@@ -34,6 +34,8 @@ use crate::config::{ClusterConfig, MemberAddress, MemberConfig};
 use crate::io::passage::{self, Destination, wire};
 use crate::metrics::{Counter, Limit, Metrics};
 
+const LOG_TARGET: &str = "holdfast::peers::handle";
+
 /// The connections of this node. See [`Peers::start`].
 #[derive(Debug)]
 pub struct Peers;
@@ -414,7 +416,7 @@ impl Shared {
             certificate, node, ..
         } in &new
         {
-            tracing::warn!(%certificate, node = node.get(), "a member's certificate was revoked");
+            tracing::warn!(target: LOG_TARGET, %certificate, node = node.get(), "a member's certificate was revoked");
         }
         for member in self.members.load().values() {
             // Before its stream is cut: it may be the one that has to be replaced.

@@ -10,6 +10,8 @@ use holdfast_cluster::NodeId;
 use super::limits::LOG_INTERVAL;
 use crate::metrics::{Counter, Metrics};
 
+const LOG_TARGET: &str = "holdfast::peers::refusal";
+
 /// Why a stream is refused. The text says what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
@@ -113,7 +115,7 @@ impl Refusals {
         let counter = refusal.counter();
         metrics.count(counter);
         if let Some(others) = self.due(counter) {
-            tracing::warn!(%address, others, "a peer was refused: {refusal}");
+            tracing::warn!(target: LOG_TARGET, %address, others, "a peer was refused: {refusal}");
         }
     }
 
@@ -121,7 +123,7 @@ impl Refusals {
     pub(super) fn note_plain(&self, metrics: &Metrics, counter: Counter, text: impl fmt::Display) {
         metrics.count(counter);
         if let Some(others) = self.due(counter) {
-            tracing::warn!(others, "{text}");
+            tracing::warn!(target: LOG_TARGET, others, "{text}");
         }
     }
 

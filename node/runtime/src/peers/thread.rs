@@ -18,6 +18,8 @@ use super::{PeerEvents, StartError};
 use crate::io::passage::wire;
 use crate::metrics::Counter;
 
+const LOG_TARGET: &str = "holdfast::peers::thread";
+
 /// What is opened before the thread starts, so that a mistake is told to whoever starts it.
 pub(super) struct Sockets {
     tcp: TcpListener,
@@ -107,7 +109,7 @@ where
         if error.is_cancelled() {
             return;
         }
-        tracing::error!(name, "a task of the peers thread panicked; restarting the task");
+        tracing::error!(target: LOG_TARGET, name, "a task of the peers thread panicked; restarting the task");
         tokio::time::sleep(REDIAL.0).await;
     }
 }

@@ -20,6 +20,8 @@ use crate::members::{FromPeer, Members, Timing};
 use crate::metrics::{Counter, Limit, Metrics};
 use crate::peers::Past;
 
+const LOG_TARGET: &str = "holdfast::table::detector";
+
 /// With Raft slowed down to this failure timeout, its heartbeats still come often enough for a member whose timers are fixed.
 const PACE_OF_OLDER_MEMBERS: Duration = Duration::from_millis(800);
 
@@ -111,7 +113,7 @@ impl Membership {
         if self.led >= WITNESS_LEAD_TICKS {
             self.led = 0;
             if let Some(to) = replica.pass_leadership_at_once(&self.members.unwilling_leaders()) {
-                tracing::info!(to = to.get(), "this node is a witness; transferring leadership");
+                tracing::info!(target: LOG_TARGET, to = to.get(), "this node is a witness; transferring leadership");
             }
         }
     }
@@ -206,7 +208,7 @@ impl Membership {
         if timing.timers.timeout() != self.members.timing().timers.timeout() {
             self.metrics.count(Counter::TimeoutChanges);
             let timeout_ms = timing.timers.timeout().as_millis() as u64;
-            tracing::info!(timeout_ms, "the failure timeout of the cluster has changed");
+            tracing::info!(target: LOG_TARGET, timeout_ms, "the failure timeout of the cluster has changed");
         }
         let is_stored = replica.table().version() >= TIMERS_FROM;
         let most = if is_stored {
@@ -233,7 +235,7 @@ impl Membership {
             true => "the disk is full",
             false => "this node is stalling",
         };
-        tracing::warn!(to = next.get(), "{why}; transferring leadership to another node");
+        tracing::warn!(target: LOG_TARGET, to = next.get(), "{why}; transferring leadership to another node");
         Some(next)
     }
 
@@ -256,6 +258,7 @@ impl Membership {
                 () => "has no route to the core",
             };
             tracing::warn!(
+                target: LOG_TARGET,
                 node = from.get(),
                 to = %super::listed(&alive),
                 "the groups of a node that {why} are reassigned to other nodes (failover)"
@@ -279,9 +282,9 @@ impl Membership {
             match output {
                 liveness::Output::Send { to, octets } => self.members.peers.send_probe(to, octets),
                 liveness::Output::Down(node) => {
-                    tracing::warn!(node = node.get(), "a member is unresponsive")
+                    tracing::warn!(target: LOG_TARGET, node = node.get(), "a member is unresponsive")
                 }
-                liveness::Output::Back(node) => tracing::info!(node = node.get(), "a member is responding"),
+                liveness::Output::Back(node) => tracing::info!(target: LOG_TARGET, node = node.get(), "a member is responding"),
                 liveness::Output::Lonely(lonely) => {
                     self.members.lonely.store(lonely, Relaxed);
                     log_lonely(lonely);
@@ -343,10 +346,11 @@ fn voting(group: &replica::Members) -> liveness::Members {
 fn log_lonely(lonely: bool) {
     if lonely {
         tracing::error!(
+            target: LOG_TARGET,
             "there is no quorum of the cluster: established sessions continue, but no tunnel or session can \
              be set up or closed"
         );
     } else {
-        tracing::info!("the cluster has a quorum again");
+        tracing::info!(target: LOG_TARGET, "the cluster has a quorum again");
     }
 }

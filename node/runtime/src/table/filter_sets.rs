@@ -13,6 +13,8 @@ use crate::dataplane::table::NO_FILTERS;
 use crate::metrics::{Limit, Metrics};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::table::filter_sets";
+
 /// Combinations of filters and rules that sessions may have at once; one with a further combination passes nothing.
 pub const COMBINATIONS_MAX: u16 = u16::MAX - 1;
 /// Never told to the packet threads, which let nothing pass for it.
@@ -142,6 +144,7 @@ impl Combinations {
             self.metrics.hit(Limit::FilterCombinations);
             throttled!(
                 error,
+                target: LOG_TARGET,
                 filters = combination.filters.join(", "),
                 rules = combination.rules.len(),
                 "the limit of {COMBINATIONS_MAX} filter combinations is reached: all packets of sessions \
@@ -172,6 +175,7 @@ impl Combinations {
         let set = set.unwrap_or_else(|unknown| {
             throttled!(
                 error,
+                target: LOG_TARGET,
                 filter = unknown,
                 "sessions have a filter that is not in the configuration: all their packets are dropped"
             );

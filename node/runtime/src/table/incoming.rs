@@ -20,6 +20,8 @@ use crate::peers::{Frame, Hello, Passed, PeerEvents};
 use crate::table::TableHandle;
 use crate::table::over::Event;
 
+const LOG_TARGET: &str = "holdfast::table::incoming";
+
 /// The way in: called on the peers thread, which it must not hold up.
 #[derive(Debug)]
 pub struct Incoming {
@@ -100,6 +102,7 @@ impl Incoming {
             return self.table.published().calls_over.note(&self.metrics, event);
         }
         tracing::debug!(
+            target: LOG_TARGET,
             from = from.get(),
             "ignoring an unknown command from a member with a newer version"
         );
@@ -108,7 +111,7 @@ impl Incoming {
     fn on_totals(&self, from: NodeId, report: &[u8]) {
         let exchange = &self.heard.counters.exchange;
         let Some(taken) = exchange.handle_totals(clock::since_boot(), from, report) else {
-            return tracing::debug!(from = from.get(), "ignoring a malformed traffic report");
+            return tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
         };
         self.metrics.add(Counter::ReportsRefused, taken.refused);
         if !taken.clock.is_zero() {
@@ -129,6 +132,7 @@ impl Incoming {
             handover::Notice::HandOver(order) => {
                 if self.heard.hand_overs.try_send(order).is_err() {
                     tracing::warn!(
+                        target: LOG_TARGET,
                         from = from.get(),
                         "too many pending handover requests; ignoring one"
                     );
@@ -195,6 +199,7 @@ impl PeerEvents for Incoming {
         self.heard.counters.exchange.resynchronize(node);
         self.heard.newcomer.store(true, Relaxed);
         tracing::info!(
+            target: LOG_TARGET,
             node = node.get(),
             program = hello.program,
             "connected to a member"
@@ -218,7 +223,7 @@ impl PeerEvents for Incoming {
                 self.table.from_peer(FromPeer::Gone(node));
             }
         } else {
-            tracing::info!(node = node.get(), "disconnected from a member");
+            tracing::info!(target: LOG_TARGET, node = node.get(), "disconnected from a member");
         }
     }
 }

@@ -8,6 +8,8 @@ use std::time::Duration;
 use crate::members::Members;
 use crate::metrics::{Limit, Metrics};
 
+const LOG_TARGET: &str = "holdfast::table::isolation";
+
 /// How long after it last followed the group a node still says that nobody has an address: a few of the probes by which it follows.
 const KNOWS: Duration = Duration::from_millis(500);
 
@@ -55,6 +57,7 @@ impl Isolation {
         if cut_off {
             self.metrics.hit(Limit::Isolation);
             tracing::error!(
+                target: LOG_TARGET,
                 limit_s,
                 "this node has not followed the cluster (has been out of sync with the leader) for longer \
                  than [cluster] isolation_limit and has stopped forwarding subscriber traffic, because its \
@@ -62,7 +65,7 @@ impl Isolation {
                  members (\"holdfast cluster status\"), and forwarding resumes automatically"
             );
         } else {
-            tracing::info!("this node is in sync with the leader again and forwards subscriber traffic");
+            tracing::info!(target: LOG_TARGET, "this node is in sync with the leader again and forwards subscriber traffic");
         }
     }
 }

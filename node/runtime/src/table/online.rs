@@ -8,6 +8,8 @@ use super::forwarding::address;
 use crate::aaa::prefixes::of_row;
 use crate::logging::Escaped;
 
+const LOG_TARGET: &str = "holdfast::table::online";
+
 /// Says that a subscriber is online. The ids are fields: a span for one line would cost as much as the line.
 pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow) {
     let Some(ppp) = &row.ppp else { return };
@@ -15,6 +17,7 @@ pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow) {
     let address = address(row).map_or_else(String::new, |address| address.to_string());
     let [link, delegated] = of_row(row).map(shown);
     tracing::info!(
+        target: LOG_TARGET,
         %tunnel,
         session = row.session_id,
         user = %Escaped(&ppp.user),

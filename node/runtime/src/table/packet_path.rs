@@ -13,6 +13,8 @@ use crate::dataplane::ipsec::Interface;
 use crate::io::Dataplane;
 use crate::io::ipsec::Monitor;
 
+const LOG_TARGET: &str = "holdfast::table::packet_path";
+
 /// The data plane, as [`super::forwarding::Forwarding`] sees it.
 pub trait PacketPath: Debug + Send {
     /// The number of packet threads.
@@ -92,7 +94,7 @@ fn apply(dataplane: &Dataplane, update: TableUpdate) {
     let is_session = matches!(update, TableUpdate::Session(_));
     // The packet threads end only with the node.
     if dataplane.update(update).is_err() {
-        tracing::debug!("the packet threads have exited");
+        tracing::debug!(target: LOG_TARGET, "the packet threads have exited");
     }
     if is_session {
         dataplane.tap().note_change();

@@ -22,6 +22,8 @@ use crate::io::{Dataplane, Pulse, Pulses, clock};
 use crate::members::FromPeer;
 use crate::metrics::Counter;
 
+const LOG_TARGET: &str = "holdfast::table::thread";
+
 /// The thread counts as hung if it is silent for longer. A sync of a slow disk takes less.
 const PULSE_LIMIT: Duration = Duration::from_secs(1);
 /// How often Raft's clock ticks.
@@ -150,7 +152,7 @@ impl TableThread {
         if let Some(next) = judged.next_leader
             && let Err(error) = self.engine.replica_mut().transfer_leadership(next)
         {
-            tracing::warn!(to = next.get(), %error, "cannot transfer leadership");
+            tracing::warn!(target: LOG_TARGET, to = next.get(), %error, "cannot transfer leadership");
         }
     }
 

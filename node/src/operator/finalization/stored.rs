@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::countdown::Countdown;
 
+const LOG_TARGET: &str = "holdfast::operator::finalization::stored";
+
 const FILE: &str = "finalization";
 
 /// The content of the file, as JSON.
@@ -44,7 +46,7 @@ impl Stored {
     pub fn write(&self, directory: &Path) {
         let file = directory.join(FILE);
         if let Err(error) = self.replace(&file) {
-            crate::throttled!(warn, file = %file.display(), %error, "cannot store the countdown of auto_finalize; a restart will lengthen it");
+            crate::throttled!(warn, target: LOG_TARGET, file = %file.display(), %error, "cannot store the countdown of auto_finalize; a restart will lengthen it");
         }
     }
 

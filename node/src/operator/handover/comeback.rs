@@ -14,6 +14,8 @@ use crate::io::{Pulses, clock};
 use crate::members::Members;
 use crate::operator::cluster_orders::{move_first_share, move_groups};
 
+const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
+
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Short, so that a new cluster has its shares before the first LACs connect.
 const DISTRIBUTION_POLL: Duration = Duration::from_millis(10);
@@ -44,10 +46,11 @@ pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
         }
         match move_groups(&shared, members, ClusterOrder::Undrain { node: published.me() }).await {
             Ok(groups) => tracing::info!(
+                target: LOG_TARGET,
                 groups,
                 "this node has recovered and has taken its share of the tunnel groups back"
             ),
-            Err(error) => tracing::debug!("this node cannot take its tunnel groups back yet: {error}"),
+            Err(error) => tracing::debug!(target: LOG_TARGET, "this node cannot take its tunnel groups back yet: {error}"),
         }
     }
 }
@@ -81,10 +84,10 @@ async fn take_first_share(shared: &Shared, members: &Members) {
             match move_first_share(shared, members).await {
                 Ok(0) => return,
                 Ok(groups) => {
-                    tracing::info!(groups, "this node has taken over its share of the tunnel groups");
+                    tracing::info!(target: LOG_TARGET, groups, "this node has taken over its share of the tunnel groups");
                     continue;
                 }
-                Err(error) => tracing::debug!("this node cannot take its share yet: {error}"),
+                Err(error) => tracing::debug!(target: LOG_TARGET, "this node cannot take its share yet: {error}"),
             }
         }
         tokio::time::sleep(INTERVAL).await;

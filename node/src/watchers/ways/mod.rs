@@ -28,6 +28,8 @@ use crate::config::Config;
 use crate::metrics::{Counter, Metrics};
 use crate::table::Common;
 
+const LOG_TARGET: &str = "holdfast::watchers::ways";
+
 /// After so many looks, two seconds, the table is asked anew who the LACs are.
 const LOOKS_PER_SAMPLE: u32 = 10;
 
@@ -180,7 +182,7 @@ impl Watch {
         match look {
             Ok(look) => {
                 if self.lacs.is_unknown() {
-                    tracing::info!("the kernel answers route lookups again");
+                    tracing::info!(target: LOG_TARGET, "the kernel answers route lookups again");
                 }
                 self.judge(look, others_have_core);
             }
@@ -189,6 +191,7 @@ impl Watch {
                 self.core.handle_failure();
                 if self.lacs.handle_failure() {
                     tracing::warn!(
+                        target: LOG_TARGET,
                         looks = WAY_FAILED_LOOKS,
                         "route lookups in the kernel fail, so this node cannot detect the loss or return of \
                          its route to the LACs or to the core: {error}"
@@ -250,12 +253,13 @@ fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
     let (gives, takes) = groups(member);
     if lost {
         tracing::error!(
+            target: LOG_TARGET,
             "this node has lost its way to the LACs (no usable route){gives}; check its routes (\"ip route \
              get {lac} from ADDRESS\", with the address that the LACs dial) and its BGP sessions (\"birdc \
              show protocols\")"
         );
     } else {
-        tracing::info!("this node has a route to the LACs again{takes}");
+        tracing::info!(target: LOG_TARGET, "this node has a route to the LACs again{takes}");
     }
 }
 
@@ -263,12 +267,13 @@ fn log_core(lost: bool, member: bool) {
     let (gives, takes) = groups(member);
     if lost {
         tracing::error!(
+            target: LOG_TARGET,
             "this node has lost its way to the core (no usable route){gives}; subscriber packets that arrive \
              here are dropped; check its routes (\"ip route\") and its BGP sessions (\"birdc show \
              protocols\")"
         );
     } else {
-        tracing::info!("this node has a route to the core again{takes}");
+        tracing::info!(target: LOG_TARGET, "this node has a route to the core again{takes}");
     }
 }
 
@@ -286,9 +291,9 @@ fn groups(member: bool) -> (&'static str, &'static str) {
 /// Says which router has gone down or come up.
 fn log_changes(before: &Outlook, now: &Outlook) {
     for router in now.down.difference(&before.down) {
-        tracing::warn!(%router, "a router is down");
+        tracing::warn!(target: LOG_TARGET, %router, "a router is down");
     }
     for router in before.down.difference(&now.down) {
-        tracing::info!(%router, "a router is up");
+        tracing::info!(target: LOG_TARGET, %router, "a router is up");
     }
 }

@@ -9,6 +9,8 @@ use crate::lns::names::Lookup;
 use crate::metrics::Counter;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::dialler::dns";
+
 /// The addresses of an endpoint, as far as they are known.
 #[derive(Debug, Default)]
 pub struct Resolved {
@@ -70,6 +72,7 @@ pub fn handle_lookup(shared: &SharedState, host: &str, result: Result<Vec<IpAddr
         if is_new {
             throttled!(
                 warn,
+                target: LOG_TARGET,
                 host,
                 %error,
                 "cannot resolve the DNS name of another LNS; check the name and this host's DNS servers"

@@ -28,6 +28,8 @@ use crate::messages::{Answered, SessionOrder};
 use crate::metrics::Counter;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::session::login";
+
 /// How often an open RADIUS request is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A call that ends after waiting this long for RADIUS, or for IPCP, is recorded as having failed there.
@@ -210,6 +212,7 @@ impl SessionEngine {
         self.shard.shared.metrics.count(Counter::RedialsHeld);
         throttled!(
             of self.shard.shared.lac(self.tunnel) => warn,
+            target: LOG_TARGET,
             user = %Escaped(&request.name),
             calling = %Escaped(&core.row().calling_number),
             "this subscriber line redials too often: authentication is delayed by {:.1} s; check the CPE, \

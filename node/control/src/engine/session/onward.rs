@@ -37,6 +37,8 @@ use crate::metrics::Counter;
 use crate::table::online;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::session::onward";
+
 /// What is known about the subscriber.
 #[derive(Debug, Default)]
 pub(super) struct Whose {
@@ -370,6 +372,7 @@ impl SessionEngine {
         }
         throttled!(
             of shared.lac(self.tunnel) => warn,
+            target: LOG_TARGET,
             user = %Escaped(passed.user()),
             forward = target.name,
             endpoint = %target,
@@ -403,6 +406,7 @@ impl SessionEngine {
             return;
         };
         tracing::info!(
+            target: LOG_TARGET,
             tunnel = %self.tunnel,
             session = %self.id,
             user = %Escaped(&passed.whose.user),

@@ -15,6 +15,8 @@ use crate::lns::ride_through::audit::{Action, Activity, Audit, gets_echoes};
 use crate::metrics::Counter;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::actors::tunnel::audit";
+
 impl TunnelEngine {
     /// The latest period in which a member may have been riding through; `None` if no member can.
     pub(super) fn doubt(&self) -> Option<Range<Duration>> {
@@ -28,6 +30,7 @@ impl TunnelEngine {
         self.shard.shared.metrics.count(Counter::TunnelsResynchronized);
         throttled!(
             info,
+            target: LOG_TARGET,
             messages,
             "tunnel resynchronized: skipped the control messages that a node without a quorum had discarded"
         );

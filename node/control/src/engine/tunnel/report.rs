@@ -16,6 +16,8 @@ use crate::support::words;
 use crate::table::over::{Event, TurnedAway};
 use crate::{names, throttled};
 
+const LOG_TARGET: &str = "holdfast::actors::tunnel::report";
+
 impl TunnelEngine {
     /// The table has rejected one session's part of a change. That session starts over or is cleared, and the others
     /// continue.
@@ -24,6 +26,7 @@ impl TunnelEngine {
         self.shard.shared.metrics.count(Counter::SessionsRefused);
         throttled!(
             of self.shard.shared.lac(self.id) => warn,
+            target: LOG_TARGET,
             session = %refused.session,
             user = %Escaped(&refused.user),
             "the session table rejected a change to a subscriber's session: {}",
@@ -52,6 +55,7 @@ impl TunnelEngine {
                 metrics.count(Counter::TunnelSecretWrong);
                 throttled!(
                     of self.shard.shared.lac(self.id) => warn,
+                    target: LOG_TARGET,
                     profile = self.profile,
                     "wrong tunnel secret: the LAC's challenge response is incorrect; configure the same \
                      secret on the LAC and in its [[lac]] section"
@@ -61,6 +65,7 @@ impl TunnelEngine {
             CloseReason::Peer(Some(result)) if result.result == stop_result::NOT_AUTHORIZED => {
                 throttled!(
                     of self.shard.shared.lac(self.id) => warn,
+                    target: LOG_TARGET,
                     profile = self.profile,
                     "the LAC does not authorize us: configure the same secret on the LAC and in its \
                      [[lac]] section"
@@ -70,7 +75,7 @@ impl TunnelEngine {
             }
             CloseReason::Local(_) | CloseReason::Peer(_) | CloseReason::TieLost => {}
         }
-        throttled!(of self.shard.shared.lac(self.id) => info, profile = self.profile, reason = words::tunnel_end(reason), "tunnel closed");
+        throttled!(of self.shard.shared.lac(self.id) => info, target: LOG_TARGET, profile = self.profile, reason = words::tunnel_end(reason), "tunnel closed");
     }
 
     pub(super) fn on_circuit_up(&self, session: holdfast_protocol::SessionId) {
@@ -78,7 +83,7 @@ impl TunnelEngine {
         self.shard.shared.metrics.count(Counter::SessionsOpened);
         let facts = self.shard.shared.directory.session(self.id, session);
         if let Some(circuit) = facts.and_then(|facts| facts.row.ethernet()) {
-            tracing::info!(pseudowire = circuit.name, "pseudowire is up");
+            tracing::info!(target: LOG_TARGET, pseudowire = circuit.name, "pseudowire is up");
         }
     }
 
@@ -88,7 +93,7 @@ impl TunnelEngine {
         let [user, calling] = [&reason.user, &call.calling_number]
             .map(|name| (!name.is_empty()).then(|| tracing::field::display(Escaped(name))));
         let why = names::shown(&reason.detail);
-        throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, why, user, calling, "call refused");
+        throttled!(of self.shard.shared.lac(self.id) => warn, target: LOG_TARGET, profile = self.profile, why, user, calling, "call refused");
         self.turned_away(reason, Some(call));
     }
 

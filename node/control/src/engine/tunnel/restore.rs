@@ -25,6 +25,8 @@ use crate::messages::Image;
 use crate::metrics::Counter;
 use crate::table::directory::Directory;
 
+const LOG_TARGET: &str = "holdfast::actors::tunnel::restore";
+
 /// A tunnel without a core asks for a new life again after this long.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -82,7 +84,7 @@ impl TunnelEngine {
             row.peer.as_ref().and_then(|a| a.to_std()),
             row.local.as_ref().and_then(|a| a.to_std()),
         ) else {
-            tracing::error!(tunnel = %self.id, "cannot start the tunnel actor: the tunnel's row in the \
+            tracing::error!(target: LOG_TARGET, tunnel = %self.id, "cannot start the tunnel actor: the tunnel's row in the \
                 session table has no peer address");
             return;
         };

@@ -41,6 +41,8 @@ pub(crate) use bursts::Destination;
 
 mod bursts;
 
+const LOG_TARGET: &str = "holdfast::io::batch::send";
+
 /// Octets of a packet buffer that is to be sent: room for headers, then the packet.
 const SEND_SLOT: usize = HEADROOM + MAX_DATAGRAM;
 /// Octets of the largest packet that the TUN gives, with what stands in front of it.
@@ -127,6 +129,7 @@ impl SendBatch {
         if lacking > 0 {
             SAID.call_once(|| {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     "the kernel does not support UDP segmentation offload (added in Linux 4.18): downstream \
                      packets are sent one at a time, which uses several times as much CPU"
                 );
@@ -283,7 +286,7 @@ impl SendBatch {
                 at += result as usize;
             } else {
                 let error = io::Error::last_os_error();
-                tracing::trace!(to = %bursts[0].destination.to, %error, "cannot send a UDP datagram");
+                tracing::trace!(target: LOG_TARGET, to = %bursts[0].destination.to, %error, "cannot send a UDP datagram");
                 self.refused(at, &error, &sockets[socket], &mut flushed);
                 at += 1;
             }
@@ -344,6 +347,7 @@ impl SendBatch {
                 (state.segments, state.held_back) = (1, TRY_AGAIN_AFTER);
                 throttled!(
                     warn,
+                    target: LOG_TARGET,
                     socket = %socket.address,
                     to = %burst.destination.to,
                     %error,

@@ -11,6 +11,8 @@ use aya::Pod;
 use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{HashMap, Map, MapData, MapError, MapType};
 
+const LOG_TARGET: &str = "holdfast::io::fast::disposal";
+
 /// The lowest priority of an ordinary thread.
 const NICEST: libc::c_int = 19;
 /// The prefix length and an IPv4 address.
@@ -25,7 +27,7 @@ pub fn dispose_of(maps: Vec<Arc<File>>) {
         // SAFETY: it takes only integers. On Linux, it changes only the calling thread.
         unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICEST) };
         for error in maps.iter().filter_map(|map| empty(map).err()) {
-            tracing::debug!(%error, "cannot empty a BPF map of the previous process");
+            tracing::debug!(target: LOG_TARGET, %error, "cannot empty a BPF map of the previous process");
         }
     };
     let _ = super::spawn("fast-path-free", work);

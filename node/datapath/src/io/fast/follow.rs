@@ -22,6 +22,8 @@ use super::trunks::{self, TrunkPorts, UsableTrunk};
 use super::{Expected, FastPathConfig, Standing, features, obstacles, probe};
 use crate::io::netlink::{Bond, Link};
 
+const LOG_TARGET: &str = "holdfast::io::fast::follow";
+
 /// The time between two polls.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The same while a NIC is closed or a next hop is unresolved, for at most [`SOON_POLLS`] polls.
@@ -326,6 +328,7 @@ impl Follower {
         let resets = self.resets(link, links);
         if resets {
             tracing::info!(
+                target: LOG_TARGET,
                 "fast path: attaching the XDP program to {}, which resets its link",
                 link.name
             );
@@ -448,7 +451,7 @@ impl Follower {
         probe::test(&mut self.ports, card, requests).unwrap_or_else(|error| {
             let why = format!("cannot send ARP probes: {error}");
             if error.kind() == io::ErrorKind::PermissionDenied {
-                tracing::info!("fast path: {why}");
+                tracing::info!(target: LOG_TARGET, "fast path: {why}");
                 self.no_probes = Some(why.clone());
             }
             Asked::Refused(why)

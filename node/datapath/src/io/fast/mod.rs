@@ -62,6 +62,8 @@ mod trial;
 mod trunks;
 mod upkeep;
 
+const LOG_TARGET: &str = "holdfast::io::fast";
+
 /// For how long the kernel goes on after this process was last seen to run, beyond [`Succession::linger`]: some renewals may come late.
 const LEASE: Duration = Duration::from_secs(1);
 
@@ -256,6 +258,7 @@ impl FastPath {
     pub(super) fn open_rings(&self, threads: Vec<crossbeam_channel::Sender<Ring>>) {
         let warn = |why: FastError| {
             tracing::warn!(
+                target: LOG_TARGET,
                 "fast path: downloads at their rate limit will use more CPU, because the kernel refused their ring buffers; \
                  check the memory limit, and restart the node: {why}"
             );
@@ -556,7 +559,7 @@ impl Shared {
     fn publish(&self, now: Standing) {
         let before = std::mem::replace(&mut *lock(&self.standing), now.clone());
         if before != now {
-            tracing::info!("fast path: {now}");
+            tracing::info!(target: LOG_TARGET, "fast path: {now}");
         }
     }
 }
@@ -608,7 +611,7 @@ impl State {
                 return;
             }
             if let Err(error) = self.kernel.carry_out(&change) {
-                tracing::error!(%error, "the fast path is off: the kernel rejected an eBPF map update");
+                tracing::error!(target: LOG_TARGET, %error, "the fast path is off: the kernel rejected an eBPF map update");
                 self.is_broken = true;
                 let _ = self.kernel.set_lease(0);
                 return;

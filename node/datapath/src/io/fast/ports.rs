@@ -15,6 +15,8 @@ use super::cards::Exit;
 use super::hook::Hook;
 use super::kernel::{FastError, Kernel, PROBE, PROGRAM, in_words, refused, wait_for_packets};
 
+const LOG_TARGET: &str = "holdfast::io::fast::ports";
+
 /// `TICK_NS` of `node/bpf/maps.h`.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -102,6 +104,7 @@ impl Ports {
         for hook in self.hooks().cloned().collect::<Vec<_>>() {
             if let Err(error) = hook.switch_to(self.descriptor()) {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     card = hook.card,
                     %error,
                     "fast path: cannot replace the XDP program on an interface; detaching the old one"

@@ -25,6 +25,8 @@ use crate::io::stall::StallDetector;
 use crate::io::tun::TunQueue;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::io::shard::backlog";
+
 /// Messages that are thrown away from one socket, or packets from one TUN queue. More than a socket's queue holds: the
 /// kernel counts an empty datagram as more than 600 octets, and doubles the room that we ask for. A TUN queue has 500 packets. So only what comes in during the
 /// clearing gets beyond it, and a flood holds the thread for some ten milliseconds.
@@ -80,6 +82,7 @@ impl Worker {
         self.shard.counters.count_stall();
         throttled!(
             warn,
+            target: LOG_TARGET,
             shard = self.shard.policy.shard,
             stalled_ms = stalled.as_millis() as u64,
             datagrams,

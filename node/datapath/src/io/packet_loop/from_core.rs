@@ -16,6 +16,8 @@ use crate::dataplane::offload::{Split, VnetHeader};
 use crate::io::MAX_DATAGRAM;
 use crate::io::batch::BATCH;
 
+const LOG_TARGET: &str = "holdfast::io::shard::from_core";
+
 /// Packets that are read from the TUN in one round, large ones too.
 const READS_PER_ROUND: usize = 2 * BATCH;
 /// Octets after which no more are read in one round: some 200 us of work, less than a socket's queue holds of datagrams.
@@ -46,7 +48,7 @@ impl Worker {
                 Err(Errno::EAGAIN) => return,
                 Err(Errno::EINVAL) => self.shard.counters.count_drop(DropReason::MalformedIp),
                 Err(error) => {
-                    tracing::trace!(%error, "cannot read from the TUN device");
+                    tracing::trace!(target: LOG_TARGET, %error, "cannot read from the TUN device");
                     return;
                 }
             }

@@ -19,6 +19,8 @@ use crate::io::inbound::{Inbound, is_terminate_request};
 use crate::io::tun::{LEAST_WRITES, Written};
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::io::shard::ingress";
+
 /// PPP frames of unknown sessions that a shard shows to the control side in one second at most; more are dropped and counted as
 /// `unknown_session`.
 const EARLY_PER_SECOND: u32 = 500;
@@ -32,7 +34,7 @@ impl Worker {
         let count = match receive.receive(&self.shard.sockets[socket]) {
             Ok(count) => count,
             Err(error) => {
-                tracing::trace!(%error, "cannot receive from the UDP socket");
+                tracing::trace!(target: LOG_TARGET, %error, "cannot receive from the UDP socket");
                 return 0;
             }
         };
@@ -153,6 +155,7 @@ impl Worker {
             self.ring = None;
             self.shard.counters.count_fallbacks(1);
             tracing::info!(
+                target: LOG_TARGET,
                 shard = self.shard.policy.shard,
                 "the kernel does not support io_uring writes to the TUN device (added in Linux 6.4): \
                  upstream packets of different flows need one system call each"
@@ -296,6 +299,7 @@ impl Worker {
         if self.clear_text.take(self.now, 1) {
             throttled!(
                 of Some(from.ip()) => warn,
+                target: LOG_TARGET,
                 %from,
                 "dropped an L2TP datagram that did not arrive through IPsec as the configuration demands; \
                  check the LAC's IPsec settings, and compare strongSwan's with \"holdfast ipsec swanctl-config\""

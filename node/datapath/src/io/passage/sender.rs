@@ -14,6 +14,8 @@ use super::{Destination, Lane, NotPassed, Passage, STREAM_PACKETS_PER_SECOND, so
 use crate::io::allowance::Allowance;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::io::passage::sender";
+
 /// The time between two probes while there are packets for a member. An idle lane sends nothing.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -166,6 +168,7 @@ impl Outbox {
         if self.probing.is_overdue(now) {
             throttled!(
                 warn,
+                target: LOG_TARGET,
                 node = self.node.get(),
                 address = %destination.address,
                 "UDP datagrams with subscriber packets do not reach this member, so each packet thread passes at \

@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tracing::{info, warn};
 
 use self::connection::RadiusConnection;
 use super::clock;
@@ -30,6 +29,8 @@ mod connection;
 mod server_name;
 pub mod tls;
 mod udp;
+
+const LOG_TARGET: &str = "holdfast::io::radius";
 
 /// Questions that wait for the thread; more are answered at once by [`NoAnswer::Busy`].
 pub const QUEUE: usize = 8_192;
@@ -305,6 +306,7 @@ impl Worker {
                     if let Some(settings) = client.endpoint(endpoint) {
                         throttled!(
                             warn,
+                            target: LOG_TARGET,
                             server = %settings.address,
                             "the TLS connection to a RADIUS server failed or was closed: {why}"
                         );
@@ -354,16 +356,16 @@ impl Worker {
                 } => {
                     let (purpose, from, to_name) = (purpose.name(), from.name(), to.name());
                     if to == Health::Alive {
-                        info!(group, server, purpose, from, "RADIUS server: alive");
+                        tracing::info!(target: LOG_TARGET, group, server, purpose, from, "RADIUS server: alive");
                     } else {
                         self.metrics.count(Counter::RadiusServerLost);
                         let cause = discarded.map_or_else(String::new, |discarded| format!(": {discarded}"));
-                        warn!(group, server, purpose, from, "RADIUS server: {to_name}{cause}");
+                        tracing::warn!(target: LOG_TARGET, group, server, purpose, from, "RADIUS server: {to_name}{cause}");
                     }
                 }
                 Output::Dropped { server, why } => {
                     self.metrics.count(Counter::RadiusDropped);
-                    throttled!(warn, server, "reply of a RADIUS server dropped: {why}");
+                    throttled!(warn, target: LOG_TARGET, server, "reply of a RADIUS server dropped: {why}");
                 }
                 Output::NoRoom => self.metrics.hit(Limit::RadiusIdentifiers),
                 Output::Unwanted { token } => drop(self.takers.remove(&token)),
@@ -371,6 +373,7 @@ impl Worker {
                     if let Some(settings) = lock(&self.client).endpoint(endpoint) {
                         throttled!(
                             warn,
+                            target: LOG_TARGET,
                             server = %settings.address,
                             "a RADIUS server is unresponsive on its TLS connection; reconnecting with the \
                              next request"
@@ -404,6 +407,7 @@ impl Worker {
                 Err(error) => {
                     throttled!(
                         warn,
+                        target: LOG_TARGET,
                         server = %settings.address,
                         "cannot open a socket to a RADIUS server: {error}"
                     );

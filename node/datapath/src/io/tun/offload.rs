@@ -4,6 +4,8 @@ use std::io;
 
 use libc::{TUN_F_CSUM, TUN_F_TSO_ECN, TUN_F_TSO4, TUN_F_TSO6, TUN_F_USO4, TUN_F_USO6, c_uint};
 
+const LOG_TARGET: &str = "holdfast::io::tun::offload";
+
 /// TCP segments of one flow come as one packet, checksums unfinished (Linux 2.6.27).
 const TCP: c_uint = TUN_F_CSUM | TUN_F_TSO4 | TUN_F_TSO6 | TUN_F_TSO_ECN;
 /// UDP datagrams of one flow and size do too (Linux 6.2).
@@ -30,6 +32,7 @@ pub(super) fn negotiate(wanted: bool, header: bool, set: impl Fn(c_uint) -> io::
     }
     if !header {
         tracing::warn!(
+            target: LOG_TARGET,
             "the kernel's TUN driver does not support the virtio header: each packet to or from the core \
              needs its own system call, which more than halves TCP throughput"
         );
@@ -50,12 +53,14 @@ pub(super) fn negotiate(wanted: bool, header: bool, set: impl Fn(c_uint) -> io::
     (offload.udp, offload.lacks) = (false, 1);
     match set(TCP) {
         Ok(()) => tracing::info!(
+            target: LOG_TARGET,
             "the kernel's TUN driver does not support UDP segmentation offload (added in Linux 6.2): \
              downstream UDP bursts need one system call per packet; TCP is not affected"
         ),
         Err(error) => {
             (offload.tcp, offload.lacks) = (false, 2);
             tracing::warn!(
+                target: LOG_TARGET,
                 %error,
                 "the kernel's TUN driver does not support segmentation offload: each downstream packet \
                  needs its own system call, which more than halves downstream TCP throughput"

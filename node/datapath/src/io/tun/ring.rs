@@ -16,6 +16,8 @@ use super::TunQueue;
 use crate::dataplane::offload::coalesce::{CAPACITY, Joined};
 use crate::dataplane::offload::vnet::VNET_HEADER;
 
+const LOG_TARGET: &str = "holdfast::io::tun::ring";
+
 /// Writes by one system call at most.
 const WRITES: usize = 64;
 /// Fewer are not worth it: what the ring costs by itself is what two system calls do.
@@ -74,6 +76,7 @@ impl WriteRing {
             .inspect_err(|error| {
                 SAID.call_once(|| {
                     tracing::info!(
+                        target: LOG_TARGET,
                         %error,
                         "io_uring is not available (not supported by the kernel, or blocked by \
                          kernel.io_uring_disabled or the container): upstream packets of different flows \

@@ -13,6 +13,8 @@ use crate::dataplane::TableUpdate;
 use crate::table::undecodable::RowId;
 use crate::throttled;
 
+const LOG_TARGET: &str = "holdfast::table::forwarding::decoding";
+
 impl Forwarding {
     /// Checks the row of an effect, and then applies the effect.
     ///
@@ -94,9 +96,9 @@ impl Forwarding {
 fn log((tunnel, session): RowId, what: Undecodable) {
     let session = session.map(SessionId::get);
     if what.prevents_service() {
-        throttled!(error, %tunnel, session, %what, "cannot decode a row of the session table, so this node does \
+        throttled!(error, target: LOG_TARGET, %tunnel, session, %what, "cannot decode a row of the session table, so this node does \
             not serve it; upgrade this node if another member runs a newer release, or else disconnect the session");
     } else {
-        throttled!(warn, %tunnel, session, %what, "ignoring an invalid optional extension in the session table");
+        throttled!(warn, target: LOG_TARGET, %tunnel, session, %what, "ignoring an invalid optional extension in the session table");
     }
 }

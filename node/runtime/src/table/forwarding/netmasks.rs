@@ -12,6 +12,8 @@ use crate::lns::netmask;
 use crate::table::netmasks::Subscriber;
 use crate::{names, throttled};
 
+const LOG_TARGET: &str = "holdfast::table::forwarding::netmasks";
+
 /// Sessions that are updated in one step of the table's thread.
 const BATCH: usize = 64;
 
@@ -38,7 +40,7 @@ impl Forwarding {
         let [before, after] = [before, after].map(|row| subscriber(&config.login, row?));
         let found = self.directory.netmasks().replace(ids, before, after);
         for network in found {
-            throttled!(warn, %network, "two users are online inside the network of a Framed-IP-Netmask, so that \
+            throttled!(warn, target: LOG_TARGET, %network, "two users are online inside the network of a Framed-IP-Netmask, so that \
                 netmask no longer routes the network to a subscriber");
         }
     }

@@ -20,6 +20,8 @@ use crate::table::directory::Directory;
 use crate::table::forwarding::address;
 use crate::table::ipsec_holder::HOLDER_GROUP;
 
+const LOG_TARGET: &str = "holdfast::table::reach::routes";
+
 /// A restored link is noticed after this long.
 const POLL: Duration = Duration::from_millis(50);
 /// With more routes than this, the routers need tenths of a second to follow a failover.
@@ -51,6 +53,7 @@ pub(super) fn run(
             presence.set_networks(networks);
             if outside.networks() > ADVISED_MAX && !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     "more than {ADVISED_MAX} fixed networks are announced one by one, which slows down a failover \
                      in the routers; list their blocks in [login] fixed_blocks"
                 );
