@@ -5,8 +5,6 @@ type: application
 version: 0.2.0
 appVersion: "0.2.0"
 kubeVersion: ">=1.20.0-0"
-home: https://github.com/holdfast-lns/holdfast
-sources: [https://github.com/holdfast-lns/holdfast]
 keywords: [l2tp, lns, ppp, isp, bgp, anycast]
 annotations:
   artifacthub.io/license: Apache-2.0

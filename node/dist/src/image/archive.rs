@@ -86,7 +86,6 @@ fn configuration(about: &About<'_>, layer: &str) -> Value {
                 "org.opencontainers.image.title": about.title,
                 "org.opencontainers.image.version": about.version,
                 "org.opencontainers.image.licenses": about.licences,
-                "org.opencontainers.image.source": env!("CARGO_PKG_REPOSITORY"),
                 "org.opencontainers.image.created": about.created,
             },
         },

@@ -14,7 +14,6 @@ use super::tree::{put, write as write_file};
 const COPYRIGHT: &str = "\
 Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/
 Upstream-Name: Holdfast
-Source: https://github.com/holdfast-lns/holdfast
 Comment: The binary contains third-party libraries. See LICENCES.gz in this directory for their licences.
 
 Files: *

@@ -38,7 +38,8 @@ const SCRIPTS: &[(&str, bool)] = &[
     ("postrm", true),
     ("triggers", false),
 ];
-const MAINTAINER: &str = "Holdfast <holdfast-lns@users.noreply.github.com>";
+/// Debian's formats require an address. The project has none, so this names the local administrator.
+const MAINTAINER: &str = "Local build <root@localhost>";
 const BASH: &str = "usr/share/bash-completion/completions";
 const ZSH: &str = "usr/share/zsh/vendor-completions";
 const FISH: &str = "usr/share/fish/vendor_completions.d";
@@ -117,8 +118,7 @@ fn describe_commands(root: &Path) -> Result<()> {
 pub fn write_changelog(root: &Path, version: &str, time: &str) -> Result<()> {
     let date = run(Command::new("date").args(["-u", "-R", "-d", &format!("@{time}")]))?;
     let text = format!(
-        "holdfast ({version}) unstable; urgency=medium\n\n  * See {}/releases\n\n -- {MAINTAINER}  {date}",
-        env!("CARGO_PKG_REPOSITORY")
+        "holdfast ({version}) unstable; urgency=medium\n\n  * See docs/upgrade.md.\n\n -- {MAINTAINER}  {date}"
     );
     let changelog = root.join("usr/share/doc/holdfast/changelog");
     write(&changelog, &text)?;
