@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * The fast path: headers off or on, and straight to the next interface.
+ * The XDP fast path: encapsulates or decapsulates a packet, and redirects it to the output interface.
  *
- * Everything is judged before anything is changed, and what is not understood in full goes up as it came. So the slow path (node/datapath) is the
- * only one that answers, cuts, numbers and learns, and for what is understood both write the same octets. Who teaches one of them something
- * teaches it to the other, or has it go up here.
+ * All checks run before the first change, and a packet that the program cannot handle completely goes to the slow
+ * path unchanged. Only the slow path replies, fragments, sequences and learns addresses. Both paths must write the
+ * same bytes, so a new feature must be added to both, or its packets must take the slow path.
  *
- * The licence is that which the kernel demands of a program that asks for its routes. */
+ * The kernel allows route lookups only from programs with a GPL-compatible licence. */
 #include "ethernet.h"
 #include "limits.h"
 #include "outer.h"
@@ -24,20 +24,21 @@ __noinline int is_protected4(__be32 address)
 	return bpf_map_lookup_elem(&protected, &mapped) != 0;
 }
 
-/* A packet of a subscriber, of this PPP protocol. It has the octets of an IPv4 header. */
-static __always_inline enum outcome judge_inner(__u8 protocol, const void *packet, const void *end, struct found *found)
+/* Validates an upstream packet with this PPP protocol, including its source and destination. The caller has checked
+ * the bounds of 20 bytes. */
+static __always_inline enum outcome check_upstream(__u8 protocol, const void *packet, const void *end, struct packet_info *info)
 {
 	enum outcome why;
 
 	if (protocol == PPP_IPV4) {
 		const struct iphdr *ip = packet;
-		why = judge4(ip, end, found);
+		why = check_ipv4(ip, end, info);
 		if (why != FAST)
 			return why;
-		if (!ip->saddr || ip->saddr != found->way->inner) {
+		if (!ip->saddr || ip->saddr != info->entry->inner) {
 			struct prefix4 source = { .length = 32, .address = ip->saddr };
 			__u32 *owner = bpf_map_lookup_elem(&by_prefix4, &source);
-			if (!owner || *owner / 2 != found->way->session)
+			if (!owner || *owner / 2 != info->entry->session)
 				return SOURCE;
 		}
 		return may_be_protected(bpf_ntohl(ip->daddr) >> 16) && is_protected4(ip->daddr) ? PROTECTED : FAST;
@@ -48,16 +49,16 @@ static __always_inline enum outcome judge_inner(__u8 protocol, const void *packe
 		__u32 *owner;
 		if ((const void *)(ip + 1) > end)
 			return INNER;
-		why = judge6(ip, end, found);
+		why = check_ipv6(ip, end, info);
 		if (why != FAST)
 			return why;
-		if (!(found->way->traits & IPV6) || stays(&ip->saddr) || stays(&ip->daddr))
+		if (!(info->entry->traits & IPV6) || is_unroutable6(&ip->saddr) || is_unroutable6(&ip->daddr))
 			return SOURCE;
 		__builtin_memcpy(source.address, &ip->saddr, 16);
 		owner = bpf_map_lookup_elem(&by_prefix6, &source);
-		if (!owner || *owner / 2 != found->way->session)
+		if (!owner || *owner / 2 != info->entry->session)
 			return SOURCE;
-		if (!all_of_ipv6_may_be() && !may_be_protected((bpf_ntohl(ip->daddr.s6_addr32[0]) * SPREAD) >> 16))
+		if (!any_ipv6_may_be_protected() && !may_be_protected((bpf_ntohl(ip->daddr.s6_addr32[0]) * HASH_MULTIPLIER) >> 16))
 			return FAST;
 		__builtin_memcpy(source.address, &ip->daddr, 16);
 		return bpf_map_lookup_elem(&protected, &source) ? PROTECTED : FAST;
@@ -65,7 +66,7 @@ static __always_inline enum outcome judge_inner(__u8 protocol, const void *packe
 	return PPP;
 }
 
-/* So that of several routers a flow always takes the one that it takes on the slow path. */
+/* Adds the ports to a route lookup, so that ECMP selects the same router as on the slow path. */
 static __always_inline void fill_ports(struct bpf_fib_lookup *fib, const void *upper, const void *end)
 {
 	const __be16 *ports = upper;
@@ -76,12 +77,12 @@ static __always_inline void fill_ports(struct bpf_fib_lookup *fib, const void *u
 	}
 }
 
-/* The route of a subscriber's packet, as if it had come by the TUN. */
-static __always_inline enum outcome find_core(struct xdp_md *ctx, struct hop *hop, const void *packet, const void *end, const struct found *found)
+/* Looks up the route of an upstream packet as if it had arrived on the TUN interface. */
+static __always_inline enum outcome route_to_core(struct xdp_md *ctx, struct hop *hop, const void *packet, const void *end, const struct packet_info *info)
 {
-	hop->fib.tot_len = found->octets;
-	hop->fib.l4_protocol = found->protocol;
-	if (found->v6) {
+	hop->fib.tot_len = info->octets;
+	hop->fib.l4_protocol = info->protocol;
+	if (info->v6) {
 		const struct ipv6hdr *ip = packet;
 		hop->fib.family = AF_INET6;
 		hop->fib.flowinfo = *(const __be32 *)ip & bpf_htonl(0x0fffffff);
@@ -94,52 +95,52 @@ static __always_inline enum outcome find_core(struct xdp_md *ctx, struct hop *ho
 		hop->fib.tos = ip->tos & 0x1c;
 		hop->fib.ipv4_src = ip->saddr;
 		hop->fib.ipv4_dst = ip->daddr;
-		if (!found->hides)
+		if (!info->is_fragment)
 			fill_ports(&hop->fib, ip + 1, end);
 	}
-	return ask_route(ctx, hop, tun);
+	return lookup_route(ctx, hop, tun);
 }
 
-/* A frame of a session that another LNS serves goes by another tunnel, as it is. */
-static __always_inline enum outcome pass_on(struct xdp_md *ctx, const struct frame *frame, const struct datagram *datagram, struct hop *hop, struct recent *recent)
+/* Tunnel switching: relays the PPP frame unchanged into the tunnel of the other leg. */
+static __always_inline enum outcome switch_frame(struct xdp_md *ctx, const struct frame *frame, const struct datagram *datagram, struct hop *hop, struct cpu_cache *cache)
 {
-	__u32 octets = datagram->octets - datagram->lead, front = sizeof(struct iphdr) + sizeof(struct udphdr) + L2TP_HEADER;
-	const struct way *other = find_by_ids((const __be16 *)&datagram->way->inner);
+	__u32 octets = datagram->octets - datagram->encap, front = sizeof(struct iphdr) + sizeof(struct udphdr) + L2TP_HEADER;
+	const struct flow_entry *other = find_by_ids((const __be16 *)&datagram->entry->inner);
 	__u32 slot = other ? other->session * 2 + 1 : ~0U;
-	struct way *way = bpf_map_lookup_elem(&ways, &slot);
+	struct flow_entry *entry = bpf_map_lookup_elem(&ways, &slot);
 	enum outcome why;
 	void *ip;
 
-	if (!way || way->traits & (OUTER6 | VERSION_3))
+	if (!entry || entry->traits & (OUTER6 | VERSION_3))
 		return NO_SESSION;
-	if (octets > way->mtu)
+	if (octets > entry->mtu)
 		return SIZE;
-	why = find_peer(ctx, hop, way, front + octets, datagram->tos & DSCP, recent);
+	why = route_to_peer(ctx, hop, entry, front + octets, datagram->tos & DSCP, cache);
 	if (why != FAST)
 		return why;
 	/* Only the subscriber's leg can have a rate. */
-	if (!is_within_rate(datagram->way, UPSTREAM, octets) || !is_within_rate(way, DOWNSTREAM, octets))
+	if (!is_within_rate(datagram->entry, UPSTREAM, octets) || !is_within_rate(entry, DOWNSTREAM, octets))
 		return RATE;
-	if (!make_room(ctx, frame->ethernet + datagram->lead, hop->ethernet + front))
+	if (!resize_headers(ctx, frame->ethernet + datagram->encap, hop->ethernet + front))
 		return ROOM;
-	count_ppp(datagram->way, UPSTREAM, octets);
-	count_ppp(way, DOWNSTREAM, octets);
-	ip = begin(ctx, hop, 0);
+	count_ppp(datagram->entry, UPSTREAM, octets);
+	count_ppp(entry, DOWNSTREAM, octets);
+	ip = write_ethernet(ctx, hop, 0);
 	if (!ip || ip + front > (void *)(long)ctx->data_end)
 		return ROOM;
-	write_udp(write_ipv4(ip, way, front + octets, datagram->tos & DSCP, recent), way, front + octets - sizeof(struct iphdr));
+	write_udp(write_ipv4(ip, entry, front + octets, datagram->tos & DSCP, cache), entry, front + octets - sizeof(struct iphdr));
 	return FAST;
 }
 
-/* From a LAC, or from another LNS. `ip` stands behind Ethernet, `udp` behind it, and has all its octets. */
-static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, const void *ip, const struct udphdr *udp, int over_ip,
-			      struct recent *recent)
+/* Forwards a datagram from a LAC or another LNS. The caller has checked the bounds of the headers `ip` and `udp`. */
+static __always_inline int forward_upstream(struct xdp_md *ctx, const struct frame *frame, const void *ip, const struct udphdr *udp, int over_ip,
+			      struct cpu_cache *cache)
 {
 	struct datagram datagram = { .v6 = frame->kind == bpf_htons(ETH_P_IPV6), .over_ip = over_ip };
-	struct found found = {};
+	struct packet_info info = {};
 	struct hop hop = {};
-	enum outcome why = judge_outer(ip, udp, frame->end, &datagram);
-	__u32 lead = datagram.lead;
+	enum outcome why = check_outer(ip, udp, frame->end, &datagram);
+	__u32 encap = datagram.encap;
 	enum treatment treatment;
 	const __u8 *at;
 	void *packet;
@@ -148,69 +149,69 @@ static __always_inline int up(struct xdp_md *ctx, const struct frame *frame, con
 		goto slow;
 	/* The slow path finds the IP packet inside a frame, and marks it. */
 	why = MARKS;
-	if ((datagram.tos & ECN) == CE && datagram.way->traits & (ETHERNET | ONWARD))
+	if ((datagram.tos & ECN) == CE && datagram.entry->traits & (ETHERNET | SWITCHED))
 		goto slow;
-	if (datagram.way->traits & ETHERNET)
-		return carries_ethernet ? to_trunk(ctx, datagram.way, frame->ethernet + lead, datagram.octets - lead) : XDP_PASS;
-	if (datagram.way->traits & ONWARD) {
-		why = pass_on(ctx, frame, &datagram, &hop, recent);
+	if (datagram.entry->traits & ETHERNET)
+		return carries_ethernet ? to_trunk(ctx, datagram.entry, frame->ethernet + encap, datagram.octets - encap) : XDP_PASS;
+	if (datagram.entry->traits & SWITCHED) {
+		why = switch_frame(ctx, frame, &datagram, &hop, cache);
 		if (why != FAST)
 			goto slow;
 		pad(ctx, ETH_ZLEN);
-		return send(hop.exit.port, ONWARD_TO);
+		return send(hop.egress.port, ONWARD_TO);
 	}
-	found.way = datagram.way;
-	at = ip + (lead & 127);
+	info.entry = datagram.entry;
+	at = ip + (encap & 127);
 	why = FORM;
 	if ((void *)(at + PPP_HEADER) > frame->end)
 		goto slow;
-	/* Both may be missing (RFC 1661 §6.5 and §6.6). */
+	/* The Address, Control and first Protocol byte may be compressed away (RFC 1661 §6.5 and §6.6). */
 	if (at[0] == 0xff && at[1] == 0x03) {
 		at += 2;
-		lead += 2;
+		encap += 2;
 	}
 	if (at[0] == 0) {
 		at++;
-		lead++;
+		encap++;
 	}
-	lead++;
-	packet = (void *)ip + (lead & 127);
+	encap++;
+	packet = (void *)ip + (encap & 127);
 	if (packet + sizeof(struct iphdr) > frame->end)
 		goto slow;
-	why = judge_inner(at[0], packet, frame->end, &found);
+	why = check_upstream(at[0], packet, frame->end, &info);
 	if (why != FAST)
 		goto slow;
-	/* Padding behind it would leave with it. */
+	/* Reject padding after the inner packet, because it would be forwarded too. */
 	why = INNER;
-	if (found.octets + lead != datagram.octets || packet + (found.v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)) > frame->end)
+	if (info.octets + encap != datagram.octets || packet + (info.v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)) > frame->end)
 		goto slow;
-	why = carry_marks(&found, datagram.tos);
+	why = propagate_ecn(&info, datagram.tos);
 	if (why == FAST)
-		why = filter(packet, frame->end, &found, 1);
+		why = filter(packet, frame->end, &info, 1);
 	if (why == FAST)
-		why = find_core(ctx, &hop, packet, frame->end, &found);
+		why = route_to_core(ctx, &hop, packet, frame->end, &info);
 	if (why != FAST)
 		goto slow;
 	why = RATE;
-	treatment = treat(packet, frame->end, &found, UPSTREAM);
+	treatment = apply_rate_limit(packet, frame->end, &info, UPSTREAM);
 	if (treatment == QUEUE)
 		goto slow;
 	if (treatment != FORWARD)
 		return XDP_DROP;
-	/* From here on the packet is ours. */
-	count_ppp(found.way, UPSTREAM, found.octets);
-	pass(packet, frame->end, &found);
-	if (!make_room(ctx, frame->ethernet + lead, hop.ethernet) || !begin(ctx, &hop, found.v6))
+	/* From here on, the packet can no longer go to the slow path. */
+	count_ppp(info.entry, UPSTREAM, info.octets);
+	rewrite_inner(packet, frame->end, &info);
+	if (!resize_headers(ctx, frame->ethernet + encap, hop.ethernet) || !write_ethernet(ctx, &hop, info.v6))
 		return XDP_ABORTED;
 	pad(ctx, ETH_ZLEN);
-	return send(hop.exit.port, FAST);
+	return send(hop.egress.port, FAST);
 slow:
-	note(why);
+	count_outcome(why);
 	return XDP_PASS;
 }
 
-/* Whose packet it is that came from the core, and what there is to say of it. */
-static __always_inline enum outcome judge_down(const struct frame *frame, const void *packet, struct found *found)
+/* Finds the session of a packet from the core, and validates the packet. */
+static __always_inline enum outcome check_downstream(const struct frame *frame, const void *packet, struct packet_info *info)
 {
 	if (frame->kind == bpf_htons(ETH_P_IP)) {
 		const struct iphdr *ip = packet;
@@ -218,15 +219,15 @@ static __always_inline enum outcome judge_down(const struct frame *frame, const 
 		if ((const void *)(ip + 1) > frame->end)
 			return FORM;
 		destination.address = ip->daddr;
-		found->way = find_by_address(destination.address);
-		if (!found->way)
-			found->way = find(&by_prefix4, &destination);
-		if (!found->way)
+		info->entry = find_by_address(destination.address);
+		if (!info->entry)
+			info->entry = find(&by_prefix4, &destination);
+		if (!info->entry)
 			return NO_SESSION;
-		/* Our own datagrams, which would come back for ever, are for the slow path to drop. */
-		if (is_martian(ip->saddr) || ip->saddr == found->way->lns)
+		/* The LNS's own datagrams would loop forever, so the slow path drops them. */
+		if (is_martian(ip->saddr) || ip->saddr == info->entry->lns)
 			return SOURCE;
-		return judge4(ip, frame->end, found);
+		return check_ipv4(ip, frame->end, info);
 	}
 	if (frame->kind == bpf_htons(ETH_P_IPV6)) {
 		const struct ipv6hdr *ip = packet;
@@ -234,59 +235,60 @@ static __always_inline enum outcome judge_down(const struct frame *frame, const 
 		if ((const void *)(ip + 1) > frame->end)
 			return FORM;
 		__builtin_memcpy(destination.address, &ip->daddr, 16);
-		found->way = find(&by_prefix6, &destination);
-		if (!found->way)
+		info->entry = find(&by_prefix6, &destination);
+		if (!info->entry)
 			return NO_SESSION;
-		return !(found->way->traits & IPV6) || stays(&ip->saddr) ? SOURCE : judge6(ip, frame->end, found);
+		return !(info->entry->traits & IPV6) || is_unroutable6(&ip->saddr) ? SOURCE : check_ipv6(ip, frame->end, info);
 	}
 	return NOT_OURS;
 }
 
-/* Writes all that stands between Ethernet and a packet for a subscriber. `lead` is `lead_to` its way. */
-static __always_inline void *write_lead(void *ip, const void *end, const struct found *found, __u32 lead, struct recent *recent)
+/* Writes the outer IP, UDP, L2TP and PPP headers, and rewrites the inner packet. `encap` is the entry's
+ * `encap_length`. */
+static __always_inline void *encapsulate(void *ip, const void *end, const struct packet_info *info, __u32 encap, struct cpu_cache *cache)
 {
-	const struct way *way = found->way;
-	__u32 octets = lead + found->octets;
-	struct ends6 *ends = way->traits & OUTER6 ? bpf_map_lookup_elem(&ends6, &way->session) : 0;
-	__be16 protocol = found->v6 ? bpf_htons(PPP_IPV6) : bpf_htons(PPP_IPV4);
+	const struct flow_entry *entry = info->entry;
+	__u32 octets = encap + info->octets;
+	struct ends6 *ends = entry->traits & OUTER6 ? bpf_map_lookup_elem(&ends6, &entry->session) : 0;
+	__be16 protocol = info->v6 ? bpf_htons(PPP_IPV6) : bpf_htons(PPP_IPV4);
 	struct udphdr *udp;
 	void *packet;
 	int sum;
 
 	if (ends) {
-		if (ip + sizeof(struct ipv6hdr) + LEAD_MAX > end)
+		if (ip + sizeof(struct ipv6hdr) + ENCAP_MAX > end)
 			return 0;
-		udp = write_ipv6(ip, ends, octets + sizeof(struct ipv6hdr), found->tos & DSCP, protocol_to(way));
+		udp = write_ipv6(ip, ends, octets + sizeof(struct ipv6hdr), info->tos & DSCP, protocol_to(entry));
 	} else {
-		if (ip + sizeof(struct iphdr) + LEAD_MAX > end)
+		if (ip + sizeof(struct iphdr) + ENCAP_MAX > end)
 			return 0;
-		udp = write_ipv4(ip, way, octets + sizeof(struct iphdr), found->tos & DSCP, recent);
+		udp = write_ipv4(ip, entry, octets + sizeof(struct iphdr), info->tos & DSCP, cache);
 	}
-	if (way->traits & VERSION_3) {
-		sum = write_v3(udp, way, octets, protocol);
+	if (entry->traits & VERSION_3) {
+		sum = write_v3(udp, entry, octets, protocol);
 	} else {
-		struct ppp *ppp = write_udp(udp, way, octets);
+		struct ppp *ppp = write_udp(udp, entry, octets);
 		ppp->all_stations = 0xff;
 		ppp->unnumbered = 0x03;
 		ppp->protocol = protocol;
-		sum = bpf_htons(2) + way->ids[0] + way->ids[1] + bpf_htons(0xff03) + protocol;
+		sum = bpf_htons(2) + entry->ids[0] + entry->ids[1] + bpf_htons(0xff03) + protocol;
 	}
-	packet = (void *)udp + (lead & 31);
+	packet = (void *)udp + (encap & 31);
 	if (sum < 0 || packet + sizeof(struct iphdr) > end)
 		return 0;
-	pass(packet, end, found);
-	if (ends && !(way->traits & OVER_IP))
-		write_sum(udp, ends, sum + sum_of(packet, found));
+	rewrite_inner(packet, end, info);
+	if (ends && !(entry->traits & OVER_IP))
+		write_udp_checksum(udp, ends, sum + inner_sum(packet, info));
 	return packet;
 }
 
-/* From the core. */
-static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, const void *packet, struct recent *recent)
+/* Forwards a packet from the core to a subscriber. */
+static __always_inline int forward_downstream(struct xdp_md *ctx, const struct frame *frame, const void *packet, struct cpu_cache *cache)
 {
-	struct found found = {};
+	struct packet_info info = {};
 	struct hop hop = {};
-	enum outcome why = judge_down(frame, packet, &found);
-	__u32 front, lead, unfinished;
+	enum outcome why = check_downstream(frame, packet, &info);
+	__u32 front, encap, unfinished;
 	enum treatment treatment;
 	int padding;
 	void *ip;
@@ -294,60 +296,60 @@ static __always_inline int down(struct xdp_md *ctx, const struct frame *frame, c
 	if (why != FAST)
 		goto slow;
 	why = SIZE;
-	if (found.octets > found.way->mtu)
+	if (info.octets > info.entry->mtu)
 		goto slow;
 	why = INNER;
-	if (packet + found.octets > frame->end)
+	if (packet + info.octets > frame->end)
 		goto slow;
-	lead = lead_to(found.way);
-	front = sizeof(struct iphdr) + lead;
-	/* `write_lead` needs so many bytes, which the shortest packets over IP do not reach. */
-	if (lead + found.octets < LEAD_MAX)
+	encap = encap_length(info.entry);
+	front = sizeof(struct iphdr) + encap;
+	/* `encapsulate` needs ENCAP_MAX bytes, and the shortest packets of L2TPv3 over IP have fewer. */
+	if (encap + info.octets < ENCAP_MAX)
 		goto slow;
 	padding = frame->end - packet;
 	/* Otherwise the compiler may add to the pointer in 32 bits, which Linux 6.1 rejects. */
 	barrier_var(padding);
-	padding -= found.octets;
-	found.marks = found.tos & ECN;
-	if (found.way->traits & OUTER6) {
+	padding -= info.octets;
+	info.marks = info.tos & ECN;
+	if (info.entry->traits & OUTER6) {
 		front += sizeof(struct ipv6hdr) - sizeof(struct iphdr);
-		if (!(found.way->traits & OVER_IP) && !tells_sum(packet, frame->end, &found))
+		if (!(info.entry->traits & OVER_IP) && !can_derive_sum(packet, frame->end, &info))
 			goto slow;
 	}
-	why = filter(packet, frame->end, &found, 0);
+	why = filter(packet, frame->end, &info, 0);
 	if (why == FAST)
-		why = find_peer(ctx, &hop, found.way, front + found.octets, found.tos & DSCP, recent);
+		why = route_to_peer(ctx, &hop, info.entry, front + info.octets, info.tos & DSCP, cache);
 	if (why != FAST)
 		goto slow;
-	unfinished = unfinished_at(packet, frame->end, &found);
-	treatment = treat(packet, frame->end, &found, DOWNSTREAM);
+	unfinished = partial_checksum_offset(packet, frame->end, &info);
+	treatment = apply_rate_limit(packet, frame->end, &info, DOWNSTREAM);
 	if (treatment == QUEUE) {
-		enum handed handed = hand_over(ctx, frame->ethernet, &found, unfinished);
+		enum ring_result result = copy_to_ring(ctx, frame->ethernet, &info, unfinished);
 
-		note(handed == NO_ROOM ? RING_FULL : RATE);
-		return handed == TAKEN ? XDP_DROP : XDP_PASS;
+		count_outcome(result == NO_ROOM ? RING_FULL : RATE);
+		return result == TAKEN ? XDP_DROP : XDP_PASS;
 	}
 	if (treatment != FORWARD)
 		return XDP_DROP;
 	why = ROOM;
-	if (!make_room(ctx, frame->ethernet, hop.ethernet + front))
+	if (!resize_headers(ctx, frame->ethernet, hop.ethernet + front))
 		goto slow;
-	/* What filled a short frame up is no part of the datagram. */
+	/* Remove the Ethernet padding, which is not part of the datagram. */
 	if (padding > 0 && bpf_xdp_adjust_tail(ctx, -padding))
 		return XDP_ABORTED;
-	count_ppp(found.way, DOWNSTREAM, found.octets);
-	finish_packet(ctx, hop.ethernet + front, &found, unfinished);
-	ip = begin(ctx, &hop, found.way->traits & OUTER6);
-	if (!ip || !write_lead(ip, (void *)(long)ctx->data_end, &found, lead, recent))
+	count_ppp(info.entry, DOWNSTREAM, info.octets);
+	finish_packet(ctx, hop.ethernet + front, &info, unfinished);
+	ip = write_ethernet(ctx, &hop, info.entry->traits & OUTER6);
+	if (!ip || !encapsulate(ip, (void *)(long)ctx->data_end, &info, encap, cache))
 		return XDP_ABORTED;
-	return send(hop.exit.port, DOWN);
+	return send(hop.egress.port, DOWN);
 slow:
-	note(why);
+	count_outcome(why);
 	return XDP_PASS;
 }
 
 /* Counts an ARP reply from a neighbour that is being probed. The kernel gets the reply too. */
-static __always_inline void hear(const struct frame *frame)
+static __always_inline void count_arp_reply(const struct frame *frame)
 {
 	/* IPv4 over Ethernet (RFC 826). */
 	const struct {
@@ -365,7 +367,8 @@ static __always_inline void hear(const struct frame *frame)
 		__sync_fetch_and_add(count, 1);
 }
 
-/* Whether a packet is for this LNS. A subscriber may have pseudowires of its own over IP, whose Session IDs are not known here. */
+/* Whether a packet is for this LNS. A subscriber may have pseudowires of its own over IP, whose Session IDs are not
+ * known here. */
 static __always_inline int is_l2tp(const struct frame *frame, const void *ip, const struct udphdr *udp, __u8 protocol)
 {
 	if (protocol == IPPROTO_UDP)
@@ -373,12 +376,12 @@ static __always_inline int is_l2tp(const struct frame *frame, const void *ip, co
 	return find_by_ids((const void *)udp) || find_static(ip, frame->end, frame->kind == bpf_htons(ETH_P_IPV6), 0, (const void *)udp);
 }
 
-/* "frags": it may be shown the first piece of a frame alone. Drivers refuse other programs at an MTU beyond a page of memory. */
+/* "frags" declares support for multi-buffer frames. Drivers require it if the MTU exceeds a memory page. */
 SEC("xdp.frags")
 int fast(struct xdp_md *ctx)
 {
-	__u32 card = ctx->ingress_ifindex, length = sizeof(struct iphdr);
-	struct recent *recent;
+	__u32 nic = ctx->ingress_ifindex, length = sizeof(struct iphdr);
+	struct cpu_cache *cache;
 	__u64 *address;
 	struct frame frame;
 	const void *ip;
@@ -386,10 +389,10 @@ int fast(struct xdp_md *ctx)
 
 	if (!read_ethernet(ctx, &frame))
 		goto other;
-	/* Before the address is checked: a VLAN can have its own. */
-	hear(&frame);
+	/* This precedes the MAC address check, because a VLAN can have its own address. */
+	count_arp_reply(&frame);
 	/* A switch also floods frames that are for other hosts. */
-	address = bpf_map_lookup_elem(&own, &card);
+	address = bpf_map_lookup_elem(&own, &nic);
 	if (!address && carries_ethernet)
 		return from_trunk(ctx);
 	if (!address || (*(__u64 *)frame.data & 0xffffffffffffULL) != *address)
@@ -409,27 +412,28 @@ int fast(struct xdp_md *ctx)
 	} else {
 		goto other;
 	}
-	recent = recent_if_leased();
-	if (!recent) {
-		note(LEASE);
+	cache = cache_if_leased();
+	if (!cache) {
+		count_outcome(LEASE);
 		return XDP_PASS;
 	}
 	if (bpf_xdp_get_buff_len(ctx) != frame.end - frame.data) {
-		note(SIZE);
+		count_outcome(SIZE);
 		return XDP_PASS;
 	}
 	if (protocol == IPPROTO_UDP || protocol == IPPROTO_L2TPV3) {
 		const struct udphdr *udp = ip + length;
 		if ((void *)(udp + 1) <= frame.end && is_l2tp(&frame, ip, udp, protocol))
-			return up(ctx, &frame, ip, udp, protocol != IPPROTO_UDP, recent);
+			return forward_upstream(ctx, &frame, ip, udp, protocol != IPPROTO_UDP, cache);
 	}
-	return down(ctx, &frame, ip, recent);
+	return forward_downstream(ctx, &frame, ip, cache);
 other:
-	note(NOT_OURS);
+	count_outcome(NOT_OURS);
 	return XDP_PASS;
 }
 
-/* Sends a frame by the card that it is said to have come from, as what is forwarded leaves: so a card is tried before it takes over. */
+/* Redirects a test frame to the NIC that the daemon gives as its ingress. This tests a NIC before the fast path uses
+ * it. */
 SEC("xdp.frags")
 int probe(struct xdp_md *ctx)
 {
@@ -437,5 +441,5 @@ int probe(struct xdp_md *ctx)
 }
 
 char _license[] SEC("license") = "Dual MIT/GPL";
-/* What it was compiled from; a test compares. */
+/* A hash of the sources. A test uses it to detect an outdated object file. */
 static const char compiled_from[] __attribute__((section("origin"), used)) = COMPILED_FROM;

@@ -1,41 +1,42 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * What the fast path and the daemon share (node/dataplane/src/fast has the same in Rust). Addresses, ports and ids stand as on the wire. */
+ * Types that the XDP program shares with the daemon; node/dataplane/src/fast mirrors them in Rust. Addresses, ports
+ * and IDs are in network byte order. */
 #pragma once
 #include <linux/types.h>
 
 /* Pairs of slots, one for each direction of a session. The daemon sets the real number when it loads the program. */
 #define PAIRS_MAX 262144
 
-/* What is special about a session. */
+/* The bits of `traits` in a flow entry. */
 enum trait {
-	IPV6 = 1,	/* IPv6 may pass */
-	CLAMP = 2,	/* the MSS of its TCP connections is held to what it carries */
-	ONWARD = 4,	/* all that comes from it leaves by another one */
-	OUTER6 = 8,	/* IPv6 outside: the addresses stand in `ends6` */
+	IPV6 = 1,	/* IPv6 is allowed */
+	CLAMP = 2,	/* clamp the TCP MSS to the session's MTU */
+	SWITCHED = 4,	/* tunnel switching: all frames are relayed to another session */
+	OUTER6 = 8,	/* the outer header is IPv6, and its addresses are in `ends6` */
 	VERSION_3 = 16,	/* L2TPv3: `ids` are the halves of a Session ID */
 	OVER_IP = 32,	/* IP protocol 115 instead of UDP */
 	ETHERNET = 64,	/* an Ethernet pseudowire: `inner` is the number of its trunk, and `filters` its VLAN ID or 0 */
 	CARRIES_TAG = 128,	/* the VLAN's tag crosses the pseudowire */
 };
 
-/* One way of a session, from the subscriber or to him: all that a packet needs, and its counters, in one cache line. */
-struct way {
-	__be32 inner;		/* the subscriber's own address, 0: none; if ONWARD, our ids of the other session */
-	__be32 lac, lns;	/* outside */
+/* The forwarding state and counters of one direction of a session. It fills one cache line. */
+struct flow_entry {
+	__be32 inner;		/* the subscriber's IPv4 address or 0; if SWITCHED, the local IDs of the other leg */
+	__be32 lac, lns;	/* outer IPv4 addresses */
 	__be16 lac_port;
-	__be16 ids[2];		/* of tunnel and session, as they stand in datagrams that go this way: ours from him, the LAC's to him */
-	__u16 mtu;		/* the largest packet that gets to the subscriber whole; if ONWARD, the largest frame for the peer */
-	__u16 outer_sum;	/* of the constant part of the outer header */
-	__u16 filters;		/* the number of its filters; 0: none */
-	__u32 session;		/* whose: the same in both of its ways */
+	__be16 ids[2];		/* tunnel and session ID in the L2TP header: local IDs upstream, the LAC's downstream */
+	__u16 mtu;		/* the largest unfragmented packet to the subscriber; if SWITCHED, the largest frame */
+	__u16 outer_sum;	/* partial checksum of the constant fields of the outer IPv4 header */
+	__u16 filters;		/* identifies the session's combination of filters; 0: none */
+	__u32 session;		/* index of the session's pair of slots, the same in both directions */
 	__u8 traits;
 	__u8 shift:6;		/* see `price` */
 	__u8 words:2;		/* in L2TPv3: how many words of `extras` follow the Session ID */
 	__u8 overhead, weight;	/* what a packet costs on the subscriber's line (node/dataplane/src/rate/line.rs) */
-	__u64 packets, octets;	/* written here alone; later releases read them at this place */
-	__u64 until;		/* until when what has passed is paid for, in steps since boot; the slow path has it pay too */
-	__u32 price;		/* of 1 << shift octets, in steps; 0: no rate */
+	__u64 packets, octets;	/* only XDP writes these; later releases read them at this offset */
+	__u64 until;		/* the token bucket as a virtual clock, in steps since boot; the slow path charges it too */
+	__u32 price;		/* cost of 1 << shift bytes, in steps; 0: no rate limit */
 	__u32 burst:30;		/* how far `until` may be ahead, in 1 << BURST_SHIFT steps */
 	__u32 is_policed:1;	/* whether IP packets above its own rate are dropped instead of queued */
 	__u32 is_member:1;	/* whether `memberships` has the session; then it has a `price` too */
@@ -54,41 +55,41 @@ struct membership {
 #define LEVEL_SHIFT 16
 
 struct level {
-	__u64 price[2];		/* by direction: of 1 << LEVEL_SHIFT bytes at the weight 1, in steps; 0: no limit */
+	__u64 price[2];		/* cost in steps of 1 << LEVEL_SHIFT bytes at weight 1, by direction; 0: no limit */
 	__u64 overhead;		/* bytes that the aggregate counts in addition for each packet */
 	__u64 unused[5];
 };
 
-/* Steps of a rate's clock in a nanosecond. */
+/* The virtual clocks of rate limits count in steps. This many steps make a nanosecond. */
 #define STEPS 16
 #define BURST_SHIFT 16
 
-/* Rules of one list. */
+/* Rules per list. */
 #define RULES_MAX 32
-/* Lists, the first of which is none: its packets go up. */
+/* Rule lists. List 0 is reserved, and sends packets to the slow path. */
 #define LISTS_MAX 2048
-/* Numbers of filters that have lists. */
+/* Filter combinations that can have rule lists. */
 #define FILTERS_MAX 1024
 
-/* What must hold of a packet. `near` is the subscriber's end. */
+/* A filter rule. `near` is the subscriber's end of the flow, and `far` is the remote end. */
 struct rule {
-	__be32 near[4], near_mask[4], far[4], far_mask[4];	/* IPv4 has the first word alone */
-	__u32 near_first, near_last, far_first, far_last;	/* ports; up to NO_PORT: any, or none */
+	__be32 near[4], near_mask[4], far[4], far_mask[4];	/* IPv4 uses only the first word */
+	__u32 near_first, near_last, far_first, far_last;	/* port ranges; NO_PORT matches packets without ports */
 	__u8 protocol, protocol_mask;
-	__u8 flags, flags_mask, any_flag;	/* of TCP: how those of the mask are, and some of which one is set */
-	__u8 not_near, not_far;	/* 1: any address but those */
-	__u8 then;		/* what follows if it fits: a later rule, or: */
+	__u8 flags, flags_mask, any_flag;	/* TCP flags: exact match under the mask, and at least one of `any_flag` */
+	__u8 not_near, not_far;	/* 1: negate the address match */
+	__u8 then;		/* action on a match: the index of a later rule, PERMIT or TO_SLOW_PATH */
 };
 #define NO_PORT 65536
-#define PASSES 254
-#define GOES_UP 255
+#define PERMIT 254
+#define TO_SLOW_PATH 255
 
-struct list {
+struct rule_list {
 	struct rule rules[RULES_MAX];
 };
 
-/* How to leave by an interface that a route names: the card, and the tag of a VLAN. */
-struct exit {
+/* The NIC and VLAN tag for the output interface of a route. */
+struct egress {
 	__u32 port;
 	__be16 is_tagged, tag;
 };
@@ -108,14 +109,15 @@ struct static_key {
 	__be16 port, zero;
 };
 
-/* What became of a packet. Up to `RING_FULL` why it was left to the slow path, but for `FAST`: from a subscriber to the core. */
+/* The outcome of a packet. `FAST` means forwarded upstream, and a check returns it to mean "passed". The other
+ * values up to `RING_FULL` are reasons for taking the slow path. */
 enum outcome {
 	FAST, NOT_OURS, FORM, NO_SESSION, PEER, PPP, INNER, SOURCE, PROTECTED, LIFE, SETUP, SIZE, ROUTE, PORT, ROOM, LEASE,
 	RATE, FILTER, MARKS, RING_FULL,
 	RATE_UP,	/* dropped */
-	RATE_DOWN,	/* the same */
-	DOWN,		/* to a subscriber */
-	ONWARD_TO,	/* from tunnel to tunnel */
+	RATE_DOWN,	/* dropped */
+	DOWN,		/* forwarded to a subscriber */
+	ONWARD_TO,	/* switched to another tunnel */
 	LAST_KNOWN,	/* not an outcome: a route lookup used `last_known` */
 	OUTCOMES
 };

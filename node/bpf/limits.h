@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * What a session is held to: its rates (node/dataplane/src/rate/limit.rs) and its filters (node/dataplane/src/filter). */
+ * Enforces a session's rate limits (node/dataplane/src/rate/limit.rs) and filters (node/dataplane/src/filter). */
 #pragma once
 #include "packet.h"
 
@@ -17,22 +17,23 @@
 #define IN_CELLS 128
 #define CELL_PAYLOAD 48
 
-static __always_inline __u64 cost_of(const struct way *way, __u32 octets)
+static __always_inline __u64 cost_of(const struct flow_entry *entry, __u32 octets)
 {
 	__u64 charged = octets;
 
-	if (way->overhead) {
-		__u64 on_line = octets + (way->overhead & ~IN_CELLS);
-		if (way->overhead & IN_CELLS)
+	if (entry->overhead) {
+		__u64 on_line = octets + (entry->overhead & ~IN_CELLS);
+		if (entry->overhead & IN_CELLS)
 			on_line = (on_line + CELL_PAYLOAD - 1) / CELL_PAYLOAD * CELL_PAYLOAD;
-		on_line = on_line * (way->weight + 1) >> 8;
+		on_line = on_line * (entry->weight + 1) >> 8;
 		if (on_line > charged)
 			charged = on_line;
 	}
-	return charged * way->price >> way->shift;
+	return charged * entry->price >> entry->shift;
 }
 
-/* What a packet costs at the session's lowest share. This function and the next are not static, so that verifiers check them once. */
+/* What a packet costs at the session's lowest share. This function and the next are not static, so that verifiers
+ * check them once. */
 __noinline __u64 cost_of_share(__u32 session, __u32 direction, __u32 octets)
 {
 	const struct membership *member = bpf_map_lookup_elem(&memberships, &session);
@@ -65,9 +66,9 @@ __noinline int count_aggregates(__u32 session, __u32 direction, __u32 octets)
 }
 
 /* The higher of the costs at the session's own rate and at its share. */
-static __always_inline __u64 cost_now(const struct way *way, enum direction direction, __u32 octets)
+static __always_inline __u64 cost_now(const struct flow_entry *entry, enum direction direction, __u32 octets)
 {
-	__u64 share = way->is_member ? cost_of_share(way->session, direction, octets) : 0, own = cost_of(way, octets);
+	__u64 share = entry->is_member ? cost_of_share(entry->session, direction, octets) : 0, own = cost_of(entry, octets);
 
 	return share > own ? share : own;
 }
@@ -87,57 +88,57 @@ static __always_inline int advance(__u64 *clock, __u64 cost, __u64 room)
 }
 
 /* The policer of an Ethernet pseudowire. */
-static __always_inline int police(struct way *way, __u32 octets)
+static __always_inline int police(struct flow_entry *entry, __u32 octets)
 {
-	__u64 burst = (__u64)way->burst << BURST_SHIFT;
+	__u64 burst = (__u64)entry->burst << BURST_SHIFT;
 
-	return !way->price || advance(&way->until, cost_of(way, octets), octets <= SMALL_FRAME ? burst : burst - burst / 8);
+	return !entry->price || advance(&entry->until, cost_of(entry, octets), octets <= SMALL_FRAME ? burst : burst - burst / 8);
 }
 
-/* Whether an IP packet need not wait on the slow path. A packet thread sends from its queue until the whole burst is used, so the
- * queue is empty when half of the burst is free again, and this packet overtakes no other. */
-static __always_inline int is_within_rate(struct way *way, enum direction direction, __u32 octets)
+/* Whether an IP packet need not wait on the slow path. A packet thread sends from its queue until the whole burst is
+ * used, so the queue is empty when half of the burst is free again, and this packet overtakes no other. */
+static __always_inline int is_within_rate(struct flow_entry *entry, enum direction direction, __u32 octets)
 {
-	return !way->price || advance(&way->until, cost_now(way, direction, octets), (__u64)way->burst << BURST_SHIFT >> 1);
+	return !entry->price || advance(&entry->until, cost_now(entry, direction, octets), (__u64)entry->burst << BURST_SHIFT >> 1);
 }
 
-/* Whether an upstream packet that would have to wait is dropped here, which limits what one subscriber costs the packet threads.
- * TCP stays below this limit even in slow start. */
-static __always_inline int is_flood(const struct way *way, __u32 octets)
+/* Whether an upstream packet that would have to wait is dropped here, which limits what one subscriber costs the
+ * packet threads. TCP stays below this limit even in slow start. */
+static __always_inline int is_flood(const struct flow_entry *entry, __u32 octets)
 {
-	__u32 session = way->session;
+	__u32 session = entry->session;
 	__u64 *clock = bpf_map_lookup_elem(&excess, &session);
-	__u64 burst = FLOOD_BURST + ((__u64)way->burst << BURST_SHIFT) / FLOOD_FACTOR;
+	__u64 burst = FLOOD_BURST + ((__u64)entry->burst << BURST_SHIFT) / FLOOD_FACTOR;
 
-	return clock && !advance(clock, cost_now(way, UPSTREAM, octets) / FLOOD_FACTOR, octets <= SMALL_IP ? burst : burst - burst / 8);
+	return clock && !advance(clock, cost_now(entry, UPSTREAM, octets) / FLOOD_FACTOR, octets <= SMALL_IP ? burst : burst - burst / 8);
 }
 
-/* Before the frame is written: an atomic addition waits for all writes before it, and those to a frame take long. */
-static __always_inline void count(struct way *way, __u32 octets)
+/* Call this before writing to the frame: an atomic addition waits for all earlier writes, and frame writes are slow. */
+static __always_inline void count(struct flow_entry *entry, __u32 octets)
 {
-	__sync_fetch_and_add(&way->packets, 1);
-	__sync_fetch_and_add(&way->octets, octets);
+	__sync_fetch_and_add(&entry->packets, 1);
+	__sync_fetch_and_add(&entry->octets, octets);
 }
 
 /* The same for a PPP session, which can be in aggregates. */
-static __always_inline void count_ppp(struct way *way, enum direction direction, __u32 octets)
+static __always_inline void count_ppp(struct flow_entry *entry, enum direction direction, __u32 octets)
 {
-	count(way, octets);
-	if (way->is_member)
-		count_aggregates(way->session, direction, octets);
+	count(entry, octets);
+	if (entry->is_member)
+		count_aggregates(entry->session, direction, octets);
 }
 
-static __always_inline void count_policed(const struct way *way, enum direction direction)
+static __always_inline void count_policed(const struct flow_entry *entry, enum direction direction)
 {
-	__u32 slot = way->session * 2 + direction;
+	__u32 slot = entry->session * 2 + direction;
 	__u64 *packets = bpf_map_lookup_elem(&policed, &slot);
 
 	if (packets)
 		__sync_fetch_and_add(packets, 1);
-	note(RATE_UP + direction);
+	count_outcome(RATE_UP + direction);
 }
 
-/* What rules look at. */
+/* The fields of a packet that filter rules match. */
 struct flow {
 	__be32 near[4], far[4];
 	__u32 near_port, far_port;
@@ -153,9 +154,9 @@ static __always_inline __u32 differs(const __be32 *address, const __be32 *net, c
 	return (difference | -difference) >> 31;
 }
 
-/* What most rules are about comes first. Nothing of the flow is compared as it is: verifiers would carry what they learn of it through all
- * rules that come behind. */
-static __always_inline int fits(const struct rule *rule, const struct flow *flow, int v6)
+/* Tests the most commonly used fields first. No field of `flow` is compared directly, because the verifier would
+ * track the resulting bounds through all later rules. */
+static __always_inline int rule_matches(const struct rule *rule, const struct flow *flow, int v6)
 {
 	if (differs(flow->far, rule->far, rule->far_mask, v6) != rule->not_far)
 		return 0;
@@ -169,27 +170,27 @@ static __always_inline int fits(const struct rule *rule, const struct flow *flow
 	return differs(flow->near, rule->near, rule->near_mask, v6) == rule->not_near;
 }
 
-/* Whether the list of this key surely lets the packet pass. */
+/* Whether the rule list for `key` permits the packet. If not, the slow path decides. */
 static __always_inline int pass_rules(const struct flow *flow, __u32 key, int v6)
 {
-	__u32 *number = bpf_map_lookup_elem(&list_of, &key), passed_over = 0;
-	const struct list *list = number && *number ? bpf_map_lookup_elem(&lists, number) : 0;
+	__u32 *number = bpf_map_lookup_elem(&list_of, &key), skipped = 0;
+	const struct rule_list *list = number && *number ? bpf_map_lookup_elem(&lists, number) : 0;
 
 	if (!list || !flow)
 		return 0;
 #pragma nounroll
 	for (__u32 at = 0; at < RULES_MAX; at++) {
 		const struct rule *rule = &list->rules[at];
-		if (!fits(rule, flow, v6) || passed_over >> at & 1)
+		if (!rule_matches(rule, flow, v6) || skipped >> at & 1)
 			continue;
 		if (rule->then >= RULES_MAX)
-			return rule->then == PASSES;
-		passed_over = (1U << rule->then) - 1;
+			return rule->then == PERMIT;
+		skipped = (1U << rule->then) - 1;
 	}
 	return 0;
 }
 
-/* Not static, so that verifiers look at them once, and not for each way that leads here. */
+/* Not static, so that the verifier checks them once instead of once per code path. */
 __noinline int pass_rules4(const struct flow *flow, __u32 key)
 {
 	return pass_rules(flow, key, 0);
@@ -200,32 +201,32 @@ __noinline int pass_rules6(const struct flow *flow, __u32 key)
 	return pass_rules(flow, key, 1);
 }
 
-/* Whether its filters let the packet pass that begins at `ip`: all of its IP header is there. */
-static __always_inline enum outcome filter(const void *ip, const void *end, const struct found *found, int from_subscriber)
+/* Applies the session's filters to the packet at `ip`. The caller has checked the bounds of the IP header. */
+static __always_inline enum outcome filter(const void *ip, const void *end, const struct packet_info *info, int from_subscriber)
 {
-	const __be16 *ports = ip + (found->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr));
+	const __be16 *ports = ip + (info->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr));
 	struct flow flow;
 	__be32 *source = from_subscriber ? flow.near : flow.far, *destination = from_subscriber ? flow.far : flow.near;
 	__u32 key;
 
-	if (!found->way->filters)
+	if (!info->entry->filters)
 		return FAST;
-	if (found->hides)
+	if (info->is_fragment)
 		return FILTER;
-	flow = (struct flow){ .protocol = found->protocol, .flags = found->flags, .near_port = NO_PORT, .far_port = NO_PORT };
-	if (found->v6) {
+	flow = (struct flow){ .protocol = info->protocol, .flags = info->flags, .near_port = NO_PORT, .far_port = NO_PORT };
+	if (info->v6) {
 		__builtin_memcpy(source, &((const struct ipv6hdr *)ip)->saddr, 16);
 		__builtin_memcpy(destination, &((const struct ipv6hdr *)ip)->daddr, 16);
 	} else {
 		*source = ((const struct iphdr *)ip)->saddr;
 		*destination = ((const struct iphdr *)ip)->daddr;
 	}
-	if (found->protocol == IPPROTO_TCP || found->protocol == IPPROTO_UDP) {
+	if (info->protocol == IPPROTO_TCP || info->protocol == IPPROTO_UDP) {
 		if ((const void *)(ports + 2) > end)
 			return FILTER;
 		flow.near_port = bpf_ntohs(ports[from_subscriber ? 0 : 1]);
 		flow.far_port = bpf_ntohs(ports[from_subscriber ? 1 : 0]);
 	}
-	key = found->way->filters * 4 + from_subscriber * 2 + found->v6;
-	return (found->v6 ? pass_rules6(&flow, key) : pass_rules4(&flow, key)) ? FAST : FILTER;
+	key = info->entry->filters * 4 + from_subscriber * 2 + info->v6;
+	return (info->v6 ? pass_rules6(&flow, key) : pass_rules4(&flow, key)) ? FAST : FILTER;
 }

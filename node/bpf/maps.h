@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * What the daemon tells the fast path, and what it is told. */
+ * The BPF maps and load-time constants of the fast path, and their lookup functions. */
 #pragma once
 #include <linux/bpf.h>
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 #include "fast.h"
 
-/* 2^32 divided by the golden ratio: its multiples lie evenly apart. */
-#define SPREAD 0x9e3779b9U
-/* The longest time between two ticks. */
+/* 2^32 divided by the golden ratio, for multiplicative hashing. */
+#define HASH_MULTIPLIER 0x9e3779b9U
+/* The longest interval between two ticks of the kernel's timer. */
 #define TICK_NS 10000000
 
 #define REGIONS 65536
-/* Prefixes of all sessions, the slow ones too. The daemon sets the real number when it loads the program. */
+/* Prefixes of all sessions, including slow-path sessions. The daemon sets the real number at load time. */
 #define PREFIXES_MAX 4194304
 /* Twice the LACs of all tunnels and the protected networks, because the old ones are removed last. */
 #define PROTECTED_MAX 262144
@@ -22,21 +22,22 @@
 #define NEIGHBOURS_MAX 8192
 #define CIRCUITS_MAX 16384
 
-/* The port at which LACs reach us; set before the program is loaded. */
+/* The local L2TP port. The daemon sets these constants before it loads the program. */
 const volatile __be16 listen_port = 0;
-/* The interface by which subscribers' packets come into the kernel's routing on the slow path. */
+/* Index of the TUN interface, through which the slow path passes upstream packets to the kernel. */
 const volatile __u32 tun = 0;
 /* Whether the program forwards Ethernet pseudowires. If not, the verifier removes that code. */
 const volatile __u8 carries_ethernet = 0;
 
-/* A slot is written before anything names it and, but for what is counted, never changed while something does: a session that changes gets
- * others. So nobody ever reads half a session. */
+/* The flow entries, by slot. The daemon writes a slot before any map refers to it. While a map does, only its
+ * counters and token bucket change; a changed session gets new slots. The program therefore never reads a partly
+ * written entry. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 2 * PAIRS_MAX);
 	__uint(map_flags, BPF_F_MMAPABLE);
 	__type(key, __u32);
-	__type(value, struct way);
+	__type(value, struct flow_entry);
 } ways SEC(".maps");
 
 /* By slot, the packets that were dropped for exceeding the rate limit. A slot has no space left for this counter. */
@@ -56,7 +57,7 @@ struct {
 	__type(value, __u64);
 } excess SEC(".maps");
 
-/* By `session`, where a way `is_member`. */
+/* By `session`, for flow entries with `is_member`. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, PAIRS_MAX);
@@ -82,7 +83,7 @@ struct {
 	__type(value, __u64);
 } aggregated SEC(".maps");
 
-/* From our tunnel id and session id, as they stand in the header, to the way from the subscriber. */
+/* Maps the local tunnel and session ID, as in the L2TP header, to the upstream slot. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PAIRS_MAX);
@@ -91,7 +92,7 @@ struct {
 	__type(value, __u32);
 } by_id SEC(".maps");
 
-/* From a subscriber's own address to the way to him. */
+/* Maps a subscriber's IPv4 address to the downstream slot. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PAIRS_MAX);
@@ -105,8 +106,9 @@ struct prefix4 {
 	__be32 address;
 };
 
-/* The same of the networks behind him. Every subscriber's own address stands here too, as one that goes the slow way: `by_address` may miss one
- * that is being written, and another's shorter prefix would be found instead. So does what this host takes itself. */
+/* Maps a subscriber's routed networks to the downstream slot. Each subscriber's own address is here too, marked for
+ * the slow path: `by_address` can miss an entry that is being written, and another subscriber's shorter prefix must
+ * not match instead. The host's local addresses are marked in the same way. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
 	__uint(max_entries, PREFIXES_MAX);
@@ -130,10 +132,10 @@ struct {
 
 struct ends6 {
 	__be32 lac[4], lns[4];
-	__u32 sum;		/* of both, for the checksum of UDP */
+	__u32 sum;		/* sum of both addresses, for the UDP checksum */
 };
 
-/* By `session`, the outer addresses where they are of IPv6. */
+/* By `session`, the outer addresses of tunnels over IPv6. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PAIRS_MAX);
@@ -147,7 +149,7 @@ struct extras {
 	__be32 from[3], to[3];
 };
 
-/* By `session`, where a way has `words`. */
+/* By `session`, for flow entries whose `words` is not 0. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PAIRS_MAX);
@@ -156,7 +158,7 @@ struct {
 	__type(value, struct extras);
 } extras SEC(".maps");
 
-/* From the key of a static pseudowire to its upstream way. */
+/* Maps the key of a static pseudowire to its upstream slot. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, CIRCUITS_MAX);
@@ -165,7 +167,7 @@ struct {
 	__type(value, __u32);
 } by_peer SEC(".maps");
 
-/* From `trunk number << 16 | VLAN ID` to the downstream way of a pseudowire. */
+/* Maps `trunk number << 16 | VLAN ID` to the downstream slot of a pseudowire. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, CIRCUITS_MAX);
@@ -190,7 +192,7 @@ struct {
 	__type(value, __u32);
 } trunk_of SEC(".maps");
 
-/* Which list has the rules of filters, by their number, the direction (1 from the subscriber) and whether it is IPv6. */
+/* Maps `filters * 4 + is_upstream * 2 + is_ipv6` to an index into `lists`. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 4 * FILTERS_MAX);
@@ -198,15 +200,15 @@ struct {
 	__type(value, __u32);
 } list_of SEC(".maps");
 
-/* As a slot a list is never changed while something names it. */
+/* Like a flow entry, a rule list never changes while a map refers to it. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, LISTS_MAX);
 	__type(key, __u32);
-	__type(value, struct list);
+	__type(value, struct rule_list);
 } lists SEC(".maps");
 
-/* One bit for each part of the address space in which something may be protected, and behind them a word for all of IPv6
+/* One bit for each region of the address space that may contain a protected address. A final word marks all of IPv6
  * (node/dataplane/src/protect.rs). */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
@@ -215,7 +217,7 @@ struct {
 	__type(value, __u64);
 } regions SEC(".maps");
 
-/* What is protected, with IPv4 mapped: ::ffff:a.b.c.d. It is asked only where `regions` has a bit. */
+/* The protected networks, with IPv4 mapped to ::ffff:a.b.c.d. Searched only if the bit in `regions` is set. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
 	__uint(max_entries, PROTECTED_MAX);
@@ -224,7 +226,7 @@ struct {
 	__type(value, __u32);
 } protected SEC(".maps");
 
-/* Until when packets may be forwarded here, in nanoseconds since boot. The daemon renews it; the keeper reads it, and the next
+/* Expiry of the forwarding lease, in nanoseconds since boot. The daemon renews it, the keeper reads it, and the next
  * daemon ends it. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
@@ -234,7 +236,7 @@ struct {
 	__type(value, __u64);
 } lease SEC(".maps");
 
-/* Whether routes depend on the interface by which a packet came, so that no card can stand in for the TUN. */
+/* Whether routing depends on the ingress interface. If so, a route lookup must not use the NIC instead of the TUN. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -242,7 +244,7 @@ struct {
 	__type(value, __u32);
 } needs_tun SEC(".maps");
 
-/* The cards by which frames may leave, by index. */
+/* The NICs that frames may be redirected to, by interface index. */
 struct {
 	__uint(type, BPF_MAP_TYPE_DEVMAP_HASH);
 	__uint(max_entries, PORTS_MAX);
@@ -250,15 +252,15 @@ struct {
 	__uint(value_size, 4);
 } ports SEC(".maps");
 
-/* By the interface that a route names: a card, or a VLAN on one. */
+/* By the output interface of a route, which is a NIC or a VLAN on a NIC. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, EXITS_MAX);
 	__type(key, __u32);
-	__type(value, struct exit);
+	__type(value, struct egress);
 } exits SEC(".maps");
 
-/* The Ethernet addresses of the cards, as the first octets of a frame that is for us. */
+/* The MAC address of each NIC, laid out like the first bytes of a frame that is addressed to it. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PORTS_MAX);
@@ -283,7 +285,8 @@ struct macs {
 	__u8 source[6], destination[6];
 };
 
-/* A copy of the kernel's neighbour table. Without a daemon, nothing makes the kernel resolve a neighbour that it has forgotten. */
+/* A copy of the kernel's neighbour table. Without a daemon, nothing makes the kernel resolve a neighbour that it has
+ * forgotten. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, NEIGHBOURS_MAX);
@@ -299,77 +302,78 @@ struct {
 	__type(value, __u64);
 } outcomes SEC(".maps");
 
-/* How a datagram has just left for a peer over IPv4. */
-struct recent_hop {
+/* A cached route to an IPv4 peer. */
+struct cached_route {
 	__u64 tick;
-	__u64 ends, rest;	/* all else that the kernel was asked */
-	__u32 octets;		/* so many fit */
-	struct exit exit;
+	__u64 ends, rest;	/* the lookup key: both addresses; ingress NIC, port and TOS */
+	__u32 octets;		/* a packet size that is known to fit the route's MTU */
+	struct egress egress;
 	__u8 smac[6], dmac[6];
 };
 
-#define RECENT_BITS 8
+#define ROUTE_CACHE_BITS 8
 
-/* What a processor need not ask again before the next tick of the kernel's timer, which is 1 to 10 ms away. */
-struct recent {
+/* Per-CPU results that stay valid until the next tick of the kernel's timer, which is 1 to 10 ms away. */
+struct cpu_cache {
 	__u64 tick, now;
-	__u32 id;		/* of the last datagram, in its upper half */
-	struct recent_hop hops[1 << RECENT_BITS];
+	__u32 id;		/* its upper half is the last IPv4 Identification that was sent */
+	struct cached_route hops[1 << ROUTE_CACHE_BITS];
 };
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
 	__uint(max_entries, 1);
 	__type(key, __u32);
-	__type(value, struct recent);
+	__type(value, struct cpu_cache);
 } recents SEC(".maps");
 
-static __always_inline void note(__u32 outcome)
+static __always_inline void count_outcome(__u32 outcome)
 {
 	__u64 *count = bpf_map_lookup_elem(&outcomes, &outcome);
 	if (count)
 		++*count;
 }
 
-/* A slot that is no slot stands for a session that goes the slow way. */
-static __always_inline struct way *find(void *map, const void *key)
+/* Returns the flow entry for a key, or NULL. An out-of-range slot number marks a slow-path session. */
+static __always_inline struct flow_entry *find(void *map, const void *key)
 {
 	__u32 *slot = bpf_map_lookup_elem(map, key);
 	return slot ? bpf_map_lookup_elem(&ways, slot) : 0;
 }
 
-/* The kernel uses the memory of an entry of a hash for another one at once, also while a program looks at it. So the slot, which does not change,
- * has to bear the name by which it was found. */
-static __always_inline struct way *find_by_ids(const __be16 *ids)
+/* The kernel reuses a deleted hash element immediately, even while a program reads it. These lookups therefore
+ * compare the key with the flow entry, which does not change. */
+static __always_inline struct flow_entry *find_by_ids(const __be16 *ids)
 {
-	struct way *way = find(&by_id, ids);
-	return way && way->ids[0] == ids[0] && way->ids[1] == ids[1] ? way : 0;
+	struct flow_entry *entry = find(&by_id, ids);
+	return entry && entry->ids[0] == ids[0] && entry->ids[1] == ids[1] ? entry : 0;
 }
 
-static __always_inline struct way *find_by_address(__be32 address)
+static __always_inline struct flow_entry *find_by_address(__be32 address)
 {
-	struct way *way = find(&by_address, &address);
-	return way && way->inner == address ? way : 0;
+	struct flow_entry *entry = find(&by_address, &address);
+	return entry && entry->inner == address ? entry : 0;
 }
 
-/* Nothing if nothing may be forwarded. The clock costs a tenth of a packet's time, so it is read once a tick, and the lease ends a tick early. */
-static __always_inline struct recent *recent_if_leased(void)
+/* Returns NULL if the lease has expired. Reading the clock costs a tenth of the time per packet, so it is read once
+ * per tick, and the lease ends one tick early. */
+static __always_inline struct cpu_cache *cache_if_leased(void)
 {
 	__u32 zero = 0;
 	__u64 tick = bpf_jiffies64(), *until = bpf_map_lookup_elem(&lease, &zero);
-	struct recent *recent = bpf_map_lookup_elem(&recents, &zero);
+	struct cpu_cache *cache = bpf_map_lookup_elem(&recents, &zero);
 
-	if (!until || !recent)
+	if (!until || !cache)
 		return 0;
-	if (recent->tick != tick) {
-		recent->tick = tick;
-		recent->now = bpf_ktime_get_boot_ns();
-		recent->id = bpf_get_prandom_u32();
+	if (cache->tick != tick) {
+		cache->tick = tick;
+		cache->now = bpf_ktime_get_boot_ns();
+		cache->id = bpf_get_prandom_u32();
 	}
-	return recent->now + TICK_NS < *until ? recent : 0;
+	return cache->now + TICK_NS < *until ? cache : 0;
 }
 
-static __always_inline int can_do_without_tun(void)
+static __always_inline int can_route_without_tun(void)
 {
 	__u32 zero = 0, *needs = bpf_map_lookup_elem(&needs_tun, &zero);
 	return needs && !*needs;
@@ -382,7 +386,7 @@ static __always_inline int may_be_protected(__u32 region)
 	return !bits || *bits >> region % 64 & 1;
 }
 
-static __always_inline int all_of_ipv6_may_be(void)
+static __always_inline int any_ipv6_may_be_protected(void)
 {
 	__u32 word = REGIONS / 64;
 	__u64 *all = bpf_map_lookup_elem(&regions, &word);

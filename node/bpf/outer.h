@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * What stands in front of a subscriber's packet: Ethernet, IP, UDP and L2TP, read and written. */
+ * Parses and writes the outer Ethernet, IP, UDP and L2TP headers, and looks up routes. */
 #pragma once
 #include <linux/errno.h>
 #include <linux/if_ether.h>
@@ -19,11 +19,11 @@
 #define V3_OVER_UDP 4
 #define V3_SESSION 4
 #define V3_PPP_HEADER 2
-/* The longest `lead_to`. */
-#define LEAD_MAX 30
+/* The maximum of `encap_length`. */
+#define ENCAP_MAX 30
 #define PPP_IPV4 0x21
 #define PPP_IPV6 0x57
-/* An L2TP header with Length has two octets more (RFC 2661 §3.1). */
+/* The L bit: the L2TP header has a two-byte Length field (RFC 2661 §3.1). */
 #define HAS_LENGTH 0x40
 
 struct l2tp {
@@ -35,11 +35,11 @@ struct ppp {
 	__be16 protocol;
 };
 
-/* A frame as it came. */
+/* A received Ethernet frame. */
 struct frame {
 	void *data, *end;
-	__u32 ethernet;		/* octets of its Ethernet header */
-	__be16 kind;		/* of what is behind */
+	__u32 ethernet;		/* length of the Ethernet header, including a VLAN tag */
+	__be16 kind;		/* EtherType of the payload */
 };
 
 static __always_inline int read_ethernet(struct xdp_md *ctx, struct frame *frame)
@@ -59,23 +59,23 @@ static __always_inline int read_ethernet(struct xdp_md *ctx, struct frame *frame
 	return 1;
 }
 
-/* Where a frame goes, and how it leaves. */
+/* The next hop and output interface of a frame. */
 struct hop {
 	struct bpf_fib_lookup fib;
-	struct exit exit;
+	struct egress egress;
 	__u32 ethernet;
-	__u32 is_from_trunk;	/* the kernel would not route what is inside, so it has no say in it */
+	__u32 is_from_trunk;	/* the inner frame is bridged, so the routing policy of its ingress does not apply */
 };
 
-static __always_inline enum outcome leave_by(struct hop *hop, const struct exit *exit)
+static __always_inline enum outcome set_egress(struct hop *hop, const struct egress *egress)
 {
-	hop->exit = *exit;
-	hop->ethernet = sizeof(struct ethhdr) + (hop->exit.is_tagged ? VLAN_HEADER : 0);
+	hop->egress = *egress;
+	hop->ethernet = sizeof(struct ethhdr) + (hop->egress.is_tagged ? VLAN_HEADER : 0);
 	return FAST;
 }
 
-/* Completes a lookup that returned BPF_FIB_LKUP_RET_NO_NEIGH. The kernel has already checked the MTU, and has written the interface and the
- * next hop's family and address to `fib`. */
+/* Completes a lookup that returned BPF_FIB_LKUP_RET_NO_NEIGH. The kernel has already checked the MTU, and has
+ * written the interface and the next hop's family and address to `fib`. */
 static __always_inline int use_last_known(struct bpf_fib_lookup *fib)
 {
 	struct neighbour next_hop = { .interface = fib->ifindex, .address = { 0, 0, bpf_htonl(0xffff), fib->ipv4_dst } };
@@ -88,39 +88,41 @@ static __always_inline int use_last_known(struct bpf_fib_lookup *fib)
 		return BPF_FIB_LKUP_RET_NO_NEIGH;
 	__builtin_memcpy(fib->smac, macs->source, ETH_ALEN);
 	__builtin_memcpy(fib->dmac, macs->destination, ETH_ALEN);
-	note(LAST_KNOWN);
+	count_outcome(LAST_KNOWN);
 	return BPF_FIB_LKUP_RET_SUCCESS;
 }
 
-/* Finds the next hop. If there is no usable one (local, unreachable, too big, never resolved), the packet takes the slow path. */
-static __always_inline enum outcome ask_route(struct xdp_md *ctx, struct hop *hop, __u32 from)
+/* Finds the next hop. If there is no usable one (local, unreachable, too big, never resolved), the packet takes the
+ * slow path. */
+static __always_inline enum outcome lookup_route(struct xdp_md *ctx, struct hop *hop, __u32 from)
 {
-	struct exit *exit;
-	int found;
+	struct egress *egress;
+	int result;
 
 	hop->fib.ifindex = from;
-	found = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
-	/* The TUN of a cluster's member goes with its process, and the routers take a moment to notice. */
-	if (found == -ENODEV && can_do_without_tun()) {
+	result = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
+	/* A cluster member's TUN disappears with its daemon, and traffic keeps arriving until the routers notice. */
+	if (result == -ENODEV && can_route_without_tun()) {
 		hop->fib.ifindex = ctx->ingress_ifindex;
-		found = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
+		result = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
 	}
-	if (found == BPF_FIB_LKUP_RET_NO_NEIGH)
-		found = use_last_known(&hop->fib);
-	if (found != BPF_FIB_LKUP_RET_SUCCESS)
+	if (result == BPF_FIB_LKUP_RET_NO_NEIGH)
+		result = use_last_known(&hop->fib);
+	if (result != BPF_FIB_LKUP_RET_SUCCESS)
 		return ROUTE;
-	exit = bpf_map_lookup_elem(&exits, &hop->fib.ifindex);
-	return exit ? leave_by(hop, exit) : PORT;
+	egress = bpf_map_lookup_elem(&exits, &hop->fib.ifindex);
+	return egress ? set_egress(hop, egress) : PORT;
 }
 
-/* Changes what stands before a packet from `before` octets to `after`, which are few. Whether there is room for it. */
-static __always_inline int make_room(struct xdp_md *ctx, __u32 before, __u32 after)
+/* Resizes the headers in front of a packet from `before` to `after` bytes. Returns 0 if there is too little
+ * headroom. */
+static __always_inline int resize_headers(struct xdp_md *ctx, __u32 before, __u32 after)
 {
 	return before == after || !bpf_xdp_adjust_head(ctx, (int)before - (int)after);
 }
 
-/* Writes the Ethernet header. What is behind it then, or nothing. */
-static __always_inline void *begin(struct xdp_md *ctx, const struct hop *hop, int v6)
+/* Writes the Ethernet header. Returns the start of the payload, or NULL if the frame is too short. */
+static __always_inline void *write_ethernet(struct xdp_md *ctx, const struct hop *hop, int v6)
 {
 	struct ethhdr *eth;
 	__be16 *tag, kind = v6 ? bpf_htons(ETH_P_IPV6) : bpf_htons(ETH_P_IP);
@@ -131,18 +133,18 @@ static __always_inline void *begin(struct xdp_md *ctx, const struct hop *hop, in
 		return 0;
 	__builtin_memcpy(eth->h_dest, hop->fib.dmac, ETH_ALEN);
 	__builtin_memcpy(eth->h_source, hop->fib.smac, ETH_ALEN);
-	if (!hop->exit.is_tagged) {
+	if (!hop->egress.is_tagged) {
 		eth->h_proto = kind;
 		return tag;
 	}
 	eth->h_proto = bpf_htons(ETH_P_8021Q);
-	tag[0] = hop->exit.tag;
+	tag[0] = hop->egress.tag;
 	tag[1] = kind;
 	return tag + 2;
 }
 
-/* Some drivers, such as bnxt_en, do not pad the frames that XDP gives them. The kernel fills the new bytes with zeros. Frames to
- * subscribers need no padding, because their headers alone are long enough. */
+/* Some drivers, such as bnxt_en, do not pad the frames that XDP gives them. The kernel fills the new bytes with
+ * zeros. Frames to subscribers need no padding, because their headers alone are long enough. */
 static __always_inline void pad(struct xdp_md *ctx, int least)
 {
 	int missing = least - (int)bpf_xdp_get_buff_len(ctx);
@@ -153,53 +155,54 @@ static __always_inline void pad(struct xdp_md *ctx, int least)
 
 static __always_inline int send(__u32 port, enum outcome outcome)
 {
-	note(outcome);
+	count_outcome(outcome);
 	return bpf_redirect_map(&ports, port, 0);
 }
 
-/* A datagram of a LAC, or of another LNS. */
+/* A datagram from a LAC or from another LNS. */
 struct datagram {
-	__u32 octets;		/* of the IP packet that it is */
-	__u32 lead;		/* of them in front of the frame inside */
+	__u32 octets;		/* length of the outer IP packet */
+	__u32 encap;		/* offset of the inner frame in that packet */
 	__u8 tos;
 	__u8 v6, over_ip;
-	struct way *way;
+	struct flow_entry *entry;
 };
 
-static __always_inline int is_from_peer(const void *ip, const struct way *way, int v6)
+static __always_inline int is_from_peer(const void *ip, const struct flow_entry *entry, int v6)
 {
 	const struct ipv6hdr *ip6 = ip;
 	const struct iphdr *ip4 = ip;
 	const __be32 *from = ip6->saddr.s6_addr32, *to = ip6->daddr.s6_addr32;
 	struct ends6 *ends;
 
-	if (v6 != !!(way->traits & OUTER6))
+	if (v6 != !!(entry->traits & OUTER6))
 		return 0;
 	if (!v6)
-		return ip4->saddr == way->lac && ip4->daddr == way->lns;
-	ends = bpf_map_lookup_elem(&ends6, &way->session);
+		return ip4->saddr == entry->lac && ip4->daddr == entry->lns;
+	ends = bpf_map_lookup_elem(&ends6, &entry->session);
 	return ends && from[0] == ends->lac[0] && from[1] == ends->lac[1] && from[2] == ends->lac[2] && from[3] == ends->lac[3] &&
 	       to[0] == ends->lns[0] && to[1] == ends->lns[1] && to[2] == ends->lns[2] && to[3] == ends->lns[3];
 }
 
-/* Whether the words behind the Session ID are the session's cookie and an empty sublayer. The frame has all three words. */
-static __always_inline int has_extras(const __be32 *words, const struct way *way)
+/* Whether the session's cookie and an empty sublayer follow the Session ID. The caller has checked the bounds of
+ * three words. */
+static __always_inline int has_extras(const __be32 *words, const struct flow_entry *entry)
 {
 	const struct extras *known;
 
-	if (!way->words)
+	if (!entry->words)
 		return 1;
-	known = bpf_map_lookup_elem(&extras, &way->session);
-	return known && words[0] == known->from[0] && (way->words < 2 || words[1] == known->from[1]) &&
-	       (way->words < 3 || words[2] == known->from[2]);
+	known = bpf_map_lookup_elem(&extras, &entry->session);
+	return known && words[0] == known->from[0] && (entry->words < 2 || words[1] == known->from[1]) &&
+	       (entry->words < 3 || words[2] == known->from[2]);
 }
 
-/* The static pseudowire of an L2TPv3 message with this Session ID. The caller must check the way's addresses and port. */
-static __always_inline struct way *find_static(const void *ip, const void *end, int v6, __be16 port, const __be16 *ids)
+/* Finds the static pseudowire for this L2TPv3 Session ID. The caller must check the entry's addresses and port. */
+static __always_inline struct flow_entry *find_static(const void *ip, const void *end, int v6, __be16 port, const __be16 *ids)
 {
 	const struct ipv6hdr *ip6 = ip;
 	struct static_key key = { .id = *(const __be32 *)ids, .port = port };
-	struct way *way;
+	struct flow_entry *entry;
 
 	/* Over IPv4 too, a message with a frame is longer than an IPv6 header. */
 	if (!carries_ethernet || !key.id || (const void *)(ip6 + 1) > end)
@@ -210,18 +213,19 @@ static __always_inline struct way *find_static(const void *ip, const void *end, 
 		key.peer[2] = bpf_htonl(0xffff);
 		key.peer[3] = ((const struct iphdr *)ip)->saddr;
 	}
-	way = find(&by_peer, &key);
-	if (!way && v6 && !port) {
+	entry = find(&by_peer, &key);
+	if (!entry && v6 && !port) {
 		__builtin_memcpy(key.own, &ip6->daddr, 16);
 		key.id = 0;
-		way = find(&by_peer, &key);
+		entry = find(&by_peer, &key);
 	}
-	return way && (way->ids[0] | (__u32)way->ids[1] << 16) == key.id ? way : 0;
+	return entry && (entry->ids[0] | (__u32)entry->ids[1] << 16) == key.id ? entry : 0;
 }
 
-/* Data of L2TPv2 with or without Length, or of L2TPv3; with numbers, an offset or priority it goes up. `udp` stands behind `ip`, and is
- * no UDP header if the datagram is `over_ip`. */
-static __always_inline enum outcome judge_outer(const void *ip, const struct udphdr *udp, const void *end, struct datagram *datagram)
+/* Validates an L2TPv2 or L2TPv3 data message, and finds its session. Messages with sequence numbers, an offset or
+ * the priority bit take the slow path. `udp` points to the IP payload, which is not a UDP header if `over_ip` is
+ * set. */
+static __always_inline enum outcome check_outer(const void *ip, const struct udphdr *udp, const void *end, struct datagram *datagram)
 {
 	const __u8 *at = (const void *)(udp + 1), *ids = at + 2;
 	__u32 ahead = (const void *)at - ip, traits = 0;
@@ -230,24 +234,24 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 		datagram->octets = host16(((const struct ipv6hdr *)ip)->payload_len) + sizeof(struct ipv6hdr);
 		datagram->tos = bpf_ntohs(*(const __be16 *)ip) >> 4;
 	} else {
-		if (!is_whole(ip))
+		if (!has_valid_checksum(ip))
 			return FORM;
 		datagram->octets = host16(((const struct iphdr *)ip)->tot_len);
 		datagram->tos = ((const struct iphdr *)ip)->tos;
 	}
-	datagram->lead = ahead + L2TP_HEADER;
-	/* The longest headers, and the first octets of a frame. */
+	datagram->encap = ahead + L2TP_HEADER;
+	/* Check the bounds of the longest L2TPv2 header and the PPP header. */
 	if ((const void *)(at + L2TP_HEADER + 2 + PPP_HEADER) > end || ip + datagram->octets > end)
 		return FORM;
 	if (datagram->over_ip) {
 		ids = (const void *)udp;
-		datagram->lead = ahead - sizeof(*udp) + V3_SESSION;
+		datagram->encap = ahead - sizeof(*udp) + V3_SESSION;
 		traits = VERSION_3 | OVER_IP;
 	} else if (bpf_ntohs(udp->len) + ahead - sizeof(*udp) != datagram->octets) {
 		return FORM;
 	} else if (at[0] == 0 && at[1] == 3) {
 		ids = at + V3_OVER_UDP;
-		datagram->lead = ahead + V3_OVER_UDP + V3_SESSION;
+		datagram->encap = ahead + V3_OVER_UDP + V3_SESSION;
 		traits = VERSION_3;
 	} else if ((at[0] & ~HAS_LENGTH) || at[1] != 2) {
 		return FORM;
@@ -255,112 +259,114 @@ static __always_inline enum outcome judge_outer(const void *ip, const struct udp
 		if (*(const __be16 *)ids != bpf_htons(datagram->octets - ahead))
 			return FORM;
 		ids += 2;
-		datagram->lead += 2;
+		datagram->encap += 2;
 	}
 	if (traits)
-		datagram->way = find_static(ip, end, datagram->v6, datagram->over_ip ? 0 : udp->source, (const __be16 *)ids);
-	if (!datagram->way)
-		datagram->way = find_by_ids((const __be16 *)ids);
-	if (!datagram->way)
+		datagram->entry = find_static(ip, end, datagram->v6, datagram->over_ip ? 0 : udp->source, (const __be16 *)ids);
+	if (!datagram->entry)
+		datagram->entry = find_by_ids((const __be16 *)ids);
+	if (!datagram->entry)
 		return NO_SESSION;
-	if (!is_from_peer(ip, datagram->way, datagram->v6) || (datagram->way->traits & (VERSION_3 | OVER_IP)) != traits)
+	if (!is_from_peer(ip, datagram->entry, datagram->v6) || (datagram->entry->traits & (VERSION_3 | OVER_IP)) != traits)
 		return PEER;
-	if (!datagram->over_ip && udp->source != datagram->way->lac_port)
+	if (!datagram->over_ip && udp->source != datagram->entry->lac_port)
 		return PEER;
 	if (traits) {
-		if ((const void *)(ids + V3_SESSION + 3 * sizeof(__be32)) > end || !has_extras((const void *)(ids + V3_SESSION), datagram->way))
+		if ((const void *)(ids + V3_SESSION + 3 * sizeof(__be32)) > end || !has_extras((const void *)(ids + V3_SESSION), datagram->entry))
 			return FORM;
-		datagram->lead += (datagram->way->words & 3) * sizeof(__be32);
+		datagram->encap += (datagram->entry->words & 3) * sizeof(__be32);
 	}
-	return datagram->octets < datagram->lead + PPP_HEADER ? FORM : FAST;
+	return datagram->octets < datagram->encap + PPP_HEADER ? FORM : FAST;
 }
 
-static __always_inline __u8 protocol_to(const struct way *way)
+static __always_inline __u8 protocol_to(const struct flow_entry *entry)
 {
-	return way->traits & OVER_IP ? IPPROTO_L2TPV3 : IPPROTO_UDP;
+	return entry->traits & OVER_IP ? IPPROTO_L2TPV3 : IPPROTO_UDP;
 }
 
 /* The bytes between the outer IP header and a packet for a subscriber. */
-static __always_inline __u32 lead_to(const struct way *way)
+static __always_inline __u32 encap_length(const struct flow_entry *entry)
 {
-	__u32 udp = way->traits & OVER_IP ? 0 : sizeof(struct udphdr) + V3_OVER_UDP;
+	__u32 udp = entry->traits & OVER_IP ? 0 : sizeof(struct udphdr) + V3_OVER_UDP;
 
-	if (!(way->traits & VERSION_3))
+	if (!(entry->traits & VERSION_3))
 		return sizeof(struct udphdr) + L2TP_HEADER + PPP_HEADER;
-	return udp + V3_SESSION + (way->words & 3) * sizeof(__be32) + V3_PPP_HEADER;
+	return udp + V3_SESSION + (entry->words & 3) * sizeof(__be32) + V3_PPP_HEADER;
 }
 
-/* The route to a peer as the slow path gets it: a datagram from a socket is routed as if it had come from the loopback interface, whatever
- * `ip rule iif` says about the interface on which the packet inside arrived. */
-static __always_inline enum outcome ask_own_route(struct xdp_md *ctx, struct hop *hop)
+/* The route to a peer as the slow path gets it: a datagram from a socket is routed as if it had come from the
+ * loopback interface, whatever `ip rule iif` says about the interface on which the packet inside arrived. */
+static __always_inline enum outcome lookup_local_route(struct xdp_md *ctx, struct hop *hop)
 {
 	struct bpf_fib_lookup ingress = hop->fib;
-	int found;
+	int result;
 
 	if (hop->is_from_trunk)
-		return ask_route(ctx, hop, LOOPBACK);
-	/* If the host blocks forwarding from that interface (disabled, `prohibit`, an isolated VRF), the kernel decides. */
+		return lookup_route(ctx, hop, LOOPBACK);
+	/* If the host blocks forwarding from that interface (disabled, `prohibit`, an isolated VRF), the kernel
+	 * decides. */
 	ingress.ifindex = ctx->ingress_ifindex;
-	found = bpf_fib_lookup(ctx, &ingress, sizeof(ingress), 0);
-	if (found != BPF_FIB_LKUP_RET_SUCCESS && found != BPF_FIB_LKUP_RET_NO_NEIGH && found != BPF_FIB_LKUP_RET_FRAG_NEEDED)
+	result = bpf_fib_lookup(ctx, &ingress, sizeof(ingress), 0);
+	if (result != BPF_FIB_LKUP_RET_SUCCESS && result != BPF_FIB_LKUP_RET_NO_NEIGH && result != BPF_FIB_LKUP_RET_FRAG_NEEDED)
 		return ROUTE;
-	return ask_route(ctx, hop, LOOPBACK);
+	return lookup_route(ctx, hop, LOOPBACK);
 }
 
-/* As `ask_own_route`, of a peer over IPv4. All packets of thousands of sessions go to a few peers, so an answer serves for a tick. */
-static __always_inline enum outcome recall_route(struct xdp_md *ctx, struct hop *hop, struct recent *recent)
+/* A cached `lookup_local_route` for IPv4 peers. Thousands of sessions share a few peers, so a result is reused for
+ * one tick. */
+static __always_inline enum outcome lookup_cached_route(struct xdp_md *ctx, struct hop *hop, struct cpu_cache *cache)
 {
-	__u32 card = ctx->ingress_ifindex, octets = hop->fib.tot_len, marks = hop->fib.dport << 8 | hop->fib.tos;
-	__u64 ends = (__u64)hop->fib.ipv4_src << 32 | hop->fib.ipv4_dst, rest = (__u64)card << 32 | marks;
-	struct recent_hop *known = &recent->hops[(hop->fib.ipv4_dst ^ marks) * SPREAD >> (32 - RECENT_BITS)];
+	__u32 nic = ctx->ingress_ifindex, octets = hop->fib.tot_len, marks = hop->fib.dport << 8 | hop->fib.tos;
+	__u64 ends = (__u64)hop->fib.ipv4_src << 32 | hop->fib.ipv4_dst, rest = (__u64)nic << 32 | marks;
+	struct cached_route *known = &cache->hops[(hop->fib.ipv4_dst ^ marks) * HASH_MULTIPLIER >> (32 - ROUTE_CACHE_BITS)];
 	enum outcome why;
 
-	if (!((known->tick ^ recent->tick) | (known->ends ^ ends) | (known->rest ^ rest) | (known->octets - octets) >> 31)) {
+	if (!((known->tick ^ cache->tick) | (known->ends ^ ends) | (known->rest ^ rest) | (known->octets - octets) >> 31)) {
 		__builtin_memcpy(hop->fib.smac, known->smac, ETH_ALEN);
 		__builtin_memcpy(hop->fib.dmac, known->dmac, ETH_ALEN);
-		return leave_by(hop, &known->exit);
+		return set_egress(hop, &known->egress);
 	}
-	why = ask_own_route(ctx, hop);
+	why = lookup_local_route(ctx, hop);
 	if (why == FAST) {
-		*known = (struct recent_hop){ .tick = recent->tick, .ends = ends, .rest = rest, .octets = octets, .exit = hop->exit };
+		*known = (struct cached_route){ .tick = cache->tick, .ends = ends, .rest = rest, .octets = octets, .egress = hop->egress };
 		__builtin_memcpy(known->smac, hop->fib.smac, ETH_ALEN);
 		__builtin_memcpy(known->dmac, hop->fib.dmac, ETH_ALEN);
 	}
 	return why;
 }
 
-/* The route to a peer. */
-static __always_inline enum outcome find_peer(struct xdp_md *ctx, struct hop *hop, const struct way *way, __u32 octets, __u8 tos,
-					      struct recent *recent)
+/* Looks up the route to the session's LAC or LNS. */
+static __always_inline enum outcome route_to_peer(struct xdp_md *ctx, struct hop *hop, const struct flow_entry *entry, __u32 octets, __u8 tos,
+					      struct cpu_cache *cache)
 {
 	struct ends6 *ends;
 
-	hop->fib.l4_protocol = protocol_to(way);
-	hop->fib.sport = way->traits & OVER_IP ? 0 : listen_port;
-	hop->fib.dport = way->lac_port;
+	hop->fib.l4_protocol = protocol_to(entry);
+	hop->fib.sport = entry->traits & OVER_IP ? 0 : listen_port;
+	hop->fib.dport = entry->lac_port;
 	hop->fib.tot_len = octets;
-	if (!(way->traits & OUTER6)) {
+	if (!(entry->traits & OUTER6)) {
 		hop->fib.family = AF_INET;
 		hop->fib.tos = tos & 0x1c;
-		hop->fib.ipv4_src = way->lns;
-		hop->fib.ipv4_dst = way->lac;
-		return recall_route(ctx, hop, recent);
+		hop->fib.ipv4_src = entry->lns;
+		hop->fib.ipv4_dst = entry->lac;
+		return lookup_cached_route(ctx, hop, cache);
 	}
-	ends = bpf_map_lookup_elem(&ends6, &way->session);
+	ends = bpf_map_lookup_elem(&ends6, &entry->session);
 	if (!ends)
 		return ROUTE;
 	hop->fib.family = AF_INET6;
 	hop->fib.flowinfo = bpf_htonl((__u32)tos << 20);
 	__builtin_memcpy(hop->fib.ipv6_src, ends->lns, 16);
 	__builtin_memcpy(hop->fib.ipv6_dst, ends->lac, 16);
-	return ask_own_route(ctx, hop);
+	return lookup_local_route(ctx, hop);
 }
 
-/* As the socket of the slow path writes it: may be cut on its way, without a checksum of UDP. `octets`: of the whole datagram. Ids are random,
- * since other processors and nodes send from the same address. */
-static __always_inline struct udphdr *write_ipv4(struct iphdr *ip, const struct way *way, __u32 octets, __u8 tos, struct recent *recent)
+/* Writes the outer IPv4 header as the slow path's socket does: DF is clear, and UDP gets no checksum. `octets` is
+ * the total length. The Identification is random, because other CPUs and nodes send from the same address. */
+static __always_inline struct udphdr *write_ipv4(struct iphdr *ip, const struct flow_entry *entry, __u32 octets, __u8 tos, struct cpu_cache *cache)
 {
-	__u16 id = (recent->id = recent->id * SPREAD + 1) >> 16;
+	__u16 id = (cache->id = cache->id * HASH_MULTIPLIER + 1) >> 16;
 
 	*(__u8 *)ip = 0x45;
 	ip->tos = tos;
@@ -368,46 +374,46 @@ static __always_inline struct udphdr *write_ipv4(struct iphdr *ip, const struct 
 	ip->id = id;
 	ip->frag_off = 0;
 	ip->ttl = 64;
-	ip->protocol = protocol_to(way);
-	ip->saddr = way->lns;
-	ip->daddr = way->lac;
-	ip->check = ~fold(way->outer_sum + bpf_htons(tos) + ip->tot_len + id);
+	ip->protocol = protocol_to(entry);
+	ip->saddr = entry->lns;
+	ip->daddr = entry->lac;
+	ip->check = ~fold(entry->outer_sum + bpf_htons(tos) + ip->tot_len + id);
 	return (void *)(ip + 1);
 }
 
-static __always_inline void *write_udp(struct udphdr *udp, const struct way *way, __u32 octets)
+static __always_inline void *write_udp(struct udphdr *udp, const struct flow_entry *entry, __u32 octets)
 {
 	struct l2tp *l2tp = (void *)(udp + 1);
 
 	udp->source = listen_port;
-	udp->dest = way->lac_port;
+	udp->dest = entry->lac_port;
 	udp->len = bpf_htons(octets);
 	udp->check = 0;
 	l2tp->flags = bpf_htons(2);
-	l2tp->tunnel = way->ids[0];
-	l2tp->session = way->ids[1];
+	l2tp->tunnel = entry->ids[0];
+	l2tp->session = entry->ids[1];
 	return l2tp + 1;
 }
 
-/* Writes the `lead_to` of an L2TPv3 session, and returns the sum of its words behind the UDP header, or -1. `octets`: from `at` on. The frame
- * has the longest lead. */
-static __always_inline int write_v3(void *at, const struct way *way, __u32 octets, __be16 protocol)
+/* Writes the headers of an L2TPv3 session at `at`, and returns the sum of the words after the UDP header, or -1.
+ * `octets` is the length from `at` on. The caller has checked the bounds of ENCAP_MAX bytes. */
+static __always_inline int write_v3(void *at, const struct flow_entry *entry, __u32 octets, __be16 protocol)
 {
-	const struct extras *known = way->words ? bpf_map_lookup_elem(&extras, &way->session) : 0;
-	__u32 sum = bpf_htons(3) + way->ids[0] + way->ids[1] + protocol, count = way->words & 3;
+	const struct extras *known = entry->words ? bpf_map_lookup_elem(&extras, &entry->session) : 0;
+	__u32 sum = bpf_htons(3) + entry->ids[0] + entry->ids[1] + protocol, count = entry->words & 3;
 	struct udphdr *udp = at;
 	__be32 *words = at;
 
-	if (!(way->traits & OVER_IP)) {
+	if (!(entry->traits & OVER_IP)) {
 		udp->source = listen_port;
-		udp->dest = way->lac_port;
+		udp->dest = entry->lac_port;
 		udp->len = bpf_htons(octets);
 		udp->check = 0;
 		words = (void *)(udp + 1);
 		*words++ = bpf_htonl(3 << 16);
 	}
-	((__be16 *)words)[0] = way->ids[0];
-	((__be16 *)words)[1] = way->ids[1];
+	((__be16 *)words)[0] = entry->ids[0];
+	((__be16 *)words)[1] = entry->ids[1];
 	words++;
 	if (count && !known)
 		return -1;
@@ -422,34 +428,35 @@ static __always_inline int write_v3(void *at, const struct way *way, __u32 octet
 	return sum;
 }
 
-/* The sum of a subscriber's packet, of which nobody has to look at the payload: its own checksum tells. `ip` is as it leaves. */
-static __always_inline __u32 sum_of(const void *ip, const struct found *found)
+/* Derives the one's complement sum of an inner packet from its header, without reading the payload. This works
+ * because the packet's own checksum cancels the payload out. `ip` must already be rewritten. */
+static __always_inline __u32 inner_sum(const void *ip, const struct packet_info *info)
 {
 	const struct iphdr *ip4 = ip;
 	const __u16 *words = ip;
-	__u32 length = found->octets - sizeof(*ip4);
+	__u32 length = info->octets - sizeof(*ip4);
 
-	if (found->v6)
-		return words[0] + words[1] + words[3] + (__u16)~bpf_htons(found->protocol);
-	if (found->protocol == IPPROTO_ICMP)
+	if (info->v6)
+		return words[0] + words[1] + words[3] + (__u16)~bpf_htons(info->protocol);
+	if (info->protocol == IPPROTO_ICMP)
 		return 0;
 	return (__u16)~fold((ip4->saddr & 0xffff) + (ip4->saddr >> 16) + (ip4->daddr & 0xffff) + (ip4->daddr >> 16) +
-			    bpf_htons(found->protocol) + bpf_htons(length));
+			    bpf_htons(info->protocol) + bpf_htons(length));
 }
 
-/* Whether `sum_of` holds. UDP over IPv4 need have no checksum. */
-static __always_inline int tells_sum(const void *ip, const void *end, const struct found *found)
+/* Whether `inner_sum` works for this packet. UDP over IPv4 may have no checksum. */
+static __always_inline int can_derive_sum(const void *ip, const void *end, const struct packet_info *info)
 {
 	const struct udphdr *udp = ip + sizeof(struct iphdr);
 
-	if (found->v6)
+	if (info->v6)
 		return 1;
-	if (found->hides || (const void *)(udp + 1) > end)
+	if (info->is_fragment || (const void *)(udp + 1) > end)
 		return 0;
-	return found->protocol == IPPROTO_TCP || found->protocol == IPPROTO_ICMP || (found->protocol == IPPROTO_UDP && udp->check);
+	return info->protocol == IPPROTO_TCP || info->protocol == IPPROTO_ICMP || (info->protocol == IPPROTO_UDP && udp->check);
 }
 
-/* As `write_ipv4`, over IPv6. */
+/* Writes the outer IPv6 header. `octets` is the total length. */
 static __always_inline struct udphdr *write_ipv6(struct ipv6hdr *ip, const struct ends6 *ends, __u32 octets, __u8 tos, __u8 protocol)
 {
 	*(__be32 *)ip = bpf_htonl(6U << 28 | (__u32)tos << 20);
@@ -461,8 +468,8 @@ static __always_inline struct udphdr *write_ipv6(struct ipv6hdr *ip, const struc
 	return (void *)(ip + 1);
 }
 
-/* Over IPv6 UDP has a checksum (RFC 8200 §8.1). `sum`: of all that follows the UDP header. */
-static __always_inline void write_sum(struct udphdr *udp, const struct ends6 *ends, __u32 sum)
+/* Writes the UDP checksum, which IPv6 requires (RFC 8200 §8.1). `sum` covers the UDP payload. */
+static __always_inline void write_udp_checksum(struct udphdr *udp, const struct ends6 *ends, __u32 sum)
 {
 	sum += ends->sum + bpf_htons(IPPROTO_UDP) + 2 * udp->len + udp->source + udp->dest;
 	udp->check = ~fold(sum);

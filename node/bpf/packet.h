@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * IP packets of subscribers: what there is to say of one, and what a router changes in it. */
+ * Validates subscribers' IP packets, and rewrites their TTL, ECN and TCP MSS. */
 #pragma once
 #include <linux/in.h>
 #include <linux/ip.h>
@@ -9,7 +9,7 @@
 
 #define ICMPV6 58
 #define ICMP_REDIRECT 5
-/* Neighbour Discovery is about one link. */
+/* Neighbour Discovery must not be forwarded off its link. */
 #define ROUTER_SOLICITATION 133
 #define ICMPV6_REDIRECT 137
 #define DHCPV6_CLIENT 546
@@ -30,18 +30,19 @@
 #define IS_FRAGMENT 0x3fff
 #define IS_LATER_FRAGMENT 0x1fff
 
-/* What there is to say of a packet. */
-struct found {
-	struct way *way;
+/* The result of parsing an inner IP packet. */
+struct packet_info {
+	struct flow_entry *entry;
 	__u32 octets;
 	__u8 v6, tos, protocol;
-	__u8 flags;		/* of TCP */
-	__u8 hides;		/* whether its ports may be elsewhere */
-	__u8 marks;		/* what its ECN becomes */
-	__u16 mss;		/* what its MSS becomes; 0: as it is */
+	__u8 flags;		/* TCP flags */
+	__u8 is_fragment;		/* if set, the ports may be in another fragment */
+	__u8 marks;		/* the ECN field to write */
+	__u16 mss;		/* the MSS to write; 0: unchanged */
 };
 
-/* A length as a number. Linux 6.1 no longer knows after a change of the order that two octets are few, and lets no pointer move by them. */
+/* Converts a length to host byte order. The verifier of Linux 6.1 forgets the 16-bit bound after a byte swap, and
+ * would reject pointer arithmetic with the result. */
 static __always_inline __u32 host16(__be16 word)
 {
 	__u32 value = bpf_ntohs(word);
@@ -49,15 +50,15 @@ static __always_inline __u32 host16(__be16 word)
 	return value & 0xffff;
 }
 
-/* Whether the kernel would take no packet with this source: nobody's, loopback, groups. */
+/* Whether the kernel rejects this source address: 0/8, loopback, multicast or reserved. */
 static __always_inline int is_martian(__be32 source)
 {
 	__u32 first = bpf_ntohl(source) >> 24;
 	return !first || first == 127 || first >= 224;
 }
 
-/* Of the link alone, of a group, or of nobody. */
-static __always_inline int stays(const struct in6_addr *address)
+/* Whether an address is link-local, site-local, multicast or in ::/32. */
+static __always_inline int is_unroutable6(const struct in6_addr *address)
 {
 	return address->s6_addr[0] >= 0xfe || !address->s6_addr32[0];
 }
@@ -69,13 +70,13 @@ static __always_inline __u16 fold(__u32 sum)
 }
 
 /* A checksum after one of its words has changed (RFC 1624 equation 3). */
-static __always_inline __u16 changed(__u16 check, __u16 before, __u16 after)
+static __always_inline __u16 update_checksum(__u16 check, __u16 before, __u16 after)
 {
 	return ~fold((__u16)~check + (__u16)~before + after);
 }
 
 /* Whether an IPv4 header without options has the right checksum. */
-static __always_inline int is_whole(const struct iphdr *ip)
+static __always_inline int has_valid_checksum(const struct iphdr *ip)
 {
 	const __u16 *word = (const void *)ip;
 	__u32 sum = 0;
@@ -85,69 +86,69 @@ static __always_inline int is_whole(const struct iphdr *ip)
 	return fold(sum) == 0xffff;
 }
 
-/* The MSS of a SYN is held to what the session carries. It stands first of the options, or the slow path looks for it. */
-static __always_inline enum outcome judge_tcp(const __u8 *tcp, const void *end, struct found *found)
+/* Decides whether to clamp the MSS of a SYN. If the MSS is not the first option, the slow path must search for it. */
+static __always_inline enum outcome check_tcp(const __u8 *tcp, const void *end, struct packet_info *info)
 {
-	__u32 ip = found->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr), header;
+	__u32 ip = info->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr), header;
 	__u16 mss;
 
 	if ((const void *)(tcp + 14) > end)
 		return SETUP;
-	found->flags = tcp[13];
-	if (!(found->flags & TCP_SYN) || !(found->way->traits & CLAMP))
+	info->flags = tcp[13];
+	if (!(info->flags & TCP_SYN) || !(info->entry->traits & CLAMP))
 		return FAST;
 	header = tcp[12] >> 4 << 2;
 	if (header <= TCP_HEADER)
 		return FAST;
-	if (ip + header > found->octets || (const void *)(tcp + TCP_HEADER + 4) > end)
+	if (ip + header > info->octets || (const void *)(tcp + TCP_HEADER + 4) > end)
 		return SETUP;
 	if (tcp[TCP_HEADER] != OPTION_MSS || tcp[TCP_HEADER + 1] != 4)
 		return SETUP;
 	mss = bpf_ntohs(*(const __be16 *)(tcp + TCP_HEADER + 2));
-	if (mss > found->way->mtu - ip - TCP_HEADER)
-		found->mss = found->way->mtu - ip - TCP_HEADER;
+	if (mss > info->entry->mtu - ip - TCP_HEADER)
+		info->mss = info->entry->mtu - ip - TCP_HEADER;
 	return FAST;
 }
 
-/* What both directions of IPv4 look at. `ip` has all its 20 octets. */
-static __always_inline enum outcome judge4(const struct iphdr *ip, const void *end, struct found *found)
+/* The IPv4 checks for both directions. The caller has checked the bounds of the 20-byte header. */
+static __always_inline enum outcome check_ipv4(const struct iphdr *ip, const void *end, struct packet_info *info)
 {
 	const __u8 *upper = (const void *)(ip + 1);
 
-	found->octets = host16(ip->tot_len);
-	if (*(__u8 *)ip != 0x45 || found->octets < sizeof(*ip) || !is_whole(ip))
+	info->octets = host16(ip->tot_len);
+	if (*(__u8 *)ip != 0x45 || info->octets < sizeof(*ip) || !has_valid_checksum(ip))
 		return INNER;
 	if (ip->ttl <= 1)
 		return LIFE;
-	found->v6 = 0;
-	found->tos = ip->tos;
-	found->protocol = ip->protocol;
-	found->hides = !!(ip->frag_off & bpf_htons(IS_FRAGMENT));
+	info->v6 = 0;
+	info->tos = ip->tos;
+	info->protocol = ip->protocol;
+	info->is_fragment = !!(ip->frag_off & bpf_htons(IS_FRAGMENT));
 	if (ip->frag_off & bpf_htons(IS_LATER_FRAGMENT))
 		return FAST;
 	if (ip->protocol == IPPROTO_TCP)
-		return judge_tcp(upper, end, found);
-	/* Redirects are for nobody. */
+		return check_tcp(upper, end, info);
+	/* ICMP redirects must not be forwarded. */
 	if (ip->protocol == IPPROTO_ICMP && ((const void *)(upper + 1) > end || upper[0] == ICMP_REDIRECT))
 		return SETUP;
 	return FAST;
 }
 
-/* The same of IPv6. What has extension headers goes up. */
-static __always_inline enum outcome judge6(const struct ipv6hdr *ip, const void *end, struct found *found)
+/* The IPv6 checks for both directions. Packets with extension headers take the slow path. */
+static __always_inline enum outcome check_ipv6(const struct ipv6hdr *ip, const void *end, struct packet_info *info)
 {
 	const __u8 *upper = (const void *)(ip + 1);
 
-	found->octets = host16(ip->payload_len) + sizeof(*ip);
+	info->octets = host16(ip->payload_len) + sizeof(*ip);
 	if (*(__u8 *)ip >> 4 != 6)
 		return INNER;
 	if (ip->hop_limit <= 1)
 		return LIFE;
-	found->v6 = 1;
-	found->tos = bpf_ntohs(*(const __be16 *)ip) >> 4;
-	found->protocol = ip->nexthdr;
+	info->v6 = 1;
+	info->tos = bpf_ntohs(*(const __be16 *)ip) >> 4;
+	info->protocol = ip->nexthdr;
 	if (ip->nexthdr == IPPROTO_TCP)
-		return judge_tcp(upper, end, found);
+		return check_tcp(upper, end, info);
 	if (ip->nexthdr == IPPROTO_UDP) {
 		__be16 port;
 		if ((const void *)(upper + 4) > end)
@@ -162,61 +163,61 @@ static __always_inline enum outcome judge6(const struct ipv6hdr *ip, const void 
 	return FAST;
 }
 
-/* Congestion that the carrier's network has marked outside goes on inside (RFC 6040 §4.2). */
-static __always_inline enum outcome carry_marks(struct found *found, __u8 outer)
+/* Propagates congestion marks from the outer header to the inner packet (RFC 6040 §4.2). */
+static __always_inline enum outcome propagate_ecn(struct packet_info *info, __u8 outer)
 {
-	__u8 inner = found->tos & ECN;
+	__u8 inner = info->tos & ECN;
 
 	outer &= ECN;
-	found->marks = inner;
+	info->marks = inner;
 	if (outer == CE && !inner)
 		return MARKS;
 	if (outer == CE || (outer == ECT_1 && inner == ECT_0))
-		found->marks = outer;
+		info->marks = outer;
 	return FAST;
 }
 
-/* Writes what judging has found out into a TCP header. */
-static __always_inline void hold_mss(__u8 *tcp, const void *end, __u16 mss)
+/* Writes the MSS that `check_tcp` has chosen, and updates the checksum. */
+static __always_inline void clamp_mss(__u8 *tcp, const void *end, __u16 mss)
 {
 	__be16 *option = (void *)(tcp + TCP_HEADER + 2), *check = (void *)(tcp + 16);
 	__be16 now = bpf_htons(mss);
 
 	if (!mss || (const void *)(option + 1) > end)
 		return;
-	*check = changed(*check, *option, now);
+	*check = update_checksum(*check, *option, now);
 	*option = now;
 }
 
-/* What a router changes in a packet, and what has been found out. */
-static __always_inline void pass4(struct iphdr *ip, const void *end, const struct found *found)
+/* Decrements the TTL, and writes the new ECN field and MSS. */
+static __always_inline void rewrite_ipv4(struct iphdr *ip, const void *end, const struct packet_info *info)
 {
-	__u16 *first = (void *)ip, *life = (void *)&ip->ttl, before = *life;
+	__u16 *first = (void *)ip, *ttl = (void *)&ip->ttl, before = *ttl;
 
 	ip->ttl--;
-	ip->check = changed(ip->check, before, *life);
-	if (found->marks != (found->tos & ECN)) {
+	ip->check = update_checksum(ip->check, before, *ttl);
+	if (info->marks != (info->tos & ECN)) {
 		before = *first;
-		ip->tos = (found->tos & DSCP) | found->marks;
-		ip->check = changed(ip->check, before, *first);
+		ip->tos = (info->tos & DSCP) | info->marks;
+		ip->check = update_checksum(ip->check, before, *first);
 	}
-	hold_mss((void *)(ip + 1), end, found->mss);
+	clamp_mss((void *)(ip + 1), end, info->mss);
 }
 
-static __always_inline void pass6(struct ipv6hdr *ip, const void *end, const struct found *found)
+static __always_inline void rewrite_ipv6(struct ipv6hdr *ip, const void *end, const struct packet_info *info)
 {
 	if ((const void *)(ip + 1) > end)
 		return;
 	ip->hop_limit--;
-	if (found->marks != (found->tos & ECN))
-		((__u8 *)ip)[1] = (((__u8 *)ip)[1] & 0xcf) | found->marks << 4;
-	hold_mss((void *)(ip + 1), end, found->mss);
+	if (info->marks != (info->tos & ECN))
+		((__u8 *)ip)[1] = (((__u8 *)ip)[1] & 0xcf) | info->marks << 4;
+	clamp_mss((void *)(ip + 1), end, info->mss);
 }
 
-static __always_inline void pass(void *packet, const void *end, const struct found *found)
+static __always_inline void rewrite_inner(void *packet, const void *end, const struct packet_info *info)
 {
-	if (found->v6)
-		pass6(packet, end, found);
+	if (info->v6)
+		rewrite_ipv6(packet, end, info);
 	else
-		pass4(packet, end, found);
+		rewrite_ipv4(packet, end, info);
 }

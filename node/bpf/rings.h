@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * Hands downstream packets that must wait for their rate limit to a packet thread, without the kernel's network stack and the
- * TUN interface (node/datapath/src/io/fast/rings.rs). */
+ * Hands downstream packets that must wait for their rate limit to a packet thread, without the kernel's network
+ * stack and the TUN interface. */
 #pragma once
 #include "policer.h"
 #include "sum.h"
@@ -45,29 +45,31 @@ struct {
 	__type(value, struct reader);
 } readers SEC(".maps");
 
-enum handed { TAKEN, NO_RING, NO_ROOM };
+enum ring_result { TAKEN, NO_RING, NO_ROOM };
 
-/* Whether the packet can wait for the thread's next poll: it has no priority, and no later packet can overtake it in XDP by then. */
-static __always_inline int can_wait(const struct found *found, __u64 now)
+/* Whether the packet can wait for the thread's next poll: it has no priority, and no later packet can overtake it in
+ * XDP by then. */
+static __always_inline int can_wait(const struct packet_info *info, __u64 now)
 {
-	__u64 threshold = now * STEPS + ((__u64)found->way->burst << BURST_SHIFT >> 1);
+	__u64 threshold = now * STEPS + ((__u64)info->entry->burst << BURST_SHIFT >> 1);
 
-	return !has_priority(found) && found->way->until > threshold + POLLED_WITHIN;
+	return !has_priority(info) && info->entry->until > threshold + POLLED_WITHIN;
 }
 
-/* Copies the packet at `offset` to the ring of its session, changed as a router changes it. Otherwise the frame stays as it is. */
-static __always_inline enum handed hand_over(struct xdp_md *ctx, __u32 offset, const struct found *found, __u32 unfinished)
+/* Rewrites the packet at `offset` for forwarding, and copies it to its session's ring. On failure the frame is
+ * unchanged. */
+static __always_inline enum ring_result copy_to_ring(struct xdp_md *ctx, __u32 offset, const struct packet_info *info, __u32 unfinished)
 {
-	__u32 number = 0, length = found->octets;
+	__u32 number = 0, length = info->octets;
 	const struct reader *reader = bpf_map_lookup_elem(&readers, &number);
 	__u64 now, count = reader ? reader->rings : 0, flags = 0;
 	struct record *record;
 	void *ring, *packet;
 
-	/* By the session's MTU, so that all packets of a flow take the same way. */
-	if (!count || found->way->mtu > RECORD_PACKET)
+	/* Decide by the session's MTU and not by the packet size, so that all packets of a flow take the same path. */
+	if (!count || info->entry->mtu > RECORD_PACKET)
 		return NO_RING;
-	number = found->way->session % count;
+	number = info->entry->session % count;
 	reader = bpf_map_lookup_elem(&readers, &number);
 	ring = bpf_map_lookup_elem(&rings, &number);
 	if (!reader || !ring || !reader->polls_until)
@@ -75,14 +77,14 @@ static __always_inline enum handed hand_over(struct xdp_md *ctx, __u32 offset, c
 	now = bpf_ktime_get_boot_ns();
 	/* By default, the kernel wakes only a reader that has read all earlier records. */
 	if (now < reader->polls_until + POLLED_WITHIN / STEPS)
-		flags = now < reader->polls_until && can_wait(found, now) ? BPF_RB_NO_WAKEUP : BPF_RB_FORCE_WAKEUP;
+		flags = now < reader->polls_until && can_wait(info, now) ? BPF_RB_NO_WAKEUP : BPF_RB_FORCE_WAKEUP;
 	record = bpf_ringbuf_reserve(ring, sizeof(*record), 0);
 	if (!record)
 		return NO_ROOM;
-	finish_packet(ctx, offset, found, unfinished);
+	finish_packet(ctx, offset, info, unfinished);
 	packet = (void *)(long)ctx->data + (offset & 63);
 	if (packet + sizeof(struct iphdr) <= (void *)(long)ctx->data_end)
-		pass(packet, (void *)(long)ctx->data_end, found);
+		rewrite_inner(packet, (void *)(long)ctx->data_end, info);
 	/* The verifier must see these bounds on the register that the helper gets. */
 	barrier_var(length);
 	length -= 1;

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * Checksums of TCP and UDP that the other end of a virtual interface has left to "the card". The kernel notes that beside the packet and finishes
- * them on the slow path; a program sees no more than the field, which holds the sum of the pseudo-header alone. Where a whole packet has that value by
- * chance, finishing it changes nothing. */
+ * Completes TCP and UDP checksums that the peer of a virtual interface has left to checksum offload. On the slow
+ * path, the kernel knows this from the packet's metadata. XDP sees only the checksum field, which then holds the sum
+ * of the pseudo-header. If a complete checksum has that value by chance, completing it again changes nothing. */
 #pragma once
 #include "packet.h"
 
-/* Octets in front of the checksum. */
+/* Offsets of the checksum field. */
 #define TCP_SUM 16
 #define UDP_SUM 6
-/* Words of four octets in a frame of one piece. */
+/* The most 32-bit words in a single-buffer frame. */
 #define WORDS_MAX 1024
 
 static __always_inline __u16 fold_wide(__u64 sum)
@@ -17,17 +17,17 @@ static __always_inline __u16 fold_wide(__u64 sum)
 	return fold((sum & 0xffff) + (sum >> 16 & 0xffff) + (sum >> 32));
 }
 
-/* Where a packet has a checksum that is unfinished, from its beginning; 0: nowhere. */
-static __always_inline __u32 unfinished_at(const void *ip, const void *end, const struct found *found)
+/* Returns the offset of an incomplete checksum from the start of the IP packet, or 0 if there is none. */
+static __always_inline __u32 partial_checksum_offset(const void *ip, const void *end, const struct packet_info *info)
 {
-	__u32 header = sizeof(struct iphdr), at = found->protocol == IPPROTO_TCP ? TCP_SUM : UDP_SUM;
+	__u32 header = sizeof(struct iphdr), at = info->protocol == IPPROTO_TCP ? TCP_SUM : UDP_SUM;
 	const __u16 *check;
 	const __u32 *words = ip;
 	__u64 sum;
 
-	if (found->hides || (found->protocol != IPPROTO_TCP && found->protocol != IPPROTO_UDP))
+	if (info->is_fragment || (info->protocol != IPPROTO_TCP && info->protocol != IPPROTO_UDP))
 		return 0;
-	if (found->v6) {
+	if (info->v6) {
 		header = sizeof(struct ipv6hdr);
 		if (ip + sizeof(struct ipv6hdr) > end)
 			return 0;
@@ -37,13 +37,14 @@ static __always_inline __u32 unfinished_at(const void *ip, const void *end, cons
 	}
 	at += header;
 	check = ip + (at & 63);
-	if ((const void *)(check + 1) > end || at + sizeof(*check) > found->octets)
+	if ((const void *)(check + 1) > end || at + sizeof(*check) > info->octets)
 		return 0;
-	sum += bpf_htons(found->protocol) + bpf_htons(found->octets - header);
+	sum += bpf_htons(info->protocol) + bpf_htons(info->octets - header);
 	return *check == fold_wide(sum) ? at : 0;
 }
 
-/* Sums the frame up from `from` to its end, and writes the checksum `at`. Not static, so that verifiers go through the loop once. */
+/* Sums the frame from offset `from` to its end, and writes the checksum at offset `at`. Not static, so that the
+ * verifier checks the loop once. */
 __noinline int finish_sum(struct xdp_md *ctx, __u32 from, __u32 at)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
@@ -62,14 +63,14 @@ __noinline int finish_sum(struct xdp_md *ctx, __u32 from, __u32 at)
 		sum += bpf_htons(*next << 8);
 	if ((void *)(check + 1) > end)
 		return 0;
-	/* To UDP zero means "none" (RFC 768), and to TCP both are the same. */
+	/* In UDP, zero means "no checksum" (RFC 768). In TCP, 0 and 0xffff are equivalent. */
 	*check = (__u16)~fold_wide(sum) ?: 0xffff;
 	return 1;
 }
 
-/* The same for the IP packet at `offset`, if `unfinished_at` has found such a checksum. */
-static __always_inline void finish_packet(struct xdp_md *ctx, __u32 offset, const struct found *found, __u32 unfinished)
+/* Completes the checksum of the IP packet at `offset`, if `partial_checksum_offset` has found an incomplete one. */
+static __always_inline void finish_packet(struct xdp_md *ctx, __u32 offset, const struct packet_info *info, __u32 unfinished)
 {
 	if (unfinished)
-		finish_sum(ctx, offset + (found->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), offset + unfinished);
+		finish_sum(ctx, offset + (info->v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), offset + unfinished);
 }

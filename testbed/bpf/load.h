@@ -12,51 +12,51 @@
 #include <bpf/bpf_helpers.h>
 
 #define L2TP_PORT 1701
-/* Of the inner packets: the load, and a frame that is to join it. */
+/* Inner UDP ports: of circulating packets, and of newly injected ones. */
 #define LOAD_PORT 4000
 #define NEW_PORT 4001
 
-/* A packet that has come through. */
-struct found {
-	__u32 lead;	/* octets between the Ethernet header and it */
+/* A test packet that the server has forwarded. */
+struct packet_info {
+	__u32 encap;	/* bytes between the Ethernet header and the inner packet */
 	__be32 address, ids;
 	__be16 port;
-	__u32 number;	/* the session's, as the packet has it */
+	__u32 number;	/* the session number in the payload */
 	__u32 stamp;	/* the four bytes behind the number */
-	__u32 octets;	/* of the inner packet */
+	__u32 octets;	/* length of the inner packet */
 	__u32 is_new;
 };
 
-/* Whether an inner packet, which may be of either version, is load; and which. */
-static __always_inline int read_packet(void *packet, void *end, struct found *found)
+/* Parses an inner IPv4 or IPv6 packet, and returns whether it is test traffic. */
+static __always_inline int read_packet(void *packet, void *end, struct packet_info *info)
 {
 	struct iphdr *ip = packet;
 	struct udphdr *udp = (void *)(ip + 1);
 
 	if ((void *)(ip + 1) > end)
 		return 0;
-	found->octets = bpf_ntohs(ip->tot_len);
+	info->octets = bpf_ntohs(ip->tot_len);
 	if (*(__u8 *)packet >> 4 == 6) {
 		struct ipv6hdr *ip6 = packet;
 		if ((void *)(ip6 + 1) > end || ip6->nexthdr != IPPROTO_UDP)
 			return 0;
-		found->octets = bpf_ntohs(ip6->payload_len) + sizeof(*ip6);
+		info->octets = bpf_ntohs(ip6->payload_len) + sizeof(*ip6);
 		udp = (void *)(ip6 + 1);
 	} else if (ip->protocol != IPPROTO_UDP)
 		return 0;
 	if ((void *)(udp + 1) + 2 * sizeof(__u32) > end)
 		return 0;
-	/* In IPv6 the part by which the prefixes of subscribers differ stands in the same place. */
-	if (!found->lead)
-		found->address = ip->saddr;
-	found->number = *(__u32 *)(udp + 1);
-	found->stamp = ((__u32 *)(udp + 1))[1];
-	found->is_new = udp->dest == bpf_htons(NEW_PORT);
-	return found->is_new || udp->dest == bpf_htons(LOAD_PORT);
+	/* In IPv6, the same offset holds the bits that distinguish the subscribers' prefixes. */
+	if (!info->encap)
+		info->address = ip->saddr;
+	info->number = *(__u32 *)(udp + 1);
+	info->stamp = ((__u32 *)(udp + 1))[1];
+	info->is_new = udp->dest == bpf_htons(NEW_PORT);
+	return info->is_new || udp->dest == bpf_htons(LOAD_PORT);
 }
 
-/* Whether a frame is load, bare or in a data message with any header that servers write. */
-static __always_inline int read_frame(void *data, void *end, struct found *found)
+/* Parses a frame with or without L2TP encapsulation, and returns whether it is test traffic. */
+static __always_inline int read_frame(void *data, void *end, struct packet_info *info)
 {
 	struct ethhdr *eth = data;
 	struct iphdr *ip = data + sizeof(*eth);
@@ -66,15 +66,15 @@ static __always_inline int read_frame(void *data, void *end, struct found *found
 	if ((void *)(message + 16) > end)
 		return 0;
 	if (eth->h_proto != bpf_htons(ETH_P_IP) || ip->protocol != IPPROTO_UDP || udp->source != bpf_htons(L2TP_PORT))
-		return (eth->h_proto == bpf_htons(ETH_P_IP) || eth->h_proto == bpf_htons(ETH_P_IPV6)) && read_packet(ip, end, found);
+		return (eth->h_proto == bpf_htons(ETH_P_IP) || eth->h_proto == bpf_htons(ETH_P_IPV6)) && read_packet(ip, end, info);
 	if (at[0] & 0x80)
 		return 0;
-	/* The IDs of L2TPv3 are where they are behind a Length field. */
+	/* The L2TPv3 Session ID has the same offset as L2TPv2 IDs after a Length field. */
 	if (at[0] & 0x40 || at[1] == 3)
 		at += 2;
-	found->address = ip->daddr;
-	found->port = udp->dest;
-	__builtin_memcpy(&found->ids, at + 2, 4);
+	info->address = ip->daddr;
+	info->port = udp->dest;
+	__builtin_memcpy(&info->ids, at + 2, 4);
 	at += 6;
 	if (at[0] == 0xff)
 		at += 2;
@@ -83,10 +83,10 @@ static __always_inline int read_frame(void *data, void *end, struct found *found
 	if (at[0] != 0x21 && at[0] != 0x57)
 		return 0;
 	at++;
-	found->lead = at - (__u8 *)ip;
-	return read_packet(at, end, found);
+	info->encap = at - (__u8 *)ip;
+	return read_packet(at, end, info);
 }
 
 char _license[] SEC("license") = "Dual MIT/GPL";
-/* What it was compiled from; a test compares. */
+/* A hash of the sources. A test uses it to detect an outdated object file. */
 static const char compiled_from[] __attribute__((section("origin"), used)) = COMPILED_FROM;

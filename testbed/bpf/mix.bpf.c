@@ -2,8 +2,9 @@
  *
  * The traffic generator and the receiver of `bench --isp-mix` (testbed/src/bench/path/mix).
  *
- * A few frames circle through a veth pair of their own. When a packet is due, `send` fills the frame in, and the kernel sends a
- * copy. The server thus gets XDP frames, as from a NIC. `receive` counts at the far interfaces what the server has forwarded. */
+ * A few frames circle through a veth pair of their own. When a packet is due, `send` fills the frame in, and the
+ * kernel sends a copy. The server thus gets XDP frames, as from a NIC. `receive` counts at the far interfaces what
+ * the server has forwarded. */
 #include "load.h"
 
 #define FRAMES_MAX 32768
@@ -11,7 +12,7 @@
 #define HEAD 104
 /* Packets of a download that may be in flight. Like TCP, it slows down when the server queues them. */
 #define WINDOW 24
-/* A download whose window is full still sends at every so many turns, in case the whole window was lost. */
+/* A download whose window is full still sends once in this many turns, in case the whole window was lost. */
 #define RETRY_TURNS 16
 
 struct frame {
@@ -29,7 +30,7 @@ struct stream {
 };
 
 struct schedule {
-	__u64 end_ns;		/* the generator stops by itself, whatever becomes of the benchmark */
+	__u64 end_ns;		/* the generator stops then, even if the benchmark has died */
 	__u64 group_ns;		/* frames leave in groups at this interval, as from a NIC that coalesces interrupts */
 };
 
@@ -68,7 +69,7 @@ struct {
 	__type(value, struct schedule);
 } schedules SEC(".maps");
 
-/* The far interface from which a frame is sent, and at `LOOP` the way back to `send`. */
+/* Entry 0 is the interface towards the server. Entry `LOOP` returns the frame to `send`. */
 struct {
 	__uint(type, BPF_MAP_TYPE_DEVMAP);
 	__uint(max_entries, 2);
@@ -96,7 +97,8 @@ static __always_inline struct stream *if_due(__u32 number, __u64 now, __u64 grou
 	return stream;
 }
 
-/* The next sequence number of a download with its complement, which leaves the UDP checksum as it is. 0 if it must wait. */
+/* The next sequence number of a download with its complement, which leaves the UDP checksum as it is. 0 if it must
+ * wait. */
 static __always_inline __u32 next_stamp(__u32 number)
 {
 	struct download *download = bpf_map_lookup_elem(&downloads, &number);
@@ -147,21 +149,21 @@ int send(struct xdp_md *ctx)
 SEC("xdp")
 int receive(struct xdp_md *ctx)
 {
-	struct found found = {};
+	struct packet_info info = {};
 	struct download *download;
 	struct stream *stream;
 	__u32 number;
 
-	if (!read_frame((void *)(long)ctx->data, (void *)(long)ctx->data_end, &found))
+	if (!read_frame((void *)(long)ctx->data, (void *)(long)ctx->data_end, &info))
 		return XDP_PASS;
-	number = found.stamp ? DOWNLOADS : MIXED;
+	number = info.stamp ? DOWNLOADS : MIXED;
 	stream = bpf_map_lookup_elem(&streams, &number);
 	if (stream) {
 		__sync_fetch_and_add(&stream->received, 1);
-		__sync_fetch_and_add(&stream->received_bytes, found.octets);
+		__sync_fetch_and_add(&stream->received_bytes, info.octets);
 	}
-	download = found.stamp ? bpf_map_lookup_elem(&downloads, &found.number) : 0;
+	download = info.stamp ? bpf_map_lookup_elem(&downloads, &info.number) : 0;
 	if (download)
-		download->received = found.stamp;
+		download->received = info.stamp;
 	return XDP_DROP;
 }

@@ -149,7 +149,7 @@ def start_node(name, sections):
 
 
 def ask(request, **fields):
-    """Faster than the command line."""
+    """Queries the control socket directly, which is faster than the command line."""
     with socket.socket(socket.AF_UNIX) as control:
         control.connect("node.sock")
         control.sendall(json.dumps({"version": 1, "request": request} | fields).encode() + b"\n")
