@@ -374,7 +374,7 @@ async fn drop_later_sessions(
 fn age(shared: &Shared, row: &SessionRow) -> Duration {
     let now = shared.engine.now();
     let since_call = Duration::from_millis(now.table_ms.saturating_sub(row.created_ms));
-    let opened = row.ppp.as_ref().filter(|ppp| ppp.opened_ms != 0);
+    let opened = row.ppp.as_ref().filter(|ppp| ppp.opened().is_some());
     opened.map_or(since_call, |ppp| since_call.max(ppp.lasted(now.elapsed_ms)))
 }
 
