@@ -244,11 +244,11 @@ fn fragments_of_other_files_hold_together() {
 #[test]
 fn the_readme_links_to_every_page() {
     let pages = pages();
-    let readme = pages.iter().find(|page| page.path == Path::new("README.md"));
-    let readme = &readme.expect("the workspace has a README").text;
-    for page in pages.iter().filter(|page| page.path != Path::new("README.md")) {
-        let link = format!("]({})", page.path.display());
-        assert!(readme.contains(&link), "README.md lacks {link}");
+    let is_index = |page: &&Page| page.path == Path::new("docs/README.md");
+    let index = &pages.iter().find(is_index).expect("the manual has an index").text;
+    for page in pages.iter().filter(|page| !is_index(page)) {
+        let link = format!("](../{})", page.path.display()).replace("../docs/", "");
+        assert!(index.contains(&link), "docs/README.md lacks {link}");
     }
 }
 

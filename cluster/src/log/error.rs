@@ -70,7 +70,7 @@ pub enum LogError {
     /// Something that was durably committed is gone.
     #[error(
         "{path} is damaged at offset {offset}: {what}. The damaged data was committed, so Holdfast does not \
-         start without it. Remedy for a standalone node: restore a copy of the data directory, or move the \
+         start without it. Remedy for a standalone node: do not restore an old copy; move the data \
          directory away and start with an empty one (all sessions are lost, and subscribers must reconnect). \
          Remedy in a cluster (no session is lost): move the directory away and start the node, which then \
          prints how to rejoin as a new member"

@@ -102,7 +102,7 @@ section! {
         /// Whether the sessions of this profile are encrypted with [MPPE](mppe.md). Unless it is `"off"`, Holdfast
         /// offers MS-CHAPv2 first and does not accept proxy authentication. A change applies to new logins.
         mppe: Mppe = value().default("off"),
-        /// Whether Holdfast answers [outgoing calls](outgoing-calls.md) (OCRQ) from these LACs.
+        /// Whether Holdfast answers [outgoing calls](carrier.md#outgoing-calls) (OCRQ) from these LACs.
         outgoing_calls: bool = value().default(true),
         /// Patterns, at most 1,024, of which the called number of an outgoing call must match one; `*` and `?` are
         /// wildcards. Incoming calls are not checked.

@@ -57,6 +57,8 @@ fn row(key: &KeyInfo) -> String {
     };
     let named = key.named_values().join("`, `");
     let values = match key.range() {
+        // The only range with gaps.
+        Some(_) if key.name == "cookie" => "0, 4 or 8".to_owned(),
         Some([low, high]) => format!("{low} to {high}"),
         None if key.examples.is_empty() => format!("`{named}`"),
         None => format!("such as `{named}`"),

@@ -28,7 +28,7 @@ section! {
         /// 1 to 16 addresses or DNS names of the remote site.
         endpoints: Vec<Endpoint> = list().example("198.51.100.1, 198.51.100.2:1701")
             .unset("required unless `lac` is set", Vec::new()),
-        /// Reach the site by an [outgoing call](outgoing-calls.md#call-a-site) to this number.
+        /// Reach the site by an [outgoing call](sites.md#call-a-site) to this number.
         call_number: Option<String> = name::<64>().example("030123456").optional("none"),
         /// Place the outgoing call through a tunnel that a LAC of this `[[lac]]` has opened, instead of opening a tunnel to
         /// `endpoints`.

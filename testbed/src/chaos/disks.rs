@@ -11,7 +11,7 @@ use crate::lab::error::LabError;
 pub const AUTOMATIC: &str = "[cluster]\nautomatic = true\n";
 
 impl Bed {
-    /// Replaces a dead node by one with the next ID, as backup.md describes, and returns that ID. The nodes'
+    /// Replaces a dead node by one with the next ID, as operations.md describes, and returns that ID. The nodes'
     /// configuration files are written again.
     pub fn replace_node(&mut self, dead: u8) -> Result<u8> {
         let new = self.nodes.keys().last().map_or(1, |last| last + 1);
