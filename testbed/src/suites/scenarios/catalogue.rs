@@ -199,12 +199,101 @@ pub const SCENARIOS: &[Scenario] = &[
     due(217, "the call comes back by way of other LNSs"),
 ];
 
+const IN_LAB: Option<&str> = Some("covered by the suite `l2tpv3`");
+
+/// The cases of L2TPv3 (RFC 3931), which test functions carry as `v_NUMBER_...`.
+const L2TPV3: &[Scenario] = &[
+    due(1, "reserved bits set in a data header over UDP"),
+    due(
+        2,
+        "data message shorter than its headers; Ethernet frame below the minimum size",
+    ),
+    due(3, "control message over IP with an invalid header or length"),
+    due(4, "data with an unknown Session ID or a wrong cookie"),
+    due(5, "valid data from another address or over the other transport"),
+    due(6, "header version differs from the tunnel's version"),
+    due(7, "L2TPv2 SCCRQ that offers L2TPv3"),
+    due(8, "L2TPv2 AVPs in an L2TPv3 message"),
+    due(9, "unauthenticated SCCRQ although a secret is configured"),
+    due(10, "Message Digest missing, wrong, misplaced or malformed"),
+    due(11, "SCCRQ with a digest although no secret is configured"),
+    due(12, "ZLB in a tunnel that uses digests"),
+    due(13, "choice between ACK and ZLB"),
+    due(14, "ACK with an arbitrary Ns"),
+    due(15, "digest of the first reply to a signed SCCRQ"),
+    due(16, "digest of a retransmission, also after a failover"),
+    due(17, "two digests during a change of the secret"),
+    later(18, "SCCRQ replayed while its tunnel is up", IN_LAB),
+    later(19, "SCCRQ retransmitted: the SCCRP keeps its nonce", IN_LAB),
+    due(20, "L2TPv2 Challenge in an L2TPv3 SCCRQ"),
+    due(21, "hidden AVP without authentication or a Random Vector"),
+    due(
+        22,
+        "Cisco's vendor AVPs in place of, or next to, the standard ones",
+    ),
+    due(23, "unknown mandatory AVP"),
+    due(24, "assigned connection ID or session ID is 0"),
+    due(25, "Router ID is 0 or not unique"),
+    due(
+        26,
+        "message that names its tunnel or session only by the peer's ID",
+    ),
+    due(27, "message for a session of another tunnel"),
+    due(28, "pseudowire type not offered, or wrong for the circuit"),
+    later(29, "Remote End ID that is not configured for this peer", IN_LAB),
+    due(30, "numeric Remote End ID, as four bytes or as text"),
+    due(
+        31,
+        "ICRQ or ICRP lacks Remote End ID, Circuit Status or Serial Number",
+    ),
+    later(32, "restarted peer calls a circuit that is still up", IN_LAB),
+    due(33, "both ends open a tunnel or session at the same time"),
+    due(34, "cookie length other than 0, 4 or 8"),
+    due(35, "peer uses no cookie"),
+    due(36, "sequencing without the default sublayer; unknown sublayer"),
+    due(37, "sublayer without a sequence number"),
+    due(38, "consecutive old sequence numbers"),
+    due(39, "sublayer marks VCCV or a fragment"),
+    due(40, "peer reports its circuit as down or on standby"),
+    due(41, "SLI before the call is connected, or without Circuit Status"),
+    due(42, "local circuit changes its state"),
+    due(43, "data before the session is established"),
+    due(44, "frame with a missing or foreign VLAN tag"),
+    due(45, "frame exceeds the path MTU"),
+    later(46, "ICMP Port or Protocol Unreachable from the peer", IN_LAB),
+    due(
+        47,
+        "keyed IPv6 with an arbitrary Session ID and two valid cookies",
+    ),
+    due(48, "same Session ID from two static peers"),
+    due(49, "control message for a static pseudowire"),
+    due(50, "PPP frame with or without Address and Control fields"),
+    due(51, "Tx Connect Speed with four bytes instead of eight"),
+    due(52, "OCRQ in an L2TPv3 tunnel"),
+];
+
+/// Returns every case with its ID.
+pub fn cases() -> impl Iterator<Item = (String, &'static Scenario)> {
+    [("s", SCENARIOS), ("v", L2TPV3)]
+        .into_iter()
+        .flat_map(|(series, cases)| cases.iter().map(move |case| (case_id(series, case.number), case)))
+}
+
+/// Formats an ID as comments cite it: `S-7` or `V-07`.
+pub fn case_id(series: &str, number: u16) -> String {
+    match series {
+        "v" => format!("V-{number:02}"),
+        _ => format!("S-{number}"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::SCENARIOS;
+    use super::{L2TPV3, SCENARIOS};
 
     #[test]
     fn numbers_rise() {
         assert!(SCENARIOS.windows(2).all(|pair| pair[0].number < pair[1].number));
+        assert!(L2TPV3.windows(2).all(|pair| pair[0].number < pair[1].number));
     }
 }

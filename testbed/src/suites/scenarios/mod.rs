@@ -11,7 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use catalogue::SCENARIOS;
+use catalogue::{case_id, cases};
 
 use super::purity::{relative, sources};
 use super::unit::{self, TestRun};
@@ -20,7 +20,8 @@ use crate::toolchain;
 
 const HEAD: &str = "# Which test proves which case\n\n\
     Made by `cargo testbed scenarios --write` from the names of the test functions;\n\
-    `holdfast-testbed test` checks it against them, and that each of them ran.\n\n\
+    `holdfast-testbed test` checks it against them, and that each of them ran.\n\
+    The S cases cover L2TPv2, PPP and the data plane, and the V cases cover L2TPv3.\n\n\
     | # | case | tests |\n|---|---|---|\n";
 
 #[derive(Debug, clap::Args)]
@@ -35,7 +36,7 @@ pub struct Arguments {
 struct NumberedTest {
     name: String,
     file: String,
-    numbers: Vec<u16>,
+    numbers: Vec<String>,
 }
 
 pub fn run(context: &Context) -> Outcome {
@@ -43,9 +44,8 @@ pub fn run(context: &Context) -> Outcome {
     let (mut outcome, run) = (Outcome::default(), unit::test_run(context));
     outcome.add("the table is up to date", check_table(&context.workspace, &tests));
     outcome.add("every number exists", check_numbers(&tests));
-    for scenario in SCENARIOS.iter().filter(|scenario| scenario.not_due.is_none()) {
-        let result = check_scenario(scenario.number, &tests, &run);
-        outcome.add(&format!("S-{}", scenario.number), result);
+    for (id, _) in cases().filter(|(_, scenario)| scenario.not_due.is_none()) {
+        outcome.add(&id, check_scenario(&id, &tests, &run));
     }
     outcome
 }
@@ -58,12 +58,9 @@ pub fn command(arguments: &Arguments) -> ExitCode {
         true => fs::write(table_path(workspace), table(&tests)).map_err(|error| error.to_string()),
         false => check_table(workspace, &tests),
     };
-    let lacking = |number: &u16| !tests.iter().any(|test| test.numbers.contains(number));
-    let due = SCENARIOS
-        .iter()
-        .filter(|scenario| scenario.not_due.is_none())
-        .map(|scenario| scenario.number);
-    let missing: Vec<_> = due.filter(lacking).map(|number| format!("S-{number}")).collect();
+    let lacking = |id: &String| !tests.iter().any(|test| test.numbers.contains(id));
+    let due = cases().filter(|(_, scenario)| scenario.not_due.is_none());
+    let missing: Vec<_> = due.map(|(id, _)| id).filter(lacking).collect();
     println!(
         "{} numbered tests; no test for: {}",
         tests.len(),
@@ -101,10 +98,8 @@ fn check_table(workspace: &Path, tests: &[NumberedTest]) -> Result<(), String> {
 }
 
 fn check_numbers(tests: &[NumberedTest]) -> Result<(), String> {
-    let unknown = |number: &&u16| SCENARIOS.iter().all(|scenario| scenario.number != **number);
-    let strange = tests
-        .iter()
-        .filter(|test| test.numbers.iter().any(|number| unknown(&number)));
+    let unknown = |number: &String| cases().all(|(id, _)| id != *number);
+    let strange = tests.iter().filter(|test| test.numbers.iter().any(unknown));
     let strange: Vec<_> = strange
         .map(|test| format!("{}: {} names no known case", test.file, test.name))
         .collect();
@@ -115,10 +110,10 @@ fn check_numbers(tests: &[NumberedTest]) -> Result<(), String> {
     }
 }
 
-fn check_scenario(number: u16, tests: &[NumberedTest], run: &TestRun) -> Result<(), String> {
+fn check_scenario(id: &str, tests: &[NumberedTest], run: &TestRun) -> Result<(), String> {
     let mut found = tests
         .iter()
-        .filter(|test| test.numbers.contains(&number))
+        .filter(|test| test.numbers.iter().any(|number| number == id))
         .peekable();
     if found.peek().is_none() {
         return Err("no test carries this number".to_owned());
@@ -144,19 +139,19 @@ fn check_scenario(number: u16, tests: &[NumberedTest], run: &TestRun) -> Result<
 
 /// The whole table as text.
 fn table(tests: &[NumberedTest]) -> String {
-    let mut by_number: BTreeMap<u16, Vec<String>> = BTreeMap::new();
+    let mut by_number: BTreeMap<&String, Vec<String>> = BTreeMap::new();
     for test in tests {
         for number in &test.numbers {
             by_number
-                .entry(*number)
+                .entry(number)
                 .or_default()
                 .push(format!("`{}` ({})", test.name, test.file));
         }
     }
-    let rows = SCENARIOS.iter().map(|scenario| {
-        let tests = by_number.get(&scenario.number).map(|tests| tests.join("<br>"));
+    let rows = cases().map(|(id, scenario)| {
+        let tests = by_number.get(&id).map(|tests| tests.join("<br>"));
         let proof = tests.unwrap_or_else(|| scenario.not_due.unwrap_or("**none**").to_owned());
-        format!("| S-{} | {} | {proof} |\n", scenario.number, scenario.case)
+        format!("| {id} | {} | {proof} |\n", scenario.case)
     });
     HEAD.to_owned() + &rows.collect::<String>()
 }
@@ -181,12 +176,14 @@ fn numbered_test(line: &str, file: &str) -> Option<NumberedTest> {
     let code = code.strip_prefix("pub ").unwrap_or(code);
     let code = code.strip_prefix("async ").unwrap_or(code);
     let name = code.strip_prefix("fn ")?.split(['(', '<']).next()?;
+    let series = name.get(..1).filter(|series| ["s", "v"].contains(series))?;
+    let prefix = format!("{series}_");
     let (mut numbers, mut rest) = (Vec::new(), name);
     loop {
         let (range, tail) = rest
             .strip_prefix("to_")
             .map_or((false, rest), |tail| (true, tail));
-        let Some((number, tail)) = tail.strip_prefix("s_").and_then(|tail| tail.split_once('_')) else {
+        let Some((number, tail)) = tail.strip_prefix(&prefix).and_then(|tail| tail.split_once('_')) else {
             break;
         };
         let Ok(number) = number.parse() else { break };
@@ -197,7 +194,7 @@ fn numbered_test(line: &str, file: &str) -> Option<NumberedTest> {
     (!numbers.is_empty()).then(|| NumberedTest {
         name: name.to_owned(),
         file: file.to_owned(),
-        numbers,
+        numbers: numbers.iter().map(|number| case_id(series, *number)).collect(),
     })
 }
 
@@ -207,12 +204,13 @@ mod tests {
 
     #[test]
     fn numbers_are_read_from_names() {
-        let numbers = |line: &str| numbered_test(line, "x.rs").map(|test| test.numbers);
-        assert_eq!(numbers("    fn s_30_old_ns() {"), Some(vec![30]));
-        assert_eq!(numbers("async fn s_31_s_32_ahead() {"), Some(vec![31, 32]));
+        let numbers = |line: &str| numbered_test(line, "x.rs").map(|test| test.numbers.join(" "));
+        assert_eq!(numbers("    fn s_30_old_ns() {"), Some("S-30".into()));
+        assert_eq!(numbers("fn v_08_v_25_avps() {"), Some("V-08 V-25".into()));
+        assert_eq!(numbers("async fn s_31_s_32_ahead() {"), Some("S-31 S-32".into()));
         assert_eq!(
             numbers("fn s_1_to_s_4_s_7_malformed() {"),
-            Some(vec![1, 2, 3, 4, 7])
+            Some("S-1 S-2 S-3 S-4 S-7".into())
         );
         assert_eq!(numbers("fn session() {"), None);
         assert_eq!(numbers("fn s_x_y() {"), None);
@@ -223,10 +221,10 @@ mod tests {
     fn a_test_that_did_not_run_is_a_fault() {
         let test = numbered_test("fn s_30_old_ns() {", "x.rs").expect("a numbered test");
         let mut run = TestRun::default();
-        assert!(check_scenario(30, std::slice::from_ref(&test), &run).is_err());
+        assert!(check_scenario("S-30", std::slice::from_ref(&test), &run).is_err());
         run.verdicts
             .insert("channel::tests::s_30_old_ns".into(), "ok".into());
-        assert_eq!(check_scenario(30, std::slice::from_ref(&test), &run), Ok(()));
-        assert!(check_scenario(31, &[test], &run).is_err());
+        assert_eq!(check_scenario("S-30", std::slice::from_ref(&test), &run), Ok(()));
+        assert!(check_scenario("S-31", &[test], &run).is_err());
     }
 }
