@@ -47,7 +47,7 @@ enum Command {
     Image(image::Options),
     /// Test the Helm chart on a real Kubernetes cluster (needs root)
     Kubernetes(Box<kubernetes::Options>),
-    /// Regenerate helm/values.schema.json and the key tables of docs/configuration.md
+    /// Regenerate helm/values.schema.json, docs/metrics.md, docs/alerts.md and the key tables of docs/configuration.md
     ChartSchema,
     /// Build the Debian package
     Package(package::Options),

@@ -416,7 +416,7 @@ fn pseudowires(out: &mut Exposition, shared: &Shared, process: &Process) {
             );
             out.counter(
                 "pseudowire_bytes_total",
-                "Bytes of those frames, without the FCS.",
+                "Bytes of the pseudowire's frames, without the FCS.",
                 &labels,
                 bytes,
             );

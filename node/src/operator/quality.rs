@@ -266,19 +266,19 @@ pub fn metrics(out: &mut Exposition, shared: &Shared, quality: &Quality) {
         );
         out.counter(
             "lac_probes_lost_total",
-            "Those of them that got no reply within 4 seconds.",
+            "Line probes that got no reply within 4 seconds.",
             &[lac],
             bin.lost,
         );
         out.counter(
             "lac_probe_replies_total",
-            "Replies to such echoes that were timed.",
+            "Replies to line probes that were timed.",
             &[lac],
             bin.replies,
         );
         out.counter(
             "lac_latency_seconds_total",
-            "Sum of the round-trip times of those replies.",
+            "Sum of the round-trip times of line probes.",
             &[lac],
             bin.round_trip_sum_us as f64 / 1e6,
         );

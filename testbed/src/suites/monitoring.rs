@@ -109,6 +109,7 @@ fn exports(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String>
     }
     let (_, metrics) = get(address, "/metrics").map_err(|error| text(&error))?;
     judge(promtool, &metrics)?;
+    crate::chart::reference::check_scrape(&metrics)?;
     let expected = format!("holdfast_sessions{{lac=\"any\"}} {SESSIONS}\n");
     if !metrics.contains(&expected) {
         return Err(format!("no line {expected:?} in\n{metrics}"));

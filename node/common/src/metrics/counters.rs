@@ -143,16 +143,16 @@ counters! {
     AccountingDropped => "accounting_dropped_total",
         "Accounting records lost because the queue of pending records was full, as seen by this node.";
     WebRequests => "web_requests_total", "Requests to the HTTP API and the console.";
-    WebLoginsFailed => "web_logins_failed_total", "Such requests with a wrong password, token or link signature.";
+    WebLoginsFailed => "web_logins_failed_total", "Web requests with a wrong password, token or link signature.";
     WebForbidden => "web_forbidden_total",
-        "Such requests that were refused because of the account's role, or because another site sent them.";
-    WebBadRequests => "web_bad_requests_total", "Such requests with invalid parameters.";
+        "Web requests that were refused because of the account's role, or because another site sent them.";
+    WebBadRequests => "web_bad_requests_total", "Web requests with invalid parameters.";
     WebEventsMissed => "web_events_missed_total", "Events that a client of the HTTP API missed because it read too slowly.";
     QualityDropped => "quality_dropped_total",
         "Measurements of lines that were not stored, because the disk was full, failed or was too slow.";
     QualityDamaged => "quality_damaged_total", "Times that a file with measurements of lines could not be read.";
     QualityCopiesFailed => "quality_copies_failed_total",
-        "Transfers of such a file to another member that failed; they are tried again.";
+        "Transfers of a file with measurements of lines to another member that failed; they are tried again.";
     HistoryDropped => "history_dropped_total",
         "Calls missing from the call history because they ended faster than they could be recorded or the \
          disk write failed.";
