@@ -4,22 +4,18 @@
 //! the table has accepted them. Router Solicitations and DHCPv6 come here too, and are answered from the row ([`ipv6`]). Who the subscriber is and which address they get is decided elsewhere and comes in as a [`Grant`].
 
 use std::collections::VecDeque;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::SessionKey;
-use holdfast_cluster::records::{PppRow, Reason, SessionRow, Why};
+use holdfast_cluster::records::{PppRow, Reason, SessionRow};
 use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::{code, protocol};
-use holdfast_ppp::mppe::{Mode, Status};
 use holdfast_ppp::{
-    AuthRequest, Cause, Direction, Handed, InterfaceId, IpcpConfig, Ipv6cpConfig, Link, LinkConfig, Ncp,
-    Output, Seed, Transition, Verdict,
+    AuthRequest, Cause, Direction, Handed, InterfaceId, Link, LinkConfig, Ncp, Output, Seed, Transition,
 };
 use holdfast_protocol::SessionId;
-use holdfast_protocol::message::{Cdn, Proxy};
-use ipnet::Ipv6Net;
+use holdfast_protocol::message::Proxy;
 
 use super::change::Change;
 use super::entropy::Entropy;
@@ -30,16 +26,17 @@ use super::ipv6::{self, Delegation, Services};
 use super::line_rate::LineRate;
 use super::mppe::{self, Complaints};
 use super::pace::Pace;
-use super::reason::{self, End};
 use super::timeouts::Timeouts;
 use super::tunnel::SessionRequest;
 use super::{Now, ending, rows};
-use crate::profile::Profile;
 
+mod authorization;
 mod encryption;
 mod progress;
 mod site;
+mod termination;
 
+pub use authorization::{Denial, Grant};
 pub use encryption::preferring_ms_chap;
 pub use progress::{Phase, Progress};
 
@@ -96,76 +93,6 @@ pub enum Command {
     StillThere,
     /// The subscriber gets no IPv6: the link carries packets of so many octets, which is too few for it.
     TooNarrowForIpv6(u16),
-}
-
-/// What authentication and address assignment granted.
-#[derive(Clone, Debug)]
-pub struct Grant {
-    /// What was decided; goes into the row, but for what is asked for by name and stands here below.
-    pub profile: Profile,
-    /// The subscriber's address; `None` gives no IPv4.
-    pub address: Option<Ipv4Addr>,
-    /// The prefix announced on the link.
-    pub link_prefix: Option<Ipv6Net>,
-    /// The prefix delegated by DHCPv6.
-    pub delegated_prefix: Option<Ipv6Net>,
-    /// The LNS's own IPv4 address in the session.
-    pub local: Ipv4Addr,
-    /// Name servers offered in IPCP.
-    pub dns: [Option<Ipv4Addr>; 2],
-    /// A stale session of the same user whose place this one takes.
-    pub replaces: Option<SessionKey>,
-    /// What of it was somebody else's until a moment ago.
-    pub inherits: Vec<Inherited>,
-}
-
-impl Grant {
-    /// Of somebody whom another LNS serves ([`Profile::next`]): nothing is given to him here.
-    pub fn elsewhere(profile: Profile) -> Self {
-        Self {
-            profile,
-            address: None,
-            link_prefix: None,
-            delegated_prefix: None,
-            local: Ipv4Addr::UNSPECIFIED,
-            dns: [None; 2],
-            replaces: None,
-            inherits: Vec::new(),
-        }
-    }
-}
-
-/// Why a subscriber does not come in, as far as he is told.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Denial {
-    /// What goes into the CHAP Failure or PAP Nak.
-    pub message: Vec<u8>,
-    /// The `E=` number of MS-CHAP, unless it is the usual one.
-    pub ms_chap_error: Option<u16>,
-    /// Nobody could judge: he may well come in later.
-    pub is_temporary: bool,
-    /// What support is told.
-    pub reason: Reason,
-}
-
-impl Denial {
-    /// The subscriber hears `message`, support the rest.
-    pub fn new(message: impl Into<Vec<u8>>, why: Why, detail: impl AsRef<[u8]>) -> Self {
-        Self {
-            message: message.into(),
-            reason: reason::of(why, detail),
-            ..Self::default()
-        }
-    }
-}
-
-impl From<Vec<u8>> for Denial {
-    fn from(message: Vec<u8>) -> Self {
-        Self {
-            message,
-            ..Self::default()
-        }
-    }
 }
 
 /// See the module.
@@ -402,94 +329,6 @@ impl Session {
         self.timeouts.note_reports(until);
     }
 
-    /// The subscriber is who they say and has an address.
-    pub fn handle_grant(&mut self, now: Now, serial: u32, mut grant: Grant) {
-        if !self.prepare_mppe(now, serial, &mut grant) {
-            return;
-        }
-        let (ipcp, ipv6cp) = match self.is_ppp_client() {
-            true => self.wishes(&grant),
-            false => (ipcp(&grant), self.ipv6cp(&mut grant)),
-        };
-        let verdict = Verdict::Accept {
-            ipcp,
-            ipv6cp,
-            message: grant.profile.message.clone(),
-            ms_chap_success: grant.profile.ms_chap_success.clone(),
-        };
-        self.grant = Some(Box::new(grant));
-        self.is_judged = false;
-        if self.reason.take().is_some() {
-            self.commands
-                .push_back(Command::Request(SessionRequest::Refused(None)));
-        }
-        self.link.verdict(now.monotonic, serial, verdict);
-        self.settle(now);
-    }
-
-    /// IPv6 for whoever has a prefix, or an identifier set for them, if the link can carry it (RFC 8200 §5). Ours is the same in all
-    /// sessions.
-    fn ipv6cp(&mut self, grant: &mut Grant) -> Option<Ipv6cpConfig> {
-        let set = grant.profile.interface_id;
-        let has_prefix = grant.link_prefix.is_some() || grant.delegated_prefix.is_some();
-        if !has_prefix && set.is_none() {
-            return None;
-        }
-        if !self.has_room_for_ipv6(grant) {
-            (grant.link_prefix, grant.delegated_prefix) = (None, None);
-            return None;
-        }
-        Some(Ipv6cpConfig {
-            local: INTERFACE_ID,
-            peer: set.unwrap_or_else(|| made_up(self.entropy.next_u64())),
-            fixed: set.is_some(),
-        })
-    }
-
-    /// Whether the link can carry IPv6.
-    fn has_room_for_ipv6(&mut self, grant: &Grant) -> bool {
-        let held = Some(grant.profile.service.mtu).filter(|mtu| *mtu > 0);
-        let overhead = match grant.profile.mppe.unwrap_or_default() {
-            Mode::Off => 0,
-            _ => holdfast_dataplane::mppe::OVERHEAD,
-        };
-        let mtu = self.carried.min(self.link.peer_mru()).saturating_sub(overhead);
-        let mtu = mtu.min(held.unwrap_or(u16::MAX));
-        if mtu < ipv6::MIN_MTU {
-            self.commands.push_back(Command::TooNarrowForIpv6(mtu));
-        }
-        mtu >= ipv6::MIN_MTU
-    }
-
-    /// The subscriber is refused; the text goes to them.
-    pub fn handle_refusal(&mut self, now: Now, serial: u32, denial: impl Into<Denial>) {
-        let Denial {
-            message,
-            ms_chap_error,
-            is_temporary,
-            reason,
-        } = denial.into();
-        self.is_judged = false;
-        self.reason = Some(reason)
-            .filter(|reason| reason.why() != Why::Unknown)
-            .map(Box::new);
-        // Whoever hears of it may hang up before we do.
-        if let Some(reason) = self.reason.as_deref() {
-            let refused = reason::of_user(reason.clone(), &self.name);
-            self.commands
-                .push_back(Command::Request(SessionRequest::Refused(Some(refused))));
-        }
-        let verdict = match is_temporary {
-            true => Verdict::Unavailable { message },
-            false => Verdict::Reject {
-                message,
-                ms_chap_error,
-            },
-        };
-        self.link.verdict(now.monotonic, serial, verdict);
-        self.settle(now);
-    }
-
     /// The row asked for under `serial` is accepted. Answers come in order; one that is not the next was for an earlier core.
     pub fn handle_accepted(&mut self, now: Now, serial: u32) {
         let awaited = self.next_serial.wrapping_sub(self.asked.len() as u32);
@@ -542,68 +381,9 @@ impl Session {
         self.settle(now);
     }
 
-    /// Says why it is about to be ended, before that is done.
-    pub fn give_reason(&mut self, reason: Reason) {
-        self.reason.get_or_insert(reason.into());
-    }
-
-    /// Ends the link for a reason of ours: LCP Terminate, then the call is cleared.
-    pub fn close(&mut self, now: Now, cause: Cause) {
-        self.note_ending(cause);
-        self.link.close(now.monotonic, cause);
-        self.settle(now);
-    }
-
-    /// The LAC may clear the call as soon as the subscriber hears of the end.
-    fn note_ending(&mut self, cause: Cause) {
-        let (_, end) = self.end(cause);
-        let ending = SessionRequest::Ending(end);
-        self.commands.push_back(Command::Request(ending));
-    }
-
     /// Who wants to come in, or has, as his router has named him to this core.
     pub fn name(&self) -> &[u8] {
         &self.name
-    }
-
-    /// Why it ends, where the link says `cause`.
-    pub fn reason(&self, cause: Cause) -> Reason {
-        let reason = match (
-            self.reason
-                .as_deref()
-                .cloned()
-                .or_else(|| self.mppe_failure(cause)),
-            cause,
-        ) {
-            (Some(reason), _) => reason,
-            (None, Cause::AuthTimeout(_)) if self.is_judged => {
-                reason::of(Why::RadiusSilent, "authentication timed out")
-            }
-            (None, Cause::NcpTimeout(_)) if !self.asked.is_empty() => reason::of(
-                Why::Internal,
-                "the session table did not commit the session in time; check that the cluster has a quorum",
-            ),
-            (None, cause) if self.is_ppp_client() => reason::of_own_link(cause),
-            (None, cause) => reason::of_link(cause),
-        };
-        match self.row.user() {
-            Some(_) => reason,
-            None => reason::of_user(reason, &self.name),
-        }
-    }
-
-    /// How the LAC is told, and how everybody else is.
-    fn end(&self, cause: Cause) -> (Cdn, End) {
-        let (mut cdn, terminate_cause) = rows::cdn(cause);
-        if self.link.mppe_status() == Status::Refused {
-            cdn.disconnect = vec![mppe::refused()];
-        }
-        let reason = self.reason(cause);
-        let end = End {
-            terminate_cause,
-            reason,
-        };
-        (cdn, end)
     }
 
     /// Lets time pass.
@@ -719,22 +499,6 @@ impl Session {
     fn latest_row(&self) -> SessionRow {
         SessionRow::clone(self.asked.back().map_or(&self.row, |(_, row)| row))
     }
-
-    fn finish(&mut self, cause: Cause) {
-        self.commands.push_back(Command::Ended(cause));
-        let (cdn, end) = self.end(cause);
-        self.commands
-            .push_back(Command::Request(SessionRequest::End { cdn, end }));
-    }
-}
-
-/// IPv4 for whoever has an address.
-fn ipcp(grant: &Grant) -> Option<IpcpConfig> {
-    grant.address.map(|peer| IpcpConfig {
-        local: grant.local,
-        peer,
-        dns: grant.dns,
-    })
 }
 
 /// LCP, code 5, with or without address and control field (RFC 1661 §5.5).

@@ -1,42 +1,43 @@
 //! Handles the requests that arrive on the control socket.
 
-use std::collections::BTreeMap;
+mod listing;
+mod status;
+
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_cluster::records::{TunnelRow, TunnelState};
-use holdfast_cluster::{Initiator, NodeId, Table};
+use holdfast_cluster::{NodeId, Table};
 use holdfast_protocol::TunnelId;
 use tokio::sync::mpsc;
 
+pub(super) use self::listing::{listed, page_of, tunnel_state};
+use self::listing::{rows_after, tunnel_info};
+use self::status::{Census, counts};
+pub(super) use self::status::{note_current, pools, radius_status};
 use super::search::There;
 use super::{
     ConfigSource, Stop, cluster_orders, conditions, counters, disconnect, fast_path, frozen, ipsec, quality,
     reload, session_info, sites, trace, why,
 };
 use crate::aaa::Filters;
-use crate::aaa::radius::client::ServerState;
 use crate::accounting::Checkpoint;
 use crate::actors::context::Shared;
 use crate::api::{
     ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, EthernetInfo, Fault, HolderReport, LacInfo,
-    Page, PoolStatus, PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, SeriesReport, SessionInfo,
-    ShardStatus, SiteInfo, StateCount, StatusReport, Subject, Target, TraceLine, TunStatus, TunnelInfo,
-    WhyReport,
+    Page, ReloadReport, Reply, SeriesReport, SessionInfo, SiteInfo, StatusReport, Subject, Target, TraceLine,
+    TunStatus, TunnelInfo, WhyReport,
 };
 use crate::history::History;
 use crate::io::{Pulses, clock};
 use crate::keeper::Deposit;
-use crate::lns::kind::SessionKind;
 use crate::logging::LogControl;
 use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
-use crate::metrics::{Counter, Limit};
+use crate::metrics::Counter;
 use crate::names;
 use crate::quality::Quality;
-use crate::table::directory::Directory;
 use crate::watchers::disk_space::DiskSpace;
 use crate::watchers::serving::{Hindrance, Sources};
 use crate::watchers::ways::Outlook;
@@ -239,27 +240,6 @@ impl NodeBackend {
             items: rows.iter().map(tell).collect(),
             after: last.map(|((tunnel, session), _)| Target::Session(*tunnel, *session)),
         }
-    }
-
-    fn shards(&self, tunnels: &[TunnelId], sessions: &[(TunnelId, u64)]) -> Vec<ShardStatus> {
-        let count = self.shared.engine.shards.len();
-        let totals = self.shared.dataplane.totals();
-        totals
-            .iter()
-            .enumerate()
-            .map(|(index, totals)| ShardStatus {
-                index: index as u32,
-                tunnels: tunnels.iter().filter(|id| id.shard(count) == index).count() as u64,
-                sessions: sessions
-                    .iter()
-                    .filter(|(id, _)| id.shard(count) == index)
-                    .map(|(_, sessions)| sessions)
-                    .sum(),
-                rx_packets: totals.received,
-                tx_packets: totals.sent,
-                drops: totals.drops.iter().sum(),
-            })
-            .collect()
     }
 }
 
@@ -521,195 +501,5 @@ impl Backend for NodeBackend {
             }
         }
         Ok(())
-    }
-}
-
-/// The IPv4 pools, the addresses in use outside them, and the IPv6 pools.
-pub(super) fn pools(shared: &Shared) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolStatus>) {
-    let (subscribers, now) = (&shared.engine.subscribers, clock::since_boot());
-    let (pools, outside) = {
-        let pools = subscribers.pools.lock().unwrap_or_else(PoisonError::into_inner);
-        (pools.status(now), pools.outside())
-    };
-    let prefixes = subscribers
-        .prefixes
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
-    (pools, outside, prefixes.status(now))
-}
-
-/// Shows among the limits how far each is used.
-pub(super) fn note_current(shared: &Shared) {
-    shared.engine.publish_limits();
-    let (metrics, directory) = (&shared.metrics, &shared.directory);
-    let (half_open, waiting) = {
-        let admission = shared.engine.gate.admission.lock();
-        let admission = admission.unwrap_or_else(PoisonError::into_inner);
-        (admission.half_open(), admission.waiting())
-    };
-    let used = [
-        (Limit::Sessions, directory.sessions()),
-        (Limit::TableEntries, directory.entries()),
-        (Limit::Tunnels, directory.tunnels()),
-        (
-            Limit::TunnelIds,
-            directory.ids().used(shared.table.published().table_ms()),
-        ),
-        (Limit::OutsideNetworks, directory.outside()),
-        (Limit::SharedNetworks, super::netmasks::withheld(shared).len()),
-        (Limit::HalfOpen, half_open as usize),
-        (Limit::SccrqWaiting, waiting),
-        (Limit::TableWaiting, shared.table.waiting()),
-    ];
-    for (limit, current) in used {
-        metrics.set_current(limit, current as u64);
-    }
-    if let Some(fast) = shared.dataplane.fast() {
-        metrics.set_limit(Limit::FastPathSessions, fast.capacity().sessions() as u64);
-        metrics.set_current(Limit::FastPathSessions, fast.sessions() as u64);
-        metrics.set_hits(Limit::FastPathSessions, fast.overflows());
-    }
-}
-
-/// Who is in which state.
-struct Census {
-    tunnels: BTreeMap<&'static str, u64>,
-    sessions: BTreeMap<&'static str, u64>,
-    tunnel_ids: Vec<TunnelId>,
-    session_tunnels: Vec<(TunnelId, u64)>,
-}
-
-impl Census {
-    fn of(directory: &Directory) -> Self {
-        let mut census = Self {
-            tunnels: BTreeMap::new(),
-            sessions: BTreeMap::new(),
-            tunnel_ids: Vec::new(),
-            session_tunnels: Vec::new(),
-        };
-        directory.for_each_tunnel(|id, facts| {
-            *census.tunnels.entry(tunnel_state(facts.state)).or_default() += 1;
-            if facts.state != TunnelState::Closed {
-                census.tunnel_ids.push(id);
-            }
-        });
-        for ((id, state), count) in directory.census().counts() {
-            *census.sessions.entry(state).or_default() += count;
-            census.session_tunnels.push((id, count));
-        }
-        census
-    }
-}
-
-fn counts(states: BTreeMap<&'static str, u64>) -> Vec<StateCount> {
-    states
-        .into_iter()
-        .map(|(state, count)| StateCount {
-            state: state.into(),
-            count,
-        })
-        .collect()
-}
-
-fn rows_after(table: &Table, after: Option<Target>, limit: usize) -> Vec<There> {
-    let first = match after {
-        None => None,
-        Some(Target::Tunnel(tunnel) | Target::Session(tunnel, _)) => Some(tunnel),
-    };
-    table
-        .tunnels()
-        .filter(|(id, _)| first.is_none_or(|first| *id >= first))
-        .flat_map(|(id, entry)| entry.sessions().map(move |(session, row)| (id, session, row)))
-        .filter(|(_, _, row)| SessionKind::of(row).is_listed())
-        .filter(|(id, session, _)| after.is_none_or(|after| Target::Session(*id, *session) > after))
-        .take(limit)
-        .map(|(id, session, row)| ((id, session), row.clone()))
-        .collect()
-}
-
-/// The sessions of one user, or of all. It searches the directory, so that the table's thread does not look at every session.
-pub(super) fn listed(shared: &Shared, user: Option<&[u8]>) -> Vec<There> {
-    let users = shared.engine.subscribers.users.load_full();
-    shared.directory.select(usize::MAX, |_, facts| {
-        let row = &facts.row;
-        let is_of = |user| {
-            row.user()
-                .is_some_and(|name| users.same_user().matches(name, user))
-        };
-        user.is_none_or(is_of) && SessionKind::of(row).is_listed()
-    })
-}
-
-/// The first `limit` sessions behind `after`, in the order of their IDs.
-pub(super) fn page_of(mut all: Vec<There>, after: Option<Target>, limit: usize) -> Vec<There> {
-    all.retain(|((tunnel, session), _)| Some(Target::Session(*tunnel, *session)) > after);
-    all.sort_unstable_by_key(|(ids, _)| *ids);
-    all.truncate(limit);
-    all
-}
-
-pub(super) const fn tunnel_state(state: TunnelState) -> &'static str {
-    match state {
-        TunnelState::HalfOpen => "half_open",
-        TunnelState::Established => "established",
-        TunnelState::Closing => "closing",
-        TunnelState::Closed => "closed",
-    }
-}
-
-fn tunnel_info(id: TunnelId, row: &TunnelRow, sessions: usize, shards: usize, now_ms: u64) -> TunnelInfo {
-    let shown = |address: Option<&holdfast_cluster::records::SocketAddress>| {
-        address
-            .and_then(|address| address.to_std())
-            .map_or_else(String::new, |address| address.to_string())
-    };
-    TunnelInfo {
-        tunnel_id: id.get(),
-        peer_tunnel_id: row.peer_tunnel_id,
-        version: if row.is_v3() { 3 } else { 2 },
-        transport: if row.peer.as_ref().is_some_and(|peer| peer.port == 0) {
-            "ip"
-        } else {
-            "udp"
-        }
-        .into(),
-        digest: crate::lns::v3::control(row)
-            .and_then(|control| Some(format!("{:?}", control.digest?).to_lowercase())),
-        peer: shown(crate::lns::rows::peer(row).map(Into::into).as_ref()),
-        local: shown(row.local.as_ref()),
-        profile: row.profile.clone(),
-        dialled: row.initiator() == Initiator::Local,
-        host_name: names::text(&row.host_name),
-        vendor_name: names::text(&row.vendor_name),
-        state: tunnel_state(row.state()).into(),
-        // Not a matter of the row.
-        owner: NodeId::NONE,
-        ipsec: None,
-        sessions: sessions as u32,
-        shard: id.shard(shards) as u32,
-        ns: row.ns as u16,
-        nr: row.nr as u16,
-        peer_window: row.receive_window(),
-        unacknowledged: row.unacknowledged.len() as u32,
-        age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
-    }
-}
-
-pub(super) fn radius_status(server: ServerState) -> RadiusStatus {
-    let counts = server.counts;
-    RadiusStatus {
-        group: server.group,
-        address: server.address,
-        purpose: server.purpose.name().to_owned(),
-        state: server.health.name().to_owned(),
-        outstanding: server.outstanding as u64,
-        sent: counts.sent,
-        retransmitted: counts.retransmitted,
-        accepted: counts.accepted,
-        rejected: counts.rejected,
-        timeouts: counts.timeouts,
-        dropped: counts.unverified + counts.unknown,
-        probes: counts.probes,
-        last_wait_us: u64::try_from(counts.last_wait.as_micros()).unwrap_or(u64::MAX),
     }
 }

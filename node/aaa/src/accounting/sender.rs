@@ -32,7 +32,9 @@ use holdfast_protocol::TunnelId;
 use self::left_out::LeftOut;
 pub use self::left_out::{LEFT_OUT_MAX, Notice};
 
+mod acknowledgement;
 mod left_out;
+mod outcomes;
 
 /// Requests under way to one group of servers.
 pub const WINDOW: usize = 64;
@@ -295,149 +297,6 @@ impl Sender {
         }
     }
 
-    /// A server has confirmed it.
-    pub fn answered(&mut self, now: Duration, key: Key) {
-        let Some((group, _)) = self.landed(key) else {
-            return;
-        };
-        group.silent = None;
-        group.answered_at = Some(now);
-        match key {
-            Key::On(number) => group.on = group.on.filter(|(on, _)| *on != number),
-            Key::Owed(sequence) => {
-                self.tally.delivered += 1;
-                self.drop_record(sequence);
-                self.settle(now, sequence);
-            }
-            Key::Interim(number) => {
-                self.tally.interims += 1;
-                self.end_interim(number);
-            }
-        }
-    }
-
-    /// No server of the group has confirmed it, as often as it was sent.
-    pub fn unanswered(&mut self, now: Duration, key: Key) {
-        if is_planted(Bug::AccountingSettledUnseen) {
-            return self.answered(now, key);
-        }
-        self.tally.unanswered += 1;
-        let Some((group, sent_at)) = self.landed(key) else {
-            return;
-        };
-        if group.answered_at.is_some_and(|at| at > sent_at) {
-            return self.left_out(now, sent_at, key);
-        }
-        // What was under way together fails together: that is one failure.
-        let wait = match group.silent {
-            Some(silence) if now < silence.until => None,
-            Some(silence) => Some((silence.wait * 2).min(RETRY_MAX)),
-            None => Some(RETRY_MIN),
-        };
-        if let Some(wait) = wait {
-            let until = now + wait;
-            group.silent = Some(Silence { wait, until });
-        }
-        for number in std::mem::take(&mut group.interims) {
-            self.drop_interim(number);
-        }
-        match key {
-            Key::On(_) => {}
-            Key::Owed(sequence) => {
-                let name = self
-                    .records
-                    .get(&sequence)
-                    .map(|record| record.owed.session.acct_session_id.clone());
-                name.iter().for_each(|name| self.refresh(name));
-            }
-            Key::Interim(number) => {
-                self.tally.interims_dropped += 1;
-                self.end_interim(number);
-            }
-        }
-    }
-
-    /// The group has answered others meanwhile.
-    fn left_out(&mut self, now: Duration, sent_at: Duration, key: Key) {
-        let sequence = match key {
-            // Nothing else of its group is under way.
-            Key::On(_) => return,
-            Key::Interim(number) => {
-                self.tally.interims_dropped += 1;
-                return self.end_interim(number);
-            }
-            Key::Owed(sequence) => sequence,
-        };
-        let Some(record) = self.records.get_mut(&sequence) else {
-            return;
-        };
-        let left_out = LeftOut::after(record.left_out, sent_at, now);
-        record.left_out = Some(left_out);
-        let notice = left_out.notice(&record.owed, &record.group);
-        let is_given_up = notice.as_ref().is_some_and(|notice| notice.given_up);
-        self.notices.extend(notice);
-        if is_given_up {
-            self.tally.given_up += 1;
-            self.drop_record(sequence);
-            return self.settle(now, sequence);
-        }
-        record.rests = true;
-        if let Some(group) = self.groups.get_mut(&record.group) {
-            group.resting.insert((left_out.until, sequence));
-        }
-    }
-
-    /// Records whose next attempt is due.
-    fn wake(&mut self, now: Duration) {
-        let mut due = Vec::new();
-        for group in self.groups.values_mut() {
-            while let Some(first) = group.resting.first().filter(|(at, _)| *at <= now) {
-                due.push(first.1);
-                group.resting.pop_first();
-            }
-        }
-        for sequence in due {
-            if let Some(record) = self.records.get_mut(&sequence) {
-                record.rests = false;
-                let name = record.owed.session.acct_session_id.clone();
-                self.refresh(&name);
-            }
-        }
-    }
-
-    /// It is not wanted any more, whatever has become of it.
-    pub fn cancelled(&mut self, key: Key) {
-        self.landed(key);
-        match key {
-            Key::On(_) => {}
-            // The tunnel may have returned to this node meanwhile.
-            Key::Owed(sequence) => {
-                if let Some(owed) = self.owed(sequence).cloned() {
-                    self.refresh(&owed.session.acct_session_id);
-                }
-            }
-            Key::Interim(number) => self.end_interim(number),
-        }
-    }
-
-    /// No server will ever get it, so it leaves the table without counting as delivered.
-    pub fn discarded(&mut self, now: Duration, key: Key) {
-        self.cancelled(key);
-        if let Key::Owed(sequence) = key {
-            self.drop_record(sequence);
-            self.settle(now, sequence);
-        }
-    }
-
-    /// The table's answer to [`Command::Acknowledge`]; without one they are acknowledged again.
-    pub fn acknowledged(&mut self, now: Duration, sequences: &[u64], accepted: bool) {
-        for sequence in sequences {
-            if self.asked.remove(sequence) && !accepted {
-                self.settle(now, *sequence);
-            }
-        }
-    }
-
     /// Records of other tunnels are another node's now. What is under way may still arrive, as the other's copy does.
     pub fn retain(&mut self, is_own: impl Fn(TunnelId) -> bool) {
         let dropped = self.records.values().filter(|record| !is_own(record.owed.tunnel));
@@ -591,14 +450,6 @@ impl Sender {
         }
     }
 
-    /// Its group, and when it was sent.
-    fn landed(&mut self, key: Key) -> Option<(&mut ServerGroup, Duration)> {
-        let (group, sent_at) = self.under_way.remove(&key)?;
-        let group = self.groups.get_mut(&group)?;
-        group.under_way -= 1;
-        Some((group, sent_at))
-    }
-
     /// Has the first record of a session sent if nothing is in its way.
     fn refresh(&mut self, name: &str) {
         let Some(queue) = self.queues.get(name) else {
@@ -664,35 +515,6 @@ impl Sender {
             queue.interim = None;
         }
         self.refresh(name);
-    }
-
-    fn settle(&mut self, now: Duration, sequence: u64) {
-        self.unasked.insert(sequence);
-        self.unasked_since.get_or_insert(now);
-    }
-
-    fn acknowledge_at(&self) -> Option<Duration> {
-        let since = self
-            .unasked_since
-            .filter(|_| self.asked.len() < ACKNOWLEDGING_MAX)?;
-        Some(since + ACKNOWLEDGE_DELAY)
-    }
-
-    fn acknowledge(&mut self, now: Duration) -> Option<Command> {
-        if now < self.acknowledge_at()? && self.unasked.len() < ACKNOWLEDGE_AT_ONCE {
-            return None;
-        }
-        let rest = match self.unasked.iter().nth(ACKNOWLEDGE_AT_ONCE) {
-            Some(&first) => self.unasked.split_off(&first),
-            None => BTreeSet::new(),
-        };
-        let sequences = std::mem::replace(&mut self.unasked, rest);
-        if self.unasked.is_empty() {
-            self.unasked_since = None;
-        }
-        let asked = sequences.iter().copied().collect();
-        self.asked.extend(sequences);
-        Some(Command::Acknowledge(asked))
     }
 }
 

@@ -10,21 +10,18 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster::Life;
 use holdfast_cluster::commands::{
-    ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey, TunnelUpdate,
+    ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey,
 };
-use holdfast_cluster::limits::{ID_REST_MS, SESSION_CHANGES_MAX, TABLE_TIME_STEP_MS, TOMBSTONE_MS};
-use holdfast_cluster::records::{
-    QueuedMessage, Reason, SessionRow, SessionState, TunnelRow, TunnelState, Why,
-};
-use holdfast_cluster::{Initiator, Life, Refusal};
-use holdfast_ppp::Seed;
+use holdfast_cluster::limits::{ID_REST_MS, TABLE_TIME_STEP_MS};
+use holdfast_cluster::records::{Reason, SessionRow, TunnelState, Why};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::v3::iana::ACK;
 use holdfast_protocol::{
-    CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Settings, Speeds, TunnelId,
+    CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Speeds, TunnelId,
 };
 
 use super::entropy::Entropy;
@@ -32,15 +29,17 @@ use super::kind::{Leg, SessionKind};
 use super::proposals::Proposals;
 use super::reason::{self, End};
 use super::ride_through::gap::GapDetector;
-use super::{Now, ending, ethernet, rows, terminate_cause};
+use super::{Now, terminate_cause};
 
 mod calls;
 mod circuits;
+mod commit;
 mod dialled;
 mod extensions;
 mod outgoing;
 mod pseudowires;
 mod refused;
+mod restore;
 mod resync;
 mod speeds;
 #[cfg(test)]
@@ -57,6 +56,7 @@ pub use outgoing::NumberPolicy;
 use pseudowires::Pseudowires;
 pub use pseudowires::V3Settings;
 use refused::Interruption;
+pub use restore::Birth;
 pub use speeds::StoredRows;
 use under_way::UnderWay;
 pub use vocabulary::{CallRefusal, Command, Occurrence, RefusedSession, SessionRequest};
@@ -86,25 +86,6 @@ struct Release {
     effects: Vec<Command>,
     /// Proposed together with the change.
     extensions: Vec<ExtensionChange>,
-}
-
-/// The tunnel's own part of a row's life that the connection does not know.
-#[derive(Debug)]
-pub struct Birth<'a> {
-    /// The committed row.
-    pub row: &'a TunnelRow,
-    /// The rows of its sessions.
-    pub sessions: &'a [Arc<SessionRow>],
-    /// The life under which this actor acts.
-    pub life: Life,
-    /// Seed of the session ids.
-    pub seed: Seed,
-    /// Prefix of the accounting ids, unique to this process.
-    pub accounting_prefix: u64,
-    /// The most sessions that the tunnel may have.
-    pub max_sessions: usize,
-    /// For a tunnel that uses L2TPv3.
-    pub v3: Option<V3Settings>,
 }
 
 /// See the module.
@@ -179,104 +160,6 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
-    /// Born from its row: unacknowledged messages are due at once, connected sessions start at once.
-    pub fn born(now: Now, settings: Settings, birth: &Birth<'_>) -> Self {
-        let id = birth.row.id().expect("a row in the table has a tunnel id");
-        rows::fetch(birth.sessions.iter());
-        let mut connection = pseudowires::restore(now, settings, birth);
-        connection.report_outgoing_calls();
-        let (purpose, dialling) = match birth.row.initiator() {
-            Initiator::Peer => (Purpose::Access, None),
-            Initiator::Local if ethernet::is_static(birth.row) => {
-                (Purpose::Static, Some(Dialling::new(birth.row)))
-            }
-            Initiator::Local if birth.row.is_v3() && birth.row.profile.starts_with(ethernet::PREFIX) => {
-                (Purpose::Ethernet, Some(Dialling::new(birth.row)))
-            }
-            Initiator::Local => (Purpose::Switching, Some(Dialling::new(birth.row))),
-        };
-        let mut tunnel = Self {
-            id,
-            life: birth.life,
-            proposed: connection.progress(),
-            connection,
-            gap: GapDetector::new(now.monotonic),
-            catch_up_until: None,
-            state: birth.row.state(),
-            deadline_ms: birth.row.deadline_ms,
-            proposals: Proposals::new(birth.row.revision),
-            interruption: None,
-            beginning_anew: BTreeSet::new(),
-            changes: VecDeque::new(),
-            extensions: ExtensionLists::new(),
-            extension_changes: Vec::new(),
-            held: Vec::new(),
-            after_occn: BTreeMap::new(),
-            waiting: BTreeMap::new(),
-            sessions: BTreeSet::new(),
-            under_way: UnderWay::default(),
-            pseudowires: Pseudowires::default(),
-            resting: BTreeMap::new(),
-            // A tombstone whose time is over has nobody to talk to; perhaps its LAC has restarted and forgotten it.
-            abandoned: birth.row.state() == TunnelState::Closed && birth.row.deadline_ms <= now.table_ms,
-            heard: false,
-            max_sessions: birth.max_sessions,
-            entropy: Entropy::new(birth.seed),
-            accounting_prefix: birth.accounting_prefix,
-            removal_at: None,
-            calls_refused: None,
-            next_to_send: birth.row.ns as u16,
-            end: End {
-                terminate_cause: terminate_cause::LOST_CARRIER,
-                reason: Reason::default(),
-            },
-            purpose,
-            dialling,
-            numbers: None,
-            circuits: None,
-            stored_rows: None,
-            speeds: BTreeMap::new(),
-            circuit_names: BTreeMap::new(),
-            site_calls: BTreeMap::new(),
-            idle_until: None,
-            unsaid: BTreeSet::new(),
-            ending: BTreeMap::new(),
-            refusals: BTreeMap::new(),
-            close_reason: None,
-            commands: VecDeque::new(),
-        };
-        tunnel.adopt_sessions(birth.sessions);
-        tunnel.give_up_unanswered(now);
-        tunnel.schedule_removal(now);
-        tunnel.settle(now);
-        tunnel
-    }
-
-    fn adopt_sessions(&mut self, sessions: &[Arc<SessionRow>]) {
-        for row in sessions {
-            let session = row.id().expect("a row in the table has a session id");
-            self.sessions.insert(session);
-            self.under_way.adopt(session, row);
-            self.pseudowires.adopt(session, row);
-            self.circuit_names
-                .extend(row.ethernet().map(|circuit| (circuit.name, session)));
-            let site = SessionKind::of(row).site();
-            self.site_calls
-                .extend(site.map(|site| (session, site.name.clone())));
-            self.ending
-                .extend(ending::terminate_cause(row).map(|cause| (session, cause.into())));
-            match row.state() {
-                SessionState::WaitConnect => {
-                    self.waiting.insert(session, SessionRow::clone(row));
-                }
-                SessionState::Connected => {
-                    let start = self.start_service(session, row.clone());
-                    self.commands.extend(start);
-                }
-            }
-        }
-    }
-
     /// The command that starts the session of a connected call, if it needs one.
     fn start_service(&mut self, session: SessionId, row: Arc<SessionRow>) -> Option<Command> {
         match SessionKind::of(&row) {
@@ -350,45 +233,6 @@ impl Tunnel {
     /// Data came through the tunnel at `at`: the peer is alive.
     pub fn note_received(&mut self, at: Duration) {
         self.connection.note_received(at);
-    }
-
-    /// The table's answer to the change of `revision`.
-    pub fn handle_verdict(&mut self, now: Now, revision: u64, refusal: Option<Refusal>) {
-        match refusal {
-            None => {
-                self.release(now, revision);
-                self.settle(now);
-            }
-            Some(refusal) => self.on_refused(now, revision, refusal),
-        }
-    }
-
-    /// The row has this revision: what was held for it may leave.
-    fn release(&mut self, now: Now, revision: u64) {
-        while let Some(accepted) = self.proposals.pop_accepted(now.monotonic, revision) {
-            self.connection.accept(now.monotonic, accepted.on_accept.progress);
-            self.accept_extensions(&accepted.on_accept.extensions);
-            self.commands.extend(accepted.on_accept.effects);
-        }
-    }
-
-    /// How long the table last took to accept a change, as far as this tunnel knows.
-    pub fn table_took(&self) -> Duration {
-        self.proposals.table_took()
-    }
-
-    /// It took another tunnel so long just now: what is proposed from here on is not repeated sooner.
-    pub fn set_table_took(&mut self, took: Duration) {
-        self.proposals.set_table_took(took);
-    }
-
-    /// The table's answer to [`Command::ProposeRemoval`].
-    pub fn handle_removal(&mut self, now: Now, refusal: Option<String>) {
-        match refusal {
-            None => self.commands.push_back(Command::Finished),
-            // Table time runs a step behind ours: ask again.
-            Some(_) => self.removal_at = Some(now.monotonic + Duration::from_secs(1)),
-        }
     }
 
     /// A request of one of the sessions.
@@ -674,115 +518,6 @@ impl Tunnel {
             };
             self.changes.push_back(remove.into());
             self.held.push(Command::StopSession(session));
-        }
-    }
-
-    /// One change for all that has happened since the last one. If more sessions changed than one may carry there are several,
-    /// and the last one brings what the peer sees: Nr, our messages, and all that waits for acceptance.
-    fn propose(&mut self, now: Now) {
-        while self.interruption.is_none() && self.has_changed() {
-            let last = self.changes.len() <= SESSION_CHANGES_MAX;
-            let progress = if last {
-                self.connection.progress()
-            } else {
-                self.proposed
-            };
-            let change = Arc::new(self.next_change(now, progress));
-            let (effects, extensions) = match last {
-                true => (
-                    std::mem::take(&mut self.held),
-                    std::mem::take(&mut self.extension_changes),
-                ),
-                false => Default::default(),
-            };
-            let release = Release {
-                progress,
-                effects,
-                extensions,
-            };
-            self.proposed = progress;
-            self.commands.push_back(release.proposal(change.clone()));
-            self.proposals.push(now.monotonic, change, release);
-        }
-    }
-
-    fn has_changed(&self) -> bool {
-        let progress = self.connection.progress();
-        progress.received != self.proposed.received
-            || progress.queued != self.proposed.queued
-            || !self.changes.is_empty()
-            || !self.extension_changes.is_empty()
-            || self.state_now() != self.state
-    }
-
-    fn state_now(&self) -> TunnelState {
-        if self.abandoned {
-            TunnelState::Closed
-        } else {
-            rows::tunnel_state(self.connection.state())
-        }
-    }
-
-    fn next_change(&mut self, now: Now, progress: Progress) -> ChangeTunnel {
-        let new = usize::from(progress.queued.wrapping_sub(self.proposed.queued));
-        let messages = self
-            .connection
-            .messages_from(self.proposed.queued)
-            .take(new)
-            .map(|(ns, octets)| QueuedMessage {
-                ns: u32::from(ns),
-                octets: octets.to_vec(),
-            })
-            .collect();
-        let sessions: Vec<_> = {
-            let count = self.changes.len().min(SESSION_CHANGES_MAX);
-            self.changes.drain(..count).collect()
-        };
-        let update = self.update(now);
-        let is_over = matches!(self.state, TunnelState::Closing | TunnelState::Closed);
-        ChangeTunnel {
-            tunnel_id: u32::from(self.id.get()),
-            life: self.life.get(),
-            revision: self.proposals.next_revision(),
-            received: (progress.received != self.proposed.received).then_some(u32::from(progress.received)),
-            acknowledged: (progress.acknowledged != self.proposed.acknowledged)
-                .then_some(u32::from(progress.acknowledged)),
-            messages,
-            update,
-            sessions,
-            terminate_cause: self.end.terminate_cause,
-            reason: is_over.then(|| self.end.reason.clone()),
-        }
-    }
-
-    /// The change of state, if there is one.
-    fn update(&mut self, now: Now) -> Option<TunnelUpdate> {
-        let state = self.state_now();
-        if state == self.state {
-            return None;
-        }
-        let was_half_open = std::mem::replace(&mut self.state, state) == TunnelState::HalfOpen;
-        // A tombstone goes on acknowledging; without a peer, or with one that has forgotten the tunnel, there is nothing
-        // to acknowledge.
-        let mourned = !self.abandoned && !self.connection.is_finished();
-        self.deadline_ms = match state {
-            TunnelState::HalfOpen | TunnelState::Established => 0,
-            TunnelState::Closing | TunnelState::Closed if mourned => now.table_ms + TOMBSTONE_MS,
-            TunnelState::Closing | TunnelState::Closed => now.table_ms,
-        };
-        self.schedule_removal(now);
-        Some(TunnelUpdate {
-            state: Some(state.into()),
-            deadline_ms: Some(self.deadline_ms),
-            close_reason: self.close_reason.take().map(|reason| rows::close_reason(&reason)),
-            ..self.answer_of_peer(was_half_open)
-        })
-    }
-
-    fn schedule_removal(&mut self, now: Now) {
-        if self.state == TunnelState::Closed {
-            let left = Duration::from_millis(self.deadline_ms.saturating_sub(now.table_ms));
-            self.removal_at = Some(now.monotonic + left);
         }
     }
 }

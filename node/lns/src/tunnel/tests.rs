@@ -1,6 +1,11 @@
 //! What of a tunnel needs no world around it; the rest is in `testbed/tests/lns`.
 
+use holdfast_cluster::limits::SESSION_CHANGES_MAX;
+use holdfast_cluster::records::{QueuedMessage, TunnelRow};
+use holdfast_protocol::Settings;
+
 use super::*;
+use crate::ethernet;
 
 const NOW: Now = Now {
     monotonic: Duration::from_secs(100),

@@ -12,11 +12,13 @@
 
 pub mod checkpoint;
 mod courier;
+mod interims;
 pub mod last_records;
 mod look;
 mod relay;
 mod routed;
 mod servers;
+mod stops;
 
 pub use checkpoint::Checkpoint;
 pub use courier::{Courier, Delivery, Outcome};
@@ -27,27 +29,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::commands::{Acknowledge, ExtendedCommand, FinalTraffic, Finalize, StopTime};
-use holdfast_cluster::limits::{TRAFFIC_FINAL_FROM, outbox_max};
+use holdfast_cluster::Epoch;
+use holdfast_cluster::commands::{Acknowledge, ExtendedCommand};
+use holdfast_cluster::limits::outbox_max;
 use holdfast_cluster::records::{AccountingKind, Traffic};
 use holdfast_cluster::table::Owed;
-use holdfast_cluster::{Epoch, Table};
-use holdfast_protocol::{Group, SessionIds};
+use holdfast_protocol::Group;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use self::look::{Due, Page};
 use crate::aaa::accounting::sender::{Command, Notice};
-use crate::aaa::accounting::{Closing, Interim, Key, Sender, server_group};
+use crate::aaa::accounting::{Closing, Key, Sender, server_group};
 use crate::config::duration;
 use crate::io::clock;
 use crate::logging::Escaped;
 use crate::members::topics::Topic;
 use crate::metrics::{Counter, Limit};
-use crate::peers::Frame;
 use crate::table::{Common, ReplyTo};
 use crate::throttled;
-use crate::traffic::{Totals, exchange, reports};
+use crate::traffic::Totals;
 
 const LOG_TARGET: &str = "holdfast::accounting";
 
@@ -56,12 +57,6 @@ const TURN: Duration = Duration::from_millis(250);
 
 /// How often the table is read at most: a record that has become owed waits for others.
 const LOOK: Duration = Duration::from_millis(20);
-
-/// Interims that are made in one turn.
-const INTERIMS_PER_TURN: usize = 1_024;
-
-/// An Interim-Update whose counters no majority has confirmed is due again after this many milliseconds.
-const INTERIM_RETRY_MS: u64 = 1_000;
 
 /// How long a verdict of the table is waited for.
 const VERDICT_PATIENCE: Duration = Duration::from_secs(2);
@@ -303,225 +298,6 @@ impl DeliveryTask {
         }
     }
 
-    /// This node's last word of sessions that are gone.
-    fn close_stops(&mut self) {
-        let desk = &self.common.table.published().accounting;
-        desk.stop_times.expire(clock::since_boot());
-        let closed = self.closing.close(clock::since_boot());
-        let closed_before = self.closing.closed_before();
-        if closed_before == desk.closed_before() {
-            return;
-        }
-        desk.set_closed_before(closed_before);
-        let stops: Vec<_> = closed
-            .iter()
-            .filter_map(|sequence| self.open_stops.remove(sequence))
-            .collect();
-        let said: Vec<_> = stops
-            .iter()
-            .filter_map(|owed| {
-                let name = &owed.session.acct_session_id;
-                let totals = self.checkpoint.own_totals(ids_of(owed)?, name);
-                (totals != Totals::default()).then(|| (name.clone(), totals))
-            })
-            .collect();
-        let Some(members) = &self.common.members else {
-            return;
-        };
-        // Before the counters, whose arrival lets the owner finalize these Stops.
-        let names = stops.iter().map(|owed| owed.session.acct_session_id.as_str());
-        for report in desk.stop_times.reports(self.common.now(), names) {
-            members.peers().order_all(&report);
-        }
-        let totals = said.iter().map(|(name, totals)| (name.as_str(), *totals));
-        let frames = reports::encode_closing(clock::unix(), totals, closed_before);
-        for node in members.peers().connected() {
-            for frame in &frames {
-                // What does not fit comes with the next report.
-                members.peers().send(node, Frame::Counters(frame.clone()));
-            }
-        }
-    }
-
-    /// Stops of which every node has said its last word get their traffic, by the table, so that each copy says the same.
-    fn finalize_stops(&mut self) {
-        if self
-            .common
-            .members
-            .as_ref()
-            .is_some_and(|members| members.is_lonely() && !members.has_lease())
-        {
-            self.closing.note_outage(clock::since_boot());
-        }
-        if self.finalizing >= FINALIZING_MAX {
-            return;
-        }
-        let members = self.common.members.as_ref().map_or_else(Vec::new, |members| {
-            let connected = members.peers().connected();
-            connected
-                .into_iter()
-                .map(|node| members.reports().closed_before(node))
-                .collect()
-        });
-        let known = self.closing.take_final(clock::since_boot(), &members);
-        let stops: Vec<_> = known
-            .iter()
-            .filter_map(|sequence| self.sender.owed(*sequence).cloned())
-            .collect();
-        if stops.is_empty() {
-            return;
-        }
-        let checkpoint = self.checkpoint.clone();
-        self.finalizing += 1;
-        self.work.spawn(async move {
-            let ids: Vec<_> = stops
-                .iter()
-                .map(|owed| owed.session.acct_session_id.as_str())
-                .collect();
-            Done::Gathered(known, checkpoint.gather(&ids).await)
-        });
-    }
-
-    fn on_gathered(&mut self, now: Duration, mut known: Vec<u64>, is_complete: bool) {
-        self.finalizing -= 1;
-        known.retain(|sequence| self.sender.wants_traffic(*sequence));
-        if !is_complete {
-            return known
-                .into_iter()
-                .for_each(|sequence| self.closing.want(now, sequence));
-        }
-        let records: Vec<FinalTraffic> = known
-            .into_iter()
-            .filter_map(|sequence| {
-                let owed = self.sender.owed(sequence)?;
-                let name = &owed.session.acct_session_id;
-                let totals = self.checkpoint.all_totals(ids_of(owed)?, name);
-                let traffic = Some(traffic(totals));
-                Some(FinalTraffic { sequence, traffic })
-            })
-            .collect();
-        if records.is_empty() {
-            return;
-        }
-        if self.common.table.published().version() < TRAFFIC_FINAL_FROM {
-            for FinalTraffic { sequence, traffic } in records {
-                self.sender.finalize(sequence, traffic.unwrap_or_default());
-            }
-            return;
-        }
-        let table = self.common.table.clone();
-        let sequences: Vec<u64> = records.iter().map(|last| last.sequence).collect();
-        let verdict = self.propose(Finalize { records }.with_stop_times(self.stop_times(&sequences)));
-        self.finalizing += 1;
-        self.work.spawn(async move {
-            let asked = sequences.clone();
-            let told = match verdict.await {
-                true => {
-                    table
-                        .peek(move |table| asked.into_iter().map(|sequence| told(table, sequence)).collect())
-                        .await
-                }
-                false => None,
-            };
-            let nothing = || {
-                sequences
-                    .into_iter()
-                    .map(|sequence| (sequence, Told::Nothing))
-                    .collect()
-            };
-            Done::Finalized(told.unwrap_or_else(nothing))
-        });
-    }
-
-    /// The real ends of those of these Stops whose sessions were cleared during an outage.
-    fn stop_times(&self, sequences: &[u64]) -> Vec<StopTime> {
-        let (known, now) = (
-            &self.common.table.published().accounting.stop_times,
-            self.common.now(),
-        );
-        let stop_time = |&sequence| {
-            let elapsed_ms = known.end_ms(now, &self.sender.owed(sequence)?.session.acct_session_id)?;
-            Some(StopTime { sequence, elapsed_ms })
-        };
-        sequences.iter().filter_map(stop_time).collect()
-    }
-
-    async fn make_interims(&mut self) {
-        // Without a lease, another node may own these sessions already, and would send other counters.
-        if self
-            .common
-            .members
-            .as_ref()
-            .is_some_and(|members| !members.has_lease())
-        {
-            return;
-        }
-        // They stay due until this process can say no less than the one before it, or another owner.
-        if !self.checkpoint.is_complete() || self.is_counting {
-            return;
-        }
-        let published = self.common.table.published();
-        // A former owner of the previous release does not say what it has billed. Only newer totals are surely as high.
-        let may_be_mixed = self.common.members.is_some() && published.version() < exchange::SUPPORTED_FROM;
-        if may_be_mixed && self.checkpoint.updated_at() < self.epochs_changed_at {
-            return;
-        }
-        let due = published
-            .accounting
-            .take_due(published.table_ms(), INTERIMS_PER_TURN);
-        if due.is_empty() {
-            return;
-        }
-        let (mut due, checkpoint) = (look::sessions(&self.common, due).await, self.checkpoint.clone());
-        due.retain(|due| server_group(&due.session).is_some());
-        self.is_counting = true;
-        self.work.spawn(async move {
-            let ids: Vec<_> = due
-                .iter()
-                .map(|due| due.session.acct_session_id.as_str())
-                .collect();
-            let totals = checkpoint.interim_totals(&ids).await;
-            Done::Counted(due, totals)
-        });
-    }
-
-    fn send_interims(&mut self, due: Vec<Due>, totals: Option<Vec<Totals>>) {
-        self.is_counting = false;
-        let published = self.common.table.published();
-        let ids = |due: &Due| due.tunnel.id().zip(due.session.id());
-        let Some(totals) = totals else {
-            let at_ms = published.table_ms() + INTERIM_RETRY_MS;
-            return due
-                .iter()
-                .filter_map(ids)
-                .for_each(|ids| published.accounting.retry(ids, at_ms));
-        };
-        for (due, totals) in due.into_iter().zip(totals) {
-            let session = &due.session;
-            // The session may have ended or moved during the query.
-            let own = ids(&due).filter(|(tunnel, _)| published.owns(*tunnel));
-            let present = own.and_then(|(tunnel, session)| self.common.directory.session(tunnel, session));
-            if present.is_none_or(|facts| facts.row.acct_session_id != session.acct_session_id) {
-                continue;
-            }
-            let Some(group) = server_group(session).filter(|group| self.courier.accounts(group)) else {
-                continue;
-            };
-            let interim = Interim {
-                traffic: traffic(totals),
-                tunnel: due.tunnel,
-                session: session.clone(),
-                lasted: due
-                    .session
-                    .ppp
-                    .as_ref()
-                    .map_or(Duration::ZERO, |ppp| ppp.lasted(due.elapsed_ms)),
-                unix_s: clock::unix().as_secs(),
-            };
-            self.sender.interim(group, interim);
-        }
-    }
-
     fn carry_out(&mut self, command: Command) {
         match command {
             Command::Send { key, group, request } => {
@@ -662,18 +438,6 @@ fn log_left_out(notice: &Notice) {
              the group answered other records"
         ),
     }
-}
-
-fn told(table: &Table, sequence: u64) -> (u64, Told) {
-    let told = match table.owed(sequence) {
-        None => Told::Gone,
-        Some(owed) => owed.traffic.map_or(Told::Nothing, |_| Told::Final(owed.clone())),
-    };
-    (sequence, told)
-}
-
-fn ids_of(owed: &Owed) -> Option<SessionIds> {
-    Some((owed.tunnel, owed.session.id()?))
 }
 
 fn traffic(totals: Totals) -> Traffic {

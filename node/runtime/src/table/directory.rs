@@ -5,7 +5,9 @@
 //! when the process starts.
 
 mod dialled;
+mod duplicates;
 mod reservation;
+mod updates;
 mod walk;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,25 +17,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
 use holdfast_cluster::Initiator;
-use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
+use holdfast_cluster::records::{SessionRow, TunnelState};
 use holdfast_protocol::v3::Control;
 use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
 
 use self::dialled::Dialled;
 pub use self::reservation::TunnelReservation;
 pub use self::walk::Visited;
-use crate::aaa::coa::identify::{self, Name};
+use crate::aaa::coa::identify::Name;
 use crate::dataplane::ipsec::Mode;
 use crate::dataplane::path::UNLIMITED;
 use crate::dataplane::routes::Assigned;
 use crate::dataplane::{SessionShared, SessionTotals, TunnelShared};
 use crate::io::PppRoute;
 use crate::lns::endpoint::Endpoint;
-use crate::lns::kind::{Leg, SessionKind};
-use crate::lns::repeats::{Known, PeerKey, Repeat};
-use crate::lns::ride_through::responder;
-use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
-use crate::lns::{ipsec, onward, rows, v3};
+use crate::lns::onward;
+use crate::lns::repeats::{Known, PeerKey};
 use crate::names;
 use crate::support::CallTerms;
 use crate::table::aggregates::AggregateState;
@@ -300,23 +299,6 @@ impl Directory {
         })
     }
 
-    /// Whether an established L2TPv2 tunnel is known as this row has it. Most changes concern only sequence numbers and messages.
-    pub(super) fn is_unchanged(&self, tunnel: TunnelId, row: &TunnelRow) -> bool {
-        let local = row.local.as_ref().and_then(|address| address.to_std());
-        let known = self.tunnels.get(&tunnel).zip(rows::peer(row));
-        row.state() == TunnelState::Established
-            && known.is_some_and(|(facts, peer)| {
-                !facts.is_v3 && facts.is_of((peer, row.peer_tunnel_id), local, row.state())
-            })
-    }
-
-    /// Takes the sequence numbers of a known tunnel from its row.
-    pub(super) fn note_progress(&self, tunnel: TunnelId, row: &TunnelRow) {
-        if let Some(mut facts) = self.tunnels.get_mut(&tunnel) {
-            facts.progress = responder::progress(row);
-        }
-    }
-
     /// What is known of a session.
     pub fn session(&self, tunnel: TunnelId, session: SessionId) -> Option<SessionFacts> {
         self.sessions
@@ -415,205 +397,6 @@ impl Directory {
     /// See [`onward::outdated`].
     pub fn outdated(&self, session: SessionIds, attempt: u32, call: SessionIds) -> Option<SessionIds> {
         onward::outdated(*self.onward.get(&session)?, (attempt, call))
-    }
-
-    pub(super) fn put_onward(&self, session: SessionIds, attempt: u32, call: SessionIds) {
-        self.onward.insert(session, (attempt, call));
-    }
-
-    /// Forgets calls that are not there any more; who was carried by them.
-    pub(super) fn forget_calls(&self, is_there: impl Fn(SessionIds) -> bool) -> Vec<SessionIds> {
-        self.passes.retain(&is_there);
-        let known = self.onward.iter().map(|entry| (*entry.key(), entry.value().1));
-        let gone: Vec<_> = known.filter(|(_, call)| !is_there(*call)).collect();
-        gone.into_iter()
-            .filter(|(caller, call)| self.remove_onward(*caller, *call))
-            .map(|(caller, _)| caller)
-            .collect()
-    }
-
-    /// Whether this was the call that carried it.
-    pub(super) fn remove_onward(&self, session: SessionIds, call: SessionIds) -> bool {
-        let removed = self.onward.remove_if(&session, |_, known| known.1 == call);
-        removed.is_some()
-    }
-
-    /// What an SCCRQ under this key is; `None` if nobody holds the key.
-    pub fn repeated(&self, key: &PeerKey, sccrq_hash: u64) -> Option<Repeat> {
-        self.peers.get_mut(key).map(|mut known| known.judge(sccrq_hash))
-    }
-
-    /// The half-open tunnel that holds this key. An established one does not listen to messages without its id: its peer
-    /// knows that, and whoever only guesses the peer's address does not.
-    pub fn half_open(&self, key: &PeerKey) -> Option<TunnelId> {
-        let known = self.peers.get(key)?;
-        (!known.is_established()).then_some(known.tunnel)
-    }
-
-    /// A tunnel is about to be proposed for this key. `false` if another one holds it half-open.
-    pub fn claim(&self, key: PeerKey, new: Known) -> bool {
-        let mut claimed = true;
-        self.peers
-            .entry(key)
-            .and_modify(|known| claimed = known.give_way(new))
-            .or_insert(new);
-        claimed
-    }
-
-    /// The claim has become a tunnel, which keeps its place, or, if it was refused, nothing: the key goes back to who had it.
-    pub fn claim_judged(&self, key: &PeerKey, tunnel: TunnelId, accepted: bool) {
-        if accepted {
-            return;
-        }
-        self.ids.give_back(tunnel);
-        self.unload(tunnel);
-        self.disclaim(key, tunnel);
-    }
-
-    /// Lets a key go, if this tunnel holds it.
-    fn disclaim(&self, key: &PeerKey, tunnel: TunnelId) {
-        let gone = self.peers.remove_if(key, |_, known| known.tunnel == tunnel);
-        // A half-open tunnel that came to nothing leaves the key to the established one that had it before.
-        if let Some(earlier) = gone.and_then(|(_, known)| known.withdrawn()) {
-            self.peers.insert(*key, earlier);
-        }
-    }
-
-    /// The established tunnel that held the key of `tunnel` before: its LAC has restarted and forgotten it. Told once.
-    pub fn superseded_by(&self, tunnel: TunnelId) -> Option<TunnelId> {
-        let facts = self.tunnel(tunnel)?;
-        let mut known = self.peers.get_mut(&(facts.peer, facts.peer_tunnel))?;
-        known.take_superseded(tunnel)
-    }
-
-    /// Whether the LAC of `tunnel` has restarted and has a new tunnel under its key; known from the rows alone.
-    pub fn is_superseded(&self, tunnel: TunnelId) -> bool {
-        self.tunnel(tunnel).is_some_and(|facts| {
-            let known = self.peers.get(&(facts.peer, facts.peer_tunnel));
-            known.is_some_and(|known| known.has_replaced(tunnel))
-        })
-    }
-
-    /// A tunnel's row as applied. Gives its state before.
-    pub(super) fn put_tunnel(&self, tunnel: TunnelId, row: &TunnelRow) -> Option<TunnelState> {
-        let (peer, initiator) = (rows::peer(row)?, row.initiator());
-        let peer_tunnel = row.peer_tunnel_id;
-        let local = row.local.as_ref().and_then(|address| address.to_std());
-        let known = self.tunnels.get(&tunnel).map(|facts| facts.clone());
-        let before = known.as_ref().map(|facts| facts.state);
-        let key = (peer, peer_tunnel);
-        // Most changes are of what nobody asks for here: sequence numbers, messages.
-        if known
-            .as_ref()
-            .is_some_and(|facts| facts.is_of(key, local, row.state()))
-        {
-            self.note_progress(tunnel, row);
-            self.note_key(key, tunnel, row);
-            return before;
-        }
-        let profile: Arc<str> = row.profile.as_str().into();
-        match before {
-            // A closed tunnel from a snapshot or from the disk does not count.
-            None if row.state() == TunnelState::Closed => self.ids.note_taken(tunnel),
-            None => {
-                self.ids.note_taken(tunnel);
-                // One that was claimed has its place already.
-                if self.peers.get(&key).is_none_or(|known| known.tunnel != tunnel) {
-                    let mut load = self.loads();
-                    let shard = tunnel.shard(load.len());
-                    load[shard] += 1;
-                }
-                self.tunnel_count_changed(&profile, initiator, true);
-            }
-            Some(TunnelState::Closed) => {}
-            Some(_) if row.state() == TunnelState::Closed => {
-                self.unload(tunnel);
-                self.tunnel_count_changed(&profile, initiator, false);
-            }
-            Some(_) => {}
-        }
-        let facts = TunnelFacts {
-            peer,
-            local,
-            peer_tunnel,
-            is_v3: row.is_v3(),
-            control: v3::control(row)
-                .filter(|_| !crate::lns::ethernet::is_static(row))
-                .map(Arc::new),
-            progress: responder::progress(row),
-            profile,
-            host_name: row.host_name.as_slice().into(),
-            created_ms: row.created_ms,
-            state: row.state(),
-            initiator,
-            endpoint: dialled_endpoint(row),
-            tie_breaker: tie_breaker(row),
-            answers_calls: row.bearer != 0,
-            ipsec: ipsec::mode(row),
-            heard: known.as_ref().is_some_and(|facts| facts.heard),
-            shared: known.map_or_else(Arc::default, |facts| facts.shared),
-        };
-        if initiator == Initiator::Local {
-            let is_up = matches!(facts.state, TunnelState::HalfOpen | TunnelState::Established);
-            self.note_dialled(tunnel, &facts, is_up);
-            facts
-                .shared
-                .set_awaits_answer(facts.state == TunnelState::HalfOpen);
-        }
-        if let Some(mode) = facts.ipsec {
-            self.lock_ipsec().insert((mode, tunnel));
-        }
-        self.tunnels.insert(tunnel, facts);
-        self.note_key(key, tunnel, row);
-        before
-    }
-
-    fn note_key(&self, key: PeerKey, tunnel: TunnelId, row: &TunnelRow) {
-        // The key is of use against repeated requests of a LAC.
-        if row.initiator() == Initiator::Local {
-            return;
-        }
-        match row.state() {
-            TunnelState::HalfOpen | TunnelState::Established => {
-                let new = Known::of_row(tunnel, row);
-                self.peers.entry(key).or_insert(new).note(new);
-            }
-            TunnelState::Closing | TunnelState::Closed => self.disclaim(&key, tunnel),
-        }
-    }
-
-    /// A tombstone is gone. Its id may be given again from this table time on, in milliseconds.
-    pub(super) fn remove_tunnel(&self, tunnel: TunnelId, free_from_ms: u64) {
-        self.undecodable.set((tunnel, None), None);
-        self.ids.note_resting(tunnel, free_from_ms);
-        if let Some((_, facts)) = self.tunnels.remove(&tunnel) {
-            if facts.initiator == Initiator::Local {
-                self.note_dialled(tunnel, &facts, false);
-            }
-            self.disclaim(&(facts.peer, facts.peer_tunnel), tunnel);
-            if let Some(mode) = facts.ipsec {
-                self.lock_ipsec().remove(&(mode, tunnel));
-            }
-            if facts.state != TunnelState::Closed {
-                self.unload(tunnel);
-                self.tunnel_count_changed(&facts.profile, facts.initiator, false);
-            }
-        }
-    }
-
-    /// Those that we have opened are nothing of a LAC's, whose profile may be called the same.
-    fn tunnel_count_changed(&self, profile: &Arc<str>, initiator: Initiator, more: bool) {
-        match more {
-            true => self.tunnel_count.fetch_add(1, Relaxed),
-            false => self.tunnel_count.fetch_sub(1, Relaxed),
-        };
-        if initiator == Initiator::Peer {
-            let mut used = self.profiles.entry(profile.clone()).or_default();
-            used.tunnels = match more {
-                true => used.tunnels + 1,
-                false => used.tunnels.saturating_sub(1),
-            };
-        }
     }
 
     /// Sessions that a user has open, `but` not counted. Routers write names in any letter case.
@@ -719,97 +502,14 @@ impl Directory {
         }
     }
 
-    /// Replaces a session's row by an equal one, so that only one copy stays in memory. Returns whether it was equal.
-    pub(super) fn share_row(&self, session: SessionIds, row: &Arc<SessionRow>) -> bool {
-        let facts = self.sessions.get_mut(&session).filter(|facts| facts.row == *row);
-        facts.map(|mut facts| facts.row = row.clone()).is_some()
-    }
-
-    /// A session's row as applied; gives what was known before.
-    pub(super) fn put_session(&self, session: SessionIds, facts: SessionFacts) -> Option<SessionFacts> {
-        if let Some(address) = facts.address {
-            self.addresses.insert(address, session);
-            self.reserved
-                .remove_if(&session, |_, reserved| *reserved == address);
-        }
-        let (names, row) = (identify::names(&facts.row), facts.row.clone());
-        let before = self.sessions.insert(session, Box::new(facts));
-        self.census
-            .replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
-        let names_before = before.as_ref().map(|before| identify::names(&before.row));
-        self.names
-            .replace(session, &names_before.unwrap_or_default(), &names);
-        let user_before = before.as_ref().map(|before| before.user());
-        self.users
-            .replace(session, user_before.unwrap_or_default(), online_user(&row));
-        if before.is_none() {
-            self.session_count_changed(session.0, &row, true);
-        }
-        before.map(|facts| *facts)
-    }
-
     /// The expiry date of a session, in seconds since 1970.
     pub fn expiry(&self, session: SessionIds) -> Option<u64> {
         self.expiries.get(&session).map(|unix_s| *unix_s)
     }
 
-    pub(super) fn set_expiry(&self, session: SessionIds, unix_s: Option<u64>) {
-        match unix_s {
-            Some(unix_s) => _ = self.expiries.insert(session, unix_s),
-            None => _ = self.expiries.remove(&session),
-        }
-    }
-
     /// The numbers of sessions by tunnel and state.
     pub fn census(&self) -> &Census {
         &self.census
-    }
-
-    fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
-        match SessionKind::of(row) {
-            SessionKind::Switched(Leg::Outbound(_)) => self.count_brought(tunnel, more),
-            SessionKind::Terminated
-            | SessionKind::Switched(Leg::Inbound(_))
-            | SessionKind::Site(_)
-            | SessionKind::Ethernet => {
-                match more {
-                    true => self.session_count.fetch_add(1, Relaxed),
-                    false => self.session_count.fetch_sub(1, Relaxed),
-                };
-            }
-        }
-        let facts = self.tunnels.get(&tunnel);
-        if let Some(facts) = facts.filter(|facts| facts.initiator == Initiator::Peer) {
-            let mut used = self.profiles.entry(facts.profile.clone()).or_default();
-            used.sessions = match more {
-                true => used.sessions + 1,
-                false => used.sessions.saturating_sub(1),
-            };
-        }
-    }
-
-    /// A session is gone; gives what was known of it.
-    pub(super) fn remove_session(&self, session: SessionIds) -> Option<SessionFacts> {
-        let removed = self.sessions.remove(&session);
-        self.undecodable.set((session.0, Some(session.1)), None);
-        self.set_expiry(session, None);
-        let (_, before) = removed?;
-        self.session_count_changed(session.0, &before.row, false);
-        self.census.replace(session.0, Some(&before.row), None);
-        self.names.replace(session, &identify::names(&before.row), &[]);
-        self.users.replace(session, before.user(), &[]);
-        self.forget_address(session, before.address);
-        Some(*before)
-    }
-
-    /// What a session that is gone, by this log entry, has sent and received here is kept for a while.
-    pub(super) fn depart(&self, facts: &SessionFacts, index: u64) {
-        let totals = facts.shared.totals();
-        if totals.received_packets > 0 || totals.sent_packets > 0 {
-            let shared = facts.shared.clone();
-            let name = facts.row.acct_session_id.clone();
-            self.departed.insert(name, Departed { shared, index });
-        }
     }
 
     /// What this process counts of a session, there or gone.
@@ -822,19 +522,6 @@ impl Directory {
         self.departed
             .get(acct_session_id)
             .map(|gone| gone.shared.totals())
-    }
-
-    /// Forgets those that had gone by this log entry and for which `is_wanted` does not hold.
-    pub fn forget_departed(&self, index: u64, is_wanted: impl Fn(&str) -> bool) {
-        self.departed
-            .retain(|name, gone| gone.index > index || is_wanted(name));
-    }
-
-    /// The session holds this address no longer.
-    pub(super) fn forget_address(&self, session: SessionIds, address: Option<Ipv4Addr>) {
-        if let Some(address) = address {
-            self.addresses.remove_if(&address, |_, holder| *holder == session);
-        }
     }
 }
 

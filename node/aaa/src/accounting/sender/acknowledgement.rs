@@ -1,0 +1,46 @@
+//! Removes delivered records from the session table's outbox, in batches.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{ACKNOWLEDGE_AT_ONCE, ACKNOWLEDGE_DELAY, ACKNOWLEDGING_MAX, Command, Sender};
+
+impl Sender {
+    /// The table's answer to [`Command::Acknowledge`]; without one they are acknowledged again.
+    pub fn acknowledged(&mut self, now: Duration, sequences: &[u64], accepted: bool) {
+        for sequence in sequences {
+            if self.asked.remove(sequence) && !accepted {
+                self.settle(now, *sequence);
+            }
+        }
+    }
+
+    pub(super) fn settle(&mut self, now: Duration, sequence: u64) {
+        self.unasked.insert(sequence);
+        self.unasked_since.get_or_insert(now);
+    }
+
+    pub(super) fn acknowledge_at(&self) -> Option<Duration> {
+        let since = self
+            .unasked_since
+            .filter(|_| self.asked.len() < ACKNOWLEDGING_MAX)?;
+        Some(since + ACKNOWLEDGE_DELAY)
+    }
+
+    pub(super) fn acknowledge(&mut self, now: Duration) -> Option<Command> {
+        if now < self.acknowledge_at()? && self.unasked.len() < ACKNOWLEDGE_AT_ONCE {
+            return None;
+        }
+        let rest = match self.unasked.iter().nth(ACKNOWLEDGE_AT_ONCE) {
+            Some(&first) => self.unasked.split_off(&first),
+            None => BTreeSet::new(),
+        };
+        let sequences = std::mem::replace(&mut self.unasked, rest);
+        if self.unasked.is_empty() {
+            self.unasked_since = None;
+        }
+        let asked = sequences.iter().copied().collect();
+        self.asked.extend(sequences);
+        Some(Command::Acknowledge(asked))
+    }
+}

@@ -1,0 +1,188 @@
+//! Tests of the lookups and updates of the forwarding table.
+
+use super::*;
+use crate::entry::{SessionRoute, TableUpdate};
+use crate::samples::entries::{SHARDS, session, session_id, tunnel, tunnel_id};
+use crate::sequence::SendSequence;
+
+fn table() -> ForwardingTable {
+    let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("an address")]);
+    table.apply(TableUpdate::Tunnel(tunnel(1)));
+    table.apply(TableUpdate::Tunnel(tunnel(2)));
+    for (id, last) in [(10, 1), (11, 2), (12, 3)] {
+        table.apply(TableUpdate::Session(session(1, id, [10, 0, 0, last])));
+    }
+    table.apply(TableUpdate::Session(session(2, 10, [10, 0, 0, 9])));
+    table
+}
+
+fn route(table: &ForwardingTable, last: u8) -> Option<(u16, u16)> {
+    let session = table.session(table.route(IpAddr::from([10, 0, 0, last]))?);
+    Some((table.tunnel_of(session).id.get(), session.id.get()))
+}
+
+#[test]
+fn the_same_session_id_in_two_tunnels() {
+    let table = table();
+    assert_eq!(
+        (route(&table, 1), route(&table, 9)),
+        (Some((1, 10)), Some((2, 10)))
+    );
+    assert_eq!(table.sizes(), (2, 4));
+}
+
+#[test]
+fn a_removed_session_takes_its_routes_and_nothing_else() {
+    let mut table = table();
+    table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(10)));
+    table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(10)));
+    assert_eq!((route(&table, 1), table.find_session(1, 10)), (None, None));
+    table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(12)));
+    assert_eq!((route(&table, 2), route(&table, 3)), (Some((1, 11)), None));
+    table.apply(TableUpdate::RemoveTunnel(tunnel_id(1)));
+    assert_eq!((route(&table, 2), route(&table, 9)), (None, Some((2, 10))));
+    assert_eq!(table.sizes(), (1, 1));
+}
+
+#[test]
+fn a_session_that_was_found_is_not_found_again_when_it_is_gone_or_another() {
+    let mut table = table();
+    let found = [10, 11, 10].map(|id| table.find_session_again(1, id));
+    assert_eq!(found, [10, 11, 10].map(|id| table.find_session(1, id)));
+    assert_ne!(table.find_session_again(2, 10), found[0]);
+    table.find_session_again(1, 10);
+    table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(10)));
+    assert_eq!(table.find_session_again(1, 10), None);
+    assert_eq!(table.find_session_again(1, 99), None);
+}
+
+#[test]
+fn an_update_replaces_addresses_and_keeps_the_receive_sequence() {
+    let mut table = table();
+    let mut entry = session(1, 20, [10, 0, 0, 20]);
+    table.apply(TableUpdate::Session(entry.clone()));
+    let index = table.find_session(1, 20).expect("it exists");
+    assert!(table.session_mut(index).receive.accept(500));
+    entry.address = Some([10, 0, 0, 21].into());
+    entry.routes = vec!["10.0.0.64/28".parse().expect("a prefix")];
+    table.apply(TableUpdate::Session(entry.clone()));
+    assert_eq!(
+        (route(&table, 20), route(&table, 21), route(&table, 70)),
+        (None, Some((1, 20)), Some((1, 20)))
+    );
+    assert!(!table.session_mut(index).receive.accept(499), "499 is old");
+    entry.shared = Arc::new(SessionShared::new(SHARDS, SendSequence::default()));
+    table.apply(TableUpdate::Session(entry));
+    assert!(
+        table.session_mut(index).receive.accept(499),
+        "another session begins anew"
+    );
+}
+
+#[test]
+fn an_address_given_on_is_not_taken_away_by_its_last_holder() {
+    let mut table = table();
+    table.apply(TableUpdate::Session(session(2, 30, [10, 0, 0, 1])));
+    table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(10)));
+    assert_eq!(route(&table, 1), Some((2, 30)));
+}
+
+/// Session 10 with a route, then session 20 with the same one.
+fn shared_route(first: (u32, u64), second: (u32, u64)) -> ForwardingTable {
+    let mut table = table();
+    for (id, octet, (metric, opened_ms)) in [(10, 1, first), (20, 2, second)] {
+        let mut entry = session(1, id, [10, 0, 0, octet]);
+        entry.routes = vec![SessionRoute {
+            net: "192.0.2.0/28".parse().expect("a prefix"),
+            metric,
+            opened_ms,
+        }];
+        table.apply(TableUpdate::Session(entry));
+    }
+    table
+}
+
+#[test]
+fn of_two_sessions_with_one_route_the_lower_metric_has_it_and_the_other_takes_over() {
+    let holder = |table: &ForwardingTable| {
+        let index = table.route([192, 0, 2, 5].into())?;
+        Some(table.session(index).id.get())
+    };
+    for (first, second, has) in [
+        ((1, 9), (2, 9), 10),
+        ((2, 9), (1, 9), 20),
+        ((1, 8), (1, 9), 20),
+        ((1, 9), (1, 8), 10),
+    ] {
+        let mut table = shared_route(first, second);
+        assert_eq!(holder(&table), Some(has), "{first:?} {second:?}");
+        let other = if has == 10 { 20 } else { 10 };
+        table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(has)));
+        assert_eq!(holder(&table), Some(other));
+        table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(other)));
+        assert_eq!(holder(&table), None);
+    }
+    let mut table = shared_route((1, 1), (2, 1));
+    table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(20)));
+    assert_eq!(holder(&table), Some(10), "the loser's end changes nothing");
+    table.apply(TableUpdate::Session(session(1, 10, [10, 0, 0, 1])));
+    assert_eq!(holder(&table), None, "a session may lose a route and stay");
+}
+
+#[test]
+fn sessions_of_unknown_tunnels_are_ignored() {
+    let mut table = table();
+    table.apply(TableUpdate::Session(session(3, 1, [10, 0, 0, 50])));
+    table.apply(TableUpdate::RemoveTunnel(tunnel_id(3)));
+    assert_eq!((table.sizes(), route(&table, 50)), ((2, 4), None));
+}
+
+#[test]
+fn endpoints_live_as_long_as_a_tunnel_uses_them() {
+    let mut table = table();
+    let endpoint = IpAddr::from([198, 51, 100, 1]);
+    table.apply(TableUpdate::Tunnel(tunnel(2)));
+    table.apply(TableUpdate::RemoveTunnel(tunnel_id(1)));
+    assert!(table.is_endpoint(endpoint));
+    table.apply(TableUpdate::RemoveTunnel(tunnel_id(2)));
+    assert!(!table.is_endpoint(endpoint) && table.is_listening(1701));
+}
+
+#[test]
+fn sessions_carry_what_the_way_to_their_lac_leaves() {
+    let mut table = table();
+    let way = tunnel(1);
+    table.apply(TableUpdate::Tunnel(way.clone()));
+    let mut numbered = session(1, 11, [10, 0, 0, 2]);
+    numbered.sequencing = true;
+    table.apply(TableUpdate::Session(numbered));
+    let mtu = |table: &ForwardingTable| {
+        [1, 2, 9].map(|last| {
+            table
+                .session(table.route(IpAddr::from([10, 0, 0, last])).expect("a route"))
+                .mtu
+        })
+    };
+    assert_eq!(mtu(&table), [1400; 3]);
+    for (takes, expected) in [
+        (1300, [1262, 1258, 1400]),
+        (1500, [1400; 3]),
+        (50, [MIN_MTU, MIN_MTU, 1400]),
+    ] {
+        way.shared.set_path_mtu(takes);
+        table.apply(TableUpdate::Path(tunnel_id(1)));
+        assert_eq!(mtu(&table), expected);
+    }
+    table.apply(TableUpdate::Session(session(1, 10, [10, 0, 0, 1])));
+    assert_eq!(mtu(&table)[0], MIN_MTU, "a change of the session changes no way");
+    table.apply(TableUpdate::Path(tunnel_id(77)));
+}
+
+#[test]
+fn a_session_stays_small() {
+    assert!(
+        std::mem::size_of::<Session>() <= 64,
+        "{}",
+        std::mem::size_of::<Session>()
+    );
+}

@@ -1,0 +1,248 @@
+//! Adds, replaces and removes the tunnels and sessions of a forwarding table.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use holdfast_protocol::{SessionId, TunnelId};
+
+use super::{ForwardingTable, MIN_MTU, Session, Tunnel, Wire, encapsulation, key};
+use crate::encapsulation::Encapsulation;
+use crate::entry::{SessionEntry, TableUpdate, TunnelEntry};
+use crate::ipsec::{Protection, Rules};
+use crate::mppe;
+use crate::path;
+use crate::routes::Routes;
+use crate::sequence::ReceiveSequence;
+use crate::slab::NONE;
+
+/// The largest packet that gets to a subscriber of `tunnel` whole.
+fn carried(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
+    let takes = session.shared.takes();
+    let overhead = encapsulation.overhead(&tunnel.peer, session.sequencing)
+        + if session.encrypted { mppe::OVERHEAD } else { 0 };
+    let room = path::room(tunnel.shared.path_mtu(), overhead);
+    takes.min(room).max(MIN_MTU)
+}
+
+impl ForwardingTable {
+    /// Applies one change.
+    pub fn apply(&mut self, update: TableUpdate) {
+        self.last = None;
+        match update {
+            TableUpdate::Filters(number, set) => {
+                self.filters.insert(number.into(), set);
+            }
+            TableUpdate::Protected(protected) => self.protected = protected,
+            TableUpdate::IpsecRules(rules) => self.set_ipsec_rules(rules),
+            TableUpdate::IpsecChannels(channels) => self.ipsec.channels = channels,
+            TableUpdate::Anchor(group, is_anchor) => self.ciphers.set_anchor(group, is_anchor),
+            TableUpdate::Tunnel(entry) => self.put_tunnel(entry),
+            TableUpdate::Path(tunnel) => self.follow_path(tunnel.get()),
+            TableUpdate::RemoveTunnel(tunnel) => self.remove_tunnel(tunnel),
+            TableUpdate::Session(entry) => self.put_session(entry),
+            TableUpdate::Circuit(ids, entry) => self.circuits.put(ids, *entry),
+            TableUpdate::Attach(ids, is_attached) => self.circuits.attach(ids, is_attached),
+            TableUpdate::RemoveSession(tunnel, session) => self.remove_session(tunnel, session),
+            TableUpdate::Onward((tunnel, session), onward) => {
+                if let Some(index) = self.find_session(tunnel.get(), session.get()) {
+                    self.session(index).shared.set_onward(onward);
+                }
+            }
+        }
+    }
+
+    fn set_ipsec_rules(&mut self, rules: Arc<Rules>) {
+        for index in self.tunnel_index.iter().filter(|index| **index != NONE) {
+            if let Some(tunnel) = self.tunnels.get_mut(*index) {
+                tunnel.apply_rules(&rules);
+            }
+        }
+        self.ipsec.is_in_use |= *rules != Rules::default();
+        self.ipsec.rules = rules;
+    }
+
+    fn put_tunnel(&mut self, entry: TunnelEntry) {
+        if let Some(local) = entry.local {
+            self.endpoints.add(local.ip());
+        }
+        let index = self.tunnel_index[usize::from(entry.tunnel.get())];
+        let TunnelEntry {
+            tunnel: id,
+            peer,
+            local,
+            is_v3,
+            ipsec,
+            is_dialled,
+            shared,
+        } = entry;
+        self.ipsec.is_in_use |= ipsec.is_some();
+        if let Some(known) = self.tunnels.get_mut(index) {
+            let old = std::mem::replace(&mut known.local, local);
+            (known.peer, known.is_v3, known.shared) = (peer, is_v3, shared);
+            (known.ipsec, known.is_dialled) = (ipsec, is_dialled);
+            known.apply_rules(&self.ipsec.rules);
+            if let Some(old) = old {
+                self.endpoints.remove(old.ip());
+            }
+            return self.follow_path(id.get());
+        }
+        let mut tunnel = Tunnel {
+            id,
+            peer,
+            local,
+            is_v3,
+            shared,
+            protection: Protection::Conflict,
+            ipsec,
+            is_dialled,
+            sessions: Vec::new(),
+        };
+        tunnel.apply_rules(&self.ipsec.rules);
+        self.tunnel_index[usize::from(id.get())] = self.tunnels.insert(tunnel);
+    }
+
+    /// Holds the sessions of a tunnel to what the way to its LAC takes now.
+    pub fn follow_path(&mut self, tunnel: u16) {
+        let index = self.tunnel_index[usize::from(tunnel)];
+        let Some(tunnel) = self.tunnels.get(index) else {
+            return;
+        };
+        for session in &tunnel.sessions {
+            let session = self
+                .sessions
+                .get_mut(*session)
+                .expect("a tunnel lists sessions that exist");
+            session.mtu = carried(
+                tunnel,
+                session,
+                &encapsulation(&self.wires, session, || tunnel.id),
+            );
+        }
+    }
+
+    fn remove_tunnel(&mut self, tunnel: TunnelId) {
+        let index = std::mem::replace(&mut self.tunnel_index[usize::from(tunnel.get())], NONE);
+        let Some(tunnel) = self.tunnels.remove(index) else {
+            return;
+        };
+        for session in tunnel.sessions {
+            self.drop_session(tunnel.id, session);
+        }
+        if let Some(local) = tunnel.local {
+            self.endpoints.remove(local.ip());
+        }
+    }
+
+    fn put_session(&mut self, entry: SessionEntry) {
+        let tunnel_index = self.tunnel_index[usize::from(entry.tunnel.get())];
+        let Some(tunnel) = self.tunnels.get_mut(tunnel_index) else {
+            return;
+        };
+        let key = key(entry.tunnel.get(), entry.session.get());
+        self.ciphers
+            .put((entry.tunnel, entry.session), entry.mppe.as_deref());
+        entry.shared.buckets.set(&entry.limits);
+        entry.shared.set_takes(entry.mtu);
+        entry.shared.set_interface_id(entry.interface_id);
+        entry.shared.set_name_servers(entry.name_servers);
+        let peer = match entry.encapsulation {
+            Encapsulation::V2(tunnel, session) => Some((tunnel, session)),
+            Encapsulation::V3(pseudowire) => {
+                let receive = self.wires.get(&key).map(|wire| wire.receive).unwrap_or_default();
+                self.wires.insert(key, Wire { pseudowire, receive });
+                None
+            }
+        };
+        let mut session = Session {
+            tunnel: tunnel_index as u16,
+            id: entry.session,
+            peer,
+            mtu: entry.mtu,
+            open: entry.open,
+            ipv6: entry.ipv6,
+            mss_clamp: entry.mss_clamp,
+            sequencing: entry.sequencing,
+            encrypted: entry.mppe.is_some(),
+            filters: entry.filters,
+            limited: !entry.limits.is_unlimited(),
+            magics: entry.magics,
+            receive: ReceiveSequence::default(),
+            address: entry.address,
+            routes: entry.routes.iter().map(|route| route.net).collect(),
+            shared: entry.shared,
+            place: tunnel.sessions.len() as u16,
+        };
+        session.mtu = carried(tunnel, &session, &entry.encapsulation);
+        let index = match self.session_index.get(&key) {
+            Some(index) => {
+                let known = self
+                    .sessions
+                    .get_mut(*index)
+                    .expect("the index names sessions that exist");
+                session.place = known.place;
+                if Arc::ptr_eq(&known.shared, &session.shared) {
+                    session.receive = known.receive;
+                } else {
+                    session.shared.set_onward(known.shared.onward());
+                }
+                let old = std::mem::replace(known, session);
+                unroute(&mut self.routes, &old, *index);
+                *index
+            }
+            None => {
+                let index = self.sessions.insert(session);
+                tunnel.sessions.push(index);
+                self.session_index.insert(key, index);
+                index
+            }
+        };
+        let session = self.sessions.get(index).expect("it was just stored");
+        if let Some(address) = session.address {
+            self.routes.insert_host(address, index);
+        }
+        for route in &entry.routes {
+            let rank = (route.metric, Reverse(route.opened_ms), key);
+            self.routes.insert_prefix(route.net, index, rank);
+        }
+    }
+
+    fn remove_session(&mut self, tunnel: TunnelId, session: SessionId) {
+        let Some(index) = self.find_session(tunnel.get(), session.get()) else {
+            return;
+        };
+        let Some(removed) = self.drop_session(tunnel, index) else {
+            return;
+        };
+        let tunnel = self
+            .tunnels
+            .get_mut(removed.tunnel.into())
+            .expect("a tunnel outlives its sessions");
+        tunnel.sessions.swap_remove(removed.place as usize);
+        if let Some(moved) = tunnel.sessions.get(removed.place as usize) {
+            self.sessions
+                .get_mut(*moved)
+                .expect("a tunnel lists sessions that exist")
+                .place = removed.place;
+        }
+    }
+
+    /// Forgets a session everywhere but in its tunnel's list.
+    fn drop_session(&mut self, tunnel: TunnelId, index: u32) -> Option<Session> {
+        let session = self.sessions.remove(index)?;
+        self.session_index.remove(&key(tunnel.get(), session.id.get()));
+        self.ciphers.put((tunnel, session.id), None);
+        self.wires.remove(&key(tunnel.get(), session.id.get()));
+        self.circuits.remove((tunnel, session.id));
+        unroute(&mut self.routes, &session, index);
+        Some(session)
+    }
+}
+
+fn unroute(routes: &mut Routes, session: &Session, index: u32) {
+    if let Some(address) = session.address {
+        routes.remove_host(address, index);
+    }
+    for route in &session.routes {
+        routes.remove_prefix(*route, index);
+    }
+}

@@ -1,0 +1,80 @@
+//! Ends a session, and determines its disconnect reason and CDN.
+
+use holdfast_cluster::records::{Reason, Why};
+use holdfast_ppp::Cause;
+use holdfast_ppp::mppe::Status;
+use holdfast_protocol::message::Cdn;
+
+use super::{Command, Session};
+use crate::mppe;
+use crate::reason::{self, End};
+use crate::tunnel::SessionRequest;
+use crate::{Now, rows};
+
+impl Session {
+    /// Says why it is about to be ended, before that is done.
+    pub fn give_reason(&mut self, reason: Reason) {
+        self.reason.get_or_insert(reason.into());
+    }
+
+    /// Ends the link for a reason of ours: LCP Terminate, then the call is cleared.
+    pub fn close(&mut self, now: Now, cause: Cause) {
+        self.note_ending(cause);
+        self.link.close(now.monotonic, cause);
+        self.settle(now);
+    }
+
+    /// The LAC may clear the call as soon as the subscriber hears of the end.
+    pub(super) fn note_ending(&mut self, cause: Cause) {
+        let (_, end) = self.end(cause);
+        let ending = SessionRequest::Ending(end);
+        self.commands.push_back(Command::Request(ending));
+    }
+
+    /// Why it ends, where the link says `cause`.
+    pub fn reason(&self, cause: Cause) -> Reason {
+        let reason = match (
+            self.reason
+                .as_deref()
+                .cloned()
+                .or_else(|| self.mppe_failure(cause)),
+            cause,
+        ) {
+            (Some(reason), _) => reason,
+            (None, Cause::AuthTimeout(_)) if self.is_judged => {
+                reason::of(Why::RadiusSilent, "authentication timed out")
+            }
+            (None, Cause::NcpTimeout(_)) if !self.asked.is_empty() => reason::of(
+                Why::Internal,
+                "the session table did not commit the session in time; check that the cluster has a quorum",
+            ),
+            (None, cause) if self.is_ppp_client() => reason::of_own_link(cause),
+            (None, cause) => reason::of_link(cause),
+        };
+        match self.row.user() {
+            Some(_) => reason,
+            None => reason::of_user(reason, &self.name),
+        }
+    }
+
+    /// How the LAC is told, and how everybody else is.
+    fn end(&self, cause: Cause) -> (Cdn, End) {
+        let (mut cdn, terminate_cause) = rows::cdn(cause);
+        if self.link.mppe_status() == Status::Refused {
+            cdn.disconnect = vec![mppe::refused()];
+        }
+        let reason = self.reason(cause);
+        let end = End {
+            terminate_cause,
+            reason,
+        };
+        (cdn, end)
+    }
+
+    pub(super) fn finish(&mut self, cause: Cause) {
+        self.commands.push_back(Command::Ended(cause));
+        let (cdn, end) = self.end(cause);
+        self.commands
+            .push_back(Command::Request(SessionRequest::End { cdn, end }));
+    }
+}

@@ -1,0 +1,163 @@
+//! Proposes a tunnel's changes to the session table, and releases the held output once they are accepted.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::Refusal;
+use holdfast_cluster::commands::{ChangeTunnel, TunnelUpdate};
+use holdfast_cluster::limits::{SESSION_CHANGES_MAX, TOMBSTONE_MS};
+use holdfast_cluster::records::{QueuedMessage, TunnelState};
+use holdfast_protocol::Progress;
+
+use super::{Command, Release, Tunnel};
+use crate::{Now, rows};
+
+impl Tunnel {
+    /// The table's answer to the change of `revision`.
+    pub fn handle_verdict(&mut self, now: Now, revision: u64, refusal: Option<Refusal>) {
+        match refusal {
+            None => {
+                self.release(now, revision);
+                self.settle(now);
+            }
+            Some(refusal) => self.on_refused(now, revision, refusal),
+        }
+    }
+
+    /// The row has this revision: what was held for it may leave.
+    pub(super) fn release(&mut self, now: Now, revision: u64) {
+        while let Some(accepted) = self.proposals.pop_accepted(now.monotonic, revision) {
+            self.connection.accept(now.monotonic, accepted.on_accept.progress);
+            self.accept_extensions(&accepted.on_accept.extensions);
+            self.commands.extend(accepted.on_accept.effects);
+        }
+    }
+
+    /// How long the table last took to accept a change, as far as this tunnel knows.
+    pub fn table_took(&self) -> Duration {
+        self.proposals.table_took()
+    }
+
+    /// It took another tunnel so long just now: what is proposed from here on is not repeated sooner.
+    pub fn set_table_took(&mut self, took: Duration) {
+        self.proposals.set_table_took(took);
+    }
+
+    /// The table's answer to [`Command::ProposeRemoval`].
+    pub fn handle_removal(&mut self, now: Now, refusal: Option<String>) {
+        match refusal {
+            None => self.commands.push_back(Command::Finished),
+            // Table time runs a step behind ours: ask again.
+            Some(_) => self.removal_at = Some(now.monotonic + Duration::from_secs(1)),
+        }
+    }
+
+    /// One change for all that has happened since the last one. If more sessions changed than one may carry there are several,
+    /// and the last one brings what the peer sees: Nr, our messages, and all that waits for acceptance.
+    pub(super) fn propose(&mut self, now: Now) {
+        while self.interruption.is_none() && self.has_changed() {
+            let last = self.changes.len() <= SESSION_CHANGES_MAX;
+            let progress = if last {
+                self.connection.progress()
+            } else {
+                self.proposed
+            };
+            let change = Arc::new(self.next_change(now, progress));
+            let (effects, extensions) = match last {
+                true => (
+                    std::mem::take(&mut self.held),
+                    std::mem::take(&mut self.extension_changes),
+                ),
+                false => Default::default(),
+            };
+            let release = Release {
+                progress,
+                effects,
+                extensions,
+            };
+            self.proposed = progress;
+            self.commands.push_back(release.proposal(change.clone()));
+            self.proposals.push(now.monotonic, change, release);
+        }
+    }
+
+    fn has_changed(&self) -> bool {
+        let progress = self.connection.progress();
+        progress.received != self.proposed.received
+            || progress.queued != self.proposed.queued
+            || !self.changes.is_empty()
+            || !self.extension_changes.is_empty()
+            || self.state_now() != self.state
+    }
+
+    pub(super) fn state_now(&self) -> TunnelState {
+        if self.abandoned {
+            TunnelState::Closed
+        } else {
+            rows::tunnel_state(self.connection.state())
+        }
+    }
+
+    fn next_change(&mut self, now: Now, progress: Progress) -> ChangeTunnel {
+        let new = usize::from(progress.queued.wrapping_sub(self.proposed.queued));
+        let messages = self
+            .connection
+            .messages_from(self.proposed.queued)
+            .take(new)
+            .map(|(ns, octets)| QueuedMessage {
+                ns: u32::from(ns),
+                octets: octets.to_vec(),
+            })
+            .collect();
+        let sessions: Vec<_> = {
+            let count = self.changes.len().min(SESSION_CHANGES_MAX);
+            self.changes.drain(..count).collect()
+        };
+        let update = self.update(now);
+        let is_over = matches!(self.state, TunnelState::Closing | TunnelState::Closed);
+        ChangeTunnel {
+            tunnel_id: u32::from(self.id.get()),
+            life: self.life.get(),
+            revision: self.proposals.next_revision(),
+            received: (progress.received != self.proposed.received).then_some(u32::from(progress.received)),
+            acknowledged: (progress.acknowledged != self.proposed.acknowledged)
+                .then_some(u32::from(progress.acknowledged)),
+            messages,
+            update,
+            sessions,
+            terminate_cause: self.end.terminate_cause,
+            reason: is_over.then(|| self.end.reason.clone()),
+        }
+    }
+
+    /// The change of state, if there is one.
+    pub(super) fn update(&mut self, now: Now) -> Option<TunnelUpdate> {
+        let state = self.state_now();
+        if state == self.state {
+            return None;
+        }
+        let was_half_open = std::mem::replace(&mut self.state, state) == TunnelState::HalfOpen;
+        // A tombstone goes on acknowledging; without a peer, or with one that has forgotten the tunnel, there is nothing
+        // to acknowledge.
+        let mourned = !self.abandoned && !self.connection.is_finished();
+        self.deadline_ms = match state {
+            TunnelState::HalfOpen | TunnelState::Established => 0,
+            TunnelState::Closing | TunnelState::Closed if mourned => now.table_ms + TOMBSTONE_MS,
+            TunnelState::Closing | TunnelState::Closed => now.table_ms,
+        };
+        self.schedule_removal(now);
+        Some(TunnelUpdate {
+            state: Some(state.into()),
+            deadline_ms: Some(self.deadline_ms),
+            close_reason: self.close_reason.take().map(|reason| rows::close_reason(&reason)),
+            ..self.answer_of_peer(was_half_open)
+        })
+    }
+
+    pub(super) fn schedule_removal(&mut self, now: Now) {
+        if self.state == TunnelState::Closed {
+            let left = Duration::from_millis(self.deadline_ms.saturating_sub(now.table_ms));
+            self.removal_at = Some(now.monotonic + left);
+        }
+    }
+}

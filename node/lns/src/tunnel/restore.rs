@@ -1,0 +1,139 @@
+//! Restores a tunnel and its sessions from their rows in the session table.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use holdfast_cluster::records::{Reason, SessionRow, SessionState, TunnelRow, TunnelState};
+use holdfast_cluster::{Initiator, Life};
+use holdfast_ppp::Seed;
+use holdfast_protocol::Settings;
+
+use super::dialled::Dialling;
+use super::pseudowires::Pseudowires;
+use super::under_way::UnderWay;
+use super::{ExtensionLists, Purpose, Tunnel, V3Settings, pseudowires};
+use crate::entropy::Entropy;
+use crate::kind::SessionKind;
+use crate::proposals::Proposals;
+use crate::reason::End;
+use crate::ride_through::gap::GapDetector;
+use crate::{Now, ending, ethernet, rows, terminate_cause};
+
+/// The tunnel's own part of a row's life that the connection does not know.
+#[derive(Debug)]
+pub struct Birth<'a> {
+    /// The committed row.
+    pub row: &'a TunnelRow,
+    /// The rows of its sessions.
+    pub sessions: &'a [Arc<SessionRow>],
+    /// The life under which this actor acts.
+    pub life: Life,
+    /// Seed of the session ids.
+    pub seed: Seed,
+    /// Prefix of the accounting ids, unique to this process.
+    pub accounting_prefix: u64,
+    /// The most sessions that the tunnel may have.
+    pub max_sessions: usize,
+    /// For a tunnel that uses L2TPv3.
+    pub v3: Option<V3Settings>,
+}
+
+impl Tunnel {
+    /// Born from its row: unacknowledged messages are due at once, connected sessions start at once.
+    pub fn born(now: Now, settings: Settings, birth: &Birth<'_>) -> Self {
+        let id = birth.row.id().expect("a row in the table has a tunnel id");
+        rows::fetch(birth.sessions.iter());
+        let mut connection = pseudowires::restore(now, settings, birth);
+        connection.report_outgoing_calls();
+        let (purpose, dialling) = match birth.row.initiator() {
+            Initiator::Peer => (Purpose::Access, None),
+            Initiator::Local if ethernet::is_static(birth.row) => {
+                (Purpose::Static, Some(Dialling::new(birth.row)))
+            }
+            Initiator::Local if birth.row.is_v3() && birth.row.profile.starts_with(ethernet::PREFIX) => {
+                (Purpose::Ethernet, Some(Dialling::new(birth.row)))
+            }
+            Initiator::Local => (Purpose::Switching, Some(Dialling::new(birth.row))),
+        };
+        let mut tunnel = Self {
+            id,
+            life: birth.life,
+            proposed: connection.progress(),
+            connection,
+            gap: GapDetector::new(now.monotonic),
+            catch_up_until: None,
+            state: birth.row.state(),
+            deadline_ms: birth.row.deadline_ms,
+            proposals: Proposals::new(birth.row.revision),
+            interruption: None,
+            beginning_anew: BTreeSet::new(),
+            changes: VecDeque::new(),
+            extensions: ExtensionLists::new(),
+            extension_changes: Vec::new(),
+            held: Vec::new(),
+            after_occn: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            sessions: BTreeSet::new(),
+            under_way: UnderWay::default(),
+            pseudowires: Pseudowires::default(),
+            resting: BTreeMap::new(),
+            // A tombstone whose time is over has nobody to talk to; perhaps its LAC has restarted and forgotten it.
+            abandoned: birth.row.state() == TunnelState::Closed && birth.row.deadline_ms <= now.table_ms,
+            heard: false,
+            max_sessions: birth.max_sessions,
+            entropy: Entropy::new(birth.seed),
+            accounting_prefix: birth.accounting_prefix,
+            removal_at: None,
+            calls_refused: None,
+            next_to_send: birth.row.ns as u16,
+            end: End {
+                terminate_cause: terminate_cause::LOST_CARRIER,
+                reason: Reason::default(),
+            },
+            purpose,
+            dialling,
+            numbers: None,
+            circuits: None,
+            stored_rows: None,
+            speeds: BTreeMap::new(),
+            circuit_names: BTreeMap::new(),
+            site_calls: BTreeMap::new(),
+            idle_until: None,
+            unsaid: BTreeSet::new(),
+            ending: BTreeMap::new(),
+            refusals: BTreeMap::new(),
+            close_reason: None,
+            commands: VecDeque::new(),
+        };
+        tunnel.adopt_sessions(birth.sessions);
+        tunnel.give_up_unanswered(now);
+        tunnel.schedule_removal(now);
+        tunnel.settle(now);
+        tunnel
+    }
+
+    fn adopt_sessions(&mut self, sessions: &[Arc<SessionRow>]) {
+        for row in sessions {
+            let session = row.id().expect("a row in the table has a session id");
+            self.sessions.insert(session);
+            self.under_way.adopt(session, row);
+            self.pseudowires.adopt(session, row);
+            self.circuit_names
+                .extend(row.ethernet().map(|circuit| (circuit.name, session)));
+            let site = SessionKind::of(row).site();
+            self.site_calls
+                .extend(site.map(|site| (session, site.name.clone())));
+            self.ending
+                .extend(ending::terminate_cause(row).map(|cause| (session, cause.into())));
+            match row.state() {
+                SessionState::WaitConnect => {
+                    self.waiting.insert(session, SessionRow::clone(row));
+                }
+                SessionState::Connected => {
+                    let start = self.start_service(session, row.clone());
+                    self.commands.extend(start);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Collects the final traffic counters of ended sessions from all members, and commits them to the Stop records.
+
+use std::time::Duration;
+
+use holdfast_cluster::Table;
+use holdfast_cluster::commands::{FinalTraffic, Finalize, StopTime};
+use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
+use holdfast_cluster::table::Owed;
+use holdfast_protocol::SessionIds;
+
+use super::{DeliveryTask, Done, FINALIZING_MAX, Told, traffic};
+use crate::io::clock;
+use crate::peers::Frame;
+use crate::traffic::{Totals, reports};
+
+impl DeliveryTask {
+    /// This node's last word of sessions that are gone.
+    pub(super) fn close_stops(&mut self) {
+        let desk = &self.common.table.published().accounting;
+        desk.stop_times.expire(clock::since_boot());
+        let closed = self.closing.close(clock::since_boot());
+        let closed_before = self.closing.closed_before();
+        if closed_before == desk.closed_before() {
+            return;
+        }
+        desk.set_closed_before(closed_before);
+        let stops: Vec<_> = closed
+            .iter()
+            .filter_map(|sequence| self.open_stops.remove(sequence))
+            .collect();
+        let said: Vec<_> = stops
+            .iter()
+            .filter_map(|owed| {
+                let name = &owed.session.acct_session_id;
+                let totals = self.checkpoint.own_totals(ids_of(owed)?, name);
+                (totals != Totals::default()).then(|| (name.clone(), totals))
+            })
+            .collect();
+        let Some(members) = &self.common.members else {
+            return;
+        };
+        // Before the counters, whose arrival lets the owner finalize these Stops.
+        let names = stops.iter().map(|owed| owed.session.acct_session_id.as_str());
+        for report in desk.stop_times.reports(self.common.now(), names) {
+            members.peers().order_all(&report);
+        }
+        let totals = said.iter().map(|(name, totals)| (name.as_str(), *totals));
+        let frames = reports::encode_closing(clock::unix(), totals, closed_before);
+        for node in members.peers().connected() {
+            for frame in &frames {
+                // What does not fit comes with the next report.
+                members.peers().send(node, Frame::Counters(frame.clone()));
+            }
+        }
+    }
+
+    /// Stops of which every node has said its last word get their traffic, by the table, so that each copy says the same.
+    pub(super) fn finalize_stops(&mut self) {
+        if self
+            .common
+            .members
+            .as_ref()
+            .is_some_and(|members| members.is_lonely() && !members.has_lease())
+        {
+            self.closing.note_outage(clock::since_boot());
+        }
+        if self.finalizing >= FINALIZING_MAX {
+            return;
+        }
+        let members = self.common.members.as_ref().map_or_else(Vec::new, |members| {
+            let connected = members.peers().connected();
+            connected
+                .into_iter()
+                .map(|node| members.reports().closed_before(node))
+                .collect()
+        });
+        let known = self.closing.take_final(clock::since_boot(), &members);
+        let stops: Vec<_> = known
+            .iter()
+            .filter_map(|sequence| self.sender.owed(*sequence).cloned())
+            .collect();
+        if stops.is_empty() {
+            return;
+        }
+        let checkpoint = self.checkpoint.clone();
+        self.finalizing += 1;
+        self.work.spawn(async move {
+            let ids: Vec<_> = stops
+                .iter()
+                .map(|owed| owed.session.acct_session_id.as_str())
+                .collect();
+            Done::Gathered(known, checkpoint.gather(&ids).await)
+        });
+    }
+
+    pub(super) fn on_gathered(&mut self, now: Duration, mut known: Vec<u64>, is_complete: bool) {
+        self.finalizing -= 1;
+        known.retain(|sequence| self.sender.wants_traffic(*sequence));
+        if !is_complete {
+            return known
+                .into_iter()
+                .for_each(|sequence| self.closing.want(now, sequence));
+        }
+        let records: Vec<FinalTraffic> = known
+            .into_iter()
+            .filter_map(|sequence| {
+                let owed = self.sender.owed(sequence)?;
+                let name = &owed.session.acct_session_id;
+                let totals = self.checkpoint.all_totals(ids_of(owed)?, name);
+                let traffic = Some(traffic(totals));
+                Some(FinalTraffic { sequence, traffic })
+            })
+            .collect();
+        if records.is_empty() {
+            return;
+        }
+        if self.common.table.published().version() < TRAFFIC_FINAL_FROM {
+            for FinalTraffic { sequence, traffic } in records {
+                self.sender.finalize(sequence, traffic.unwrap_or_default());
+            }
+            return;
+        }
+        let table = self.common.table.clone();
+        let sequences: Vec<u64> = records.iter().map(|last| last.sequence).collect();
+        let verdict = self.propose(Finalize { records }.with_stop_times(self.stop_times(&sequences)));
+        self.finalizing += 1;
+        self.work.spawn(async move {
+            let asked = sequences.clone();
+            let told = match verdict.await {
+                true => {
+                    table
+                        .peek(move |table| asked.into_iter().map(|sequence| told(table, sequence)).collect())
+                        .await
+                }
+                false => None,
+            };
+            let nothing = || {
+                sequences
+                    .into_iter()
+                    .map(|sequence| (sequence, Told::Nothing))
+                    .collect()
+            };
+            Done::Finalized(told.unwrap_or_else(nothing))
+        });
+    }
+
+    /// The real ends of those of these Stops whose sessions were cleared during an outage.
+    fn stop_times(&self, sequences: &[u64]) -> Vec<StopTime> {
+        let (known, now) = (
+            &self.common.table.published().accounting.stop_times,
+            self.common.now(),
+        );
+        let stop_time = |&sequence| {
+            let elapsed_ms = known.end_ms(now, &self.sender.owed(sequence)?.session.acct_session_id)?;
+            Some(StopTime { sequence, elapsed_ms })
+        };
+        sequences.iter().filter_map(stop_time).collect()
+    }
+}
+
+fn told(table: &Table, sequence: u64) -> (u64, Told) {
+    let told = match table.owed(sequence) {
+        None => Told::Gone,
+        Some(owed) => owed.traffic.map_or(Told::Nothing, |_| Told::Final(owed.clone())),
+    };
+    (sequence, told)
+}
+
+fn ids_of(owed: &Owed) -> Option<SessionIds> {
+    Some((owed.tunnel, owed.session.id()?))
+}
