@@ -122,6 +122,15 @@ pub(super) fn check(config: &Config, reader: &Reader) {
     }
 }
 
+/// A reserved name is only a warning, because earlier releases accept it.
+pub(super) fn warnings(config: &Config) -> impl Iterator<Item = String> {
+    let reserved = config
+        .forwards
+        .iter()
+        .filter(|forward| is_of_radius(&forward.name));
+    reserved.map(|forward| format!("[[forward]] name \"{}\" {OF_RADIUS}", forward.name))
+}
+
 impl Config {
     /// Whether a tunnel of this name was ordered by a RADIUS server.
     pub fn is_ordered_by_radius(tunnel_name: &str) -> bool {

@@ -46,6 +46,7 @@ impl Config {
         warnings.extend(self.changed_secrets());
         warnings.extend(self.ignored_endpoints());
         warnings.extend(self.too_many_sessions());
+        warnings.extend(super::forward::warnings(self));
         warnings.extend(super::web::warning(self));
         warnings
     }
@@ -349,6 +350,16 @@ mod tests {
             warnings.len() == 1 && warnings[0].contains(text),
             "{parts:?}: {warnings:?}"
         );
+    }
+
+    #[test]
+    fn a_reserved_forward_name_causes_a_warning() {
+        let forward =
+            |name| format!("[[forward]]\nname = '{name}'\nrealms = ['r']\nendpoints = ['192.0.2.7']\n");
+        for name in ["radius", "radius:shop"] {
+            warns(&[LAC, USER, &forward(name)], "is reserved for tunnels");
+        }
+        assert!(warnings(&[LAC, USER, &forward("radius-shop")]).is_empty());
     }
 
     #[test]
