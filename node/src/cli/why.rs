@@ -95,7 +95,8 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
         return Err(query::unexpected());
     };
     if json {
-        return output::print_json(&json!({ "calls": calls, "sessions": sessions, "missing": missing }));
+        output::print_json(&json!({ "calls": calls, "sessions": sessions, "missing": missing }))?;
+        return check_erased(&missing);
     }
     output::print(format_args!(
         "{} deleted from the history",
@@ -111,7 +112,12 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
              again after that.",
         )?;
     }
-    match missing.as_slice() {
+    check_erased(&missing)
+}
+
+/// Fails if any node has not confirmed the erasure.
+fn check_erased(missing: &[impl ToString]) -> Result<(), CliError> {
+    match missing {
         [] => Ok(()),
         missing => {
             let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();

@@ -76,6 +76,20 @@ fn a_forgotten_name_leaves_every_file_of_every_member_even_across_a_restart() {
 }
 
 #[test]
+fn forget_with_json_fails_while_a_member_is_down() {
+    let site = Site::new();
+    let [_first, _second, third] = site.start_three();
+    let forget = || {
+        let output = site.holdfast(&["forget", TYPED, "--yes", "--json", "--config", "1.toml"]);
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        (output.status.code(), report["missing"].to_string())
+    };
+    site.until("the erasure is complete", || forget() == (Some(0), "[]".into()));
+    third.stop(Signal::SIGKILL);
+    site.until("the erasure fails", || forget() == (Some(1), "[3]".into()));
+}
+
+#[test]
 fn the_first_call_of_a_new_node_is_recorded_as_online_until_the_history_is_turned_off() {
     let site = Site::new();
     site.configure(1, &[1], POOL, "");
