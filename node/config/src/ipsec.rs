@@ -70,11 +70,7 @@ impl Config {
 
     /// The mode that [`Self::ipsec_rules`] demand of a LAC that sends to `local`.
     pub fn ipsec_mode(&self, local: IpAddr, lac: IpAddr) -> Option<Mode> {
-        if self.ipsec.addresses.contains(&local) {
-            return Some(Mode::Transport);
-        }
-        let mut deciding = self.lacs.iter().filter(|profile| self.decides_by_peer(profile));
-        deciding.find(|profile| profile.is_at(lac))?.ipsec.mode()
+        self.ipsec_rules().mode(Some(local), lac.to_canonical())
     }
 
     /// The mode of the dialled tunnels with this profile: of a `[[forward]]`, a `[[site]]`, or the pseudowires of a `[[lac]]`.

@@ -70,7 +70,7 @@ pub(super) async fn add(shared: &Arc<Shared>, process: &Process, sessions: &mut 
     if sessions.is_empty() {
         return;
     }
-    let ids = |info: &SessionInfo| u32::from(info.tunnel_id) << 16 | u32::from(info.session_id);
+    let ids = |info: &SessionInfo| observer::pack_ids(info.tunnel_id, info.session_id);
     let question = Question {
         sessions: sessions.iter().map(ids).collect(),
         ..Question::default()

@@ -117,10 +117,10 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
         .map(|members| members.unwilling_leaders())
         .unwrap_or_default();
     let until = Instant::now() + HANDOVER;
-    if table.published().status().role != "leader" {
+    if !table.published().leads() {
         return None;
     }
-    while table.published().status().role == "leader" {
+    while table.published().leads() {
         if Instant::now() > until || table.published().stopped() {
             tracing::warn!(target: LOG_TARGET, "the leadership transfer timed out; the other members must elect a new leader");
             return None;
@@ -136,7 +136,7 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
             return None;
         }
         let attempt = Instant::now() + HANDOVER / 4;
-        while table.published().status().role == "leader" && Instant::now() < attempt {
+        while table.published().leads() && Instant::now() < attempt {
             sleep(LOOK).await;
         }
     }

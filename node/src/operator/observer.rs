@@ -36,7 +36,11 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A session's IDs as a question has them.
 pub(super) fn packed((tunnel, session): SessionIds) -> u32 {
-    u32::from(tunnel.get()) << 16 | u32::from(session.get())
+    pack_ids(tunnel.get(), session.get())
+}
+
+pub(super) fn pack_ids(tunnel: u16, session: u16) -> u32 {
+    u32::from(tunnel) << 16 | u32::from(session)
 }
 
 pub(super) fn unpacked(ids: u32) -> Option<SessionIds> {

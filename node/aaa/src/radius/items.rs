@@ -121,9 +121,8 @@ fn vendor_specific<'a>(outer: Attribute<'a>, vendor: u32, mut rest: &'a [u8], it
 
 /// `KEY[#NUMBER]=VALUE`. Cisco writes `*` instead of `=` for a pair that a router may skip; Holdfast treats both alike.
 fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
-    let pair = whole.tagged_octets().1;
-    let at = pair.iter().position(|byte| b"=*".contains(byte));
-    let (key, value) = at.map_or((pair, &[][..]), |at| (&pair[..at], pair[at + 1..].trim_ascii()));
+    let (key, value) = split_pair(whole.tagged_octets().1);
+    let value = value.trim_ascii();
     let key = String::from_utf8_lossy(key);
     // Some servers write a tag as text: ":1:vpdn:tunnel-id".
     let key = key.trim_start_matches(|c: char| c == ':' || c == ' ' || c.is_ascii_digit());
@@ -143,6 +142,12 @@ fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
         });
         items.push(Item::new(name, whole, arguments));
     }
+}
+
+/// Splits a Cisco-AVPair into key and value at the first `=` or `*`.
+pub(super) fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
+    let at = pair.iter().position(|byte| b"=*".contains(byte));
+    at.map_or((pair, &[]), |at| (&pair[..at], &pair[at + 1..]))
 }
 
 /// Commands are separated by a line break or a semicolon, or by a backslash and `n` where the server did not translate them.

@@ -10,6 +10,7 @@ use holdfast_protocol::Secret;
 use super::attributes::Attribute;
 use super::dictionary::vendor::{CISCO, cisco};
 use super::dictionary::{TUNNEL_MEDIUM_IPV4, TUNNEL_MEDIUM_IPV6, TUNNEL_TYPE_L2TP, attribute};
+use super::items::split_pair;
 use crate::lns::endpoint::Endpoint;
 use crate::lns::profile::{NextLns, Priority};
 
@@ -59,8 +60,7 @@ fn vpdn_pair<'a>(a: &Attribute<'a>) -> Option<(u8, String, &'a [u8])> {
     }
     let (tag, pair) = a.tagged_octets();
     let (prefix, rest) = pair.trim_ascii_start().split_at_checked("vpdn:".len())?;
-    let at = rest.iter().position(|byte| b"=*".contains(byte));
-    let (key, value) = at.map_or((rest, &[][..]), |at| (&rest[..at], &rest[at + 1..]));
+    let (key, value) = split_pair(rest);
     let key = String::from_utf8_lossy(key.trim_ascii()).to_ascii_lowercase();
     let end = value.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
     prefix
