@@ -6,6 +6,8 @@
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
 use aya::Pod;
 use aya::maps::lpm_trie::LpmTrie;
@@ -17,6 +19,10 @@ const LOG_TARGET: &str = "holdfast::io::fast::disposal";
 const NICEST: libc::c_int = 19;
 /// The prefix length and an IPv4 address.
 const PREFIX4_KEY_BYTES: u32 = 8;
+/// Deletions between two pauses. The kernel frees deleted entries later, in RCU callbacks that ignore this thread's
+/// priority, so a low priority alone does not limit that work.
+const BATCH: usize = 512;
+const PAUSE: Duration = Duration::from_millis(1);
 
 /// Empties maps that no program uses any more, with CPU time that nothing else needs. A failure only leaves the work to the kernel.
 pub fn dispose_of(maps: Vec<Arc<File>>) {
@@ -51,6 +57,7 @@ fn empty_trie<K: Pod>(data: MapData) -> Result<usize, MapError> {
     while let Some(key) = trie.keys().next().transpose()? {
         trie.remove(&key)?;
         deleted += 1;
+        thread::sleep(pause_after(deleted));
     }
     Ok(deleted)
 }
@@ -59,6 +66,24 @@ fn empty_trie<K: Pod>(data: MapData) -> Result<usize, MapError> {
 fn empty_hash(data: MapData) -> Result<usize, MapError> {
     let mut map = HashMap::<_, [u8; 4], u32>::try_from(Map::HashMap(data))?;
     let keys = map.keys().collect::<Result<Vec<_>, _>>()?;
-    keys.iter().try_for_each(|key| map.remove(key))?;
+    for (deleted, key) in (1..).zip(&keys) {
+        map.remove(key)?;
+        thread::sleep(pause_after(deleted));
+    }
     Ok(keys.len())
+}
+
+fn pause_after(deleted: usize) -> Duration {
+    PAUSE * u32::from(deleted.is_multiple_of(BATCH))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deletion_pauses_after_each_full_batch() {
+        let pauses = (1..3 * BATCH).filter(|deleted| !pause_after(*deleted).is_zero());
+        assert_eq!(Vec::from_iter(pauses), [BATCH, 2 * BATCH]);
+    }
 }
