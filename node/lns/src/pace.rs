@@ -3,33 +3,49 @@
 use std::time::Duration;
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Pace {
-    /// The moment, milliseconds, until which what has happened is paid for.
-    paid_ms: u64,
+    /// When the bucket is full again, in nanoseconds.
+    full_at_ns: u64,
 }
 
 impl Pace {
+    /// Takes a token, or returns the time until there is one. The bucket holds `burst` tokens and gains one per `interval`.
+    pub fn take(&mut self, now: Duration, burst: u32, interval: Duration) -> Result<(), Duration> {
+        let full_at = now.max(Duration::from_nanos(self.full_at_ns)) + interval;
+        let wait = full_at.saturating_sub(now + interval * burst);
+        if !wait.is_zero() {
+            return Err(wait);
+        }
+        self.full_at_ns = full_at.as_nanos() as u64;
+        Ok(())
+    }
+
+    /// Returns a token to the bucket.
+    pub fn refund(&mut self, interval: Duration) {
+        self.full_at_ns = self.full_at_ns.saturating_sub(interval.as_nanos() as u64);
+    }
+
     /// Whether it may happen now; if so it counts.
     pub fn allows(&mut self, now: Duration, at_once: u32, interval: Duration) -> bool {
-        let (now, interval) = (now.as_millis() as u64, interval.as_millis() as u64);
-        let paid = self.paid_ms.max(now) + interval;
-        let is_allowed = paid <= now + u64::from(at_once) * interval;
-        if is_allowed {
-            self.paid_ms = paid;
-        }
-        is_allowed
+        self.take(whole_millis(now), at_once, whole_millis(interval))
+            .is_ok()
     }
 
     /// How long it waits, which is one interval at most, however much else waits at the same time; it counts in any case.
     pub fn wait(&mut self, now: Duration, at_once: u32, interval: Duration) -> Duration {
-        let (now, interval) = (now.as_millis() as u64, interval.as_millis() as u64);
-        let free_until = now + u64::from(at_once) * interval;
-        let paid = self.paid_ms.max(now) + interval;
-        let wait = paid.saturating_sub(free_until).min(interval);
-        self.paid_ms = paid.min(free_until + wait);
-        Duration::from_millis(wait)
+        let (now, interval) = (whole_millis(now), whole_millis(interval));
+        let Err(wait) = self.take(now, at_once, interval) else {
+            return Duration::ZERO;
+        };
+        let wait = wait.min(interval);
+        self.full_at_ns = (now + interval * at_once + wait).as_nanos() as u64;
+        wait
     }
+}
+
+fn whole_millis(time: Duration) -> Duration {
+    Duration::from_millis(time.as_millis() as u64)
 }
 
 #[cfg(test)]

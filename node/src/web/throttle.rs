@@ -4,6 +4,8 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use holdfast_lns::pace::Pace;
+
 /// Keys with the same hash share a bucket. The hash is keyed, so a client cannot choose whose bucket it shares.
 const BUCKETS: usize = 16_384;
 
@@ -17,14 +19,14 @@ pub struct Rate {
 /// A token bucket for each key, stored as the time at which it is full again.
 pub struct Throttle {
     hasher: RandomState,
-    full_at: Mutex<Vec<Duration>>,
+    buckets: Mutex<Vec<Pace>>,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
         Self {
             hasher: RandomState::new(),
-            full_at: Mutex::new(vec![Duration::ZERO; BUCKETS]),
+            buckets: Mutex::new(vec![Pace::default(); BUCKETS]),
         }
     }
 }
@@ -32,28 +34,20 @@ impl Default for Throttle {
 impl Throttle {
     /// Takes a token, or returns how long it takes until there is one.
     pub fn take(&self, now: Duration, key: impl Hash, rate: Rate) -> Result<(), Duration> {
-        let full_at = &mut self.buckets()[self.index(key)];
-        let after = now.max(*full_at) + rate.interval;
-        let wait = after.saturating_sub(now + rate.interval * rate.burst);
-        if !wait.is_zero() {
-            return Err(wait);
-        }
-        *full_at = after;
-        Ok(())
+        self.buckets()[self.index(key)].take(now, rate.burst, rate.interval)
     }
 
     /// Returns a token that was taken.
     pub fn refund(&self, key: impl Hash, rate: Rate) {
-        let full_at = &mut self.buckets()[self.index(key)];
-        *full_at = full_at.saturating_sub(rate.interval);
+        self.buckets()[self.index(key)].refund(rate.interval);
     }
 
     fn index(&self, key: impl Hash) -> usize {
         self.hasher.hash_one(key) as usize % BUCKETS
     }
 
-    fn buckets(&self) -> MutexGuard<'_, Vec<Duration>> {
-        self.full_at.lock().unwrap_or_else(PoisonError::into_inner)
+    fn buckets(&self) -> MutexGuard<'_, Vec<Pace>> {
+        self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
