@@ -30,7 +30,7 @@ const COMMON: [(&str, &str, &[&str]); 2] = [
 /// The variables whose field of the same name is not a stored one, by file.
 const OTHER_TYPES: [(&str, &str); 6] = [
     ("node/aaa/src/accounting/interim.rs", "session.opened_ms"),
-    ("node/dataplane/src/table.rs", "route.opened_ms"),
+    ("node/dataplane/src/table/updates.rs", "route.opened_ms"),
     ("node/lns/src/repeats.rs", "self.sccrq_hash"),
     ("node/lns/src/repeats.rs", "earlier.sccrq_hash"),
     ("node/lns/src/rows.rs", "link.ncps"),
