@@ -16,6 +16,7 @@ use crate::api::{ApiError, ClusterOrder, ClusterStatus, Condition, ConditionCode
 use crate::dataplane::ipsec::Mode;
 use crate::io::clock;
 use crate::members::Members;
+use crate::members::placement::plan_moves;
 use crate::peers::revoked::Revocation;
 use crate::recovery::promotion::Candidate;
 use crate::table::ReplyTo;
@@ -116,12 +117,8 @@ pub(super) async fn move_first_share(shared: &Shared, members: &Members) -> Resu
     let mut serving = members.group().voters.clone();
     let is_voter = serving.contains(&node);
     serving.retain(|voter| !members.is_witness(*voter));
-    let moves = shares(shared).rebalance(&serving).into_iter();
-    let groups: Vec<u32> = moves
-        .filter(|(_, to)| *to == node)
-        .map(|(group, _)| group.get().into())
-        .collect();
-    match (is_voter, groups.is_empty()) {
+    let moves = plan_moves(&shares(shared), &serving, None, Some(node));
+    match (is_voter, moves.is_empty()) {
         (false, _) => Err(ApiError::new(
             ErrorCode::Unavailable,
             "this node is not a voter yet",
@@ -129,7 +126,7 @@ pub(super) async fn move_first_share(shared: &Shared, members: &Members) -> Resu
         (true, true) => Ok(0),
         (true, false) => {
             fit_owners(members, None, Some(node))?;
-            handover::give(shared, members, [(node, groups)].into(), None, Some(node)).await
+            handover::give(shared, members, moves, None, Some(node)).await
         }
     }
 }
@@ -154,18 +151,7 @@ fn plan(
         }
     };
     let owners = fit_owners(members, from, to)?;
-    let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
-    let planned = match from {
-        Some(from) => shares(shared).drain(from, &owners),
-        None => shares(shared).rebalance(&owners),
-    };
-    for (group, owner) in planned
-        .into_iter()
-        .filter(|(_, owner)| to.is_none_or(|to| to == *owner))
-    {
-        moves.entry(owner).or_default().push(u32::from(group.get()));
-    }
-    Ok(moves)
+    Ok(plan_moves(&shares(shared), &owners, from, to))
 }
 
 /// The nodes that can take groups from `from`. The error says why there is none, or why `to` is not among them.

@@ -16,6 +16,7 @@ use crate::actors::context::Shared;
 use crate::api::{ApiError, ClusterOrder, ErrorCode};
 use crate::members::Members;
 use crate::members::leader_orders::Outcome;
+use crate::members::placement::check_removal;
 use crate::table::TableHandle;
 
 const LOG_TARGET: &str = "holdfast::operator::membership";
@@ -189,20 +190,12 @@ async fn must_know_the_table(shared: &Shared, members: &Members, node: NodeId) -
 
 /// Of those who stay, more than half must live: else nothing could be decided any more.
 fn must_leave_a_quorum(members: &Members, group: &replica::Members, node: NodeId) -> Result<(), ApiError> {
-    let rest: Vec<NodeId> = group
-        .voters
-        .iter()
-        .copied()
-        .filter(|voter| *voter != node)
-        .collect();
-    let alive = rest.iter().filter(|voter| members.is_alive(**voter)).count();
-    if alive * 2 > rest.len() {
+    let Err((alive, all)) = check_removal(&group.voters, node, |voter| members.is_alive(voter)) else {
         return Ok(());
-    }
+    };
     let text = format!(
-        "without node {node}, only {alive} of {} members would be up, which is not a quorum: start the \
-         other members first",
-        rest.len()
+        "without node {node}, only {alive} of {all} members would be up, which is not a quorum: start the \
+         other members first"
     );
     Err(ApiError::new(ErrorCode::NotAllowed, text))
 }

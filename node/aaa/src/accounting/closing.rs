@@ -7,7 +7,13 @@
 //! counters are used.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
+
+use holdfast_cluster::records::AccountingKind;
+use holdfast_cluster::table::Owed;
+
+use super::Sender;
 
 /// What the packet threads may need until they have heard that a session is gone. A thread that takes longer has stalled, and throws
 /// away what waited for it.
@@ -28,6 +34,8 @@ const FINAL_AT_ONCE: usize = 1_024;
 pub struct Closing {
     /// Stops that packet threads of this node may still add to, with the time of their appearance.
     open: VecDeque<(u64, Duration)>,
+    /// The records of those Stops, by sequence number.
+    records: BTreeMap<u64, Arc<Owed>>,
     /// The first record that this node has not seen.
     seen_before: u64,
     /// Stops of this node whose traffic is to be known, since when.
@@ -37,6 +45,30 @@ pub struct Closing {
 }
 
 impl Closing {
+    /// Notes a record of the outbox. A Stop without final counters stays open until [`Self::close_records`] returns it.
+    pub fn note_record(&mut self, now: Duration, owed: &Arc<Owed>) {
+        let is_open = owed.kind == AccountingKind::Stop && owed.traffic.is_none();
+        if is_open && owed.sequence >= self.seen_before {
+            self.records.insert(owed.sequence, owed.clone());
+        }
+        self.note(now, owed.sequence, is_open);
+    }
+
+    /// Like [`Self::close`], but returns the records.
+    pub fn close_records(&mut self, now: Duration) -> Vec<Arc<Owed>> {
+        let closed = self.close(now).into_iter();
+        closed
+            .filter_map(|sequence| self.records.remove(&sequence))
+            .collect()
+    }
+
+    /// Requests the final counters of a record if `sender` is waiting for them.
+    pub fn request_counters(&mut self, now: Duration, sender: &Sender, sequence: u64) {
+        if sender.wants_traffic(sequence) {
+            self.want(now, sequence);
+        }
+    }
+
     /// All records up to `sequence` have been seen here; it is a Stop, or not.
     pub fn note(&mut self, now: Duration, sequence: u64, is_stop: bool) {
         if sequence < self.seen_before {

@@ -38,7 +38,7 @@ pub const METRIC_FALLBACK: u32 = 150;
 pub const METRIC_LAST_RESORT: u32 = 200;
 
 /// How much the node has to say to the routers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
     /// Nothing: it has not caught up with the table, or is about to stop.
     #[default]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::look::Due;
-use super::{DeliveryTask, Done, look, traffic};
+use super::{DeliveryTask, Done, look};
 use crate::aaa::accounting::{Interim, server_group};
 use crate::io::clock;
 use crate::traffic::{Totals, exchange};
@@ -77,7 +77,7 @@ impl DeliveryTask {
                 continue;
             };
             let interim = Interim {
-                traffic: traffic(totals),
+                traffic: totals.into(),
                 tunnel: due.tunnel,
                 session: session.clone(),
                 lasted: due

@@ -25,14 +25,13 @@ pub use courier::{Courier, Delivery, Outcome};
 pub use routed::Routed;
 pub use servers::{Servers, interim_interval_s};
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Epoch;
 use holdfast_cluster::commands::{Acknowledge, ExtendedCommand};
 use holdfast_cluster::limits::outbox_max;
-use holdfast_cluster::records::{AccountingKind, Traffic};
+use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::Owed;
 use holdfast_protocol::Group;
 use tokio::sync::{oneshot, watch};
@@ -94,8 +93,6 @@ struct DeliveryTask {
     finalizing: usize,
     /// Interim-Updates await their counters. One batch at a time keeps them in order.
     is_counting: bool,
-    /// Stops that this node has not closed.
-    open_stops: BTreeMap<u64, Arc<Owed>>,
     /// The first record that is yet to be looked at.
     cursor: u64,
     /// Since boot.
@@ -130,7 +127,6 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
         closing: Closing::default(),
         finalizing: 0,
         is_counting: false,
-        open_stops: BTreeMap::new(),
         cursor: 0,
         looked_at: Duration::ZERO,
         has_news: true,
@@ -242,11 +238,7 @@ impl DeliveryTask {
         self.sender.forget_before(page.first);
         self.begin(&page);
         for owed in &page.records {
-            let is_open = owed.kind == AccountingKind::Stop && owed.traffic.is_none();
-            if is_open && owed.sequence >= self.closing.seen_before() {
-                self.open_stops.insert(owed.sequence, owed.clone());
-            }
-            self.closing.note(now, owed.sequence, is_open);
+            self.closing.note_record(now, owed);
             if self.common.table.published().owns(owed.tunnel) {
                 self.owe(now, owed);
             }
@@ -263,9 +255,7 @@ impl DeliveryTask {
         let group = server_group(&owed.session)
             .filter(|group| self.courier.accounts(group) || self.courier.is_backlog(owed));
         self.sender.owe(now, owed, group);
-        if self.sender.wants_traffic(owed.sequence) {
-            self.closing.want(now, owed.sequence);
-        }
+        self.closing.request_counters(now, &self.sender, owed.sequence);
     }
 
     /// Says once that the cluster begins, if it does and this node speaks for it.
@@ -366,8 +356,7 @@ impl DeliveryTask {
                 self.finalizing -= 1;
                 told.into_iter().for_each(|(sequence, told)| match told {
                     Told::Final(last) => self.sender.finalize_from(&last),
-                    Told::Nothing if self.sender.wants_traffic(sequence) => self.closing.want(now, sequence),
-                    Told::Nothing => {}
+                    Told::Nothing => self.closing.request_counters(now, &self.sender, sequence),
                     Told::Gone => self.sender.forget(sequence),
                 });
             }
@@ -437,14 +426,5 @@ fn log_left_out(notice: &Notice) {
             "an accounting record is discarded: it was unanswered for {lasted}, although the servers of \
              the group answered other records"
         ),
-    }
-}
-
-fn traffic(totals: Totals) -> Traffic {
-    Traffic {
-        input_octets: totals.rx_octets,
-        output_octets: totals.tx_octets,
-        input_packets: totals.rx_packets,
-        output_packets: totals.tx_packets,
     }
 }

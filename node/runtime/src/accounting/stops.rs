@@ -8,7 +8,7 @@ use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
 use holdfast_cluster::table::Owed;
 use holdfast_protocol::SessionIds;
 
-use super::{DeliveryTask, Done, FINALIZING_MAX, Told, traffic};
+use super::{DeliveryTask, Done, FINALIZING_MAX, Told};
 use crate::io::clock;
 use crate::peers::Frame;
 use crate::traffic::{Totals, reports};
@@ -18,16 +18,12 @@ impl DeliveryTask {
     pub(super) fn close_stops(&mut self) {
         let desk = &self.common.table.published().accounting;
         desk.stop_times.expire(clock::since_boot());
-        let closed = self.closing.close(clock::since_boot());
+        let stops = self.closing.close_records(clock::since_boot());
         let closed_before = self.closing.closed_before();
         if closed_before == desk.closed_before() {
             return;
         }
         desk.set_closed_before(closed_before);
-        let stops: Vec<_> = closed
-            .iter()
-            .filter_map(|sequence| self.open_stops.remove(sequence))
-            .collect();
         let said: Vec<_> = stops
             .iter()
             .filter_map(|owed| {
@@ -107,7 +103,7 @@ impl DeliveryTask {
                 let owed = self.sender.owed(sequence)?;
                 let name = &owed.session.acct_session_id;
                 let totals = self.checkpoint.all_totals(ids_of(owed)?, name);
-                let traffic = Some(traffic(totals));
+                let traffic = Some(totals.into());
                 Some(FinalTraffic { sequence, traffic })
             })
             .collect();

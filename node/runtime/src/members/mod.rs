@@ -17,6 +17,7 @@ pub mod inquiries;
 pub mod joining;
 pub mod leader_orders;
 mod observation;
+pub mod placement;
 mod probe_ways;
 pub mod relayed;
 pub mod remote_orders;
@@ -182,10 +183,8 @@ impl Members {
 
     /// What the best other node that serves subscribers and is not sick can surely do; `None` if there is none.
     pub fn best_stand_in(&self) -> Option<Extent> {
-        let reports = self.heard.stand_ins.reports(clock::since_boot()).into_iter();
-        let fit = reports.filter(|(node, report)| !report.health.is_sick() && !self.is_witness(*node));
-        let fit = fit.filter(|(node, _)| !self.drops_sessions(*node));
-        fit.map(|(_, report)| report.extent).max()
+        let serves = |node| !self.is_witness(node) && !self.drops_sessions(node);
+        self.heard.stand_ins.best(clock::since_boot(), serves)
     }
 
     /// Whether a member that still runs has begun to stop.
@@ -340,18 +339,12 @@ impl Members {
 
     /// What the best of the others who own groups can surely do; `None` if there is none.
     pub fn best_of_others(&self, me: NodeId) -> Option<Extent> {
-        let ways = self.ways.load();
-        let others = ways
-            .iter()
-            .filter(|(node, _)| **node != me && !self.is_witness(**node));
-        others.map(|(_, ways)| ways.surely()).max()
+        placement::best_reachability(&self.ways.load(), me, &self.witnesses.load())
     }
 
     /// Whether another has, or has had, a way to the core.
     pub fn others_reach_core(&self, me: NodeId) -> bool {
-        let ways = self.ways.load();
-        let mut others = ways.iter().filter(|(node, _)| **node != me);
-        others.any(|(_, ways)| ways.core.is_known())
+        placement::others_reach_core(&self.ways.load(), me)
     }
 
     /// What the other members have reported about trunks and pseudowires.

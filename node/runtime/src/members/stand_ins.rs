@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Report;
+use holdfast_cluster::ways::Extent;
 
 /// A report counts for this long, which covers the election of a new leader.
 const LIFE: Duration = Duration::from_secs(3);
@@ -26,6 +27,13 @@ impl StandIns {
                 .unwrap_or_else(PoisonError::into_inner)
                 .insert(from, (now, report));
         }
+    }
+
+    /// The best reachability among the members that serve subscribers and are not sick.
+    pub fn best(&self, now: Duration, serves: impl Fn(NodeId) -> bool) -> Option<Extent> {
+        let reports = self.reports(now).into_iter();
+        let fit = reports.filter(|(node, report)| !report.health.is_sick() && serves(*node));
+        fit.map(|(_, report)| report.extent).max()
     }
 
     /// The current reports.

@@ -1,19 +1,21 @@
 //! The failure detector, which runs on the table thread. If this node is the leader, the detector reassigns the groups
 //! of dead nodes.
 
+pub mod rules;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::commands::Assign;
-use holdfast_cluster::limits::{TIMERS_FROM, WITNESS_LEAD_TICKS};
-use holdfast_cluster::liveness::{self, Health, Liveness, Reassign, View};
+use holdfast_cluster::liveness::{self, Health, Liveness, Reassign};
 use holdfast_cluster::replica::{self, Lineage};
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{NodeId, Replica, Timers};
 use holdfast_protocol::Group;
 
+use self::rules::{WitnessLeadership, voting};
 use super::isolation::Isolation;
 use crate::io::clock;
 use crate::members::{FromPeer, Members, Timing};
@@ -21,9 +23,6 @@ use crate::metrics::{Counter, Limit, Metrics};
 use crate::peers::Past;
 
 const LOG_TARGET: &str = "holdfast::table::detector";
-
-/// With Raft slowed down to this failure timeout, its heartbeats still come often enough for a member whose timers are fixed.
-const PACE_OF_OLDER_MEMBERS: Duration = Duration::from_millis(800);
 
 /// The state of this process that it reports to the other members.
 #[derive(Clone, Copy, Debug)]
@@ -55,8 +54,7 @@ pub struct Judged {
 #[derive(Debug)]
 pub struct Membership {
     node: NodeId,
-    /// Judgements for which this node, a witness, has led.
-    led: u32,
+    witness_leadership: WitnessLeadership,
     members: Arc<Members>,
     liveness: Liveness,
     /// As the others are told.
@@ -84,7 +82,7 @@ impl Membership {
         members.group.store(Arc::new(group));
         Self {
             node,
-            led: 0,
+            witness_leadership: WitnessLeadership::default(),
             liveness,
             lineage,
             isolation: Isolation::new(members.clone(), metrics.clone()),
@@ -105,16 +103,11 @@ impl Membership {
 
     /// A witness leads only while nobody else can. To be called once a tick of Raft.
     pub fn pass_leadership_on(&mut self, replica: &mut Replica) {
-        if !self.members.is_witness(self.node) || !replica.leadership().is_self {
-            self.led = 0;
-            return;
-        }
-        self.led += 1;
-        if self.led >= WITNESS_LEAD_TICKS {
-            self.led = 0;
-            if let Some(to) = replica.pass_leadership_at_once(&self.members.unwilling_leaders()) {
-                tracing::info!(target: LOG_TARGET, to = to.get(), "this node is a witness; transferring leadership");
-            }
+        let leads_as_witness = self.members.is_witness(self.node) && replica.leadership().is_self;
+        if self.witness_leadership.tick(leads_as_witness)
+            && let Some(to) = replica.pass_leadership_at_once(&self.members.unwilling_leaders())
+        {
+            tracing::info!(target: LOG_TARGET, to = to.get(), "this node is a witness; transferring leadership");
         }
     }
 
@@ -180,16 +173,7 @@ impl Membership {
     }
 
     fn tell_detector(&mut self, now: Duration, replica: &Replica, own: Own) {
-        let leadership = replica.leadership();
-        let view = View {
-            leader: leadership.leader.unwrap_or(NodeId::NONE),
-            term: leadership.term,
-            applied: own.applied,
-            last: replica.last_index(),
-            incarnation: own.incarnation,
-        };
-        self.liveness.set_view(now, view);
-        self.liveness.set_timers(now, replica.table().timers());
+        rules::update_view(&mut self.liveness, now, replica, own);
         self.liveness
             .set_shortest_timeout(**self.members.shortest_timeout.load());
         self.liveness.set_ways(**self.members.own_ways.load());
@@ -210,15 +194,8 @@ impl Membership {
             let timeout_ms = timing.timers.timeout().as_millis() as u64;
             tracing::info!(target: LOG_TARGET, timeout_ms, "the failure timeout of the cluster has changed");
         }
-        let is_stored = replica.table().version() >= TIMERS_FROM;
-        let most = if is_stored {
-            Timers::TIMEOUT_MAX
-        } else {
-            PACE_OF_OLDER_MEMBERS
-        };
-        replica.set_needed_timeout(timing.needed_timeout.min(most));
         note(&self.members.timing, timing);
-        is_stored.then(|| self.liveness.next_timers(now)).flatten()
+        rules::adapt_timers(&mut self.liveness, now, replica)
     }
 
     fn next_leader(&mut self, now: Duration, groups: &[Ownership], replica: &Replica) -> Option<NodeId> {
@@ -240,16 +217,11 @@ impl Membership {
     }
 
     fn assign(&self, reassign: Reassign, term: u64) -> Assign {
-        let Reassign {
-            from,
-            incarnation,
-            alive,
-            steps_aside,
-        } = reassign;
+        let from = reassign.from;
         if from != NodeId::NONE {
             self.metrics.count(Counter::Takeovers);
             let why = match () {
-                () if !steps_aside => "is down",
+                () if !reassign.steps_aside => "is down",
                 () if self.members.health(from) == Health::Hung => "has a hung thread",
                 () if self.members.health(from) == Health::Stalling => "is stalling",
                 () if self.liveness.full().contains(&from) => "has a full disk",
@@ -260,16 +232,11 @@ impl Membership {
             tracing::warn!(
                 target: LOG_TARGET,
                 node = from.get(),
-                to = %super::listed(&alive),
+                to = %super::listed(&reassign.alive),
                 "the groups of a node that {why} are reassigned to other nodes (failover)"
             );
         }
-        Assign {
-            from: from.get(),
-            incarnation,
-            alive: alive.into_iter().map(NodeId::get).collect(),
-            term,
-        }
+        rules::assign_command(reassign, term)
     }
 
     /// An Assign was judged or lost. `applied` is the last log index that was applied then.
@@ -284,7 +251,9 @@ impl Membership {
                 liveness::Output::Down(node) => {
                     tracing::warn!(target: LOG_TARGET, node = node.get(), "a member is unresponsive")
                 }
-                liveness::Output::Back(node) => tracing::info!(target: LOG_TARGET, node = node.get(), "a member is responding"),
+                liveness::Output::Back(node) => {
+                    tracing::info!(target: LOG_TARGET, node = node.get(), "a member is responding")
+                }
                 liveness::Output::Lonely(lonely) => {
                     self.members.lonely.store(lonely, Relaxed);
                     log_lonely(lonely);
@@ -330,16 +299,6 @@ pub fn past(replica: &Replica) -> Past {
 fn note<T: PartialEq>(known: &ArcSwap<T>, now: T) {
     if **known.load() != now {
         known.store(Arc::new(now));
-    }
-}
-
-/// As the failure detector knows them.
-fn voting(group: &replica::Members) -> liveness::Members {
-    let set = |ids: &[NodeId]| ids.iter().copied().collect();
-    liveness::Members {
-        voters: set(&group.voters),
-        outgoing: set(&group.outgoing),
-        learners: set(&group.learners),
     }
 }
 

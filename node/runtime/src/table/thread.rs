@@ -25,7 +25,7 @@ use crate::metrics::Counter;
 const LOG_TARGET: &str = "holdfast::table::thread";
 
 /// The thread counts as hung if it is silent for longer. A sync of a slow disk takes less.
-const PULSE_LIMIT: Duration = Duration::from_secs(1);
+pub const PULSE_LIMIT: Duration = Duration::from_secs(1);
 /// How often Raft's clock ticks.
 const TICK: Duration = Duration::from_millis(10);
 /// How long one round applies changes. A log entry is applied to the table in one piece, but its effects can be spread over rounds.

@@ -1,5 +1,6 @@
 //! The packet and byte totals of one session.
 
+use holdfast_cluster::records::Traffic;
 use prost::encoding::{decode_varint, encode_varint};
 
 /// Octets and packets of one session since it began, over all processes.
@@ -15,6 +16,17 @@ pub struct Totals {
     pub tx_octets: u64,
     /// Either way; of this process alone.
     pub drops: u64,
+}
+
+impl From<Totals> for Traffic {
+    fn from(totals: Totals) -> Self {
+        Self {
+            input_octets: totals.rx_octets,
+            output_octets: totals.tx_octets,
+            input_packets: totals.rx_packets,
+            output_packets: totals.tx_packets,
+        }
+    }
 }
 
 impl Totals {

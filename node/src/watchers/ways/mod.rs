@@ -10,7 +10,7 @@
 mod judge;
 mod kernel;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -91,7 +91,7 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
             continue;
         }
         // A new member has its table, and with it the first LACs, from one moment to the next.
-        if number % LOOKS_PER_SAMPLE == 0 || sample.is_empty() {
+        if is_sample_due(&sample, number) {
             let elsewhere = members.map_or_else(Vec::new, |members| members.peers().addresses());
             // Who dials another member's own address can be answered by that one alone.
             let is_common = |(_, dialled): &(IpAddr, IpAddr)| elsewhere.iter().all(|(_, own)| own != dialled);
@@ -115,6 +115,24 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
         log_changes(&before, &next);
         outlook.store(Arc::new(next));
     }
+}
+
+/// Whether the poll with this number must choose its LACs from the session table again.
+pub fn is_sample_due(sample: &Sample, poll: u32) -> bool {
+    poll.is_multiple_of(LOOKS_PER_SAMPLE) || sample.is_empty()
+}
+
+/// Records the routes to the core that one poll has found. If the reachability has changed, returns whether it is lost.
+pub fn check_core(
+    core: &mut Lookout,
+    mut routes: BTreeMap<IpAddr, Found>,
+    others_have_core: bool,
+) -> Option<bool> {
+    // A route that no member has ever had does not count as lost.
+    if core.is_unproven() && !others_have_core && routes.values().all(|found| *found == Found::Nothing) {
+        routes.clear();
+    }
+    core.handle_look(&routes, true)
 }
 
 /// One look, in a thread that may wait. `None` in place of who looked, if that has panicked.
@@ -217,13 +235,8 @@ impl Watch {
             log_lacs(lost, self.is_member, lacs.keys().next().copied());
         }
         self.internet |= look.shows_internet();
-        let mut core = look.core(&self.sides, self.tun, self.internet);
-        // Where nobody has ever had such a route there is none to be lost.
-        if self.core.is_unproven() && !others_have_core && core.values().all(|found| *found == Found::Nothing)
-        {
-            core.clear();
-        }
-        if let Some(lost) = self.core.handle_look(&core, true) {
+        let core = look.core(&self.sides, self.tun, self.internet);
+        if let Some(lost) = check_core(&mut self.core, core, others_have_core) {
             self.note(lost, Counter::CoreWaysLost);
             log_core(lost, self.is_member);
         }

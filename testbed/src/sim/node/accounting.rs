@@ -1,8 +1,6 @@
 //! Accounting as the daemon delivers it: each owner has the server receive what its groups owe, with the traffic that all nodes tell of a
 //! session that is gone, and takes off the table what the server has confirmed.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::aaa::accounting::sender::Command;
@@ -11,8 +9,7 @@ use holdfast::traffic::reports;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::{Acknowledge, FinalTraffic, Finalize};
 use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
-use holdfast_cluster::records::{AccountingKind, Traffic};
-use holdfast_cluster::table::{Owed, Ownership};
+use holdfast_cluster::table::Ownership;
 
 use super::process::Process;
 use crate::sim::dice::Dice;
@@ -42,7 +39,6 @@ struct Flight {
 pub(super) struct Books {
     sender: Sender,
     closing: Closing,
-    open_stops: BTreeMap<u64, Arc<Owed>>,
     cursor: u64,
     groups: Vec<Ownership>,
     flights: Vec<Flight>,
@@ -59,7 +55,6 @@ impl Books {
         Self {
             sender: Sender::default(),
             closing: Closing::default(),
-            open_stops: BTreeMap::new(),
             cursor: 0,
             groups: Vec::new(),
             flights: Vec::new(),
@@ -106,16 +101,11 @@ impl Process {
         let records: Vec<_> = table.outbox_from(self.books.cursor).cloned().collect();
         let next = table.next_owed();
         for owed in records {
-            let is_open = owed.kind == AccountingKind::Stop && owed.traffic.is_none();
-            if is_open && owed.sequence >= self.books.closing.seen_before() {
-                self.books.open_stops.insert(owed.sequence, owed.clone());
-            }
-            self.books.closing.note(self.now, owed.sequence, is_open);
+            self.books.closing.note_record(self.now, &owed);
             if self.owns(owed.tunnel.group()) {
-                self.books.sender.owe(self.now, &owed, Some(GROUP));
-                if self.books.sender.wants_traffic(owed.sequence) {
-                    self.books.closing.want(self.now, owed.sequence);
-                }
+                let Books { sender, closing, .. } = &mut self.books;
+                sender.owe(self.now, &owed, Some(GROUP));
+                closing.request_counters(self.now, sender, owed.sequence);
             }
         }
         self.books.cursor = next;
@@ -124,21 +114,14 @@ impl Process {
 
     fn close_stops(&mut self) {
         let before = self.books.closing.closed_before();
-        let closed = self.books.closing.close(self.now);
+        let closed = self.books.closing.close_records(self.now);
         let closed_before = self.books.closing.closed_before();
         if closed_before == before && !self.ticks.is_multiple_of(100) {
             return;
         }
-        let names: Vec<String> = closed
-            .iter()
-            .filter_map(|sequence| self.books.open_stops.remove(sequence))
-            .map(|owed| owed.session.acct_session_id.clone())
-            .collect();
-        let said: Vec<_> = names
-            .iter()
-            .map(|name| (name.as_str(), self.counters.own(name)))
-            .collect();
-        let frames = reports::encode_closing(Duration::ZERO, said.into_iter(), closed_before);
+        let names = closed.iter().map(|owed| owed.session.acct_session_id.as_str());
+        let said = names.map(|name| (name, self.counters.own(name)));
+        let frames = reports::encode_closing(Duration::ZERO, said, closed_before);
         self.send_reports(&frames);
     }
 
@@ -156,7 +139,7 @@ impl Process {
             .into_iter()
             .filter_map(|sequence| {
                 let name = &self.books.sender.owed(sequence)?.session.acct_session_id;
-                let traffic = Some(self.traffic_of(name));
+                let traffic = Some(self.counters.all(name).into());
                 Some(FinalTraffic { sequence, traffic })
             })
             .collect();
@@ -193,16 +176,6 @@ impl Process {
         gathered
     }
 
-    fn traffic_of(&self, name: &str) -> Traffic {
-        let totals = self.counters.all(name);
-        Traffic {
-            input_octets: totals.rx_octets,
-            output_octets: totals.tx_octets,
-            input_packets: totals.rx_packets,
-            output_packets: totals.tx_packets,
-        }
-    }
-
     /// The table says what it has accepted.
     fn hear_of_proposals(&mut self) {
         let table = self.runtime.table.replica().table();
@@ -219,8 +192,7 @@ impl Process {
                 None => sender.forget(*sequence),
                 Some(Some(traffic)) => sender.finalize(*sequence, traffic),
                 Some(None) if ticks < *give_up_at => return true,
-                Some(None) if sender.wants_traffic(*sequence) => closing.want(now, *sequence),
-                Some(None) => {}
+                Some(None) => closing.request_counters(now, sender, *sequence),
             }
             false
         });

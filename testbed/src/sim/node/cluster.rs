@@ -10,10 +10,10 @@ use holdfast::members::remote_orders::{RemoteOrder, StillThere};
 use holdfast::members::{ClusterView, relayed};
 use holdfast::peers::{Frame, Relay, StreamPauses};
 use holdfast::table::ReplyTo;
+use holdfast::table::detector::{Own, rules};
 use holdfast::traffic::Totals;
 use holdfast::traffic::exchange::Exchange;
-use holdfast_cluster::commands::Assign;
-use holdfast_cluster::liveness::{self, View};
+use holdfast_cluster::liveness;
 use holdfast_cluster::{NodeId, Timers};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
@@ -233,16 +233,13 @@ impl Process {
         for (from, applied) in self.runtime.table.take_decided_assigns() {
             self.liveness.handle_verdict(from, applied);
         }
-        let (leadership, timers) = (self.replica().leadership(), self.replica().table().timers());
-        let view = View {
-            leader: leadership.leader.unwrap_or(NodeId::NONE),
-            term: leadership.term,
-            applied: self.runtime.table.handed_out(),
-            last: self.replica().last_index(),
+        let timers = self.replica().table().timers();
+        let own = Own {
             incarnation: self.runtime.shared.table.published().incarnation(),
+            applied: self.runtime.table.handed_out(),
+            health: self.pulse.health,
         };
-        self.liveness.set_view(self.now, view);
-        self.liveness.set_timers(self.now, timers);
+        rules::update_view(&mut self.liveness, self.now, self.runtime.table.replica(), own);
         self.liveness.handle_timeout(self.now);
         self.send_probes();
         let mut known = self.cluster.known();
@@ -277,20 +274,15 @@ impl Process {
         let due = self.liveness.reassign(self.now, &self.groups, &self.witnesses);
         let term = self.replica().leadership().term;
         for reassign in due {
-            let (from, heirs) = (reassign.from, reassign.alive.into_iter().map(NodeId::get));
-            if reassign.steps_aside && !self.liveness.health()[&from].is_sick() {
+            let (from, steps_aside) = (reassign.from, reassign.steps_aside);
+            let assign = rules::assign_command(reassign, term);
+            if steps_aside && !self.liveness.health()[&from].is_sick() {
                 self.fact(Fact::StepsAside {
                     node: self.id,
                     from: from.get(),
-                    heirs: heirs.clone().collect(),
+                    heirs: assign.alive.clone(),
                 });
             }
-            let assign = Assign {
-                from: from.get(),
-                incarnation: reassign.incarnation,
-                alive: heirs.collect(),
-                term,
-            };
             self.runtime.table.propose(ReplyTo::Assign(from), assign.into());
         }
     }

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use holdfast::lns::ride_through::decision::{Decider, Forwarded, Mode, Observation};
+use holdfast::members::placement::best_reachability;
 use holdfast::members::{ClusterView, StandIns};
-use holdfast_cluster::limits::TIMERS_FROM;
+use holdfast::table::detector::rules::adapt_timers;
+use holdfast::table::thread::PULSE_LIMIT;
 use holdfast_cluster::liveness::{Health, Monitor};
 use holdfast_cluster::ways::Extent;
 
 use super::process::Process;
-
-/// The table's thread counts as hung after waiting this long for its disk.
-const HUNG: Duration = Duration::from_secs(1);
 
 /// The health monitor decides about ride-through every so many ticks.
 const DECISION_TICKS: u64 = 5;
@@ -36,7 +35,7 @@ impl Process {
             .monitor
             .handle_pause(if self.busy { ticked..now } else { table_ran..now });
         pulse.ticked = Some((now, if self.busy { table_ran } else { now }));
-        let is_hung = self.busy && ticked > table_ran + HUNG;
+        let is_hung = self.busy && ticked > table_ran + PULSE_LIMIT;
         pulse.health = pulse.monitor.check(now, is_hung);
         self.liveness.set_health(pulse.health);
         !is_hung
@@ -48,8 +47,7 @@ impl Process {
             return;
         }
         let published = self.runtime.shared.table.published();
-        let reports = self.pulse.stand_ins.reports(self.now).into_iter();
-        let fit = reports.filter(|(node, report)| !report.health.is_sick() && !self.witnesses.contains(node));
+        let serves = |node| !self.witnesses.contains(&node);
         let seen = Observation {
             is_configured: true,
             table_version: published.version(),
@@ -58,7 +56,7 @@ impl Process {
             forward_until: self.liveness.forward_until().unwrap_or(Duration::MAX),
             routes: self.watch.ways.unwrap_or_default(),
             health: self.pulse.health,
-            best_other: fit.map(|(_, report)| report.extent).max(),
+            best_other: self.pulse.stand_ins.best(self.now, serves),
             is_member_missing: self.others().len() + 1 < self.replica().members().all().len(),
             is_majority_possible: true,
         };
@@ -82,23 +80,15 @@ impl Process {
 
     /// The leader moves the timers towards what the members need.
     pub(super) fn tune(&mut self) {
-        self.runtime
-            .table
-            .replica_mut()
-            .set_needed_timeout(self.liveness.needed_timeout(self.now));
-        if self.replica().table().version() >= TIMERS_FROM
-            && let Some(step) = self.liveness.next_timers(self.now)
-        {
+        if let Some(step) = adapt_timers(&mut self.liveness, self.now, self.runtime.table.replica_mut()) {
             self.propose(step);
         }
     }
 
     /// What the best of the other nodes that are not sick can surely do.
     pub(super) fn best_of_healthy(&self) -> Option<Extent> {
-        let health = self.liveness.health();
-        let serves = |node| node != self.node() && !self.witnesses.contains(&node);
-        let ways = self.liveness.ways().into_iter();
-        let healthy = ways.filter(|(node, _)| serves(*node) && !health[node].is_sick());
-        healthy.map(|(_, ways)| ways.surely()).max()
+        let (health, mut ways) = (self.liveness.health(), self.liveness.ways());
+        ways.retain(|node, _| *node != self.node() && !health[node].is_sick());
+        best_reachability(&ways, self.node(), &self.witnesses)
     }
 }

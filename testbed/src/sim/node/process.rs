@@ -10,6 +10,7 @@ use holdfast::members::remote_orders::RemoteOrder;
 use holdfast::metrics::Metrics;
 use holdfast::peers::StreamPauses;
 use holdfast::table::ReplyTo;
+use holdfast::table::detector::rules::{WitnessLeadership, voting};
 use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::liveness::Liveness;
 use holdfast_cluster::log::SimulatedDisk;
@@ -22,7 +23,6 @@ use super::accounting::Books;
 use super::cluster::{Cluster, Relayable};
 use super::counters::{Counters, Files};
 use super::health::Pulse;
-use super::orders::voting;
 use super::radius::Radius;
 use super::table::{Input, Outbox};
 use super::trunks::Cables;
@@ -51,14 +51,6 @@ pub enum Out {
     Fact(Fact),
 }
 
-/// What a node tells the routers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
-    /// Packets are to come to this node only if no other node takes them.
-    LastResort,
-    Ready,
-}
-
 /// What outlives the processes of a node.
 #[derive(Debug)]
 pub(super) struct Installation {
@@ -78,8 +70,7 @@ pub struct Process {
     pub(super) liveness: Liveness,
     /// Members that own nothing.
     pub(super) witnesses: BTreeSet<NodeId>,
-    /// Ticks for which this node, a witness, has led.
-    pub(super) led_ticks: u32,
+    pub(super) witness_leadership: WitnessLeadership,
     /// There has been no leader or no quorum for a while.
     pub(super) lonely: bool,
     pub(super) watch: Watch,
@@ -154,7 +145,7 @@ impl Process {
             cluster,
             liveness,
             witnesses: NodeId::each(setup.witness),
-            led_ticks: 0,
+            witness_leadership: WitnessLeadership::default(),
             lonely: false,
             watch: Watch::default(),
             cables: Cables::of(setup),

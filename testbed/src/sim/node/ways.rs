@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use holdfast::anycast;
+use holdfast::anycast::Standing;
+use holdfast::members::placement::{best_reachability, others_reach_core};
 use holdfast::watchers::serving::Facts;
+use holdfast::watchers::ways::{check_core, is_sample_due};
 use holdfast_cluster::limits::WAY_LOOK_INTERVAL_MS;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::ways::{Extent, Found, Lookout, Sample, Ways};
 
-use super::process::{Process, Standing};
+use super::process::Process;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(WAY_LOOK_INTERVAL_MS);
-/// As in the daemon: after so many looks the table is asked anew who the LACs are.
-const LOOKS_PER_SAMPLE: u32 = 10;
 /// The address that LACs dial.
 const OWN: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// A place in the internet.
@@ -68,8 +68,7 @@ impl Process {
             return;
         }
         // A process that begins has its table, and with it the first LACs, from one moment to the next.
-        let has_none = self.watch.sample.is_empty();
-        if has_none || self.watch.looks.is_multiple_of(LOOKS_PER_SAMPLE) {
+        if is_sample_due(&self.watch.sample, self.watch.looks) {
             let keep = !self.watch.lacs.way().is_sure();
             let rows = self
                 .runtime
@@ -90,12 +89,12 @@ impl Process {
         let lacs = self.watch.sample.iter().map(|(lac, _)| (lac, routes.lacs));
         let lacs: BTreeMap<IpAddr, Found> = lacs.collect();
         self.watch.lacs.handle_look(&lacs, routes.all_routers);
-        let mut core = BTreeMap::from([(CORE, routes.core)]);
-        // Where nobody has ever had such a route there is none to be lost.
-        if self.watch.core.is_unproven() && routes.core == Found::Nothing && !self.others_know_core() {
-            core.clear();
-        }
-        self.watch.core.handle_look(&core, true);
+        let others_have_core = others_reach_core(&self.liveness.ways(), self.node());
+        check_core(
+            &mut self.watch.core,
+            [(CORE, routes.core)].into(),
+            others_have_core,
+        );
         let ways = Ways {
             lacs: self.watch.lacs.way(),
             core: self.watch.core.way(),
@@ -107,20 +106,6 @@ impl Process {
     /// For how long it had no LACs to look for after it began; `None`: it has none yet.
     pub fn blind_for(&self) -> Option<Duration> {
         self.watch.blind
-    }
-
-    /// Whether another has a way to the core, or misses it: then there is one.
-    fn others_know_core(&self) -> bool {
-        let ways = self.liveness.ways();
-        let mut others = ways.iter().filter(|(node, _)| **node != self.node());
-        others.any(|(_, ways)| ways.core.is_known())
-    }
-
-    /// What the best of the others who own groups can surely do.
-    fn best_of_others(&self) -> Option<Extent> {
-        let ways = self.liveness.ways().into_iter();
-        let others = ways.filter(|(node, _)| *node != self.node() && !self.witnesses.contains(node));
-        others.map(|(_, ways)| ways.surely()).max()
     }
 
     /// What the routers are told: `None` until it has caught up.
@@ -135,7 +120,7 @@ impl Process {
             ways: self.watch.ways,
             others: match is_whole {
                 true => None,
-                false => self.best_of_others(),
+                false => best_reachability(&self.liveness.ways(), self.node(), &self.witnesses),
             },
             health: self.pulse.health,
             healthy_others: self
@@ -146,10 +131,6 @@ impl Process {
                 .flatten(),
             ..Facts::default()
         };
-        match facts.standing() {
-            anycast::Standing::Withdrawn => None,
-            anycast::Standing::LastResort => Some(Standing::LastResort),
-            anycast::Standing::Ready => Some(Standing::Ready),
-        }
+        Some(facts.standing()).filter(|standing| *standing != Standing::Withdrawn)
     }
 }

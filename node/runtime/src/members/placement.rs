@@ -1,0 +1,55 @@
+//! Decides which members can serve, and which tunnel groups move to them. This module does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::table::Shares;
+use holdfast_cluster::ways::{Extent, Ways};
+
+/// Tunnel groups by their new owner.
+pub type Moves = BTreeMap<NodeId, Vec<u32>>;
+
+/// Drains `from`, or else rebalances all groups, over `owners`. With `to`, returns only the moves to that node.
+pub fn plan_moves(shares: &Shares, owners: &[NodeId], from: Option<NodeId>, to: Option<NodeId>) -> Moves {
+    let planned = match from {
+        Some(from) => shares.drain(from, owners),
+        None => shares.rebalance(owners),
+    };
+    let mut moves = Moves::new();
+    for (group, owner) in planned {
+        if to.is_none_or(|to| to == owner) {
+            moves.entry(owner).or_default().push(group.get().into());
+        }
+    }
+    moves
+}
+
+/// The best confirmed reachability among the other members, except witnesses.
+pub fn best_reachability(
+    ways: &BTreeMap<NodeId, Ways>,
+    me: NodeId,
+    witnesses: &BTreeSet<NodeId>,
+) -> Option<Extent> {
+    let others = ways
+        .iter()
+        .filter(|(node, _)| **node != me && !witnesses.contains(node));
+    others.map(|(_, ways)| ways.surely()).max()
+}
+
+/// Whether another member has, or has had, a route to the core.
+pub fn others_reach_core(ways: &BTreeMap<NodeId, Ways>, me: NodeId) -> bool {
+    ways.iter()
+        .any(|(node, ways)| *node != me && ways.core.is_known())
+}
+
+/// Checks that a quorum is up without `node`. The error has the numbers of live and of all remaining voters.
+pub fn check_removal(
+    voters: &[NodeId],
+    node: NodeId,
+    is_alive: impl Fn(NodeId) -> bool,
+) -> Result<(), (usize, usize)> {
+    let remaining = || voters.iter().filter(|voter| **voter != node);
+    let alive = remaining().filter(|voter| is_alive(**voter)).count();
+    let all = remaining().count();
+    (alive * 2 > all).then_some(()).ok_or((alive, all))
+}
