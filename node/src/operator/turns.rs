@@ -9,12 +9,13 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::cluster_orders::{move_first_share, move_groups};
+use super::handover::comeback::{move_share, next_request};
 use super::leader_orders;
 use crate::actors::context::Shared;
 use crate::api::{ApiError, ClusterOrder, ErrorCode};
 use crate::io::clock;
 use crate::members::Members;
+use crate::members::reclaim::{Reclaim, ShareAmong};
 
 const LOG_TARGET: &str = "holdfast::operator::turns";
 
@@ -29,10 +30,6 @@ const MARK: &str = "stopped-in-turn";
 const EMPTY: &str = "stopped-empty";
 /// In that of a node that is to have its share once it has been steady for [`STEADY`]: it has none yet, and nobody drained it.
 const WAITS: &str = "waits-for-share";
-/// How long a node that is back tries to get its share.
-const PATIENCE: Duration = Duration::from_secs(300);
-/// How often.
-const LOOK: Duration = Duration::from_secs(1);
 
 /// Has this node's turn come, or says what it has to wait for.
 pub async fn take(shared: &Shared, members: &Members) -> Result<(), ApiError> {
@@ -144,37 +141,29 @@ pub async fn take_share(shared: &Shared, members: &Members) {
 async fn take_share_as(shared: &Shared, members: &Members, is_new: bool) {
     let config = shared.config.load_full();
     let (node, folder) = (config.node.id, &config.node.data_dir);
-    let mut until = Instant::now() + PATIENCE;
-    let mut is_said = false;
-    loop {
-        sleep(LOOK).await;
-        if members.fitness().is_held_down() {
-            until = Instant::now() + PATIENCE;
-            continue;
-        }
-        if members.is_resetting_links() {
-            continue;
-        }
+    let among = match is_new {
+        true => ShareAmong::AllMembers,
+        false => ShareAmong::FitMembers,
+    };
+    let mut reclaim = Reclaim::rejoin(clock::since_boot(), among, config.is_automatic());
+    while let Some(among) = next_request(shared, members, &mut reclaim, None).await {
         let moved = match members.is_witness(node) {
             true => Ok(0),
-            false if is_new => move_first_share(shared, members).await,
-            false => move_groups(shared, members, ClusterOrder::Undrain { node }).await,
+            false => move_share(shared, members, among).await,
         };
+        if !reclaim.handle_result(clock::since_boot(), moved.as_ref().ok().copied()) {
+            continue;
+        }
         match moved {
-            Ok(groups) => tracing::info!(target: LOG_TARGET, groups, "this node has taken over its share of the tunnel groups"),
-            // It has not found its ways to LACs and core yet, most likely.
-            Err(_) if Instant::now() < until || is_said => continue,
+            Ok(groups) => {
+                tracing::info!(target: LOG_TARGET, groups, "this node has taken over its share of the tunnel groups")
+            }
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, "this node could not take over its share of the tunnel groups: {error}");
-                is_said = config.is_automatic();
-                if is_said {
-                    continue;
-                }
             }
         }
-        for done in [MARK, WAITS] {
-            let _ = fs::remove_file(folder.join(done));
-        }
-        return;
+    }
+    for done in [MARK, WAITS] {
+        let _ = fs::remove_file(folder.join(done));
     }
 }

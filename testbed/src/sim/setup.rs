@@ -36,6 +36,8 @@ pub struct Setup {
     pub wayward: bool,
     /// Whether nodes become slow and timers change; see [`super::Sickness`].
     pub sick: bool,
+    /// Whether nodes take their share of the groups back after a restart or sickness.
+    pub reclaims: bool,
     /// Whether the faults are long losses of the quorum, instead of all other kinds.
     pub outages: bool,
     /// Whether the routers of the core offer a default route, which leads to no LAC.
@@ -135,6 +137,8 @@ impl Setup {
             wayward,
             // The invariant for lost routes has deadlines that assume the default timers.
             sick: !wayward && bug.is_none(),
+            // No recorded regression seed has these remainders, so each keeps its sequence of events.
+            reclaims: bug.is_none() && matches!(seed % 16, 11 | 13),
             outages: false,
             default_route: dice_of_ways.happens(500),
             shards: 1 + Dice::new(seed, 11).index(2),

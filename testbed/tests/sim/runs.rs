@@ -113,7 +113,8 @@ fn a_snapshot_gives_the_tunnels_of_a_running_owner_a_new_life() {
 /// Three nodes have this sickness and no other fault, for a time that ends with the test. A new LAC dials meanwhile. No session may be lost.
 /// Returns the world, and whether all calls of the new LAC are up.
 fn endure(sickness: Sickness, lasts: Duration) -> (World, bool) {
-    let calm = Setup::of_seed(1, Some(3), 0, None);
+    let mut calm = Setup::of_seed(1, Some(3), 0, None);
+    calm.reclaims = true;
     let mut world = World::new(Setup {
         fault_every: Duration::from_secs(1_000_000),
         sick: false,
@@ -164,6 +165,19 @@ fn a_throttled_node_gives_up_its_groups_unless_all_are_throttled() {
         let (world, has_calls) = endure(Sickness::Throttled { nodes, cycle }, Duration::from_secs(60));
         assert_eq!((owners(&world), has_calls), (expected, true));
     }
+}
+
+#[test]
+fn a_recovered_node_takes_its_groups_back() {
+    let cycle = Cycle {
+        stopped: Duration::from_millis(180),
+        running: Duration::from_millis(30),
+    };
+    let nodes = vec![2];
+    let (mut world, _) = endure(Sickness::Throttled { nodes, cycle }, Duration::from_secs(30));
+    assert_eq!(owners(&world), 2);
+    while world.step(Duration::from_secs(180)).is_some() {}
+    assert_eq!(owners(&world), 3);
 }
 
 #[test]

@@ -19,6 +19,7 @@ pub mod leader_orders;
 mod observation;
 pub mod placement;
 mod probe_ways;
+pub mod reclaim;
 pub mod relayed;
 pub mod remote_orders;
 pub mod settings;

@@ -10,6 +10,7 @@ mod meddling;
 mod orders;
 mod process;
 mod radius;
+mod reclaim;
 mod table;
 pub mod trunks;
 mod ways;

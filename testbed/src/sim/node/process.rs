@@ -24,6 +24,7 @@ use super::cluster::{Cluster, Relayable};
 use super::counters::{Counters, Files};
 use super::health::Pulse;
 use super::radius::Radius;
+use super::reclaim::ReclaimTask;
 use super::table::{Input, Outbox};
 use super::trunks::Cables;
 use super::ways::{Routes, Watch};
@@ -47,6 +48,8 @@ pub enum Out {
     Wire { to: u64, after: Duration, wire: Wire },
     /// The table's thread continues after a while.
     Resume { after: Duration },
+    /// The process takes over groups, which disturbs calls like a move that an operator orders.
+    GroupsMove,
     /// For the invariants.
     Fact(Fact),
 }
@@ -73,6 +76,8 @@ pub struct Process {
     pub(super) witness_leadership: WitnessLeadership,
     /// There has been no leader or no quorum for a while.
     pub(super) lonely: bool,
+    /// `None` without [`Setup::reclaims`].
+    pub(super) reclaims: Option<Vec<ReclaimTask>>,
     pub(super) watch: Watch,
     pub(super) cables: Cables,
     pub(super) pulse: Pulse,
@@ -147,6 +152,7 @@ impl Process {
             witnesses: NodeId::each(setup.witness),
             witness_leadership: WitnessLeadership::default(),
             lonely: false,
+            reclaims: setup.reclaims.then(Vec::new),
             watch: Watch::default(),
             cables: Cables::of(setup),
             pulse: Pulse::default(),
@@ -203,6 +209,7 @@ impl Process {
             self.tune();
             self.look_at_trunk();
             self.lead_as_witness();
+            self.reclaim_groups();
             self.account();
             self.carry_traffic();
         }

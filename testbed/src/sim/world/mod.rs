@@ -502,6 +502,7 @@ impl World {
                     self.agenda
                         .at(self.now + after, Happening::AtNode { node, arrival });
                 }
+                Out::GroupsMove => self.disturb(Duration::ZERO),
                 Out::Fact(fact) => self.facts.push(fact),
             }
         }

@@ -115,6 +115,11 @@ impl World {
 
     /// Asks a node for something.
     pub(super) fn request(&mut self, node: u64, request: Request) {
+        if let Request::Drain(drained) = request
+            && self.setup.reclaims
+        {
+            self.at_process(drained, Process::note_drained);
+        }
         self.at_process(node, |process| match request {
             Request::Drain(node) => process.move_groups(Some(node), None),
             Request::Undrain(node) => process.move_groups(None, Some(node)),

@@ -1,0 +1,179 @@
+//! Decides when a node asks for its share of the tunnel groups without a command, and when it retries or gives up.
+//!
+//! This module does no I/O. The caller moves the groups, and reports the result before the next timeout.
+
+mod hold_down;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use holdfast_cluster::liveness::Health;
+
+use self::hold_down::Comeback;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Short, so that a new cluster has its shares before the first LACs connect.
+const DISTRIBUTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const REJOIN_INTERVAL: Duration = Duration::from_secs(1);
+/// Failures are expected for this long after a restart, because routes to the LACs and the core may still be missing.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The condition of the node at a timeout.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NodeState {
+    /// The health of the node's threads.
+    pub health: Health,
+    /// The node lacks a filter or RADIUS.
+    pub is_unfit: bool,
+    /// Another member is fitter, or may be absent only briefly.
+    pub is_held_down: bool,
+    pub is_resetting_links: bool,
+    pub owns_groups: bool,
+    /// Some group has no owner yet.
+    pub has_unowned_groups: bool,
+}
+
+/// The members over which the groups are divided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShareAmong {
+    /// All voters that serve subscribers, whether they run or not.
+    AllMembers,
+    /// The members that can own groups now.
+    FitMembers,
+}
+
+/// The retry state of one node.
+#[derive(Debug)]
+pub struct Reclaim {
+    state: State,
+    poll_at: Duration,
+}
+
+#[derive(Debug)]
+enum State {
+    /// Waits until every group of a new cluster has an owner, and continues with `Founding`.
+    AwaitingOwners,
+    /// Asks until no group moves or the node is drained, and continues with `Monitoring`.
+    Founding,
+    /// Asks whenever the node has recovered from a sickness that cost it its groups. Never ends.
+    Monitoring(Comeback),
+    /// Asks until the first success. `deadline` is `None` once an automatic member has missed it.
+    Rejoining {
+        among: ShareAmong,
+        is_automatic: bool,
+        deadline: Option<Duration>,
+    },
+    Done,
+}
+
+impl Reclaim {
+    /// Runs for the life of a process. The leader of a new cluster distributes the groups over the nodes that run at that
+    /// moment, and unevenly if the table has not reached its newest version yet, so a founder first asks for its share.
+    pub fn monitor(now: Duration, is_founder: bool) -> Self {
+        let (state, poll_at) = match is_founder {
+            true => (State::AwaitingOwners, now),
+            false => (State::Monitoring(Comeback::default()), now + POLL_INTERVAL),
+        };
+        Self { state, poll_at }
+    }
+
+    /// Runs once after a restart, a link reset or a change of role. An automatic member never gives up.
+    pub fn rejoin(now: Duration, among: ShareAmong, is_automatic: bool) -> Self {
+        Self {
+            state: State::Rejoining {
+                among,
+                is_automatic,
+                deadline: Some(now + REJOIN_TIMEOUT),
+            },
+            poll_at: now + REJOIN_INTERVAL,
+        }
+    }
+
+    /// The time of the next check, or `None` if the node has its share or has given up.
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        (!matches!(self.state, State::Done)).then_some(self.poll_at)
+    }
+
+    /// Consumes the notice of a drain, except while rejoining. Returns whether the drain also cancels recovery.
+    pub fn handle_drain(&mut self, now: Duration, take_notice: impl FnOnce() -> bool) -> bool {
+        if matches!(self.state, State::Rejoining { .. } | State::Done) || !take_notice() {
+            return false;
+        }
+        let State::Monitoring(comeback) = &mut self.state else {
+            *self = Self::monitor(now, false);
+            return false;
+        };
+        comeback.is_drained = true;
+        true
+    }
+
+    /// Returns the share to ask for now, if any.
+    pub fn handle_timeout(&mut self, now: Duration, node: NodeState) -> Option<ShareAmong> {
+        if now < self.poll_at {
+            return None;
+        }
+        let request = match &mut self.state {
+            State::AwaitingOwners if node.has_unowned_groups => None,
+            State::AwaitingOwners | State::Founding => {
+                self.state = State::Founding;
+                Some(ShareAmong::AllMembers)
+            }
+            State::Monitoring(comeback) => {
+                let is_due = comeback.is_due(now, node.overall_health(), node.owns_groups);
+                is_due.then_some(ShareAmong::FitMembers)
+            }
+            State::Rejoining { deadline, .. } if node.is_held_down => {
+                *deadline = deadline.and(Some(now + REJOIN_TIMEOUT));
+                None
+            }
+            State::Rejoining { among, .. } => Some(*among),
+            State::Done => None,
+        };
+        self.poll_at = now + self.interval();
+        request.filter(|_| !node.is_resetting_links)
+    }
+
+    /// Takes the number of groups that have moved, or `None` after a failure. Returns whether to log the result.
+    pub fn handle_result(&mut self, now: Duration, moved: Option<u32>) -> bool {
+        self.poll_at = now + self.interval();
+        match (&mut self.state, moved) {
+            (State::Founding, Some(0)) => {
+                *self = Self::monitor(now, false);
+                return false;
+            }
+            (State::Founding, Some(_)) => self.poll_at = now,
+            (State::Rejoining { deadline, .. }, None) if deadline.is_none_or(|at| now < at) => return false,
+            (
+                State::Rejoining {
+                    deadline,
+                    is_automatic: true,
+                    ..
+                },
+                None,
+            ) => *deadline = None,
+            (State::Rejoining { .. }, _) => self.state = State::Done,
+            (State::AwaitingOwners | State::Founding | State::Monitoring(_) | State::Done, _) => {}
+        }
+        true
+    }
+
+    fn interval(&self) -> Duration {
+        match self.state {
+            State::AwaitingOwners => DISTRIBUTION_POLL_INTERVAL,
+            State::Founding | State::Monitoring(_) | State::Done => POLL_INTERVAL,
+            State::Rejoining { .. } => REJOIN_INTERVAL,
+        }
+    }
+}
+
+impl NodeState {
+    /// An unfit node returns by the same rules as a sick one, including the back-off after a relapse.
+    fn overall_health(self) -> Health {
+        self.health.max(match () {
+            () if self.is_unfit => Health::Stalling,
+            () if self.is_held_down => Health::Unsteady,
+            () => Health::Well,
+        })
+    }
+}

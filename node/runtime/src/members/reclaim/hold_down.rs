@@ -1,0 +1,122 @@
+//! Decides when a node that lost its tunnel groups while it was sick may take them back.
+
+use std::time::Duration;
+
+use holdfast_cluster::liveness::Health;
+
+/// A single stall can cost a node its groups this long before repeated stalls make it sick.
+const LOST_BEFORE: Duration = Duration::from_secs(60);
+/// A node that falls sick again this soon after its return waits longer before the next one: from the first of these times up to the second.
+const RELAPSE: Duration = Duration::from_secs(3_600);
+const BACK_OFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(960));
+
+#[derive(Debug, Default)]
+pub(super) struct Comeback {
+    /// When the node last owned groups.
+    owned: Option<Duration>,
+    /// When the node was last not healthy, if it has been sick since it last owned groups while healthy.
+    unwell: Option<Duration>,
+    /// The node has been without groups since it fell sick.
+    was_emptied: bool,
+    /// An operator has drained the node, and has not given it groups since.
+    pub(super) is_drained: bool,
+    /// When the node last had its groups back, and how much longer it waits the next time.
+    back_off: Option<(Duration, Duration)>,
+}
+
+impl Comeback {
+    pub(super) fn is_due(&mut self, now: Duration, health: Health, owns: bool) -> bool {
+        if owns {
+            self.owned = Some(now);
+        }
+        self.was_emptied |= self.unwell.is_some() && !owns;
+        // A node whose table thread hangs learns only afterwards that its groups have moved.
+        if owns && health == Health::Well {
+            self.is_drained = false;
+            let was_emptied = std::mem::take(&mut self.was_emptied);
+            if let Some(unwell) = self.unwell.take().filter(|_| was_emptied) {
+                let wait = self.wait(unwell);
+                self.back_off = Some((now, (2 * wait).clamp(BACK_OFF.0, BACK_OFF.1)));
+            }
+        }
+        let has_lost = health.is_sick() && self.owned.is_some_and(|owned| now < owned + LOST_BEFORE);
+        if has_lost || (self.unwell.is_some() && health != Health::Well) {
+            self.unwell = Some(now);
+        }
+        let has_waited = |unwell| now >= unwell + self.wait(unwell);
+        !self.is_drained && health == Health::Well && self.unwell.is_some_and(has_waited)
+    }
+
+    /// A node that stalls only under load would otherwise lose and take its groups every minute.
+    fn wait(&self, unwell: Duration) -> Duration {
+        let relapse = self.back_off.filter(|(back, _)| unwell < *back + RELAPSE);
+        relapse.map_or(Duration::ZERO, |(_, wait)| wait)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Health::{Hung, Stalling, Unsteady, Well};
+
+    use super::*;
+
+    const HEALTHY: (Health, bool) = (Well, true);
+    const EMPTY: (Health, bool) = (Well, false);
+
+    /// One check per 30 seconds. Returns the checks at which the node asks for its share.
+    fn due(mut comeback: Comeback, checks: &[(Health, bool)]) -> Vec<usize> {
+        let is_due = |at: &usize| {
+            let (health, owns) = checks[*at];
+            comeback.is_due(Duration::from_secs(30 * *at as u64), health, owns)
+        };
+        (0..checks.len()).filter(is_due).collect()
+    }
+
+    #[test]
+    fn only_groups_that_sickness_has_cost_come_back() {
+        let due = |checks: &[_]| due(Comeback::default(), checks);
+        assert_eq!(
+            due(&[
+                HEALTHY,
+                (Stalling, false),
+                (Unsteady, false),
+                EMPTY,
+                HEALTHY,
+                EMPTY
+            ]),
+            [3]
+        );
+        assert_eq!(
+            due(&[HEALTHY, (Hung, true), (Unsteady, true), (Unsteady, false), EMPTY]),
+            [4]
+        );
+        assert!(
+            due(&[HEALTHY, (Stalling, true), HEALTHY, EMPTY]).is_empty(),
+            "nothing had moved"
+        );
+        assert!(
+            due(&[HEALTHY, EMPTY, EMPTY, (Stalling, false), EMPTY]).is_empty(),
+            "it was empty before"
+        );
+    }
+
+    #[test]
+    fn a_node_that_was_drained_while_it_hung_stays_empty() {
+        let drained = Comeback {
+            is_drained: true,
+            ..Comeback::default()
+        };
+        assert!(due(drained, &[(Hung, true), (Unsteady, false), EMPTY]).is_empty());
+    }
+
+    #[test]
+    fn each_relapse_doubles_the_wait() {
+        let relapse = |checks| {
+            [HEALTHY, (Stalling, false)]
+                .into_iter()
+                .chain(vec![EMPTY; checks])
+        };
+        let checks: Vec<_> = [1, 2, 4].into_iter().flat_map(relapse).collect();
+        assert_eq!(due(Comeback::default(), &checks), [2, 6, 12]);
+    }
+}

@@ -1,0 +1,88 @@
+//! Drives the daemon's state machine for reclaiming tunnel groups. Every restart counts as an orderly one.
+
+use std::time::Duration;
+
+use holdfast::members::placement::{Moves, plan_moves};
+use holdfast::members::reclaim::{NodeState, Reclaim, ShareAmong};
+use holdfast_cluster::NodeId;
+use holdfast_cluster::liveness::without_sick;
+
+use super::process::{Out, Process};
+
+/// An attempt has failed if its groups have not arrived after this long.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A state machine, and the deadline and groups of its attempt in progress.
+#[derive(Debug)]
+pub(super) struct ReclaimTask(Reclaim, Option<(Duration, Vec<u32>)>);
+
+impl Process {
+    /// Tells this process that an operator has drained its node.
+    pub fn note_drained(&mut self) {
+        for ReclaimTask(reclaim, _) in self.reclaims.iter_mut().flatten() {
+            reclaim.handle_drain(self.now, || true);
+        }
+    }
+
+    pub(super) fn reclaim_groups(&mut self) {
+        let incarnation = self.runtime.shared.table.published().incarnation();
+        let Some(mut tasks) = self.reclaims.take_if(|_| incarnation != 0) else {
+            return;
+        };
+        if tasks.is_empty() {
+            tasks.push(ReclaimTask(Reclaim::monitor(self.now, incarnation == 1), None));
+            if incarnation > 1 {
+                tasks.push(ReclaimTask(
+                    Reclaim::rejoin(self.now, ShareAmong::FitMembers, true),
+                    None,
+                ));
+            }
+        }
+        tasks.iter_mut().for_each(|task| self.poll_reclaim(task));
+        self.reclaims = Some(tasks);
+    }
+
+    fn poll_reclaim(&mut self, ReclaimTask(reclaim, attempt): &mut ReclaimTask) {
+        let (me, now) = (self.node(), self.now);
+        if let Some((deadline, groups)) = attempt {
+            let has_all = groups
+                .iter()
+                .all(|group| self.groups[*group as usize].owner == me);
+            if has_all || *deadline <= now {
+                reclaim.handle_result(now, has_all.then_some(groups.len() as u32));
+                *attempt = None;
+            }
+            return;
+        }
+        let is_owner = |node| self.groups.iter().any(|group| group.owner == node);
+        let node = NodeState {
+            health: self.pulse.health,
+            owns_groups: is_owner(me),
+            has_unowned_groups: is_owner(NodeId::NONE),
+            ..NodeState::default()
+        };
+        match reclaim
+            .handle_timeout(now, node)
+            .map(|among| self.plan_share(among))
+        {
+            Some(Some(moves)) => {
+                *attempt = Some((now + MOVE_TIMEOUT, moves.get(&me).cloned().unwrap_or_default()));
+                self.out.extend((!moves.is_empty()).then_some(Out::GroupsMove));
+                self.propose_moves(moves);
+            }
+            Some(None) => _ = reclaim.handle_result(now, None),
+            None => {}
+        }
+    }
+
+    /// Returns `None` if this node cannot own groups now.
+    fn plan_share(&self, among: ShareAmong) -> Option<Moves> {
+        let mut owners = without_sick(self.eligible_owners(None), &self.liveness.health());
+        let is_fit = owners.contains(&self.node());
+        if among == ShareAmong::AllMembers {
+            owners = self.replica().members().voters;
+            owners.retain(|node| !self.witnesses.contains(node));
+        }
+        is_fit.then(|| plan_moves(&self.replica().table().shares(), &owners, None, Some(self.node())))
+    }
+}
